@@ -149,5 +149,5 @@ fn b144_groups_lose_nothing_when_members_join_leave_crash_or_are_cut_off() {
 
 #[test]
 fn processors_lose_reorder_and_starve_nothing() {
-    seeds::each("processors", 12, processor::simulate);
+    seeds::each_reaching("processors", 12, processor::SITUATIONS, processor::simulate);
 }

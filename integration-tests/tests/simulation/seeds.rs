@@ -2,6 +2,8 @@
 
 use std::any::Any;
 use std::cell::Cell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, Once};
@@ -9,18 +11,34 @@ use std::sync::{Mutex, Once};
 /// One in this many seeds runs twice, to check that the simulation is deterministic.
 const REPEATED: u64 = 25;
 
+/// This many seeds must reach all situations that a simulation lists.
+const THOROUGH: u64 = 200;
+
 /// The result of one seed.
 pub(crate) struct Outcome {
     /// All events, in order.
     pub(crate) trace: Vec<String>,
     /// The rules that the run broke.
     pub(crate) violations: Vec<String>,
+    /// The situations in which a rule was put to the test.
+    pub(crate) reached: BTreeSet<&'static str>,
 }
 
-/// Runs a simulation for the first `usual` seeds. `SEEDS=n` changes that number. `SEED=n` runs only that seed, twice,
-/// and prints its trace.
+/// Runs a simulation for the first `usual` seeds. `SEEDS=n` changes that number, and `SEEDS=m..n` selects a range.
+/// `SEED=n` runs only that seed, twice, and prints its trace.
 pub(crate) fn each(name: &str, usual: u64, simulate: fn(u64) -> Outcome) {
-    if let Some(seed) = number("SEED") {
+    each_reaching(name, usual, &[], simulate);
+}
+
+/// Like [`each`]. A [thorough](THOROUGH) run also fails if no seed reaches one of the `situations`.
+pub(crate) fn each_reaching(
+    name: &str,
+    usual: u64,
+    situations: &[&'static str],
+    simulate: fn(u64) -> Outcome,
+) {
+    if let Ok(seed) = std::env::var("SEED") {
+        let seed = number(&seed);
         log_to_stderr();
         let first = run(seed, simulate);
         for line in &first.trace {
@@ -32,8 +50,12 @@ pub(crate) fn each(name: &str, usual: u64, simulate: fn(u64) -> Outcome) {
         }
         return;
     }
-    let count = number("SEEDS").unwrap_or(usual);
-    let next = AtomicU64::new(0);
+    let seeds = std::env::var("SEEDS").map_or(0..usual, |seeds| range(&seeds));
+    let count = seeds.end.saturating_sub(seeds.start);
+    let next = AtomicU64::new(seeds.start);
+    let reached = Mutex::new(BTreeMap::from_iter(
+        situations.iter().map(|name| (*name, 0)),
+    ));
     let failures = Mutex::new(Vec::new());
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     std::thread::scope(|scope| {
@@ -41,10 +63,13 @@ pub(crate) fn each(name: &str, usual: u64, simulate: fn(u64) -> Outcome) {
             scope.spawn(|| {
                 loop {
                     let seed = next.fetch_add(1, Ordering::Relaxed);
-                    if seed >= count {
+                    if seed >= seeds.end {
                         return;
                     }
                     let first = run(seed, simulate);
+                    for situation in &first.reached {
+                        *reached.lock().unwrap().entry(*situation).or_default() += 1;
+                    }
                     let failed = failure(seed, &first).or_else(|| {
                         let again = seed.is_multiple_of(REPEATED);
                         again
@@ -59,6 +84,10 @@ pub(crate) fn each(name: &str, usual: u64, simulate: fn(u64) -> Outcome) {
             });
         }
     });
+    let reached: BTreeMap<_, u64> = reached.into_inner().unwrap();
+    for (situation, seeds) in &reached {
+        println!("{seeds:>5} of {count} seeds reached {situation}");
+    }
     let mut failures = failures.into_inner().unwrap();
     failures.sort_unstable();
     assert!(
@@ -67,15 +96,20 @@ pub(crate) fn each(name: &str, usual: u64, simulate: fn(u64) -> Outcome) {
         failures.len(),
         failures[0],
     );
+    for (situation, seeds) in reached {
+        assert!(situations.contains(&situation), "{situation} is not listed");
+        assert!(seeds > 0 || count < THOROUGH, "no seed reached {situation}");
+    }
 }
 
-fn number(variable: &str) -> Option<u64> {
-    let value = std::env::var(variable).ok()?;
-    Some(
-        value
-            .parse()
-            .unwrap_or_else(|_| panic!("{variable}={value} is not a number")),
-    )
+fn range(text: &str) -> Range<u64> {
+    let (start, end) = text.split_once("..").unwrap_or(("0", text));
+    number(start)..number(end)
+}
+
+fn number(text: &str) -> u64 {
+    text.parse()
+        .unwrap_or_else(|_| panic!("{text:?} in SEED or SEEDS is not a number"))
 }
 
 /// Prints the actors' log, filtered by `RUST_LOG`.
@@ -113,6 +147,7 @@ fn run(seed: u64, simulate: fn(u64) -> Outcome) -> Outcome {
     let mut outcome = ended.unwrap_or_else(|panic| Outcome {
         trace: Vec::new(),
         violations: vec![message(&*panic).to_owned()],
+        reached: BTreeSet::new(),
     });
     if PANICS.get() > 0 {
         outcome.violations.push(format!("{} panics", PANICS.get()));

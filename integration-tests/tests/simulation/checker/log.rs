@@ -6,6 +6,7 @@
 //! | event | effect |
 //! |---|---|
 //! | a record is produced | it is owed until a handler finishes it |
+//! | the operator skips a record, or writes its dead letter | it counts as finished |
 //! | records or their topic are deleted | they are excused |
 //! | an operator commits offset `n` for the empty group | records before `n` are excused; the others are owed again |
 //! | the committed offset is removed, under `earliest` | all retained records are owed again |
@@ -38,7 +39,7 @@ pub(super) struct StaleCommits {
 
 /// One partition of one topic id.
 pub(crate) struct Log {
-    pub(super) partition: TopicPartition,
+    pub(crate) partition: TopicPartition,
     reset: Reset,
     is_recreated: bool,
     stale_commits: Option<StaleCommits>,
@@ -189,12 +190,17 @@ impl Log {
         self.may_jump_to_end &= !self.replays.is_empty();
     }
 
-    /// Returns how often the record has been finished.
-    pub(super) fn finished(&mut self, member: &str, offset: i64) -> u32 {
+    /// The record needs no further call.
+    pub(super) fn dismissed(&mut self, member: &str, offset: i64) {
         self.owed.remove(&offset);
         if let Some(replay) = self.replays.get_mut(member) {
             replay.remove(&offset);
         }
+    }
+
+    /// Returns how often the record has been finished.
+    pub(super) fn finished(&mut self, member: &str, offset: i64) -> u32 {
+        self.dismissed(member, offset);
         let finishes = &mut self.finishes[offset as usize];
         *finishes += 1;
         *finishes

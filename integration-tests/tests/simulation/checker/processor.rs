@@ -2,15 +2,24 @@
 //!
 //! - every record that its [`Log`] owes is handled, and no commit passes one;
 //! - handlers run only while their member owns the partition, and in [`KeyOrder`];
-//! - in an undisturbed log, commits never go back, and a graceful run handles each record once.
+//! - in an undisturbed log, commits never go back, and a graceful run handles each record once;
+//! - each call obeys its processor's [`flow`] and [`retries`], and a sink's limits;
+//! - `until_end` returns only when its partitions are committed to their ends, and a sink flushes before it releases them.
+
+pub(crate) mod calls;
+pub(crate) mod flow;
+pub(crate) mod marks;
+pub(crate) mod retries;
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::time::Duration;
 
 use consumer_app::TopicPartition;
-use integration_tests::{Call, KeyOrder};
+use integration_tests::KeyOrder;
 
+use self::calls::{End, Process};
+use self::marks::Marks;
 use super::Checker;
 use super::journal::{Journal, now};
 use super::log::{Log, Reset, StaleCommits};
@@ -19,7 +28,7 @@ use super::owners::Owners;
 pub(crate) struct ProcessorChecker {
     pub(crate) journal: Journal,
     /// Its partitions are indexes into `logs`.
-    pub(crate) key_order: KeyOrder,
+    key_order: KeyOrder,
     is_graceful: bool,
     reset: Reset,
     owners: Owners<Ownership>,
@@ -27,6 +36,25 @@ pub(crate) struct ProcessorChecker {
     logs: Vec<Log>,
     /// The logs that exist now.
     current: BTreeMap<TopicPartition, usize>,
+    processes: Processes,
+    /// By log and offset.
+    marks: BTreeMap<(usize, i64), Marks>,
+    /// By log and offset, the first failures that the previous owner knew.
+    handed_over: BTreeMap<usize, BTreeMap<i64, Duration>>,
+    /// The letters that a `DeadLetterSink` has stored, counted by log and offset.
+    pub(crate) table: BTreeMap<(usize, i64), u32>,
+    /// The sinks have received all records, and nothing but their `max_wait` delays them.
+    pub(crate) expects_flush: bool,
+}
+
+/// The latest processor of each member.
+#[derive(Default)]
+struct Processes(BTreeMap<String, Process>);
+
+impl Processes {
+    fn of(&mut self, member: &str) -> &mut Process {
+        self.0.get_mut(member).expect("the member has started")
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -51,7 +79,16 @@ impl ProcessorChecker {
             owners: Owners::new(is_graceful),
             logs: logs.collect(),
             current: partitions.iter().cloned().zip(0..).collect(),
+            processes: Processes::default(),
+            marks: BTreeMap::new(),
+            handed_over: BTreeMap::new(),
+            table: BTreeMap::new(),
+            expects_flush: false,
         }
+    }
+
+    pub(crate) fn started(&mut self, member: &str, process: Process) {
+        self.processes.0.insert(member.to_owned(), process);
     }
 
     pub(crate) fn logs(&self) -> &[Log] {
@@ -99,10 +136,45 @@ impl ProcessorChecker {
             .assigned(&mut self.journal, member, partitions, || {
                 Ownership::Starting
             });
-        for (log, id) in self.logs.iter().zip(0..) {
+        for (id, log) in self.logs.iter().enumerate() {
             if partitions.contains(&log.partition) {
-                self.key_order.assigned(number(member), id);
+                self.key_order.assigned(number(member), id as i32);
+                let known = self.handed_over.remove(&id).unwrap_or_default();
+                let committed = log.committed().filter(|_| !log.is_disturbed());
+                let inherited = committed.and_then(|offset| Some((offset, *known.get(&offset)?)));
+                self.processes.of(member).retries.assigned(id, inherited);
             }
+        }
+    }
+
+    /// A processor with `until_end` must reach the present ends of these partitions, or no longer if they are not `is_owned`.
+    pub(crate) fn set_ends(&mut self, member: &str, partitions: &[TopicPartition], is_owned: bool) {
+        let ends = &mut self.processes.of(member).ends;
+        for (id, log) in self.logs.iter().enumerate() {
+            if partitions.contains(&log.partition) {
+                ends.remove(&id);
+                let (at_least, at_most) = (log.end(), None);
+                ends.extend(is_owned.then_some((id, End { at_least, at_most })));
+            }
+        }
+    }
+
+    /// A processor has returned `Ok` without a signal. Its commit passes no owed record, so its records are finished too.
+    pub(crate) fn reached_ends(&mut self, member: &str) {
+        for (id, End { at_least, .. }) in &self.processes.of(member).ends {
+            let (log, committed) = (&self.logs[*id], self.logs[*id].committed());
+            if log.is_disturbed() {
+                continue;
+            }
+            if committed < Some(*at_least) {
+                self.journal.violation(format_args!(
+                    "{member} has returned with {log} committed at {committed:?}, before its end {at_least}"
+                ));
+            }
+            self.journal.reach_if(
+                committed < Some(log.end()),
+                "until_end before later records",
+            );
         }
     }
 
@@ -115,58 +187,29 @@ impl ProcessorChecker {
         if let Some(ownership) = self.owners.get_mut(member, partition) {
             *ownership = to;
         }
+        // A seek replaces the commit, and with it the deadline of the record at its offset.
+        if let (Ownership::Seeking, Some(&id)) = (to, self.current.get(partition)) {
+            self.processes.of(member).retries.assigned(id, None);
+        }
     }
 
     pub(crate) fn released(&mut self, member: &str, how: &str, partitions: &[TopicPartition]) {
         self.owners
             .released(&mut self.journal, member, how, partitions);
-        for log in &mut self.logs {
-            if partitions.contains(&log.partition) {
-                log.released(member, self.is_graceful);
+        for (id, log) in self.logs.iter_mut().enumerate() {
+            if !partitions.contains(&log.partition) {
+                continue;
             }
-        }
-    }
-
-    pub(crate) fn call_started(&mut self, member: &str, log: usize, offset: i64, key: i64) -> Call {
-        let call = Call {
-            member: number(member),
-            partition: log as i32,
-            offset,
-            key,
-        };
-        let ordered = self.key_order.started(call);
-        self.check_call(member, "starts", call, ordered);
-        call
-    }
-
-    pub(crate) fn call_finished(&mut self, member: &str, call: Call) {
-        let log = &mut self.logs[call.partition as usize];
-        let finishes = log.finished(member, call.offset);
-        if finishes > 1 && self.is_graceful && !log.is_disturbed() {
-            let offset = call.offset;
-            self.journal.violation(format_args!(
-                "offset {offset} of {log} was handled {finishes} times"
-            ));
-        }
-        // Later records rightly overtake one that a seek or a reset has skipped.
-        let ordered = self.key_order.finished(call);
-        let ordered = if log.was_excused(call.offset) {
-            Ok(())
-        } else {
-            ordered
-        };
-        self.check_call(member, "finishes", call, ordered);
-    }
-
-    fn check_call(&mut self, member: &str, event: &str, call: Call, ordered: anyhow::Result<()>) {
-        let (log, offset) = (&self.logs[call.partition as usize], call.offset);
-        let line = format_args!("{member} {event} offset {offset} of {log}");
-        match (ordered, self.owners.get_mut(member, &log.partition)) {
-            (Err(error), _) => self.journal.violation(format_args!("{line}: {error}")),
-            (Ok(()), None) => self
-                .journal
-                .violation(format_args!("{line}, which it does not own")),
-            (Ok(()), Some(_)) => self.journal.note(line),
+            log.released(member, self.is_graceful);
+            if self.is_graceful {
+                let known = self.processes.of(member).retries.failing_since(id);
+                self.handed_over.insert(id, known);
+            }
+            if let Some(offset) = log.first_owed().filter(|_| self.expects_flush) {
+                self.journal.violation(format_args!(
+                    "{member} has released {log} without writing offset {offset}"
+                ));
+            }
         }
     }
 
@@ -184,15 +227,19 @@ impl ProcessorChecker {
         }
     }
 
-    /// How these partitions differ from those of a plain consumer that has caught up.
-    pub(crate) fn arrears(&self, partitions: &[TopicPartition]) -> impl Iterator<Item = String> {
+    /// How these partitions differ from those of a plain consumer that has caught up. Each must have one owner if `is_running`.
+    pub(crate) fn arrears(
+        &self,
+        partitions: &[TopicPartition],
+        is_running: bool,
+    ) -> impl Iterator<Item = String> {
         let ids = partitions
             .iter()
             .filter_map(|partition| self.current.get(partition));
-        ids.filter_map(|id| {
+        ids.filter_map(move |id| {
             let log = &self.logs[*id];
             let (committed, end) = (log.committed(), log.end());
-            if !self.owners.of(&log.partition).eq([&Ownership::Reading]) {
+            if is_running && !self.owners.of(&log.partition).eq([&Ownership::Reading]) {
                 Some(format!("{log} has no single owner"))
             } else if let Some(offset) = log.first_owed() {
                 Some(format!(

@@ -2,7 +2,11 @@
 //! all times, and [`director`] for the phases of a run.
 
 mod broker;
+mod controls;
 mod director;
+mod handle;
+mod handler;
+mod letters;
 mod listener;
 mod member;
 mod operator;
@@ -13,8 +17,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use consumer_app::TopicPartition;
-use consumer_app::processor::Order;
+use consumer_app::processor::ProcessorHandle;
 
+use self::controls::Controls;
+pub(super) use self::controls::SITUATIONS;
 use self::workload::Sizes;
 use super::Setup;
 use crate::checker::log::Reset;
@@ -25,7 +31,8 @@ type Group = super::Group<ProcessorChecker>;
 
 /// The processed topics and their partition counts.
 const TOPICS: [(&str, i32); 2] = [("t", 6), ("u", 2)];
-const DEAD_LETTERS: &str = "dead";
+/// The processor's dead-letter topic, and that of the second route.
+const DEAD_LETTERS: [&str; 2] = ["dead", "dead-u"];
 
 /// Most of a run's CPU time is spent per tick.
 const TICK: Duration = Duration::from_millis(10);
@@ -46,7 +53,7 @@ enum Trouble {
 struct Plan {
     trouble: Trouble,
     reset: Reset,
-    order: Order,
+    controls: Controls,
     sizes: Sizes,
     /// An operator deletes records, and resets or removes the offsets of the empty group.
     changes_offsets: bool,
@@ -66,6 +73,7 @@ impl Plan {
             _ => Trouble::None,
         };
         let sometimes = |percent| trouble > Trouble::None && fastrand::u8(..100) < percent;
+        let controls = Controls::of(seed, trouble);
         Self {
             trouble,
             reset: if fastrand::u8(..3) == 0 {
@@ -73,27 +81,40 @@ impl Plan {
             } else {
                 Reset::Earliest
             },
-            order: match seed % 7 {
-                0 => Order::Partition,
-                1 => Order::Unordered,
-                _ => Order::Key,
-            },
+            controls,
             sizes: Sizes::random(),
             changes_offsets: sometimes(50),
             deletes_topics: sometimes(40),
             commits_by_id: fastrand::bool(),
             listeners_seek: sometimes(40),
-            has_stuck_partitions: sometimes(50),
+            // A sink has one destination, so an outage concerns all of its partitions.
+            has_stuck_partitions: sometimes(50) && !controls.is_sink(),
         }
     }
 }
 
-/// The service that the handlers call.
-#[derive(Debug, Default)]
+/// The part of a run in which a processor starts.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Phase {
+    #[default]
+    Service,
+    /// A sink has limits that it never reaches, and no other control.
+    Flush,
+    /// The processor runs `until_end`, and is not restarted.
+    Job,
+}
+
+/// The service that the handlers call, and what else the director shares with the members.
+#[derive(Default)]
 struct Dependency {
     outages: BTreeMap<TopicPartition, Keys>,
-    /// No call is slow, or fails except by an outage.
+    /// All calls fail until this time.
+    down_until: Duration,
+    /// No call is slow, or fails except by an outage or by its record.
     is_fast: bool,
+    phase: Phase,
+    /// Of the processor that has started last.
+    handle: Option<ProcessorHandle>,
 }
 
 /// The keys of a partition that an outage affects.
@@ -137,10 +158,6 @@ fn some_partitions() -> Vec<TopicPartition> {
     fastrand::shuffle(&mut partitions);
     partitions.truncate(fastrand::usize(1..=partitions.len()));
     partitions
-}
-
-fn is_poison(offset: i64) -> bool {
-    offset % 23 == 7
 }
 
 fn millis(range: std::ops::Range<u64>) -> Duration {

@@ -4,6 +4,7 @@
 //! 2. The group must settle while the outages last, which shows that stuck partitions starve no other.
 //! 3. All members stop, every partition receives records, and new members start. This reveals positions that were not committed.
 //! 4. The outages end, and the group must settle on all partitions.
+//! 5. Depending on the [controls](super::controls): a sink must flush, a job must reach the end, and the dead letters are redriven.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -12,13 +13,16 @@ use test_broker::{ApiKey, GroupDescription, GroupState, TestBroker};
 use tokio::task::spawn_local;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::broker::{LETTER_PARTITIONS, disturb, verify_dead_letters};
+use super::broker::disturb;
+use super::letters::{self, LETTER_PARTITIONS};
 use super::operator::Operator;
 use super::workload::{KEYS, Workload};
 use super::{
-    DEAD_LETTERS, Dependency, Group, Keys, Plan, TOPICS, Trouble, millis, partitions,
+    DEAD_LETTERS, Dependency, Group, Keys, Phase, Plan, TOPICS, Trouble, millis, partitions,
     some_partitions,
 };
+use crate::checker::journal::now;
+use crate::checker::log::Log;
 use crate::groups::churn::{churn, start_broker, start_members};
 use crate::groups::member::{State, host_of};
 use crate::groups::{CHURN, GROUP, LIMIT, MEMBERS, NODES, lock};
@@ -54,7 +58,7 @@ pub(super) async fn direct(
     let broker = start_broker(builder, group.setup.seed, &net)?;
     for (topic, count) in TOPICS
         .into_iter()
-        .chain([(DEAD_LETTERS, LETTER_PARTITIONS)])
+        .chain(DEAD_LETTERS.map(|topic| (topic, LETTER_PARTITIONS)))
     {
         broker.create_topic(topic, count)?;
     }
@@ -110,6 +114,7 @@ impl Director<'_> {
             self.settle().await;
         }
         self.stop().await?;
+        lock(self.dependency).down_until = Duration::ZERO;
         self.operator.recreate_topics()?;
         self.workload.trickle_everywhere()?;
         self.start().await;
@@ -120,7 +125,74 @@ impl Director<'_> {
         }
         self.settle().await;
         self.stop().await?;
-        verify_dead_letters(self.group, self.broker).await
+        if self.plan.controls.is_sink() {
+            self.flush().await?;
+        }
+        if self.plan.controls.runs_jobs {
+            self.job().await?;
+        }
+        letters::verify(self.group, self.broker, self.plan).await
+    }
+
+    /// A sink collects records without writing one. A second member or the shutdown must then make it write and commit all.
+    async fn flush(&self) -> turmoil::Result {
+        let produced = || {
+            self.group
+                .checker()
+                .logs()
+                .iter()
+                .map(Log::end)
+                .sum::<i64>()
+        };
+        let before = produced();
+        self.workload.trickle_everywhere()?;
+        let records = usize::try_from(produced() - before)?;
+        lock(self.dependency).phase = Phase::Flush;
+        start_members(self.group, self.net, 1).await;
+        let waiting = || {
+            let handle = lock(self.dependency).handle.clone();
+            handle.map(|handle| handle.metrics().waiting)
+        };
+        if !within_limit(|| waiting() == Some(records) && self.is_stable()).await {
+            return Err(format!("the sink has {:?} of {records} records", waiting()).into());
+        }
+        self.group.checker().expects_flush = true;
+        if fastrand::bool() {
+            start_members(self.group, self.net, 1).await;
+            if !within_limit(|| self.is_stable()).await {
+                return Err("the second sink has not joined".into());
+            }
+            self.group.checker().journal.reach("a flush at a rebalance");
+        } else {
+            self.group.checker().journal.reach("a flush at a shutdown");
+        }
+        self.stop().await?;
+        self.group.checker().expects_flush = false;
+        self.ensure_no_arrears("the flush")
+    }
+
+    /// One processor must finish all partitions with `until_end`, wherever their committed offsets are, and return.
+    async fn job(&self) -> turmoil::Result {
+        self.workload.flood(&some_partitions())?;
+        if self.plan.changes_offsets {
+            self.operator.change_offsets()?;
+        }
+        lock(self.dependency).phase = Phase::Job;
+        start_members(self.group, self.net, 1).await;
+        if !within_limit(|| self.group.members.borrow().are(State::Free).len() == MEMBERS).await {
+            self.ensure_no_arrears("the time limit of the job")?;
+            return Err("the job has not returned".into());
+        }
+        self.group.checker().journal.reach("a whole job");
+        self.ensure_no_arrears("the job")
+    }
+
+    fn ensure_no_arrears(&self, after: &str) -> turmoil::Result {
+        let arrears = Vec::from_iter(self.group.checker().arrears(&partitions(), false));
+        if !arrears.is_empty() {
+            return Err(format!("after {after}: {arrears:?}").into());
+        }
+        Ok(())
     }
 
     /// A stable group without faults fetches at most 1.5 times the bytes that it delivers.
@@ -153,7 +225,8 @@ impl Director<'_> {
         }
         let end = Instant::now() + CHURN / ROUNDS;
         let mut random = fastrand::Rng::with_seed(fastrand::u64(..));
-        let ((), produced, operated, disturbed) = tokio::join!(
+        let ((), (), produced, operated, disturbed) = tokio::join!(
+            self.take_dependency_down(),
             churn(self.group, self.net, &mut random, end),
             self.workload.run(end),
             self.operator.run(end),
@@ -164,6 +237,16 @@ impl Director<'_> {
             self.empty_group_and_change_offsets().await?;
         }
         Ok(())
+    }
+
+    /// The outage may outlast the round, and the 10 s after which a circuit breaker treats it as a long one.
+    async fn take_dependency_down(&self) {
+        if self.plan.controls.has_full_outages && fastrand::u8(..4) > 0 {
+            sleep(millis(0..9_000)).await;
+            let until = now() + millis(500..14_000);
+            self.note(&format!("the dependency is down until {until:?}"));
+            lock(self.dependency).down_until = until;
+        }
     }
 
     /// Replaces the outages. At least one partition stays healthy.
@@ -244,14 +327,19 @@ impl Director<'_> {
             healthy.retain(|partition| !dependency.outages.contains_key(partition));
         }
         let has_settled = within_limit(|| {
-            self.group.checker().arrears(&healthy).next().is_none() && self.is_stable()
+            self.group
+                .checker()
+                .arrears(&healthy, true)
+                .next()
+                .is_none()
+                && self.is_stable()
         })
         .await;
         let mut checker = self.group.checker();
         if has_settled {
             checker.journal.note("the group has settled");
         } else {
-            let arrears: Vec<_> = checker.arrears(&healthy).collect();
+            let arrears: Vec<_> = checker.arrears(&healthy, true).collect();
             let stuck = partitions().len() - healthy.len();
             checker.journal.violation(format_args!(
                 "not settled within {LIMIT:?}, beside {stuck} stuck partitions: {arrears:?}; stable: {}",

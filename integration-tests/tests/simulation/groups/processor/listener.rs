@@ -1,13 +1,12 @@
 //! The application's rebalance listener, which may be slow and may seek.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use consumer_app::{RebalanceContext, RebalanceListener, TopicPartition};
 use tokio::time::sleep;
 
 use super::member::Member;
-use super::{Trouble, millis};
+use super::{Phase, Trouble, millis};
 use crate::checker::processor::Ownership;
 use crate::groups::lock;
 
@@ -25,6 +24,13 @@ impl Listener {
         if self.0.is_slow() && self.0.plan.trouble > Trouble::None {
             let is_very_slow = self.0.plan.trouble == Trouble::Faults && fastrand::u8(..8) == 0;
             sleep(millis(0..if is_very_slow { 12_000 } else { 1_000 })).await;
+        }
+    }
+
+    /// A rebalance after the decision to stop has no part in that decision.
+    fn set_ends(&self, partitions: &[TopicPartition], is_owned: bool) {
+        if self.0.is_bounded && !self.0.is_stopping() {
+            lock(&self.0.checker).set_ends(&self.0.name, partitions, is_owned);
         }
     }
 
@@ -67,7 +73,7 @@ impl Listener {
             .note(format_args!("{name} has sought {partition}: {result:?}"));
         // The final commit of a shutdown may have preceded the seek.
         if let Ok(offset) = result
-            && !self.0.is_stopping.load(Ordering::Relaxed)
+            && !self.0.is_stopping()
             && let Some((_, log)) = checker.log(partition).filter(|(current, _)| *current == id)
         {
             log.sought(name, offset);
@@ -84,11 +90,12 @@ impl RebalanceListener for Listener {
             ..
         } = &*self.0;
         lock(checker).assigned(name, partitions);
+        self.set_ends(partitions, true);
         self.delay().await;
         let mut partitions = partitions.to_vec();
         partitions.sort_unstable();
         for partition in &partitions {
-            if plan.listeners_seek {
+            if plan.listeners_seek && self.0.phase != Phase::Flush {
                 self.seek(context, partition).await;
             }
             lock(checker).set_ownership(name, partition, Ownership::Reading);
@@ -97,11 +104,13 @@ impl RebalanceListener for Listener {
 
     async fn revoked(&self, _: &RebalanceContext, partitions: &[TopicPartition]) {
         lock(&self.0.checker).released(&self.0.name, "revoked", partitions);
+        self.set_ends(partitions, false);
         self.delay().await;
     }
 
     async fn lost(&self, _: &RebalanceContext, partitions: &[TopicPartition]) {
         lock(&self.0.checker).released(&self.0.name, "lost", partitions);
+        self.set_ends(partitions, false);
         self.delay().await;
     }
 }

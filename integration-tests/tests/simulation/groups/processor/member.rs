@@ -1,23 +1,26 @@
-//! A member that runs a processor. Its handlers take uneven time, fail, time out and produce dead letters.
+//! A member that runs a processor with the [controls](super::controls) of its seed.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::{Duration, UNIX_EPOCH};
 
-use consumer_app::processor::{BoxError, Delivery, Order, Outage, Permanent, ProcessorError};
-use consumer_app::{Error, GroupError, OffsetReset};
-use integration_tests::Call;
+use consumer_app::processor::{
+    ControlError, Delivery, Processor, ProcessorError, ProcessorHandle, Route,
+};
+use consumer_app::{ConsumerBuilder, Error, GroupError, OffsetReset};
 use tokio::time::sleep;
 
+use super::controls::{Entry, Limits, ROUTES};
+use super::handler::{HANDLER_TIMEOUT, handle};
+use super::letters::Table;
 use super::listener::Listener;
-use super::{DEAD_LETTERS, Dependency, Group, Plan, TOPICS, is_poison, millis, workload};
+use super::{DEAD_LETTERS, Dependency, Group, Phase, Plan, TOPICS, Trouble, millis};
 use crate::checker::Checker;
+use crate::checker::journal::now;
 use crate::checker::log::Reset;
 use crate::checker::processor::ProcessorChecker;
 use crate::groups::lock;
 use crate::groups::member::{State, connected};
-
-const HANDLER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The time that a shutdown may take beyond `drain_timeout`, according to the guide.
 const SHUTDOWN_MARGIN: Duration = Duration::from_secs(10);
@@ -31,19 +34,34 @@ const RESTART_DELAY: Duration = Duration::from_millis(100);
 pub(super) struct Member {
     pub(super) name: String,
     pub(super) plan: Plan,
+    pub(super) phase: Phase,
     pub(super) checker: Arc<Mutex<ProcessorChecker>>,
-    pub(super) is_stopping: AtomicBool,
-    dependency: Arc<Mutex<Dependency>>,
+    pub(super) dependency: Arc<Mutex<Dependency>>,
+    /// It runs `until_end`.
+    pub(super) is_bounded: bool,
+    handle: OnceLock<ProcessorHandle>,
+    is_signalled: AtomicBool,
     is_slow: bool,
 }
 
 impl Member {
+    pub(super) fn is_fast(&self) -> bool {
+        lock(&self.dependency).is_fast
+    }
+
     pub(super) fn is_slow(&self) -> bool {
-        self.is_slow && !lock(&self.dependency).is_fast
+        self.is_slow && !self.is_fast()
+    }
+
+    /// A control for an unknown route changes nothing, and its error shows whether the processor has decided to stop.
+    pub(super) fn is_stopping(&self) -> bool {
+        let probe = |handle: &ProcessorHandle| handle.route("none").resume();
+        self.is_signalled.load(Ordering::Relaxed)
+            || self.handle.get().map(probe) == Some(Err(ControlError::Stopped))
     }
 }
 
-/// Runs until the member must leave. Like a supervisor, it restarts a processor that an outage has stopped.
+/// Runs until the member must leave. Like a supervisor, it restarts a processor that an outage or its end has stopped.
 pub(super) async fn run(
     group: &Group,
     plan: Plan,
@@ -54,29 +72,38 @@ pub(super) async fn run(
     let is_running = || group.members.borrow().states[slot] == State::Running;
     let graceful = group.setup.is_graceful;
     while is_running() {
+        let phase = lock(dependency).phase;
+        // A job leaves the group and ignores later records, so none runs while the group must settle.
+        let is_passing_job = plan.controls.runs_jobs
+            && plan.trouble > Trouble::None
+            && !lock(dependency).is_fast
+            && fastrand::bool();
         let member = Arc::new(Member {
             name: name.to_owned(),
             plan,
+            phase,
             checker: Arc::clone(&group.checker),
-            is_stopping: AtomicBool::new(false),
             dependency: Arc::clone(dependency),
+            is_bounded: is_passing_job || phase == Phase::Job,
+            handle: OnceLock::new(),
+            is_signalled: AtomicBool::new(false),
             is_slow: fastrand::u8(..4) == 0,
         });
         // Large records fill all budgets but the default, and one of them can exceed the smallest.
         let memory = [1, 1, 2, 4, 8, 64][fastrand::usize(..6)] << 20;
-        let drain_timeout = if graceful {
+        let drain_timeout = if graceful || phase == Phase::Flush {
             3 * HANDLER_TIMEOUT
         } else {
             millis(0..1_500)
         };
         let signal = async {
-            while is_running() {
+            while is_running() && !(is_passing_job && member.is_fast()) {
                 sleep(Duration::from_millis(50)).await;
             }
-            member.is_stopping.store(true, Ordering::Relaxed);
+            member.is_signalled.store(true, Ordering::Relaxed);
         };
         let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
-        let processor = connected(group, slot, name)
+        let builder = connected(group, slot, name)
             .auto_offset_reset(match plan.reset {
                 Reset::Earliest => OffsetReset::Earliest,
                 Reset::Latest => OffsetReset::Latest,
@@ -84,20 +111,17 @@ pub(super) async fn run(
             .set("buffer.memory", &format!("{memory}"))
             // A classic group may learn of a recreated topic only from a periodic refresh.
             .set("metadata.max.age.ms", "30000")
-            .rebalance_listener(Listener(Arc::clone(&member)))
-            .processor(TOPICS.map(|(topic, _)| topic))
-            .local()
-            .order(plan.order)
-            .concurrency(fastrand::usize(4..32))
-            .handler_timeout(HANDLER_TIMEOUT)
-            .retry_backoff(millis(1..400), Duration::from_secs(1))
-            .commit_interval(millis(50..2_000))
+            .rebalance_listener(Listener(Arc::clone(&member)));
+        let limits = Limits::random(plan.controls, phase);
+        let processor = configure(builder, &member, &limits)
             .drain_timeout(drain_timeout)
-            .dead_letter_topic(DEAD_LETTERS)
             .shutdown_on(stopped);
+        let handle = member.handle.get_or_init(|| processor.handle());
+        lock(dependency).handle = Some(handle.clone());
+        group.checker().started(name, limits.rules(plan.controls));
         group.checker().journal.note(format_args!(
-            "{name} starts with {memory} bytes, slow: {}, {processor:?}",
-            member.is_slow
+            "{name} starts with {memory} bytes, slow: {}, {:?}, {processor:?}",
+            member.is_slow, limits.writes
         ));
         let deadline = async {
             signal.await;
@@ -108,24 +132,111 @@ pub(super) async fn run(
             drop(stop);
             sleep(drain_timeout + SHUTDOWN_MARGIN + TIMER_SLACK).await;
         };
-        let handler = Arc::clone(&member);
         let result = tokio::select! {
             biased;
-            result = processor.run(move |record| handle(Arc::clone(&handler), record)) => result,
+            // It is polled first, so that its first control precedes the start.
+            never = super::handle::operate(&member, handle) => match never {},
+            result = process(processor, &member, &limits) => result,
             () = deadline => return Err(format!("{name} missed its shutdown deadline").into()),
         };
-        if let Err(error) = result {
-            let line = format_args!("{name} stopped: {error}");
-            if !graceful && is_caused_by_outage(&error, !is_running()) {
-                group.checker().journal.note(line);
-            } else {
-                group.checker().journal.violation(line);
+        match result {
+            Ok(()) if member.is_signalled.load(Ordering::Relaxed) => {}
+            Ok(()) if member.is_bounded => group.checker().reached_ends(name),
+            Ok(()) => return Err(format!("{name} has returned without a signal").into()),
+            Err(error) => {
+                let line = format_args!("{name} stopped: {error}");
+                if !graceful && is_caused_by_outage(&error, !is_running() || is_passing_job) {
+                    group.checker().journal.note(line);
+                } else {
+                    group.checker().journal.violation(line);
+                }
             }
         }
         group.checker().ended(name, graceful);
         sleep(RESTART_DELAY).await;
+        if phase == Phase::Job {
+            break;
+        }
     }
     Ok(())
+}
+
+fn configure(builder: ConsumerBuilder, member: &Arc<Member>, limits: &Limits) -> Processor {
+    let controls = member.plan.controls;
+    let mut processor = match controls.entry {
+        Entry::Names | Entry::Sink => builder.processor(TOPICS.map(|(topic, _)| topic)),
+        Entry::Pattern => builder.processor_matching("[t-v]"),
+        Entry::Routes => add_routes(builder.router(), member, limits),
+    };
+    // A sink waits for the initial backoff between the halves of a write.
+    let backoff = millis(1..if controls.is_sink() { 50 } else { 400 });
+    processor = processor
+        .local()
+        .wall_clock(|| UNIX_EPOCH + now())
+        .order(controls.orders[0])
+        .handler_timeout(HANDLER_TIMEOUT)
+        .retry_backoff(backoff, Duration::from_secs(1))
+        .commit_interval(millis(50..2_000));
+    processor = match controls.has_table {
+        true => processor.dead_letter_sink(Table::of(member)),
+        false => processor.dead_letter_topic(DEAD_LETTERS[0]),
+    };
+    // One write at a time is a sink's default.
+    if let (calls @ 2.., _) = limits.routes[0] {
+        processor = processor.concurrency(calls);
+    }
+    if let Some(rate) = limits.rate {
+        processor = processor.rate_limit(rate.calls, rate.period);
+    }
+    if let Some(bytes) = limits.writes.and_then(|writes| writes.bytes) {
+        processor = processor.max_batch_bytes(bytes);
+    }
+    if let Some(duration) = controls.retry_for {
+        processor = processor.retry_for(duration);
+    }
+    if controls.has_breaker {
+        processor = processor.circuit_breaker();
+    }
+    if member.is_bounded {
+        processor = processor.until_end();
+    }
+    processor
+}
+
+/// The first route inherits its order, concurrency and dead-letter topic, and the second has its own.
+fn add_routes(mut processor: Processor, member: &Arc<Member>, limits: &Limits) -> Processor {
+    let handler = |route| {
+        let member = Arc::clone(member);
+        move |record: Delivery| handle(Arc::clone(&member), route, vec![record])
+    };
+    let mut second = Route::pattern(ROUTES[1], handler(1))
+        .order(member.plan.controls.orders[1])
+        .concurrency(limits.routes[1].0);
+    if !member.plan.controls.has_table {
+        second = second.dead_letter_topic(DEAD_LETTERS[1]);
+    }
+    let routes = [Route::topic(ROUTES[0], handler(0)), second];
+    for (route, (_, rate)) in routes.into_iter().zip(&limits.routes) {
+        processor = processor.route(match rate {
+            Some(rate) => route.rate_limit(rate.calls, rate.period),
+            None => route,
+        });
+    }
+    processor
+}
+
+async fn process(
+    processor: Processor<impl Future>,
+    member: &Arc<Member>,
+    limits: &Limits,
+) -> Result<(), ProcessorError> {
+    let (entry, member) = (member.plan.controls.entry, Arc::clone(member));
+    let call = move |records: Vec<Delivery>| handle(Arc::clone(&member), 0, records);
+    match (entry, limits.writes) {
+        (Entry::Routes, _) => processor.run_routes().await,
+        (_, Some(writes)) => processor.run_sink(writes.records, limits.wait, call).await,
+        (_, None) => processor.run(move |record| call(vec![record])).await,
+    }
 }
 
 /// Only a dead letter that times out, or the final commit of a leaving member, may fail.
@@ -141,54 +252,5 @@ fn is_caused_by_outage(error: &ProcessorError, is_leaving: bool) -> bool {
         }
         ProcessorError::Consumer(error) => is_leaving && error.is_retriable(),
         _ => false,
-    }
-}
-
-async fn handle(member: Arc<Member>, record: Delivery) -> Result<(), BoxError> {
-    let log = workload::number(record.headers(), workload::LOG_HEADER).ok_or("no log header")?;
-    let key = record.key_str()?.ok_or("no key")?.parse()?;
-    let order_key = match member.plan.order {
-        Order::Partition => 0,
-        Order::Unordered => record.offset(),
-        _ => key,
-    };
-    let call = lock(&member.checker).call_started(&member.name, log, record.offset(), order_key);
-    let _running = Running(&member.checker, call);
-    let (is_down, is_fast) = {
-        let dependency = lock(&member.dependency);
-        (
-            dependency.is_down(record.topic_partition(), key),
-            dependency.is_fast,
-        )
-    };
-    if is_down {
-        sleep(millis(0..40)).await;
-        return Err(Outage::new("the dependency is down").into());
-    }
-    let duration = match fastrand::u8(..100) {
-        _ if is_fast => millis(0..10),
-        0 if record.attempt() < 3 => std::future::pending().await,
-        1..5 if record.attempt() < 3 => {
-            sleep(millis(0..40)).await;
-            return Err("a transient failure".into());
-        }
-        5..8 => millis(100..940),
-        _ if member.is_slow() => millis(100..600),
-        _ => millis(0..40),
-    };
-    sleep(duration).await;
-    lock(&member.checker).call_finished(&member.name, call);
-    if is_poison(record.offset()) {
-        return Err(Permanent::new("poison").into());
-    }
-    Ok(())
-}
-
-/// Releases the key however the call ends.
-struct Running<'a>(&'a Mutex<ProcessorChecker>, Call);
-
-impl Drop for Running<'_> {
-    fn drop(&mut self) {
-        lock(self.0).key_order.aborted(self.1);
     }
 }
