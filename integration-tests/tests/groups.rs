@@ -21,6 +21,7 @@ mod groups {
     pub(crate) mod mixed;
     pub(crate) mod pattern;
     pub(crate) mod processor;
+    pub(crate) mod replays;
     pub(crate) mod restarts;
     pub(crate) mod resume;
     pub(crate) mod revoked;

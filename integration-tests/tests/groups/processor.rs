@@ -49,6 +49,22 @@ fn graceful_changes_repeat_nothing_with_the_consumer_protocol() -> Result<()> {
     graceful("processor-consumer", consumer())
 }
 
+#[test]
+fn a_sink_loses_and_reorders_nothing_with_the_classic_protocol() -> Result<()> {
+    sink("sink-classic", classic_with_short_sessions(COOPERATIVE))
+}
+
+#[test]
+fn a_sink_loses_and_reorders_nothing_with_the_consumer_protocol() -> Result<()> {
+    sink("sink-consumer", consumer())
+}
+
+/// Each replacement also revokes partitions from the sinks that remain.
+fn sink(name: &str, mut settings: Settings) -> Result<()> {
+    settings.push(("processor.sink", "true"));
+    killed(name, settings)
+}
+
 fn killed(name: &str, settings: Settings) -> Result<()> {
     let outcome = replace_members(&crashes::KAFKA, name, settings, Group::kill)?;
     ensure!(outcome.twice > 0, "no kill interrupted uncommitted work");

@@ -8,6 +8,7 @@
 //! every [`COMMIT`]. SIGTERM closes the consumer gracefully. `RUST_LOG` controls the log on stderr.
 //!
 //! With `processor.events=FILE` it runs a processor instead, prints each finished record, and appends its handler calls to that file.
+//! With `processor.sink=true` as well, that processor is a sink.
 //! With `share.events=FILE` it joins a share group; see [`share`].
 //! With `service.delay.ms=MILLISECONDS` it runs the processor of the README; see [`service`].
 
@@ -47,10 +48,12 @@ async fn main() -> Result<()> {
         .bootstrap_servers(servers)
         .group_id(group);
     let (mut events, mut share_events, mut delay) = (None, None, None);
+    let mut is_sink = false;
     for property in properties {
         let (key, value) = property.split_once('=').context("KEY=VALUE")?;
         match key {
             "processor.events" => events = Some(value),
+            "processor.sink" => is_sink = value.parse()?,
             "share.events" => share_events = Some(value),
             "service.delay.ms" => delay = Some(Duration::from_millis(value.parse()?)),
             _ => builder = builder.set(key, value),
@@ -72,7 +75,7 @@ async fn main() -> Result<()> {
         return service::run(builder, topic, delay, end.recv()).await;
     }
     if let Some(events) = events {
-        return processor::run(builder, topic, events, end.recv()).await;
+        return processor::run(builder, topic, events, is_sink, end.recv()).await;
     }
     let commits = setting("enable.auto.commit=") == Some("false");
     if commits {

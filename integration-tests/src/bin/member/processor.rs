@@ -1,4 +1,4 @@
-//! The member as a processor with uneven handler times and transient failures.
+//! The member as a processor or a sink, with uneven handler times and transient failures.
 
 use std::time::Duration;
 
@@ -13,27 +13,56 @@ pub(crate) async fn run(
     builder: ConsumerBuilder,
     topic: &str,
     path: &str,
+    is_sink: bool,
     shutdown: impl Future,
 ) -> Result<()> {
     let events = Events::open(path)?;
     let processor = builder
         .rebalance_listener(events.clone())
         .processor([topic])
-        .concurrency(64)
         .retry_backoff(Duration::from_millis(100), Duration::from_secs(1))
         .commit_interval(Duration::from_millis(200))
         .shutdown_on(shutdown);
+    if is_sink {
+        // The wait exceeds the commit interval, so most commits and kills happen while records are being collected.
+        let write = move |records| write(events.clone(), records);
+        return Ok(processor
+            .run_sink(1_000, Duration::from_millis(500), write)
+            .await?);
+    }
     Ok(processor
+        .concurrency(64)
         .run(move |record| handle(events.clone(), record))
         .await?)
 }
 
+fn subject(record: &Delivery) -> Result<String> {
+    let key = record.key_str()?.context("no key")?;
+    Ok(format!("{} {} {key}", record.partition(), record.offset()))
+}
+
+/// The records take effect at the end of the write. A kill can leave it incomplete.
+async fn write(events: Events, records: Vec<Delivery>) -> Result<()> {
+    sleep(Duration::from_millis(fastrand::u64(..100))).await;
+    if records.len() > 1 && fastrand::u8(..10) == 0 {
+        bail!("a transient failure");
+    }
+    for record in &records {
+        let subject = subject(record)?;
+        events.append("started", &subject);
+        events.append("finished", &subject);
+        println!(
+            "Partition:{}\tOffset:{}",
+            record.partition(),
+            record.offset()
+        );
+    }
+    Ok(())
+}
+
 async fn handle(events: Events, record: Delivery) -> Result<()> {
     let (partition, offset) = (record.partition(), record.offset());
-    let subject = format!(
-        "{partition} {offset} {}",
-        record.key_str()?.context("no key")?
-    );
+    let subject = subject(&record)?;
     events.append("started", &subject);
     let mut call = Running {
         events,
