@@ -88,6 +88,14 @@ async fn rebalance(shared: &Shared, event: &RebalanceEvent) {
             drain(shared, partitions, CANCEL_TIMEOUT.min(interval / 8)).await;
         }
     }
+    if let RebalanceEvent::Revoked(partitions) | RebalanceEvent::Lost(partitions) = event {
+        // The coordinator would remember these records, and take a later assignment's commit below them for a stale one.
+        for partition in partitions {
+            if let Some(state) = shared.consumer.ports.shared.owned(partition) {
+                state.abandon_uncommitted();
+            }
+        }
+    }
 }
 
 async fn take_over(shared: &Shared, partitions: &[TopicPartition], limit: Duration) {

@@ -34,3 +34,28 @@ fn records_at_one_offset_of_a_topic_and_its_successor_have_their_own_deadlines()
         assert_eq!(retried_for, [60, 60]);
     });
 }
+
+#[test]
+fn a_stuck_record_is_committed_after_a_reassignment_and_a_reset() {
+    run(async {
+        let broker = keyed(1, 10, 10);
+        let start = || {
+            let member = member(&broker).set("partition.assignment.strategy", "range");
+            Service::start(member.processor(["t"]), |record| {
+                down_if(record.offset() == 3)
+            })
+        };
+        let service = start();
+        until(|| committed(&broker, 0) == 3).await;
+        let other = start();
+        sleep(SECOND * 10).await;
+        other.stop().await;
+        sleep(SECOND * 10).await;
+
+        append(&broker, 0, 0..10, 1);
+        broker.delete_records("t", 0, 20).unwrap();
+        sleep(SECOND * 10).await;
+        service.stop().await;
+        assert_eq!(committed(&broker, 0), 3);
+    });
+}
