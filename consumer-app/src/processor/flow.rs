@@ -42,7 +42,7 @@ impl<S> Processor<S> {
         self
     }
 
-    /// Treats ordinary failures like an [`Outage`](super::Outage) once three different keys have failed without a later success. No
+    /// Treats ordinary failures like an [`Outage`](super::Outage) once three records have failed without a later success. No
     /// record then uses an attempt or is given up until a call succeeds. [`Permanent`](super::Permanent) errors are not affected.
     ///
     /// ```

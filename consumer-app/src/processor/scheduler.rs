@@ -30,7 +30,7 @@ use slab::Slab;
 
 use self::admission::Overdraft;
 pub(super) use self::admission::{Arrival, Oversized};
-pub(super) use self::breaker::{Blame, Subject};
+pub(super) use self::breaker::Blame;
 pub(super) use self::ends::Progress;
 use self::outage::Topic;
 use self::partition::{Partition, Turn};
@@ -385,6 +385,9 @@ impl<T> Scheduler<T> {
             }
         } else if matches!(outcome, Outcome::Succeeded | Outcome::GivenUp) {
             for mut job in batch.into_jobs() {
+                if outcome == Outcome::Succeeded {
+                    self.key_succeeded(id, &job);
+                }
                 self.partitions[id].finish(job.receipt, now);
                 self.remove(id, &mut job);
             }

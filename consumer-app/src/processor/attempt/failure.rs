@@ -1,7 +1,6 @@
 //! Decides what follows a failed call: a retry, a skip, a dead letter or a stop.
 
 use std::collections::BTreeMap;
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 
 use tracing::warn;
@@ -10,7 +9,7 @@ use super::Attempt;
 use crate::processor::dead_letter::{Destination, summary};
 use crate::processor::error::Mark;
 use crate::processor::outage_log::Line;
-use crate::processor::scheduler::{Blame, Outcome, Retry, Subject};
+use crate::processor::scheduler::{Blame, Outcome, Retry};
 use crate::processor::settings::LastResort;
 use crate::processor::shared::Finish;
 use crate::processor::sink::Named;
@@ -35,7 +34,7 @@ impl Attempt {
             }
         }
         let (mark, delay, error) = (failure.mark(), failure.delay(), summary(&failure));
-        let (subject, is_batch, now) = (self.subject(), self.len() > 1, actor_kit::now());
+        let (is_batch, now) = (self.len() > 1, actor_kit::now());
         let shared = Arc::clone(&self.shared);
         let (Some(work), received) = (&mut self.work, &self.first.received) else {
             return;
@@ -62,7 +61,7 @@ impl Attempt {
             let blame = match mark {
                 Some(Mark::Outage) => Blame::Outage,
                 Some(Mark::Permanent) => Blame::Record,
-                None => scheduler.blame(work, subject, is_last, now),
+                None => scheduler.blame(work, is_last, now),
             };
             if let (Some(Mark::Outage), Some(delay)) = (mark, delay) {
                 scheduler.hold(route, now + delay);
@@ -183,17 +182,6 @@ impl Attempt {
                 attempt.give_up(failure, &error);
             }
         }
-    }
-
-    fn subject(&self) -> Subject {
-        let (hasher, received) = (
-            BuildHasherDefault::<DefaultHasher>::new(),
-            &self.first.received,
-        );
-        Subject(match self.first.key() {
-            Some(key) => hasher.hash_one((&received.assignment.partition, key)),
-            None => hasher.hash_one((&received.assignment.partition, received.offset())),
-        })
     }
 
     fn log(&self, error: &str, action: &str) {

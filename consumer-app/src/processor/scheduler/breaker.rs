@@ -1,23 +1,28 @@
 //! Decides whether an ordinary failure is its record's fault, or part of an outage that the handler has not marked.
 //!
-//! The evidence is the order in which calls started. Failures on different keys with no later success open the breaker, and a later
-//! success closes it. A record that such a success has overtaken is *singled out*: the dependency worked while it failed. Its retries
-//! do not open the breaker, or the poison records that remain after a backlog would keep each other from becoming dead letters.
+//! The evidence is the order in which calls started. Failures of different records with no later success open the breaker, and a later
+//! success closes it. A record that such a success has overtaken is *singled out*: the dependency worked while it failed. Neither its
+//! retries nor the next records of its key open the breaker, or the poison records that remain after a backlog would keep each other
+//! from becoming dead letters.
 
+use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use super::work::Call;
 use super::{RouteId, Scheduler, Work};
+use crate::processor::queue::{Job, OrderKey};
 
-/// The failing keys that open the breaker. With default settings, they occur within one record's attempts even at one record per second.
-const KEYS: usize = 3;
+/// The failing records that open the breaker. With default settings, they occur within one record's attempts even at one record per
+/// second. Records of one key count too, or an outage would drain a topic with few keys into the dead-letter topic.
+const RECORDS: usize = 3;
+
+const MAX_SUSPECTS: usize = 64;
 
 /// If the breaker was open for this long, the failures until then single no record out.
 const LONG_OUTAGE: Duration = Duration::from_secs(10);
 
-/// Identifies a record's key, or the record itself if it has none.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::processor) struct Subject(pub(in crate::processor) u64);
+/// A partition and a key in it.
+type Key = (usize, OrderKey);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::processor) enum Blame {
@@ -31,8 +36,10 @@ pub(in crate::processor) enum Blame {
 /// All numbers are those of calls, which start at 1.
 #[derive(Debug, Default)]
 pub(super) struct Breaker {
-    /// The latest failure of each key that no success has followed; at most [`KEYS`].
-    run: Vec<(Subject, u64)>,
+    /// The sequence number and the latest failure of each record that no success has followed; at most [`RECORDS`].
+    run: Vec<(u64, u64)>,
+    /// The latest keys with a singled-out record and no success since.
+    suspects: VecDeque<Key>,
     opened_at: Option<Instant>,
     last_success: u64,
     /// The success that ended the latest long outage.
@@ -44,29 +51,29 @@ impl Breaker {
         self.opened_at.is_some()
     }
 
-    /// `first_failure` is the record's first failed call since the latest long outage.
-    fn failed(
-        &mut self,
-        subject: Subject,
-        call: u64,
-        first_failure: &mut u64,
-        now: Instant,
-    ) -> Blame {
+    fn failed<T>(&mut self, partition: usize, job: &mut Job<T>, call: u64, now: Instant) -> Blame {
         if call <= self.recovery {
             return Blame::Outage;
         }
-        if *first_failure <= self.recovery {
-            *first_failure = call;
+        if job.first_failure <= self.recovery {
+            job.first_failure = call;
         }
         if self.is_open() {
             return Blame::Outage;
         }
-        if *first_failure < self.last_success {
+        let key = job.key.map(|key| (partition, key));
+        if key.is_some_and(|key| self.suspects.contains(&key)) {
             return Blame::Record;
         }
-        self.run.retain(|(other, _)| *other != subject);
-        self.run.push((subject, call));
-        if self.run.len() < KEYS {
+        if job.first_failure < self.last_success {
+            self.suspects.truncate(MAX_SUSPECTS - 1);
+            key.into_iter()
+                .for_each(|key| self.suspects.push_front(key));
+            return Blame::Record;
+        }
+        self.run.retain(|(other, _)| *other != job.sequence);
+        self.run.push((job.sequence, call));
+        if self.run.len() < RECORDS {
             return Blame::Undecided;
         }
         self.opened_at = Some(now);
@@ -77,10 +84,11 @@ impl Breaker {
     fn succeeded(&mut self, call: u64, now: Instant) -> bool {
         self.last_success = self.last_success.max(call);
         self.run.retain(|(_, failure)| *failure > call);
-        let opened_at = self.opened_at.take_if(|_| self.run.len() < KEYS);
+        let opened_at = self.opened_at.take_if(|_| self.run.len() < RECORDS);
         let was_long = opened_at.is_some_and(|at| now >= at + LONG_OUTAGE);
         if was_long {
             self.recovery = call;
+            self.suspects.clear();
         }
         was_long
     }
@@ -91,7 +99,6 @@ impl<T> Scheduler<T> {
     pub(in crate::processor) fn blame(
         &mut self,
         work: &mut Work<T>,
-        subject: Subject,
         is_last: bool,
         now: Instant,
     ) -> Blame {
@@ -101,12 +108,7 @@ impl<T> Scheduler<T> {
         };
         // A batch is no evidence, because one record can make it fail.
         let blame = match work.call.records {
-            1 => breaker.failed(
-                subject,
-                work.call.number,
-                &mut work.first.first_failure,
-                now,
-            ),
+            1 => breaker.failed(work.owner.partition, &mut work.first, work.call.number, now),
             _ if breaker.is_open() => Blame::Outage,
             _ => Blame::Record,
         };
@@ -123,6 +125,14 @@ impl<T> Scheduler<T> {
             && breaker.succeeded(call.number, now)
         {
             self.retry_all(call.route);
+        }
+    }
+
+    pub(super) fn key_succeeded(&mut self, id: usize, job: &Job<T>) {
+        if let Some(breaker) = &mut self.routes[self.partitions[id].route.0].breaker {
+            breaker
+                .suspects
+                .retain(|(partition, key)| (*partition, Some(*key)) != (id, job.key));
         }
     }
 

@@ -149,3 +149,24 @@ fn failures_at_the_log_end_wait_for_a_success_unless_they_are_permanent() {
         assert_eq!(letters(&broker), 6);
     });
 }
+
+#[test]
+fn an_outage_over_one_or_two_keys_gives_up_at_most_two_records() {
+    for keys in [1, 2] {
+        run(async {
+            let broker = with_dead_letters(keyed(1, 20, keys));
+            let outage = Instant::now() + SECOND * 60..Instant::now() + SECOND * 60 + OUTAGE;
+            // Both keys have had a poison record before.
+            let service = Service::start(guarded(processor(&broker)), move |record| {
+                fail_if(outage.contains(&Instant::now()) || [2, 9].contains(&record.offset()))
+            });
+            sleep(SECOND * 60).await;
+            assert_eq!((committed(&broker, 0), letters(&broker)), (20, 2));
+            append(&broker, 0, (0..300).map(|offset| offset % keys), 1);
+            sleep(OUTAGE).await;
+            until(|| committed(&broker, 0) == 320).await;
+            assert!(letters(&broker) <= 2 + 2);
+            assert_eq!(letters(&broker) + service.journal.len() as i64, 320);
+        });
+    }
+}
