@@ -22,16 +22,20 @@ mod offset_for_leader_epoch;
 mod produce;
 mod share;
 mod sync_group;
+mod transactions;
+mod txn_offset_commit;
 mod versions;
 
 use std::time::Duration;
 
 use bytes::Bytes;
+use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::protocol::{Encodable, HeaderVersion, StrBytes};
 
 pub(crate) use delayed_group::DelayedGroup;
 pub(crate) use fetch::DelayedFetch;
+pub(crate) use produce::held_until;
 pub(crate) use share::fetch::DelayedShareFetch;
 pub(crate) use versions::Versions;
 
@@ -82,6 +86,21 @@ impl RequestContext {
     fn forced_at_top(&self) -> Option<&ForcedError> {
         self.errors.iter().find(|forced| forced.is_top_level())
     }
+
+    /// Applies a request whose only error code is at the top level, unless an injected error prevents that.
+    fn unless_forced<T>(
+        &self,
+        apply: impl FnOnce() -> Result<T, ResponseError>,
+    ) -> Result<T, ResponseError> {
+        let Some(forced) = self.forced_at_top() else {
+            return apply();
+        };
+        if forced.after_applying {
+            // The injected error replaces the result.
+            let _ = apply();
+        }
+        Err(forced.error)
+    }
 }
 
 /// The result of handling a request.
@@ -124,6 +143,21 @@ pub(crate) fn handle(
         Request::InitProducerId(request) => respond(
             context,
             &init_producer_id::handle(cluster, context, &request),
+        ),
+        Request::AddPartitionsToTxn(request) => respond(
+            context,
+            &transactions::add_partitions(cluster, context, &request),
+        ),
+        Request::AddOffsetsToTxn(request) => respond(
+            context,
+            &transactions::add_offsets(cluster, context, &request),
+        ),
+        Request::EndTxn(request) => {
+            respond(context, &transactions::end(cluster, context, &request))
+        }
+        Request::TxnOffsetCommit(request) => respond(
+            context,
+            &txn_offset_commit::handle(cluster, context, &request),
         ),
         Request::ListOffsets(request) => {
             respond(context, &list_offsets::handle(cluster, context, &request))

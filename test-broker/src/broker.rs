@@ -8,6 +8,7 @@ mod observe;
 mod partitions;
 mod share;
 mod topics;
+mod transactions;
 
 use std::net::SocketAddr;
 use std::sync::Arc;

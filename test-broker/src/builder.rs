@@ -13,7 +13,7 @@ use crate::cluster::NewTopic;
 use crate::error::Error;
 use crate::sasl::SaslSettings;
 use crate::session_cache::SessionCacheConfig;
-use crate::settings::{GroupSettings, NodeSettings, Settings};
+use crate::settings::{GroupSettings, NodeSettings, Settings, TransactionSettings};
 use crate::shared::Shared;
 use crate::topic_config::TopicConfig;
 
@@ -63,6 +63,11 @@ impl Default for Builder {
                     heartbeat_interval: Duration::from_secs(5),
                     offsets_retention: None,
                     max_commit_bytes: 1_048_588,
+                },
+                transactions: TransactionSettings {
+                    version: 2,
+                    marker_delay: Duration::from_millis(3),
+                    first_epoch: 0,
                 },
                 sasl: SaslSettings::default(),
                 #[cfg(feature = "tls")]
@@ -201,6 +206,44 @@ impl Builder {
         self
     }
 
+    /// The finalized feature `transaction.version` in ApiVersions, 0 to 2; 2 by default (KIP-890).
+    ///
+    /// As in Kafka, a request's version selects its protocol at every level. The level matters when the coordinator
+    /// aborts a transaction, on a timeout or for InitProducerId: below 2, the producer cannot resume with its id and
+    /// epoch afterwards, and gets PRODUCER_FENCED.
+    ///
+    /// ```
+    /// let before_kafka_4 = test_broker::TestBroker::builder().transaction_version(0);
+    /// ```
+    pub fn transaction_version(mut self, level: i16) -> Self {
+        self.settings.transactions.version = level;
+        self
+    }
+
+    /// The time from the end of a transaction to its markers; 3 ms by default. Meanwhile its records and offsets are
+    /// unstable, and the next transaction gets CONCURRENT_TRANSACTIONS. A Produce of version 12 or later first waits up
+    /// to 100 ms.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// let slow = test_broker::TestBroker::builder().transaction_marker_delay(Duration::from_secs(1));
+    /// ```
+    pub fn transaction_marker_delay(mut self, delay: Duration) -> Self {
+        self.settings.transactions.marker_delay = delay;
+        self
+    }
+
+    /// The first epoch of a new transactional id, 0 to 32,766; 0 by default. After epoch 32,766 the coordinator issues a
+    /// new producer id with epoch 0.
+    ///
+    /// ```
+    /// let about_to_overflow = test_broker::TestBroker::builder().first_producer_epoch(32_765);
+    /// ```
+    pub fn first_producer_epoch(mut self, epoch: i16) -> Self {
+        self.settings.transactions.first_epoch = epoch;
+        self
+    }
+
     /// `fetch.max.bytes` of the broker, which caps that of each request; 55 MiB by default.
     pub fn fetch_max_bytes(mut self, bytes: i32) -> Self {
         self.settings.fetch_max_bytes = bytes;
@@ -315,6 +358,25 @@ impl Builder {
                 "session_cache.shards",
                 shards.to_string(),
                 "it must be 1 to 1024",
+            );
+        }
+        let TransactionSettings {
+            version,
+            first_epoch,
+            ..
+        } = self.settings.transactions;
+        if !(0..=2).contains(&version) {
+            return setting(
+                "transaction_version",
+                version.to_string(),
+                "it must be 0 to 2",
+            );
+        }
+        if !(0..i16::MAX).contains(&first_epoch) {
+            return setting(
+                "first_producer_epoch",
+                first_epoch.to_string(),
+                "it must be 0 to 32766",
             );
         }
         for id in self.racks.keys().chain(self.advertised.keys()) {

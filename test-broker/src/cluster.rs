@@ -1,5 +1,6 @@
 //! The state of the whole cluster: nodes, topics, leaders. One lock guards it; every change is synchronous.
 
+mod markers;
 mod node;
 mod partition;
 mod purgatory;
@@ -23,6 +24,7 @@ use crate::request_log::RequestLog;
 use crate::sasl::Credentials;
 use crate::settings::Settings;
 use crate::share::Shares;
+use crate::transactions::Transactions;
 
 #[derive(Debug)]
 pub(crate) struct Cluster {
@@ -32,12 +34,12 @@ pub(crate) struct Cluster {
     pub(crate) topics: Topics,
     pub(crate) groups: Groups,
     pub(crate) shares: Shares,
+    pub(crate) transactions: Transactions,
     pub(crate) purgatory: Purgatory,
     pub(crate) faults: Faults,
     pub(crate) requests: RequestLog,
     pub(crate) credentials: Credentials,
     pub(crate) decoder: Decoder,
-    next_producer_id: i64,
     rng: Rng,
 }
 
@@ -57,20 +59,21 @@ impl Cluster {
             topics: Topics::default(),
             groups: Groups::new(&ids, settings.groups.clone(), rng.fork()),
             shares: Shares::default(),
+            transactions: Transactions::new(&ids, settings.transactions),
             purgatory: Purgatory::default(),
             faults: Faults::default(),
             requests: RequestLog::new(settings.request_log_capacity),
             credentials: Credentials::default(),
             decoder: Decoder::new(DecodeOptions::default()),
-            next_producer_id: 0,
             rng,
             settings,
         }
     }
 
-    /// Expires group members and record locks.
+    /// Expires group members, record locks and transactions.
     pub(crate) fn advance(&mut self, now: Duration) {
         self.groups.advance(now);
+        self.advance_transactions(now);
         self.shares.advance(&self.topics, now);
     }
 
@@ -91,12 +94,6 @@ impl Cluster {
 
     pub(crate) fn live_nodes(&self) -> impl Iterator<Item = &Node> {
         self.nodes.values().filter(|node| node.alive)
-    }
-
-    pub(crate) fn new_producer_id(&mut self) -> i64 {
-        let id = self.next_producer_id;
-        self.next_producer_id += 1;
-        id
     }
 
     pub(crate) fn new_topic_id(&mut self) -> Uuid {
@@ -131,8 +128,8 @@ impl Cluster {
         Some((partition, &mut self.decoder, id))
     }
 
-    /// Fails over a dead node. Its partitions move to another in-sync replica or become leaderless, and its groups move
-    /// to another node.
+    /// Fails over a dead node. Its partitions move to another in-sync replica or become leaderless, and its groups and
+    /// transactional ids move to another node.
     pub(crate) fn node_died(&mut self, id: i32, now: Duration) {
         let Some(node) = self.nodes.get_mut(&id) else {
             return;
@@ -141,6 +138,7 @@ impl Cluster {
         node.forget_sessions(&self.settings.session_cache, self.rng.fork());
         let live: Vec<i32> = self.live_nodes().map(|node| node.id).collect();
         self.groups.node_died(id, &live, now);
+        self.transactions.coordinators.node_died(id, &live);
         self.each_partition(|partition| partition.node_died(id, &live));
     }
 
@@ -149,6 +147,7 @@ impl Cluster {
         if let Some(node) = self.nodes.get_mut(&id) {
             node.alive = true;
             self.groups.node_returned(id, now);
+            self.transactions.coordinators.node_returned(id);
             self.each_partition(|partition| partition.node_returned(id));
         }
     }

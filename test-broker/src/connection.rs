@@ -131,6 +131,7 @@ where
         let own = if custom.as_ref().is_some_and(|custom| !custom.after_applying) {
             None
         } else {
+            self.dispatcher.wait_for_markers(&request, version).await;
             let context = RequestContext {
                 node: self.dispatcher.node,
                 connection: self.dispatcher.connection,

@@ -127,6 +127,18 @@ impl Dispatcher {
         self.shared.arrived.send_modify(|count| *count += 1);
     }
 
+    /// Holds back a Produce that must wait for the markers of the previous transaction.
+    pub(crate) async fn wait_for_markers(&self, request: &Request, version: i16) {
+        let Request::Produce(request) = request else {
+            return;
+        };
+        let until = api::held_until(&self.shared.cluster(), request, version, self.shared.now());
+        if let Some(until) = until {
+            sleep_until(self.shared.instant(until)).await;
+            self.thawed().await;
+        }
+    }
+
     /// Applies a request and waits for its response; `None` if it expects none.
     pub(crate) async fn apply(
         &self,
@@ -137,7 +149,12 @@ impl Dispatcher {
         let step = {
             let mut cluster = self.shared.cluster();
             cluster.groups.advance(context.now);
-            match api::handle(&mut cluster, client, context, request) {
+            cluster.advance_transactions(context.now);
+            let step = api::handle(&mut cluster, client, context, request);
+            if cluster.transactions.has_deadlines() {
+                self.shared.start_transaction_timer();
+            }
+            match step {
                 Step::Respond(response) => return Ok(Some(response)),
                 Step::NoResponse => return Ok(None),
                 Step::Close => return Err(Rejected::NoResponse),

@@ -84,7 +84,8 @@ impl Fault {
     }
 
     /// Delays the request or, with [`after_applying`](Self::after_applying), its response. Later requests on the connection wait
-    /// too.
+    /// too. A delayed request is applied even if the client has closed the connection meanwhile, like one that was held up in the
+    /// network.
     pub fn delay(delay: Duration) -> Self {
         Self::new(Action::Delay(delay))
     }
@@ -102,8 +103,9 @@ impl Fault {
     /// Returns an error code; use [`ResponseError::Unknown`] for unnamed codes.
     ///
     /// If restricted to a topic or partition, only that entry fails. Otherwise it sets the top-level error code where one exists
-    /// (Fetch v7+, ApiVersions, InitProducerId, Metadata v13+, the share APIs), or else that of every topic or partition. For a
-    /// partition of a ShareFetch it sets the fetch error; the acknowledgements are still applied.
+    /// (Fetch v7+, ApiVersions, InitProducerId, AddOffsetsToTxn, EndTxn, Metadata v13+, the share APIs), or else that of every
+    /// topic or partition. For a partition of a ShareFetch it sets the fetch error; the acknowledgements are still applied. For a
+    /// partition of an AddPartitionsToTxn, the others fail with OPERATION_NOT_ATTEMPTED.
     pub fn error(error: ResponseError) -> Self {
         Self::new(Action::Error(error))
     }

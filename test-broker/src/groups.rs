@@ -21,7 +21,7 @@ use tokio::sync::{Notify, watch};
 
 use classic::ClassicGroup;
 use consumer::{ConsumerGroup, HeartbeatFields};
-pub(crate) use coordinators::Coordinators;
+pub(crate) use coordinators::{Coordinators, partition_of};
 pub use describe::{GroupDescription, GroupMember, GroupProtocol, GroupState};
 use kafka_protocol::ResponseError;
 pub(crate) use offsets::{Committed, Offsets};
@@ -29,6 +29,7 @@ use share::ShareGroup;
 
 use crate::cluster::Topics;
 use crate::settings::GroupSettings;
+use crate::transactions::Outcome;
 
 /// All groups of the cluster. They belong to no node, because Kafka keeps them in a replicated topic.
 #[derive(Debug)]
@@ -351,10 +352,10 @@ impl Groups {
 
     fn reload(&mut self, partitions: &[usize], now: Duration) {
         let ids = self.by_id.keys();
-        let moved = ids.filter(|id| partitions.contains(&coordinators::partition_of(id)));
+        let moved = ids.filter(|id| partitions.contains(&partition_of(id)));
         let moved: Vec<Arc<str>> = moved.cloned().collect();
         for id in moved {
-            let is_active = self.coordinators.is_active(coordinators::partition_of(&id));
+            let is_active = self.coordinators.is_active(partition_of(&id));
             self.change(&id, |group| {
                 group.reload(now);
                 if !is_active {
@@ -378,15 +379,25 @@ impl Groups {
 
     /// Moves a group, and with it all groups of its partition of `__consumer_offsets`.
     pub(crate) fn move_coordinator(&mut self, group: &str, node: i32, now: Duration) {
-        let partition = coordinators::partition_of(group);
+        let partition = partition_of(group);
         self.coordinators.set_node(partition, node);
         self.reload(&[partition], now);
     }
 
     pub(crate) fn set_loading(&mut self, group: &str, loading: bool, now: Duration) {
-        let partition = coordinators::partition_of(group);
+        let partition = partition_of(group);
         self.coordinators.set_loading(partition, loading);
         self.reload(&[partition], now);
+    }
+
+    /// Applies a transaction's marker to the groups of a `__consumer_offsets` partition.
+    pub(crate) fn end_transaction(&mut self, partition: usize, producer_id: i64, outcome: Outcome) {
+        for (id, group) in &mut self.by_id {
+            if partition_of(id) == partition {
+                group.offsets.end_transaction(producer_id, outcome);
+            }
+        }
+        self.changes.send_modify(|count| *count += 1);
     }
 
     /// Removes all groups' committed offsets for a deleted topic.

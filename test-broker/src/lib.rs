@@ -28,8 +28,10 @@
 //! ```
 //!
 //! It serves producers, manually assigned consumers, and classic and KIP-848 groups, including Java and librdkafka clients.
-//! [`TestBroker::group`] and [`TestBroker::committed`] show members and commits. The transaction APIs are neither supported nor
-//! advertised, but [`TestBroker::append_raw`] can write transactional batches to a log.
+//! [`TestBroker::group`] and [`TestBroker::committed`] show members and commits.
+//!
+//! Transactional producers may use either protocol version (KIP-890); see [`TestBroker::transactions`] and
+//! [`Builder::transaction_version`]. [`TestBroker::append_raw`] writes transactional batches without a coordinator.
 //!
 //! For share groups (KIP-932), start at [`TestBroker::configure_share_group`].
 //!
@@ -59,7 +61,10 @@
 //! - Logs are in memory, without segments or automatic retention.
 //! - Timestamps far from the broker's time are accepted. A batch with out-of-order offsets is rejected; Kafka renumbers it.
 //! - CreateTopics returns only the configs that were set.
-//! - Committed offsets last as long as their topics, unless [`Builder::offsets_retention`] is set. There are no transactional commits.
+//! - Committed offsets last as long as their topics, unless [`Builder::offsets_retention`] is set.
+//! - A transaction is aborted exactly at its timeout; Kafka checks every 10 s. All its markers are written at one instant, even to
+//!   partitions without a leader. Transactional ids expire only through [`TestBroker::expire_transactional_id`].
+//! - Transactions have no admin APIs and no two-phase commit (KIP-939).
 //! - KIP-848 assignments and patterns are evaluated immediately. Kafka batches assignments for a second
 //!   (`group.consumer.assignment.interval.ms`) and refreshes patterns every ten minutes.
 //! - Patterns use the `regex` crate which, like Kafka's RE2J, has no look-around.
@@ -100,6 +105,7 @@ mod shared;
 #[cfg(feature = "tls")]
 pub mod tls;
 mod topic_config;
+mod transactions;
 mod wire;
 
 pub use broker::{CommittedOffset, PartitionOffsets, ShareProgress, ShareSession, TestBroker};
@@ -122,3 +128,4 @@ pub use share::{
     AcknowledgeType, AcknowledgementBatch, ShareAcquireMode, ShareGroupConfig, ShareOffsetReset,
     ShareRecord, ShareRecordState,
 };
+pub use transactions::{TransactionDescription, TransactionState};

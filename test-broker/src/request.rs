@@ -6,12 +6,13 @@ mod summary;
 
 use bytes::Bytes;
 use kafka_protocol::messages::{
-    ApiKey, ApiVersionsRequest, ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest,
-    CreateTopicsRequest, DeleteTopicsRequest, DescribeGroupsRequest, FetchRequest,
+    AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, ApiKey, ApiVersionsRequest,
+    ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, CreateTopicsRequest,
+    DeleteTopicsRequest, DescribeGroupsRequest, EndTxnRequest, FetchRequest,
     FindCoordinatorRequest, HeartbeatRequest, InitProducerIdRequest, JoinGroupRequest,
     LeaveGroupRequest, ListGroupsRequest, ListOffsetsRequest, MetadataRequest, OffsetCommitRequest,
     OffsetFetchRequest, OffsetForLeaderEpochRequest, ProduceRequest, SaslAuthenticateRequest,
-    SaslHandshakeRequest, ShareGroupHeartbeatRequest, SyncGroupRequest,
+    SaslHandshakeRequest, ShareGroupHeartbeatRequest, SyncGroupRequest, TxnOffsetCommitRequest,
 };
 use kafka_protocol::protocol::Decodable;
 
@@ -29,6 +30,10 @@ pub(crate) enum Request {
     CreateTopics(CreateTopicsRequest),
     DeleteTopics(DeleteTopicsRequest),
     InitProducerId(InitProducerIdRequest),
+    AddPartitionsToTxn(AddPartitionsToTxnRequest),
+    AddOffsetsToTxn(AddOffsetsToTxnRequest),
+    EndTxn(EndTxnRequest),
+    TxnOffsetCommit(TxnOffsetCommitRequest),
     Produce(ProduceRequest),
     Fetch(FetchRequest),
     ListOffsets(ListOffsetsRequest),
@@ -65,6 +70,10 @@ impl Request {
             ApiKey::CreateTopics => Self::CreateTopics(decoded(body, version)?),
             ApiKey::DeleteTopics => Self::DeleteTopics(decoded(body, version)?),
             ApiKey::InitProducerId => Self::InitProducerId(decoded(body, version)?),
+            ApiKey::AddPartitionsToTxn => Self::AddPartitionsToTxn(decoded(body, version)?),
+            ApiKey::AddOffsetsToTxn => Self::AddOffsetsToTxn(decoded(body, version)?),
+            ApiKey::EndTxn => Self::EndTxn(decoded(body, version)?),
+            ApiKey::TxnOffsetCommit => Self::TxnOffsetCommit(decoded(body, version)?),
             ApiKey::Produce => Self::Produce(decoded(body, version)?),
             ApiKey::Fetch => Self::Fetch(decoded(body, version)?),
             ApiKey::ListOffsets => Self::ListOffsets(decoded(body, version)?),
@@ -108,6 +117,8 @@ impl Request {
         match self {
             Self::ApiVersions(_)
             | Self::InitProducerId(_)
+            | Self::AddOffsetsToTxn(_)
+            | Self::EndTxn(_)
             | Self::FindCoordinator(_)
             | Self::ListGroups(_)
             | Self::DescribeGroups(_)
@@ -153,6 +164,13 @@ impl Request {
             Self::OffsetCommit(request) => request.topics.iter().any(|own| {
                 (own.name.as_str() == topic || Some(own.topic_id) == id)
                     && own.partitions.iter().any(|p| is(p.partition_index))
+            }),
+            Self::AddPartitionsToTxn(request) => request
+                .v3_and_below_topics
+                .iter()
+                .any(|own| own.name.as_str() == topic && own.partitions.iter().any(|own| is(*own))),
+            Self::TxnOffsetCommit(request) => request.topics.iter().any(|own| {
+                own.name.as_str() == topic && own.partitions.iter().any(|p| is(p.partition_index))
             }),
             // A null topic list requests all topics.
             Self::OffsetFetch(request) => {

@@ -84,7 +84,7 @@ pub enum RequestSummary {
     FindCoordinator {
         /// 0 group, 1 transaction, 2 share group.
         key_type: i8,
-        /// The requested groups.
+        /// The requested groups or transactional ids.
         keys: Vec<String>,
     },
     /// JoinGroup.
@@ -178,6 +178,72 @@ pub enum RequestSummary {
     },
     /// ShareFetch or ShareAcknowledge (KIP-932).
     Share(ShareSummary),
+    /// InitProducerId.
+    #[non_exhaustive]
+    InitProducerId {
+        /// `transactional.id`; `None` for a producer that is only idempotent.
+        transactional_id: Option<String>,
+        /// The current producer id; -1 for a new instance (KIP-360).
+        producer_id: i64,
+        /// The current producer epoch; -1 for a new instance.
+        producer_epoch: i16,
+        /// `transaction.timeout.ms`.
+        timeout_ms: i32,
+    },
+    /// AddPartitionsToTxn.
+    #[non_exhaustive]
+    AddPartitionsToTxn {
+        /// `transactional.id`.
+        transactional_id: String,
+        /// The producer id.
+        producer_id: i64,
+        /// The producer epoch.
+        producer_epoch: i16,
+        /// The partitions.
+        partitions: Vec<TopicPartition>,
+    },
+    /// AddOffsetsToTxn.
+    #[non_exhaustive]
+    AddOffsetsToTxn {
+        /// `transactional.id`.
+        transactional_id: String,
+        /// The producer id.
+        producer_id: i64,
+        /// The producer epoch.
+        producer_epoch: i16,
+        /// The group.
+        group: String,
+    },
+    /// TxnOffsetCommit.
+    #[non_exhaustive]
+    TxnOffsetCommit {
+        /// `transactional.id`.
+        transactional_id: String,
+        /// The producer id.
+        producer_id: i64,
+        /// The producer epoch.
+        producer_epoch: i16,
+        /// The group.
+        group: String,
+        /// The member id; empty for a non-member.
+        member: String,
+        /// Generation or member epoch; -1 for a non-member.
+        generation: i32,
+        /// The partitions and their offsets.
+        offsets: Vec<(TopicPartition, i64)>,
+    },
+    /// EndTxn.
+    #[non_exhaustive]
+    EndTxn {
+        /// `transactional.id`.
+        transactional_id: String,
+        /// The producer id.
+        producer_id: i64,
+        /// The producer epoch.
+        producer_epoch: i16,
+        /// Whether the transaction commits or aborts.
+        commit: bool,
+    },
     /// Another API.
     Other,
 }

@@ -31,6 +31,7 @@ pub(crate) struct Settings {
     pub(crate) rack_aware: bool,
     pub(crate) request_log_capacity: usize,
     pub(crate) groups: GroupSettings,
+    pub(crate) transactions: TransactionSettings,
     pub(crate) sasl: SaslSettings,
     /// The TLS configuration of all listeners.
     #[cfg(feature = "tls")]
@@ -52,6 +53,17 @@ pub(crate) struct GroupSettings {
     pub(crate) offsets_retention: Option<Duration>,
     /// `max.message.bytes` of `__consumer_offsets`.
     pub(crate) max_commit_bytes: usize,
+}
+
+/// The settings of the transaction coordinators.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct TransactionSettings {
+    /// The finalized level of the feature `transaction.version`.
+    pub(crate) version: i16,
+    /// The time from a transaction's outcome to its markers.
+    pub(crate) marker_delay: Duration,
+    /// The epoch of a new transactional id.
+    pub(crate) first_epoch: i16,
 }
 
 /// A node's advertised address and rack.

@@ -3,6 +3,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use tokio::sync::futures::OwnedNotified;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
@@ -39,6 +40,8 @@ pub(crate) struct Shared {
     /// The number of requests received by all nodes.
     pub(crate) arrived: watch::Sender<u64>,
     connections: Mutex<u64>,
+    /// The task that ends transactions on time. It belongs to no node, and starts with the first transaction.
+    transaction_timer: Mutex<JoinSet<()>>,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -63,6 +66,7 @@ impl Shared {
             started: Instant::now(),
             arrived: watch::Sender::new(0),
             connections: Mutex::new(0),
+            transaction_timer: Mutex::default(),
         })
     }
 
@@ -81,20 +85,43 @@ impl Shared {
     /// Waits for the earliest group deadline and fires the timers that are due. Returns early if that deadline changes.
     pub(crate) async fn fire_next_group_timers(&self) {
         let (first, changed) = self.cluster().groups.next();
+        if self.reaches(first, changed).await {
+            let now = self.now();
+            self.cluster().groups.advance(now);
+        }
+    }
+
+    /// Starts the transaction timer unless it runs. Markers must wake waiting fetches even if no request arrives.
+    pub(crate) fn start_transaction_timer(self: &Arc<Self>) {
+        let mut timer = lock(&self.transaction_timer);
+        if !timer.is_empty() {
+            return;
+        }
+        let shared = Arc::clone(self);
+        timer.spawn(async move {
+            loop {
+                let (first, changed) = shared.cluster().transactions.next();
+                if shared.reaches(first, changed).await {
+                    let now = shared.now();
+                    shared.cluster().advance_transactions(now);
+                }
+            }
+        });
+    }
+
+    /// Waits for a deadline. Returns `false` if it is `changed` first.
+    async fn reaches(&self, deadline: Option<Duration>, changed: OwnedNotified) -> bool {
         let happens = async {
-            match first {
-                Some(time) => sleep_until(self.instant(time)).await,
+            match deadline.and_then(|time| self.started.checked_add(time)) {
+                Some(instant) => sleep_until(instant).await,
                 None => std::future::pending().await,
             }
         };
         tokio::select! {
             // A random branch order would make seeded runs irreproducible.
             biased;
-            () = changed => {}
-            () = happens => {
-                let now = self.now();
-                self.cluster().groups.advance(now);
-            }
+            () = changed => false,
+            () = happens => true,
         }
     }
 
@@ -113,6 +140,7 @@ impl Shared {
         for node in self.nodes.values() {
             node.abort();
         }
+        lock(&self.transaction_timer).abort_all();
     }
 
     /// Aborts all tasks and waits until they have released their resources.
@@ -121,6 +149,8 @@ impl Shared {
             node.set_phase(Phase::Down);
             node.shutdown().await;
         }
+        let mut timer = std::mem::take(&mut *lock(&self.transaction_timer));
+        timer.shutdown().await;
     }
 }
 

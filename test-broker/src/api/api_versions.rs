@@ -1,9 +1,17 @@
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::api_versions_response::ApiVersion;
+use kafka_protocol::messages::api_versions_response::{
+    ApiVersion, FinalizedFeatureKey, SupportedFeatureKey,
+};
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse};
 
-use super::{RequestContext, Versions};
+use super::{RequestContext, Versions, text};
 use crate::cluster::Cluster;
+
+const TRANSACTION_VERSION: &str = "transaction.version";
+/// The first version that lists features (KIP-584).
+const FEATURES: i16 = 3;
+/// The first version in which a supported range may start at 0.
+const FEATURES_FROM_ZERO: i16 = 4;
 
 pub(super) fn handle(
     cluster: &Cluster,
@@ -22,11 +30,34 @@ pub(super) fn handle(
         return response.with_error_code(ResponseError::InvalidRequest.code());
     }
     let offered = cluster.settings.versions.offered();
-    response.with_api_keys(
+    let level = cluster.settings.transactions.version;
+    with_features(response, context.version, level).with_api_keys(
         offered
             .map(|(api, v)| entry(api, *v.start(), *v.end()))
             .collect(),
     )
+}
+
+/// Lists `transaction.version`. As in Kafka, level 0 is expressed by its absence.
+fn with_features(
+    mut response: ApiVersionsResponse,
+    version: i16,
+    level: i16,
+) -> ApiVersionsResponse {
+    if version < FEATURES || level == 0 {
+        return response;
+    }
+    if version >= FEATURES_FROM_ZERO {
+        let supported = SupportedFeatureKey::default().with_name(text(TRANSACTION_VERSION));
+        response.supported_features = vec![supported.with_max_version(2)];
+    }
+    let finalized = FinalizedFeatureKey::default()
+        .with_name(text(TRANSACTION_VERSION))
+        .with_min_version_level(level)
+        .with_max_version_level(level);
+    response
+        .with_finalized_features_epoch(0)
+        .with_finalized_features(vec![finalized])
 }
 
 /// The UNSUPPORTED_VERSION response. It lists only ApiVersions, so that the client can retry with a supported version.

@@ -5,6 +5,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::{RequestContext, text};
 use crate::cluster::Cluster;
+use crate::groups::Coordinators;
 
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
@@ -15,7 +16,7 @@ const TOPIC_ID_LENGTH: usize = 22;
 /// The first version that looks up several keys per request (KIP-699).
 const SEVERAL_KEYS: i16 = 4;
 
-/// Returns a group's coordinator. This broker has no transaction or share coordinators.
+/// Returns the coordinator of a group or a transactional id. This broker has no share coordinators.
 pub(super) fn handle(
     cluster: &Cluster,
     context: &RequestContext,
@@ -37,14 +38,15 @@ pub(super) fn handle(
 }
 
 fn find(cluster: &Cluster, context: &RequestContext, key_type: i8, key: &StrBytes) -> Coordinator {
+    let locate = |coordinators: &Coordinators| {
+        let node = coordinators.of(key.as_str());
+        let node = node.and_then(|node| cluster.nodes.get(&node));
+        node.ok_or(ResponseError::CoordinatorNotAvailable)
+    };
     let node = match (context.forced_at_top(), key_type) {
         (Some(forced), _) => Err(forced.error),
-        (None, GROUP) => {
-            let node = cluster.groups.coordinators.of(key.as_str());
-            let node = node.and_then(|node| cluster.nodes.get(&node));
-            node.ok_or(ResponseError::CoordinatorNotAvailable)
-        }
-        (None, TRANSACTION) => Err(ResponseError::CoordinatorNotAvailable),
+        (None, GROUP) => locate(&cluster.groups.coordinators),
+        (None, TRANSACTION) => locate(&cluster.transactions.coordinators),
         (None, SHARE) if context.version >= SHARE_SINCE && is_share_key(key) => {
             Err(ResponseError::CoordinatorNotAvailable)
         }

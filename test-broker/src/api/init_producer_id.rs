@@ -2,40 +2,49 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProducerId};
 
 use super::RequestContext;
+use super::transactions::error_code;
 use crate::cluster::Cluster;
+use crate::transactions::Producer;
 
-/// Allocates an idempotent producer's id (KIP-98). A transactional id fails, because no node is a transaction
-/// coordinator.
+/// The first version that knows PRODUCER_FENCED (KIP-588).
+const PRODUCER_FENCED: i16 = 4;
+
+/// Allocates an idempotent producer's id, or the next epoch of a transactional id (KIP-98).
 pub(super) fn handle(
     cluster: &mut Cluster,
     context: &RequestContext,
     request: &InitProducerIdRequest,
 ) -> InitProducerIdResponse {
-    let reject = |error: ResponseError| {
-        InitProducerIdResponse::default()
-            .with_throttle_time_ms(context.throttle_ms)
-            .with_error_code(error.code())
+    let response = InitProducerIdResponse::default().with_throttle_time_ms(context.throttle_ms);
+    match context.unless_forced(|| init(cluster, context, request)) {
+        Ok(producer) => response
+            .with_producer_id(ProducerId(producer.id))
+            .with_producer_epoch(producer.epoch),
+        Err(error) => response
+            .with_error_code(error_code(error, context.version >= PRODUCER_FENCED))
             .with_producer_id(ProducerId(-1))
-            .with_producer_epoch(-1)
+            .with_producer_epoch(-1),
+    }
+}
+
+fn init(
+    cluster: &mut Cluster,
+    context: &RequestContext,
+    request: &InitProducerIdRequest,
+) -> Result<Producer, ResponseError> {
+    // A producer that resumes must send both its id and epoch (KIP-360).
+    let current = match (request.producer_id.0, request.producer_epoch) {
+        (-1, -1) => None,
+        (-1, _) | (_, -1) => return Err(ResponseError::InvalidRequest),
+        (id, epoch) => Some(Producer { id, epoch }),
     };
-    if let Some(forced) = context.forced_at_top() {
-        if forced.after_applying {
-            cluster.new_producer_id();
-        }
-        return reject(forced.error);
+    let (transactions, timeout_ms) = (&mut cluster.transactions, request.transaction_timeout_ms);
+    match &request.transactional_id {
+        Some(id) => transactions.init(context.node, id, current, timeout_ms, context.now),
+        // Without a transactional id, even a producer that resumes gets a new id.
+        None => Ok(Producer {
+            id: transactions.producer_ids.allocate(),
+            epoch: 0,
+        }),
     }
-    match request.transactional_id.as_ref().map(|id| id.as_str()) {
-        None => {}
-        Some("") => return reject(ResponseError::InvalidRequest),
-        Some(_) => return reject(ResponseError::NotCoordinator),
-    }
-    // A producer that resumes must send both its id and epoch (KIP-360). Without a transactional id it still gets a new
-    // id.
-    if (request.producer_id.0 == -1) != (request.producer_epoch == -1) {
-        return reject(ResponseError::InvalidRequest);
-    }
-    InitProducerIdResponse::default()
-        .with_throttle_time_ms(context.throttle_ms)
-        .with_producer_id(ProducerId(cluster.new_producer_id()))
-        .with_producer_epoch(0)
 }

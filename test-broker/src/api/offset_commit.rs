@@ -16,7 +16,7 @@ use crate::groups::classic::Caller;
 use crate::request::COMMIT_BY_TOPIC_ID;
 
 /// `offset.metadata.max.bytes`.
-const MAX_METADATA: usize = 4096;
+pub(super) const MAX_METADATA: usize = 4096;
 /// The first version in which members of KIP-848 groups may commit.
 const MEMBER_EPOCHS: i16 = 9;
 /// The first version that reports an unknown group as GROUP_ID_NOT_FOUND.
@@ -81,13 +81,12 @@ fn resolve(
     cluster.topics.name_of(topic.topic_id).map(Arc::clone)
 }
 
-/// Kafka appends a commit as one record batch. Version 4.4 rejects an oversized one with UNKNOWN_SERVER_ERROR.
 fn check_size(
     cluster: &Cluster,
     context: &RequestContext,
     request: &OffsetCommitRequest,
 ) -> Result<(), ResponseError> {
-    let mut size = BATCH_OVERHEAD;
+    let mut stored = Vec::new();
     for topic in &request.topics {
         let Some(name) = resolve(cluster, context, topic) else {
             continue;
@@ -98,11 +97,21 @@ fn check_size(
                 .as_ref()
                 .map_or(0, |metadata| metadata.len())
         });
-        size += lengths
-            .filter(|length| *length <= MAX_METADATA)
-            .map(|length| RECORD_OVERHEAD + request.group_id.len() + name.len() + length)
-            .sum::<usize>();
+        let fitting = lengths.filter(|length| *length <= MAX_METADATA);
+        stored.extend(fitting.map(|length| name.len() + length));
     }
+    check_batch_size(cluster, &request.group_id, stored.into_iter())
+}
+
+/// Kafka appends a commit as one record batch. Version 4.4 rejects an oversized one with UNKNOWN_SERVER_ERROR. Each of
+/// `lengths` is the length of an offset's topic name and metadata.
+pub(super) fn check_batch_size(
+    cluster: &Cluster,
+    group: &str,
+    lengths: impl Iterator<Item = usize>,
+) -> Result<(), ResponseError> {
+    let records = lengths.map(|length| RECORD_OVERHEAD + group.len() + length);
+    let size = BATCH_OVERHEAD + records.sum::<usize>();
     if size > cluster.groups.settings.max_commit_bytes {
         return Err(ResponseError::UnknownServerError);
     }

@@ -8,7 +8,6 @@ use kafka_protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
 
 use super::{RequestContext, text};
 use crate::cluster::Cluster;
-use crate::fault::ForcedError;
 use crate::groups::{Committed, Offsets};
 
 /// The first version with a top-level error code.
@@ -20,6 +19,8 @@ const SEVERAL_GROUPS: i16 = 8;
 struct GroupQuery<'a> {
     group: &'a str,
     topics: Option<Vec<(&'a str, &'a [i32])>>,
+    /// Whether a pending transactional commit is an error (KIP-447).
+    require_stable: bool,
 }
 
 /// The result for one partition.
@@ -40,7 +41,8 @@ pub(super) fn handle(
     let response = OffsetFetchResponse::default().with_throttle_time_ms(context.throttle_ms);
     if context.version >= SEVERAL_GROUPS {
         let groups = request.groups.iter();
-        let groups = groups.map(|group| one_of_several(cluster, context, group));
+        let groups =
+            groups.map(|group| one_of_several(cluster, context, group, request.require_stable));
         return response.with_groups(groups.collect());
     }
     let topics = request.topics.as_ref().map(|topics| {
@@ -51,6 +53,7 @@ pub(super) fn handle(
     let query = GroupQuery {
         group: request.group_id.as_str(),
         topics,
+        require_stable: request.require_stable,
     };
     let (found, error) = match find(cluster, context, &query, || Ok(())) {
         Ok(found) => (found, None),
@@ -81,6 +84,7 @@ fn one_of_several(
     cluster: &Cluster,
     context: &RequestContext,
     group: &OffsetFetchRequestGroup,
+    require_stable: bool,
 ) -> OffsetFetchResponseGroup {
     let topics = group.topics.as_ref().map(|topics| {
         let named = topics.iter();
@@ -90,6 +94,7 @@ fn one_of_several(
     let query = GroupQuery {
         group: group.group_id.as_str(),
         topics,
+        require_stable,
     };
     let response = OffsetFetchResponseGroup::default().with_group_id(group.group_id.clone());
     let check_member = || {
@@ -135,15 +140,22 @@ fn find(
     coordinators.check(query.group, context.node)?;
     check_member()?;
     let offsets = cluster.groups.get(query.group).map(|group| &group.offsets);
-    let forced = |topic: &str, partition| context.forced_at(topic, partition);
+    let error = |topic: &str, partition| {
+        let is_unstable = query.require_stable
+            && offsets.is_some_and(|offsets| offsets.is_pending(topic, partition));
+        let forced = context
+            .forced_at(topic, partition)
+            .map(|forced| forced.error);
+        forced.or(is_unstable.then_some(ResponseError::UnstableOffsetCommit))
+    };
     Ok(match (&query.topics, offsets) {
         (None, None) => Vec::new(),
-        (None, Some(offsets)) => all(offsets, forced),
+        (None, Some(offsets)) => all(offsets, error),
         (Some(topics), offsets) => {
             let topics = topics.iter().map(|(topic, partitions)| {
                 let found = partitions.iter().map(|partition| {
                     let committed = offsets.and_then(|offsets| offsets.get(topic, *partition));
-                    Found::new(*partition, committed, forced(topic, *partition))
+                    Found::new(*partition, committed, error(topic, *partition))
                 });
                 ((*topic).to_owned(), found.collect())
             });
@@ -152,13 +164,10 @@ fn find(
     })
 }
 
-fn all<'a>(
-    offsets: &Offsets,
-    forced: impl Fn(&str, i32) -> Option<&'a ForcedError>,
-) -> Vec<FoundTopic> {
+fn all(offsets: &Offsets, error: impl Fn(&str, i32) -> Option<ResponseError>) -> Vec<FoundTopic> {
     let topics = offsets.topics().map(|(topic, partitions)| {
         let found = partitions.map(|(partition, committed)| {
-            Found::new(partition, Some(committed), forced(topic, partition))
+            Found::new(partition, Some(committed), error(topic, partition))
         });
         (topic.to_owned(), found.collect())
     });
@@ -180,8 +189,7 @@ impl GroupQuery<'_> {
 }
 
 impl Found {
-    fn new(partition: i32, committed: Option<&Committed>, forced: Option<&ForcedError>) -> Self {
-        let error = forced.map(|forced| forced.error);
+    fn new(partition: i32, committed: Option<&Committed>, error: Option<ResponseError>) -> Self {
         Self {
             partition,
             committed: committed.filter(|_| error.is_none()).cloned(),

@@ -1,4 +1,5 @@
 use std::collections::{BTreeSet, HashMap};
+use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
@@ -7,10 +8,12 @@ use kafka_protocol::messages::produce_response::{
     LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse, TopicProduceResponse,
 };
 use kafka_protocol::messages::{BrokerId, ProduceRequest, ProduceResponse};
+use record_batch::BatchHeader;
 
 use super::{RequestContext, text};
 use crate::cluster::Cluster;
 use crate::log::{AppendError, ProduceLimits, is_transactional, is_zstd};
+use crate::transactions::{Participant, Producer, Protocol};
 
 /// The first version that reports the current leader along with a leadership error (KIP-951).
 const LEADER_HINTS: i16 = 10;
@@ -18,6 +21,28 @@ const LEADER_HINTS: i16 = 10;
 const ERROR_MESSAGES: i16 = 8;
 /// The first version that allows zstd (KIP-110).
 const ZSTD: i16 = 7;
+/// The first version that knows TRANSACTION_ABORTABLE.
+const ABORTABLE: i16 = 11;
+/// The first version that adds its partitions to the transaction (KIP-890).
+const TRANSACTIONS_V2: i16 = 12;
+/// `add.partitions.to.txn.retry.backoff.max.ms`.
+const MAX_HOLD: Duration = Duration::from_millis(100);
+
+/// Until when a leader holds this request back. In transaction version 2 it waits briefly for the markers of the previous
+/// transaction, which spares the client a CONCURRENT_TRANSACTIONS.
+pub(crate) fn held_until(
+    cluster: &Cluster,
+    request: &ProduceRequest,
+    version: i16,
+    now: Duration,
+) -> Option<Duration> {
+    let id = request
+        .transactional_id
+        .as_ref()
+        .filter(|_| version >= TRANSACTIONS_V2)?;
+    let due = cluster.transactions.get(id)?.markers_due()?;
+    Some(due.min(now + MAX_HOLD))
+}
 
 /// Appends batches. Replication is instant, so `acks=1` and `acks=all` behave alike.
 pub(super) fn handle(
@@ -27,6 +52,10 @@ pub(super) fn handle(
 ) -> ProduceResponse {
     // Transactional records require a transactional id.
     let unauthorized = request.transactional_id.is_none() && has_transactional_records(request);
+    let id = request
+        .transactional_id
+        .as_ref()
+        .map_or("", |id| id.as_str());
     let mut leaders = BTreeSet::new();
     let topics = merged(&request.topic_data);
     let mut responses = Vec::with_capacity(topics.len());
@@ -36,7 +65,7 @@ pub(super) fn handle(
                 fail_all(topic, ResponseError::InvalidRequiredAcks)
             }
             _ if unauthorized => fail_all(topic, ResponseError::TransactionalIdAuthorizationFailed),
-            Some(name) => append_all(cluster, context, &name, topic, &mut leaders),
+            Some(name) => append_all(cluster, context, id, &name, topic, &mut leaders),
             None => fail_all(topic, ResponseError::UnknownTopicId),
         };
         responses.push(
@@ -122,6 +151,7 @@ fn fail_all(topic: &TopicProduceData, error: ResponseError) -> Vec<PartitionProd
 fn append_all(
     cluster: &mut Cluster,
     context: &RequestContext,
+    transactional_id: &str,
     name: &str,
     topic: &TopicProduceData,
     leaders: &mut BTreeSet<i32>,
@@ -134,7 +164,14 @@ fn append_all(
             continue;
         }
         let records = data.records.clone().unwrap_or_default();
-        let appended = append(cluster, context, name, data.index, &records);
+        let appended = append(
+            cluster,
+            context,
+            transactional_id,
+            name,
+            data.index,
+            &records,
+        );
         let response = match forced {
             Some(forced) => failed(data.index, forced.error),
             None => appended,
@@ -150,6 +187,7 @@ fn append_all(
 fn append(
     cluster: &mut Cluster,
     context: &RequestContext,
+    transactional_id: &str,
     name: &str,
     index: i32,
     records: &Bytes,
@@ -163,7 +201,8 @@ fn append(
         max_message_bytes: topic.config.max_message_bytes,
         log_append_time: topic.config.log_append_time.then_some(now),
     };
-    let Some((partition, decoder, id)) = cluster.partition_mut(name, index) else {
+    let id = (topic.id, index);
+    let Some(partition) = topic.partition(index) else {
         return unknown;
     };
     if let Err(error) = partition.check_access(context.node, -1, true) {
@@ -191,10 +230,37 @@ fn append(
     if context.version < ZSTD && is_zstd(records) {
         return reject(AppendError::Zstd);
     }
+    let protocol = Protocol::of(context.version, TRANSACTIONS_V2);
+    let header = BatchHeader::parse(records).ok();
+    // Only a transaction's first write to a partition is verified, so a late one can join the next transaction.
+    if let Some(header) = header
+        .filter(|header| header.is_transactional() && !partition.log.continues_transaction(header))
+    {
+        let producer = Producer {
+            id: header.producer_id().unwrap_or(-1),
+            epoch: header.producer_epoch(),
+        };
+        let admitted = match partition.log.is_fenced(&header) {
+            true => Err(ResponseError::InvalidProducerEpoch),
+            false => cluster.transactions.admit_write(
+                transactional_id,
+                producer,
+                Participant::Log(id),
+                protocol,
+                context.now,
+            ),
+        };
+        if let Err(error) = admitted {
+            return unverified(index, error, context.version);
+        }
+    }
+    let Some((partition, decoder, _)) = cluster.partition_mut(name, index) else {
+        return unknown;
+    };
     let epoch = partition.leader_epoch;
     let appended = partition
         .log
-        .append_produced(records, epoch, limits, decoder);
+        .append_verified(records, epoch, limits, Some(protocol), decoder);
     let appended = match appended {
         Ok(appended) => appended,
         Err(error) => return reject(error),
@@ -209,6 +275,22 @@ fn append(
         .with_base_offset(appended.base_offset)
         .with_log_append_time_ms(log_append_time.unwrap_or(-1))
         .with_log_start_offset(log_start_offset)
+}
+
+/// Translates the coordinator's error into one that a client of this version handles.
+fn unverified(index: i32, error: ResponseError, version: i16) -> PartitionProduceResponse {
+    let (error, message) = match error {
+        ResponseError::TransactionAbortable if version < ABORTABLE => (
+            ResponseError::InvalidTxnState,
+            "the partition was not added to the transaction",
+        ),
+        ResponseError::ConcurrentTransactions if version < TRANSACTIONS_V2 => (
+            ResponseError::NotEnoughReplicas,
+            "the previous transaction is not complete",
+        ),
+        error => return failed(index, error),
+    };
+    failed(index, error).with_error_message((version >= ERROR_MESSAGES).then(|| text(message)))
 }
 
 fn endpoints(cluster: &Cluster, leaders: &BTreeSet<i32>) -> Vec<NodeEndpoint> {

@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 use kafka_protocol::messages::ApiKey;
 
 /// The APIs that are served, with the versions of Apache Kafka 4.4 that the broker can decode.
-const SERVED: [(ApiKey, RangeInclusive<i16>); 25] = [
+const SERVED: [(ApiKey, RangeInclusive<i16>); 29] = [
     (ApiKey::Produce, 3..=13),
     (ApiKey::Fetch, 4..=18),
     (ApiKey::ListOffsets, 1..=10),
@@ -28,6 +28,10 @@ const SERVED: [(ApiKey, RangeInclusive<i16>); 25] = [
     (ApiKey::CreateTopics, 2..=7),
     (ApiKey::DeleteTopics, 1..=6),
     (ApiKey::InitProducerId, 0..=5),
+    (ApiKey::AddPartitionsToTxn, 0..=3),
+    (ApiKey::AddOffsetsToTxn, 0..=4),
+    (ApiKey::EndTxn, 0..=5),
+    (ApiKey::TxnOffsetCommit, 0..=5),
     (ApiKey::OffsetForLeaderEpoch, 2..=4),
     (ApiKey::SaslAuthenticate, 0..=2),
 ];

@@ -215,7 +215,7 @@ impl TestBroker {
         cluster.groups.expel(group, member_id, now)
     }
 
-    /// The cluster, after expired members and record locks are removed.
+    /// The cluster, after all timers that are due have fired.
     pub(super) fn current_cluster(&self) -> MutexGuard<'_, Cluster> {
         let now = self.shared().now();
         let mut cluster = self.shared().cluster();

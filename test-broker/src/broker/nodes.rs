@@ -5,7 +5,8 @@ use crate::shared::Phase;
 
 impl TestBroker {
     /// Kills a node, dropping its listeners, connections and sessions. Partitions that it led get a new epoch and move to
-    /// an in-sync replica, or have no leader. Its groups move to another node. Does nothing if the node is down.
+    /// an in-sync replica, or have no leader. Its groups and transactional ids move to another node.
+    /// Does nothing if the node is down.
     ///
     /// # Errors
     /// [`Error::UnknownNode`].

@@ -42,6 +42,13 @@ pub(crate) struct Caller<'a> {
     pub(crate) generation: i32,
 }
 
+impl Caller<'_> {
+    /// Whether the request names no member, as with manual assignment.
+    pub(crate) fn is_anonymous(self) -> bool {
+        self.generation < 0 && self.member.is_empty() && self.instance.is_none()
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Timer {
     Join,
@@ -186,9 +193,7 @@ impl ClassicGroup {
         if caller.generation < 0 && self.state == State::Empty {
             return Ok(());
         }
-        let is_simple =
-            caller.generation < 0 && caller.member.is_empty() && caller.instance.is_none();
-        match is_simple {
+        match caller.is_anonymous() {
             false => self.check_caller(caller)?,
             true if self.state != State::Empty => return Err(ResponseError::UnknownMemberId),
             true => {}
@@ -198,6 +203,17 @@ impl ClassicGroup {
         }
         self.keep_alive(caller.member, now);
         Ok(())
+    }
+
+    /// Checks that a member may commit offsets in a transaction, which does not keep its session alive.
+    pub(crate) fn check_transactional_commit(
+        &self,
+        caller: Caller<'_>,
+    ) -> Result<(), ResponseError> {
+        match self.state {
+            State::Empty if caller.generation < 0 => Ok(()),
+            _ => self.check_caller(caller),
+        }
     }
 
     /// Restarts a member's session timer.

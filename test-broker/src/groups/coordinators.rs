@@ -4,7 +4,8 @@ use kafka_protocol::ResponseError;
 /// leader coordinates its groups.
 const PARTITIONS: usize = 50;
 
-/// The mapping from groups to their coordinator nodes.
+/// The mapping from groups to their coordinator nodes. Transactional ids have their own instance, because Kafka spreads
+/// them over `__transaction_state` in the same way.
 #[derive(Debug)]
 pub(crate) struct Coordinators {
     partitions: Vec<Placement>,
@@ -18,7 +19,7 @@ struct Placement {
 }
 
 impl Coordinators {
-    pub(super) fn new(nodes: &[i32]) -> Self {
+    pub(crate) fn new(nodes: &[i32]) -> Self {
         let nodes = nodes.iter().copied().map(Some);
         let nodes = nodes.cycle().chain([None]).take(PARTITIONS);
         let placed = nodes.map(|node| Placement {
@@ -51,7 +52,7 @@ impl Coordinators {
     }
 
     /// Moves a `__consumer_offsets` partition, with all its groups, to `node`.
-    pub(super) fn set_node(&mut self, partition: usize, node: i32) {
+    pub(crate) fn set_node(&mut self, partition: usize, node: i32) {
         if let Some(place) = self.partitions.get_mut(partition) {
             place.node = Some(node);
             place.loading = false;
@@ -72,7 +73,7 @@ impl Coordinators {
 
     /// Moves a dead node's `__consumer_offsets` partitions to the next live node and returns them. `live` must be
     /// sorted.
-    pub(super) fn node_died(&mut self, node: i32, live: &[i32]) -> Vec<usize> {
+    pub(crate) fn node_died(&mut self, node: i32, live: &[i32]) -> Vec<usize> {
         let mut moved = Vec::new();
         for (index, place) in self.partitions.iter_mut().enumerate() {
             if place.node == Some(node) {
@@ -86,7 +87,7 @@ impl Coordinators {
     }
 
     /// Moves the `__consumer_offsets` partitions without a coordinator to `node` and returns them.
-    pub(super) fn node_returned(&mut self, node: i32) -> Vec<usize> {
+    pub(crate) fn node_returned(&mut self, node: i32) -> Vec<usize> {
         let mut moved = Vec::new();
         for (index, place) in self.partitions.iter_mut().enumerate() {
             if place.node.is_none() {
@@ -99,7 +100,7 @@ impl Coordinators {
 }
 
 /// The `__consumer_offsets` partition that stores a group.
-pub(super) fn partition_of(group: &str) -> usize {
+pub(crate) fn partition_of(group: &str) -> usize {
     (java_hash(group) & 0x7fff_ffff) as usize % PARTITIONS
 }
 

@@ -6,6 +6,7 @@ use record_batch::{
 };
 
 use super::{AbortedRange, AbortedTransaction, PartitionLog, StoredBatch};
+use crate::transactions::Protocol;
 
 /// The topic settings that apply to produced batches.
 #[derive(Clone, Copy, Debug)]
@@ -37,7 +38,7 @@ pub(crate) enum AppendError {
     TooLarge { size: usize, limit: usize },
     #[error("clients are not allowed to write control records")]
     Control,
-    #[error("transactional records without a transaction coordinator")]
+    #[error("transactional records need a Produce request, or append_raw")]
     Transactional,
     #[error("a batch of an idempotent producer without a sequence number")]
     NoSequence,
@@ -67,8 +68,7 @@ impl AppendError {
                 _ => ResponseError::InvalidRecord,
             },
             Self::TooLarge { .. } => ResponseError::MessageTooLarge,
-            // There is no transaction coordinator, so every transactional id is unknown.
-            Self::Transactional => ResponseError::InvalidProducerIdMapping,
+            Self::Transactional => ResponseError::InvalidTxnState,
             Self::Zstd => ResponseError::UnsupportedCompressionType,
             Self::Producer { error, .. } => *error,
             Self::Truncated { .. } => ResponseError::CorruptMessage,
@@ -108,10 +108,36 @@ impl PartitionLog {
         limits: ProduceLimits,
         decoder: &mut Decoder,
     ) -> Result<Appended, AppendError> {
+        self.append_verified(batch, leader_epoch, limits, None, decoder)
+    }
+
+    /// Whether the batch's producer has a transaction open in this log, in the same epoch.
+    pub(crate) fn continues_transaction(&self, header: &BatchHeader) -> bool {
+        self.producers.continues_transaction(header)
+    }
+
+    /// Whether this log has seen a later epoch of the batch's producer.
+    pub(crate) fn is_fenced(&self, header: &BatchHeader) -> bool {
+        self.producers.is_fenced(header)
+    }
+
+    /// As [`append_produced`](Self::append_produced), but accepts a transactional batch that the caller has `verified`
+    /// with the coordinator.
+    pub(crate) fn append_verified(
+        &mut self,
+        batch: &Bytes,
+        leader_epoch: i32,
+        limits: ProduceLimits,
+        verified: Option<Protocol>,
+        decoder: &mut Decoder,
+    ) -> Result<Appended, AppendError> {
         let header = check_produced(batch, limits, decoder)?;
+        if header.is_transactional() && verified.is_none() {
+            return Err(AppendError::Transactional);
+        }
         let batch = batch.get(..header.size()).unwrap_or_default();
         if let Some(producer_id) = header.producer_id() {
-            let checked = self.producers.check(&header);
+            let checked = self.producers.check(&header, verified);
             let repeated = checked.map_err(|error| AppendError::Producer { producer_id, error })?;
             if let Some(known) = repeated {
                 return Ok(Appended {
@@ -241,9 +267,6 @@ fn check_produced(
     let header = produced::validate(&batch)?;
     if header.is_control() {
         return Err(AppendError::Control);
-    }
-    if header.is_transactional() {
-        return Err(AppendError::Transactional);
     }
     if header.producer_id().is_some() && header.base_sequence() < 0 {
         return Err(AppendError::NoSequence);

@@ -3,6 +3,8 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use kafka_protocol::ResponseError;
 use record_batch::BatchHeader;
 
+use crate::transactions::Protocol;
+
 /// The number of batches kept per producer to detect duplicates, which is an idempotent producer's in-flight limit.
 const RETAINED_BATCHES: usize = 5;
 
@@ -46,11 +48,35 @@ fn last_sequence(header: &BatchHeader) -> i32 {
 }
 
 impl Producers {
+    fn of(&self, header: &BatchHeader) -> Option<&ProducerState> {
+        self.states.get(&header.producer_id()?)
+    }
+
+    pub(super) fn continues_transaction(&self, header: &BatchHeader) -> bool {
+        self.of(header).is_some_and(|state| {
+            state.open_since.is_some() && state.epoch == header.producer_epoch()
+        })
+    }
+
+    pub(super) fn is_fenced(&self, header: &BatchHeader) -> bool {
+        self.of(header)
+            .is_some_and(|state| header.producer_epoch() < state.epoch)
+    }
+
     /// Checks the sequence numbers of a produced batch. Returns the original if the batch is a duplicate.
-    pub(super) fn check(&self, header: &BatchHeader) -> Result<Option<Sequences>, ResponseError> {
-        let Some(state) = header.producer_id().and_then(|id| self.states.get(&id)) else {
-            // An unknown producer may start at any sequence number, because its records may have been deleted.
-            return Ok(None);
+    pub(super) fn check(
+        &self,
+        header: &BatchHeader,
+        protocol: Option<Protocol>,
+    ) -> Result<Option<Sequences>, ResponseError> {
+        let Some(state) = self.of(header) else {
+            // An unknown producer may start at any sequence number, because its records may have been deleted. In
+            // transaction version 2, every transaction starts at 0.
+            let starts_at_zero = header.is_transactional() && protocol == Some(Protocol::V2);
+            return match starts_at_zero && header.base_sequence() != 0 {
+                true => Err(ResponseError::OutOfOrderSequenceNumber),
+                false => Ok(None),
+            };
         };
         let (first, last) = (header.base_sequence(), last_sequence(header));
         if header.producer_epoch() == state.epoch {
@@ -59,7 +85,7 @@ impl Producers {
                 return Ok(Some(*known));
             }
         }
-        if header.producer_epoch() < state.epoch {
+        if self.is_fenced(header) {
             return Err(ResponseError::InvalidProducerEpoch);
         }
         let expected = match state.recent.back() {
@@ -68,10 +94,12 @@ impl Producers {
             }
             _ => 0,
         };
-        if first == expected {
-            Ok(None)
-        } else {
+        if first != expected {
             Err(ResponseError::OutOfOrderSequenceNumber)
+        } else if state.open_since.is_some() && !header.is_transactional() {
+            Err(ResponseError::InvalidTxnState)
+        } else {
+            Ok(None)
         }
     }
 

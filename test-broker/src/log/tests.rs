@@ -302,7 +302,7 @@ fn invalid_batches_are_rejected_with_kafka_error_codes() {
         ),
         (
             good.clone().producer(5, 0, 0).transactional().build(),
-            ResponseError::InvalidProducerIdMapping,
+            ResponseError::InvalidTxnState,
         ),
         (
             BatchBuilder::end_transaction(5, 0, true).build(),

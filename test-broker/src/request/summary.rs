@@ -166,13 +166,60 @@ impl Request {
                     require_stable: request.require_stable,
                 }
             }
+            Self::InitProducerId(request) => RequestSummary::InitProducerId {
+                transactional_id: request.transactional_id.as_ref().map(|id| id.to_string()),
+                producer_id: request.producer_id.0,
+                producer_epoch: request.producer_epoch,
+                timeout_ms: request.transaction_timeout_ms,
+            },
+            Self::AddPartitionsToTxn(request) => {
+                let all = request.v3_and_below_topics.iter().flat_map(|topic| {
+                    let partitions = topic.partitions.iter();
+                    partitions.map(|index| TopicPartition::new(topic.name.as_str(), *index))
+                });
+                RequestSummary::AddPartitionsToTxn {
+                    transactional_id: request.v3_and_below_transactional_id.to_string(),
+                    producer_id: request.v3_and_below_producer_id.0,
+                    producer_epoch: request.v3_and_below_producer_epoch,
+                    partitions: all.collect(),
+                }
+            }
+            Self::AddOffsetsToTxn(request) => RequestSummary::AddOffsetsToTxn {
+                transactional_id: request.transactional_id.to_string(),
+                producer_id: request.producer_id.0,
+                producer_epoch: request.producer_epoch,
+                group: request.group_id.to_string(),
+            },
+            Self::TxnOffsetCommit(request) => {
+                let all = request.topics.iter().flat_map(|topic| {
+                    topic.partitions.iter().map(|partition| {
+                        let key =
+                            TopicPartition::new(topic.name.as_str(), partition.partition_index);
+                        (key, partition.committed_offset)
+                    })
+                });
+                RequestSummary::TxnOffsetCommit {
+                    transactional_id: request.transactional_id.to_string(),
+                    producer_id: request.producer_id.0,
+                    producer_epoch: request.producer_epoch,
+                    group: request.group_id.to_string(),
+                    member: request.member_id.to_string(),
+                    generation: request.generation_id,
+                    offsets: all.collect(),
+                }
+            }
+            Self::EndTxn(request) => RequestSummary::EndTxn {
+                transactional_id: request.transactional_id.to_string(),
+                producer_id: request.producer_id.0,
+                producer_epoch: request.producer_epoch,
+                commit: request.committed,
+            },
             Self::ApiVersions(_)
             | Self::ConsumerGroupDescribe(_)
             | Self::ListGroups(_)
             | Self::DescribeGroups(_)
             | Self::CreateTopics(_)
             | Self::DeleteTopics(_)
-            | Self::InitProducerId(_)
             | Self::SaslHandshake(_)
             | Self::SaslAuthenticate(_) => RequestSummary::Other,
         }

@@ -21,6 +21,8 @@ use uuid::Uuid;
 
 #[path = "guard_group_tests.rs"]
 mod groups;
+#[path = "guard_transaction_tests.rs"]
+mod transactions;
 
 fn text(value: &'static str) -> StrBytes {
     StrBytes::from_static_str(value)
@@ -118,6 +120,7 @@ fn samples() -> Vec<Sample> {
     });
     all(&mut samples, fetch);
     groups::samples(&mut samples);
+    transactions::samples(&mut samples);
     all(&mut samples, |_| {
         let partition = ListOffsetsPartition::default();
         let topic = ListOffsetsTopic::default()

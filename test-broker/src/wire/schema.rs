@@ -1,6 +1,7 @@
 //! The layouts of the supported requests, in enough detail to validate them without decoding.
 
 pub(super) mod share;
+mod transactions;
 
 use kafka_protocol::messages::ApiKey;
 
@@ -266,6 +267,10 @@ pub(super) fn layout_of(api: ApiKey) -> Option<&'static Layout> {
         ApiKey::CreateTopics => &CREATE_TOPICS,
         ApiKey::DeleteTopics => &DELETE_TOPICS,
         ApiKey::InitProducerId => &INIT_PRODUCER_ID,
+        ApiKey::AddPartitionsToTxn => &transactions::ADD_PARTITIONS,
+        ApiKey::AddOffsetsToTxn => &transactions::ADD_OFFSETS,
+        ApiKey::EndTxn => &transactions::END,
+        ApiKey::TxnOffsetCommit => &transactions::OFFSET_COMMIT,
         ApiKey::Produce => &PRODUCE,
         ApiKey::Fetch => &FETCH,
         ApiKey::ListOffsets => &LIST_OFFSETS,

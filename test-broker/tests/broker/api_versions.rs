@@ -28,7 +28,7 @@ async fn query(builder: Builder, version: i16) -> ApiVersionsResponse {
 }
 
 /// The versions that Apache Kafka 4.4.0 advertises, limited to those that this broker can decode and serve.
-const OFFERED: [(i16, i16, i16); 25] = [
+const OFFERED: [(i16, i16, i16); 29] = [
     (0, 0, 13),
     (1, 4, 18),
     (2, 1, 10),
@@ -48,6 +48,10 @@ const OFFERED: [(i16, i16, i16); 25] = [
     (20, 1, 6),
     (22, 0, 5),
     (23, 2, 4),
+    (24, 0, 3),
+    (25, 0, 4),
+    (26, 0, 5),
+    (28, 0, 5),
     (36, 0, 2),
     (68, 0, 1),
     (69, 0, 1),

@@ -95,9 +95,9 @@ async fn f017_oversized_array_counts_close_the_connection() {
 #[tokio::test]
 async fn unsupported_or_truncated_requests_close_the_connection() {
     let broker = broker();
-    // The cases are EndTxn, a malformed ShareGroupHeartbeat, an unknown key, negative numbers and unsupported versions.
+    // The cases are WriteTxnMarkers, a malformed ShareGroupHeartbeat, an unknown key, negative numbers and unsupported versions.
     for (api, version) in [
-        (26, 2),
+        (27, 1),
         (76, 1),
         (999, 0),
         (-1, 0),

@@ -22,3 +22,4 @@ mod share;
 mod simulated;
 mod tcp;
 mod topics;
+mod transactions;

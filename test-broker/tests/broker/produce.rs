@@ -206,10 +206,6 @@ async fn retries_of_an_idempotent_producer_are_deduplicated() {
         let rejected = client.call(&half, 4).await;
         assert_eq!(rejected.error_code, ResponseError::InvalidRequest.code());
     }
-    let transactional =
-        InitProducerIdRequest::default().with_transactional_id(Some(text("tx").into()));
-    let rejected = client.call(&transactional, 4).await;
-    assert_eq!(rejected.error_code, ResponseError::NotCoordinator.code());
 }
 
 #[tokio::test]
