@@ -77,7 +77,7 @@ pub(crate) struct Transaction {
     producer: Producer,
     /// The epoch before the last bump, if its holder may still obtain the current one (KIP-360).
     last_epoch: Option<i16>,
-    /// The producer id whose epochs were used up.
+    /// The producer id whose epochs were used up. As in Kafka, it is kept only until the next change of state.
     previous_id: Option<i64>,
     timeout: Duration,
     state: State,
@@ -124,15 +124,18 @@ impl Transaction {
             return Err(ResponseError::ConcurrentTransactions);
         }
         let epoch = current.map(|own| own.epoch);
-        if epoch.is_none_or(|epoch| epoch == self.producer.epoch) {
+        let bumps = epoch.is_none_or(|epoch| epoch == self.producer.epoch);
+        if !bumps && epoch != self.last_epoch {
+            return Err(ResponseError::ProducerFenced);
+        }
+        self.previous_id = None;
+        if bumps {
             self.last_epoch = epoch;
             if self.producer.epoch >= LAST_EPOCH {
                 self.rotate(ids.allocate());
             } else {
                 self.producer.epoch += 1;
             }
-        } else if epoch != self.last_epoch {
-            return Err(ResponseError::ProducerFenced);
         }
         self.timeout = timeout;
         self.state = State::Empty;
@@ -152,6 +155,7 @@ impl Transaction {
             let expires = now.saturating_add(self.timeout);
             self.state = State::Ongoing { expires };
         }
+        self.previous_id = None;
         self.participants.extend(participants);
         Ok(())
     }
@@ -314,6 +318,7 @@ impl Transaction {
             Outcome::Commit => self.commits += 1,
             Outcome::Abort => self.aborts += u64::from(has_begun),
         }
+        self.previous_id = None;
         let mut next_id = None;
         if protocol == Protocol::V2 {
             next_id = (self.producer.epoch >= LAST_EPOCH).then(|| ids.allocate());
