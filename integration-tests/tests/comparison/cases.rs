@@ -21,7 +21,9 @@ mod sessions;
 mod share;
 mod topic_creation;
 mod topics;
+mod transaction_coordinator;
 mod transaction_log;
+mod transactional_producer;
 mod transactions;
 mod waiting;
 
@@ -31,7 +33,7 @@ use std::sync::{Arc, Mutex};
 use kafka_protocol::protocol::{Message, Request};
 use libtest_mimic::Trial;
 
-use crate::clusters::Clusters::{Disrupted, Small, Two};
+use crate::clusters::Clusters::{Disrupted, Older, Small, Two};
 use crate::engine::Totals;
 use crate::subject;
 
@@ -58,6 +60,27 @@ pub(crate) fn all(totals: &Arc<Mutex<Totals>>) -> Vec<Trial> {
             "share_disruptions",
             Disrupted,
             share::leaders::disruptions,
+        )
+        .with_ignored_flag(true),
+        subject(
+            totals,
+            "transaction_coordinator",
+            Two,
+            transaction_coordinator::run,
+        ),
+        // These two are ignored by default: one starts its own broker, and the other sends 98,000 requests.
+        subject(
+            totals,
+            "transaction_version_0",
+            Older,
+            transaction_coordinator::before_version_2,
+        )
+        .with_ignored_flag(true),
+        subject(
+            totals,
+            "transaction_epoch_overflow",
+            Small,
+            transaction_coordinator::overflow,
         )
         .with_ignored_flag(true),
         subject(totals, "rebalances", Two, groups::rebalances::run),

@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use anyhow::Result;
-use integration_tests::kafka::Cluster;
+use integration_tests::kafka::{Cluster, OlderRelease};
 use test_broker::{SessionCacheConfig, TestBroker};
 
 /// The node that accepts transactional batches without verifying them with a coordinator.
@@ -31,6 +31,12 @@ const GROUPS: [(&str, &str); 7] = [
     ("group.coordinator.append.linger.ms", "0"),
 ];
 
+/// Kafka looks for transactions that have timed out at this interval, which is 10 s by default.
+const TIMEOUT_CHECK: (&str, &str) = (
+    "transaction.abort.timed.out.transaction.cleanup.interval.ms",
+    "200",
+);
+
 /// A cluster of two nodes. It starts on first use and ends with the process; each subject uses its own topics.
 pub(crate) static KAFKA: LazyLock<Cluster> = LazyLock::new(|| {
     let mut kafka = Cluster::builder().nodes(2).short_share_timeouts();
@@ -42,6 +48,7 @@ pub(crate) static KAFKA: LazyLock<Cluster> = LazyLock::new(|| {
     }
     kafka
         .property("replica.selector.class", RACK_AWARE)
+        .property(TIMEOUT_CHECK.0, TIMEOUT_CHECK.1)
         .property("auto.create.topics.enable", "true")
         .node_property(
             TRANSACTIONS,
@@ -72,12 +79,20 @@ static DISRUPTED: LazyLock<Cluster> = LazyLock::new(|| {
     kafka.start().unwrap_or_else(|error| panic!("{error}"))
 });
 
+/// One node of the last release without `transaction.version`.
+static OLDER: LazyLock<Cluster> = LazyLock::new(|| {
+    let kafka = Cluster::builder().older(OlderRelease::V3_9);
+    let kafka = kafka.property(TIMEOUT_CHECK.0, TIMEOUT_CHECK.1);
+    kafka.start().unwrap_or_else(|error| panic!("{error}"))
+});
+
 /// The clusters that a subject runs on. Subjects share Kafka's clusters, but each has its own test broker.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Clusters {
     Two,
     Small,
     Disrupted,
+    Older,
 }
 
 impl Clusters {
@@ -92,6 +107,10 @@ impl Clusters {
                 (&KAFKA, broker.start().await?)
             }
             Self::Disrupted => (&DISRUPTED, TestBroker::builder().start().await?),
+            Self::Older => (
+                &OLDER,
+                TestBroker::builder().transaction_version(0).start().await?,
+            ),
             Self::Small => {
                 let mut sessions = SessionCacheConfig::default();
                 sessions.slots = SLOTS;

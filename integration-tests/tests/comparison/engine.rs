@@ -11,6 +11,7 @@ mod records;
 mod report;
 mod setup;
 mod side;
+mod transaction;
 
 pub(crate) use compared::Compared;
 pub(crate) use connection::{Connection, Received};

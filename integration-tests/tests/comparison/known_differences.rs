@@ -5,7 +5,7 @@ use crate::engine::{ABSENT, Known};
 const ANY: std::ops::RangeInclusive<i16> = i16::MIN..=i16::MAX;
 
 /// Each of these differences must occur, and any other difference is a failure.
-pub(crate) const KNOWN_DIFFERENCES: [Known; 17] = [
+pub(crate) const KNOWN_DIFFERENCES: [Known; 19] = [
     Known {
         subject: "share_acquisition",
         case: "share-retention: * the log start",
@@ -46,10 +46,28 @@ pub(crate) const KNOWN_DIFFERENCES: [Known; 17] = [
         subject: "api_versions",
         case: "*",
         versions: ANY,
+        field: "api_keys[24].max_version",
+        real: "5",
+        ours: "3",
+        reason: "only brokers send the later versions of AddPartitionsToTxn",
+    },
+    Known {
+        subject: "api_versions",
+        case: "*",
+        versions: ANY,
+        field: "api_keys[28].max_version",
+        real: "6",
+        ours: "5",
+        reason: "the protocol crate does not have the newest version of TxnOffsetCommit",
+    },
+    Known {
+        subject: "api_versions",
+        case: "*",
+        versions: ANY,
         field: "api_keys[*].*",
         real: "*",
         ours: ABSENT,
-        reason: "no transactions, share group administration, streams groups, configurations, quotas, and nothing between brokers",
+        reason: "no administration of transactions and share groups, no streams groups, configurations, quotas, and nothing between brokers",
     },
     Known {
         subject: "api_versions",
@@ -124,13 +142,13 @@ pub(crate) const KNOWN_DIFFERENCES: [Known; 17] = [
         reason: "Kafka's follower knows an epoch by its first record, the test broker's shares the leader's log",
     },
     Known {
-        subject: "coordinators",
-        case: "a transaction",
+        subject: "transaction_version_0",
+        case: "stale-offsets-*",
         versions: ANY,
-        field: "*",
+        field: "groups[0].topics*",
         real: "*",
         ours: "*",
-        reason: "the test broker has no transaction coordinator",
+        reason: "when Kafka 3.9 rejects offsets of an old epoch, it forgets the pending ones of the current epoch; 4.4 does not",
     },
     Known {
         subject: "consumer_groups",

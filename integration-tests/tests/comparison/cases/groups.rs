@@ -15,6 +15,7 @@ pub(super) mod protocols_mixed;
 pub(super) mod rebalances;
 pub(super) mod static_members;
 pub(super) mod timeouts;
+pub(super) mod transactional;
 
 use std::ops::RangeInclusive;
 

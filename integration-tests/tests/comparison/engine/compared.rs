@@ -2,6 +2,7 @@
 
 mod groups;
 mod share;
+mod transactions;
 
 use std::fmt::Debug;
 use std::time::Duration;

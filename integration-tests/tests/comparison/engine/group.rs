@@ -27,8 +27,8 @@ impl Pair {
     /// Returns an unused group id that starts with `name` and that node 1 coordinates on both brokers.
     pub(crate) async fn group(&mut self, name: &str) -> Result<String> {
         for _ in 0..GROUPS_TRIED {
-            self.groups_named += 1;
-            let id = format!("{name}-{}", self.groups_named);
+            self.ids_named += 1;
+            let id = format!("{name}-{}", self.ids_named);
             if self.broker.coordinator(&id) == Some(1)
                 && self.real_coordinator(GROUP, &id).await? == 1
             {

@@ -25,6 +25,7 @@ pub(super) const RECORD_AGE_MS: i64 = 2 * NOW_MS;
 pub(crate) struct Names {
     topics: Vec<(Uuid, String)>,
     sessions: BTreeMap<String, i32>,
+    producers: BTreeMap<String, i64>,
     ports: BTreeMap<u16, i32>,
     /// The ids of group members, with the names that the cases use for them.
     members: Vec<(String, String)>,
@@ -68,6 +69,15 @@ impl Names {
         found.copied().unwrap_or(NO_SESSION)
     }
 
+    pub(crate) fn set_producer(&mut self, name: &str, id: i64) {
+        self.producers.insert(name.to_owned(), id);
+    }
+
+    /// Returns a producer id, or -1 if the name is unknown.
+    pub(crate) fn producer(&self, name: &str) -> i64 {
+        self.producers.get(name).copied().unwrap_or(-1)
+    }
+
     /// Names a member whose id the broker chose.
     pub(crate) fn set_member(&mut self, name: &str, id: &str) {
         self.members.retain(|(_, known)| known != name);
@@ -100,7 +110,7 @@ impl Names {
             "controller_id" if value != "-1" => "a node".to_owned(),
             // Each broker words its messages differently, and has its own cluster id.
             "error_message" | "cluster_id" if value != "None" => "a text".to_owned(),
-            // Only InitProducerId has a top-level producer id, which the broker generates.
+            // Only InitProducerId and EndTxn have a top-level producer id, which the broker generates.
             "producer_id" if path == field && value != "-1" => "an id".to_owned(),
             "log_append_time_ms" | "timestamp" | "max_timestamp" if is_now(&value) => {
                 "now".to_owned()

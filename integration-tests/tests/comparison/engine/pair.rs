@@ -33,8 +33,8 @@ pub(crate) struct Pair {
     pub(crate) kafka: &'static Cluster,
     /// The timestamp of the cases' records, in milliseconds since 1970.
     pub(crate) time: i64,
-    /// The number of group ids generated so far.
-    pub(super) groups_named: usize,
+    /// The number of group ids and transactional ids generated so far.
+    pub(super) ids_named: usize,
     report: Report,
 }
 
@@ -69,7 +69,7 @@ impl Pair {
             broker,
             kafka,
             time: now_ms()? - RECORD_AGE_MS,
-            groups_named: 0,
+            ids_named: 0,
             report,
         })
     }

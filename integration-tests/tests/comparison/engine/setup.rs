@@ -183,7 +183,7 @@ impl Pair {
     }
 }
 
-fn only_partition(response: &FetchResponse) -> Result<&PartitionData> {
+pub(super) fn only_partition(response: &FetchResponse) -> Result<&PartitionData> {
     let mut partitions = response
         .responses
         .iter()

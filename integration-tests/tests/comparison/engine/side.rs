@@ -15,7 +15,7 @@ use super::names::Names;
 const REUSED_WITHIN: Duration = Duration::from_secs(1);
 
 /// The time that a broker gets to reach an expected state.
-const WAIT_LIMIT: Duration = Duration::from_secs(60);
+pub(super) const WAIT_LIMIT: Duration = Duration::from_secs(60);
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 #[derive(Debug)]

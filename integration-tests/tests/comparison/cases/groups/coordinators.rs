@@ -16,8 +16,6 @@ use crate::requests::{
 
 const TOPIC: &str = "coordinators";
 const GROUP: i8 = 0;
-const TRANSACTION: i8 = 1;
-const TRANSACTIONAL_ID: &str = "t";
 const SHARE: i8 = 2;
 /// A share coordinator key: group, topic id and partition.
 const SHARE_KEY: &str = "g:AAAAAAAAQACAAAAAAAAAAQ:0";
@@ -31,7 +29,6 @@ pub(crate) async fn run(pair: &mut Pair) -> Result<()> {
     pair.create(TOPIC, &[&[1]]).await?;
     let group = pair.group("coordinators").await?;
     let other = pair.group("coordinators").await?;
-    pair.real_coordinator(TRANSACTION, TRANSACTIONAL_ID).await?;
     pair.real_coordinator(SHARE, SHARE_KEY).await?;
     for version in versions::<FindCoordinatorRequest>() {
         for node in [1, OTHER_NODE] {
@@ -48,7 +45,6 @@ pub(crate) async fn run(pair: &mut Pair) -> Result<()> {
                 .await?;
             }
             for (case, key_type, key) in [
-                ("a transaction", TRANSACTION, TRANSACTIONAL_ID),
                 ("a share group", SHARE, SHARE_KEY),
                 (
                     "a share group without a partition",
