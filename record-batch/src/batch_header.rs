@@ -24,7 +24,7 @@ const KEY_AND_VALUE_LENGTH: usize = 8;
 
 pub(crate) const CODEC_MASK: u8 = 0b0000_0111;
 pub(crate) const LOG_APPEND_TIME: u8 = 0b0000_1000;
-const TRANSACTIONAL: u8 = 0b0001_0000;
+pub(crate) const TRANSACTIONAL: u8 = 0b0001_0000;
 const CONTROL: u8 = 0b0010_0000;
 const DELETE_HORIZON: u8 = 0b0100_0000;
 

@@ -1,11 +1,18 @@
 //! Writes v2 batches. Record headers keep their order, duplicate names and null values.
 
+mod compress;
+
 use bytes::{BufMut, Bytes};
 
-use crate::batch_header::LOG_OVERHEAD;
+pub use self::compress::compress;
+use crate::batch_header::{LOG_OVERHEAD, TRANSACTIONAL, V2_HEADER};
 use crate::produced;
 
-const HEADER_BYTES: usize = 61;
+/// The size of a batch without its records.
+pub const HEADER_BYTES: usize = V2_HEADER;
+
+/// The flag in [`BatchFields::attributes`] of a batch that belongs to a transaction.
+pub const TRANSACTIONAL_FLAG: i16 = TRANSACTIONAL as i16;
 
 /// The header fields of a batch, written without validation. The default is an uncompressed CreateTime batch without a
 /// producer id.
@@ -46,7 +53,7 @@ impl Default for BatchFields {
 }
 
 impl BatchFields {
-    /// A batch with a valid CRC. `records` is the output of [`put_record`], compressed as `attributes` declares.
+    /// A batch with a valid CRC. `records` is the output of [`put_record`], passed through [`compress`] as `attributes` declares.
     ///
     /// # Panics
     /// If the records exceed the format's 2 GiB limit.
@@ -82,8 +89,18 @@ pub fn put_record(
     value: Option<&[u8]>,
     headers: &[(Bytes, Option<Bytes>)],
 ) {
-    let start = buffer.len();
-    buffer.put_i8(0); // attributes
+    let header_bytes = headers
+        .iter()
+        .map(|(name, value)| nullable_size(Some(name)) + nullable_size(value.as_deref()));
+    let length = size_of::<i8>()
+        + varint_size(timestamp_delta)
+        + varint_size(i64::from(offset_delta))
+        + nullable_size(key)
+        + nullable_size(value)
+        + varint_size(headers.len() as i64)
+        + header_bytes.sum::<usize>();
+    put_varint(buffer, length as i64);
+    buffer.push(0); // attributes
     put_varint(buffer, timestamp_delta);
     put_varint(buffer, i64::from(offset_delta));
     put_nullable(buffer, key);
@@ -93,10 +110,18 @@ pub fn put_record(
         put_nullable(buffer, Some(name));
         put_nullable(buffer, value.as_deref());
     }
-    // The length is known only now: append it, then move it to the front.
-    let length = buffer.len() - start;
-    put_varint(buffer, length as i64);
-    buffer[start..].rotate_left(length);
+}
+
+fn nullable_size(bytes: Option<&[u8]>) -> usize {
+    bytes.map_or(1, |bytes| varint_size(bytes.len() as i64) + bytes.len())
+}
+
+const fn varint_size(value: i64) -> usize {
+    (zigzag(value) | 1).ilog2() as usize / 7 + 1
+}
+
+const fn zigzag(value: i64) -> u64 {
+    ((value << 1) ^ (value >> 63)).cast_unsigned()
 }
 
 fn put_nullable(buffer: &mut Vec<u8>, bytes: Option<&[u8]>) {
@@ -111,7 +136,7 @@ fn put_nullable(buffer: &mut Vec<u8>, bytes: Option<&[u8]>) {
 
 /// Appends a zigzag varint: seven bits per byte, least significant first.
 fn put_varint(buffer: &mut Vec<u8>, value: i64) {
-    let mut rest = ((value << 1) ^ (value >> 63)).cast_unsigned();
+    let mut rest = zigzag(value);
     while rest >= 0x80 {
         buffer.push(rest as u8 | 0x80);
         rest >>= 7;

@@ -1,0 +1,82 @@
+//! Compresses the records of a batch, in framings that every Kafka client reads.
+
+use std::borrow::Cow;
+use std::io::{self, Write};
+
+use flate2::write::GzEncoder;
+use lz4_flex::frame::{BlockSize, FrameEncoder, FrameInfo};
+
+use crate::Compression;
+
+/// Compresses the output of [`put_record`](super::put_record) at the codec's default level. Every codec is available in
+/// every build; without the feature `libzstd`, zstd compresses less and more slowly.
+///
+/// ```
+/// use record_batch::{Compression, encode::compress};
+///
+/// assert!(compress(Compression::Lz4, &[0; 1000]).len() < 100);
+/// ```
+///
+/// # Panics
+/// If the records exceed the format's 2 GiB limit, or memory runs out.
+pub fn compress(codec: Compression, records: &[u8]) -> Cow<'_, [u8]> {
+    let compressed = match codec {
+        Compression::None => return Cow::Borrowed(records),
+        Compression::Gzip => gzip(records),
+        Compression::Snappy => snappy(records),
+        Compression::Lz4 => lz4(records),
+        Compression::Zstd => zstd(records),
+    };
+    Cow::Owned(compressed.expect("compressing less than 2 GiB into memory"))
+}
+
+fn gzip(records: &[u8]) -> io::Result<Vec<u8>> {
+    let mut encoder = GzEncoder::new(Vec::new(), flate2::Compression::default());
+    encoder.write_all(records)?;
+    encoder.finish()
+}
+
+/// One bare block, as librdkafka writes it.
+fn snappy(records: &[u8]) -> io::Result<Vec<u8>> {
+    Ok(snap::raw::Encoder::new().compress_vec(records)?)
+}
+
+/// Independent blocks of 64 KiB, as the Java client writes them. It cannot read linked blocks.
+fn lz4(records: &[u8]) -> io::Result<Vec<u8>> {
+    let frame = FrameInfo::new().block_size(BlockSize::Max64KB);
+    let mut encoder = FrameEncoder::with_frame_info(frame, Vec::new());
+    encoder.write_all(records)?;
+    Ok(encoder.finish()?)
+}
+
+fn zstd(records: &[u8]) -> io::Result<Vec<u8>> {
+    #[cfg(feature = "libzstd")]
+    return zstd::bulk::compress(records, zstd::DEFAULT_COMPRESSION_LEVEL);
+    #[cfg(not(feature = "libzstd"))]
+    Ok(zstd_in_rust(records))
+}
+
+#[cfg(any(test, not(feature = "libzstd")))]
+fn zstd_in_rust(records: &[u8]) -> Vec<u8> {
+    ruzstd::encoding::compress_to_vec(records, ruzstd::encoding::CompressionLevel::Fastest)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn libzstd_reads_the_output_of_the_rust_encoder() {
+        let text: Vec<u8> = (0..20_000_u32)
+            .flat_map(|n| (n * n).to_string().into_bytes())
+            .collect();
+        for input in [
+            &text[..1],
+            &text[..100],
+            &text[..128 << 10],
+            &text,
+            &[7; 5000],
+        ] {
+            let compressed = super::zstd_in_rust(input);
+            assert_eq!(zstd::decode_all(&compressed[..]).unwrap(), input);
+        }
+    }
+}
