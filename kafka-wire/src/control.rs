@@ -10,7 +10,7 @@ mod task;
 #[cfg(test)]
 mod tests;
 
-pub use self::coordinator::find_coordinator;
+pub use self::coordinator::{find_coordinator, find_transaction_coordinator};
 pub use self::pool::{Link, LinkOptions, Pool};
 use super::connect::Connect;
 use super::connection::Connection;

@@ -15,6 +15,7 @@ mod schema;
 mod share;
 #[cfg(test)]
 mod tests;
+mod transactions;
 
 pub use cluster::{API_VERSIONS, LIST_OFFSETS, METADATA, OFFSET_FOR_LEADER_EPOCH};
 pub use groups::{
@@ -25,6 +26,9 @@ pub use groups::{
 pub use produce::PRODUCE;
 pub use schema::Schema;
 pub use share::{SHARE_ACKNOWLEDGE, SHARE_FETCH, SHARE_GROUP_HEARTBEAT};
+pub use transactions::{
+    ADD_OFFSETS_TO_TXN, ADD_PARTITIONS_TO_TXN, END_TXN, INIT_PRODUCER_ID, TXN_OFFSET_COMMIT,
+};
 
 use schema::{Field, Kind};
 
@@ -44,6 +48,11 @@ pub fn response(api: ApiKey) -> Option<&'static Schema> {
     match api {
         ApiKey::ApiVersions => Some(&API_VERSIONS),
         ApiKey::Produce => Some(&PRODUCE),
+        ApiKey::InitProducerId => Some(&INIT_PRODUCER_ID),
+        ApiKey::AddPartitionsToTxn => Some(&ADD_PARTITIONS_TO_TXN),
+        ApiKey::AddOffsetsToTxn => Some(&ADD_OFFSETS_TO_TXN),
+        ApiKey::TxnOffsetCommit => Some(&TXN_OFFSET_COMMIT),
+        ApiKey::EndTxn => Some(&END_TXN),
         ApiKey::Metadata => Some(&METADATA),
         ApiKey::ListGroups => Some(&LIST_GROUPS),
         ApiKey::ListOffsets => Some(&LIST_OFFSETS),

@@ -27,6 +27,8 @@ pub struct ApiVersionsMap {
     peer: Peer,
     /// The version ranges, sorted by API key.
     ranges: Box<[(i16, VersionRange)]>,
+    /// The names and levels of the finalized features.
+    features: Box<[(Box<str>, i16)]>,
     throttle_time: Duration,
 }
 
@@ -38,8 +40,13 @@ impl ApiVersionsMap {
             .map(|api| (api.api_key, range(api.min_version, api.max_version)))
             .collect();
         ranges.sort_by_key(|(key, _)| *key);
+        let features = response
+            .finalized_features
+            .iter()
+            .map(|feature| (feature.name.as_str().into(), feature.max_version_level));
         Self {
             peer,
+            features: features.collect(),
             ranges: ranges.into(),
             throttle_time: throttle_time(response.throttle_time_ms),
         }
@@ -70,6 +77,12 @@ impl ApiVersionsMap {
                 theirs,
             }),
         }
+    }
+
+    /// The level of a feature that the cluster has finalized (KIP-584), such as `transaction.version`.
+    pub fn finalized_feature(&self, name: &str) -> Option<i16> {
+        let mut features = self.features.iter();
+        features.find_map(|(known, level)| (**known == *name).then_some(*level))
     }
 
     /// The throttle time of the ApiVersions response (KIP-219).

@@ -1,4 +1,4 @@
-//! The FindCoordinator request, with which consumer groups and share groups both begin.
+//! The FindCoordinator request, with which consumer groups, share groups and transactions begin.
 
 use std::time::Duration;
 
@@ -12,15 +12,36 @@ use crate::WireError;
 /// The first version of FindCoordinator that takes a list of groups (KIP-699).
 const BATCHED_FIND: i16 = 4;
 
-/// Sends FindCoordinator. The inner error is the response's.
+const GROUP_KEY: i8 = 0;
+const TRANSACTION_KEY: i8 = 1;
+
+/// Sends FindCoordinator for a group. The inner error is the response's.
 pub async fn find_coordinator(
     client: &ControlClient,
     group_id: &str,
     limit: Duration,
 ) -> Result<Result<Peer, ErrorCode>, WireError> {
+    find(client, GROUP_KEY, group_id, limit).await
+}
+
+/// Like [`find_coordinator`], for a `transactional.id`.
+pub async fn find_transaction_coordinator(
+    client: &ControlClient,
+    transactional_id: &str,
+    limit: Duration,
+) -> Result<Result<Peer, ErrorCode>, WireError> {
+    find(client, TRANSACTION_KEY, transactional_id, limit).await
+}
+
+async fn find(
+    client: &ControlClient,
+    key_type: i8,
+    key: &str,
+    limit: Duration,
+) -> Result<Result<Peer, ErrorCode>, WireError> {
     let version = client.version::<FindCoordinatorRequest>()?;
-    let key = StrBytes::from_string(group_id.to_owned());
-    let request = FindCoordinatorRequest::default();
+    let key = StrBytes::from_string(key.to_owned());
+    let request = FindCoordinatorRequest::default().with_key_type(key_type);
     let request = if version < BATCHED_FIND {
         request.with_key(key)
     } else {
