@@ -7,24 +7,25 @@ use actix::fut::{ActorFutureExt, wrap_future};
 use actix::{Actor, ActorContext, AsyncContext, Context, Handler};
 use actor_kit::now;
 use actor_kit::{Alarm, Stop, Vital};
-use kafka_protocol::messages::ApiKey;
-use kafka_protocol::protocol::{Request, VersionRange};
 use kafka_types::Peer;
 use kafka_wire::WireError;
-use kafka_wire::control::{LinkOptions, Pool};
+use kafka_wire::control::{ControlClient, LinkOptions, Pool};
 use metadata_actor::messages::SnapshotChanged;
 use tokio::sync::oneshot;
 
-use crate::machine::{Effect, ProducerMachine, SendId};
-use crate::{Message, ProduceError, ProducerConfig, codec};
+use crate::machine::{CallId, Effect, ProducerMachine};
+use crate::{Message, ProducerConfig, SendFailure, Transaction, TransactionError, codec};
 
-type Reply = oneshot::Sender<Result<(), ProduceError>>;
+type Reply<E> = oneshot::Sender<Result<(), E>>;
 
 /// The producer's actor. Start it with [`Producer::start`](crate::Producer::start).
 pub struct ProducerActor {
     machine: ProducerMachine,
-    replies: BTreeMap<SendId, Reply>,
-    connections: Pool,
+    sends: BTreeMap<CallId, Reply<SendFailure>>,
+    transactions: BTreeMap<CallId, Reply<TransactionError>>,
+    leaders: Pool,
+    /// A broker serves a connection's requests one at a time, so a stalled Produce request would delay the abort.
+    coordinators: Pool,
     link_options: LinkOptions,
     alarm: Alarm,
     vital: Vital,
@@ -35,8 +36,10 @@ impl ProducerActor {
     pub fn new(config: ProducerConfig, link_options: LinkOptions, seed: u64) -> Self {
         Self {
             machine: ProducerMachine::new(config, seed),
-            replies: BTreeMap::new(),
-            connections: Pool::default(),
+            sends: BTreeMap::new(),
+            transactions: BTreeMap::new(),
+            leaders: Pool::default(),
+            coordinators: Pool::default(),
             link_options,
             alarm: Alarm::default(),
             vital: Vital::default(),
@@ -51,13 +54,21 @@ impl ProducerActor {
     }
 
     fn advance(&mut self, ctx: &mut Context<Self>) {
-        for effect in self.machine.advance(now()) {
+        let timestamp = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
+        for effect in self
+            .machine
+            .advance(now(), timestamp.try_into().unwrap_or(i64::MAX))
+        {
             self.perform(effect, ctx);
         }
-        let idle = self
-            .connections
-            .close_idle(now(), self.machine.config().max_idle);
-        let next = self.machine.next_timeout().into_iter().chain(idle).min();
+        let max_idle = self.machine.config().max_idle;
+        let idle = [&mut self.leaders, &mut self.coordinators]
+            .map(|pool| pool.close_idle(now(), max_idle));
+        let next = idle
+            .into_iter()
+            .flatten()
+            .chain(self.machine.next_timeout())
+            .min();
         self.alarm.set(next, ctx, |actor, ctx| {
             actor.alarm.rang();
             actor.advance(ctx);
@@ -66,63 +77,96 @@ impl ProducerActor {
 
     fn perform(&mut self, effect: Effect, ctx: &mut Context<Self>) {
         let config = self.machine.config();
+        let timeout = config.request_timeout;
+        let leaders: fn(&mut Self) -> &mut Pool = |actor| &mut actor.leaders;
         match effect {
             Effect::RequestMetadata(peer, topics) => {
-                let request = codec::metadata_request(&topics, config.auto_create_topics);
-                let api = (ApiKey::Metadata, codec::METADATA_VERSIONS);
-                self.call(ctx, peer, api, request, |machine, response| {
-                    machine.metadata_received(now(), response.map(codec::metadata));
+                let auto_create = config.auto_create_topics;
+                let request = async move |client: &ControlClient| {
+                    codec::metadata(client, &topics, auto_create, timeout).await
+                };
+                self.call(ctx, leaders, peer, request, |machine, response| {
+                    machine.writer().metadata_received(now(), response);
+                });
+            }
+            Effect::RequestProducerId(peer) => {
+                let request =
+                    async move |client: &ControlClient| codec::producer_id(client, timeout).await;
+                self.call(ctx, leaders, peer, request, |machine, response| {
+                    machine.writer().producer_id_received(now(), response);
                 });
             }
             Effect::Produce(node, address, batches) => {
-                let timestamp = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
-                let timestamp = timestamp.try_into().unwrap_or(i64::MAX);
-                let request = codec::produce_request(&batches, timestamp, config.request_timeout);
                 let peer = Peer {
                     node: Some(node.0),
                     address,
                 };
-                let api = (ApiKey::Produce, codec::PRODUCE_VERSIONS);
-                self.call(ctx, peer, api, request, move |machine, response| {
-                    machine.produced(now(), node, response.map(codec::produced));
+                let request = async move |client: &ControlClient| {
+                    codec::produce(client, batches, timeout).await
+                };
+                self.call(ctx, leaders, peer, request, move |machine, response| {
+                    machine.writer().produced(now(), node, response);
                 });
             }
-            Effect::Complete(id, result) => {
-                if let Some(reply) = self.replies.remove(&id) {
-                    // The caller may have just cancelled.
-                    let _ = reply.send(result);
-                }
+            Effect::Coordinate(call) => {
+                let peer = call.peer.clone();
+                let request =
+                    async move |client: &ControlClient| codec::coordinate(client, call).await;
+                self.call(
+                    ctx,
+                    |actor| &mut actor.coordinators,
+                    peer,
+                    request,
+                    |machine, response| {
+                        machine.coordinator_responded(now(), response);
+                    },
+                );
             }
+            Effect::CompleteSend(id, result) => complete(&mut self.sends, id, result),
+            Effect::CompleteTransaction(id, result) => complete(&mut self.transactions, id, result),
             Effect::Retrying(error) => {
-                tracing::warn!(%error, "produce attempt failed; retrying with backoff")
+                tracing::warn!(%error, "produce attempt failed; retrying with backoff");
             }
+            Effect::RetryingCoordinator(error) => {
+                tracing::warn!(%error, "transaction request failed; retrying with backoff");
+            }
+            Effect::IdempotenceUnavailable(code) => tracing::warn!(
+                error = %code,
+                "producing without idempotence, so a retry may write a record twice; idempotence needs message format 2 \
+                 and, before Kafka 2.8, IdempotentWrite on the cluster"
+            ),
         }
     }
 
-    fn call<R: Request<Response: Send> + 'static>(
-        &self,
+    fn call<T: 'static>(
+        &mut self,
         ctx: &mut Context<Self>,
+        pool: fn(&mut Self) -> &mut Pool,
         peer: Peer,
-        (api, versions): (ApiKey, VersionRange),
-        request: R,
-        deliver: impl FnOnce(&mut ProducerMachine, Result<R::Response, WireError>) + 'static,
+        request: impl AsyncFnOnce(&ControlClient) -> Result<T, WireError> + 'static,
+        deliver: impl FnOnce(&mut ProducerMachine, Result<T, WireError>) + 'static,
     ) {
-        let link = self.connections.link(peer, &self.link_options);
-        let timeout = self.machine.config().request_timeout;
+        let options = self.link_options.clone();
+        let link = pool(self).link(peer, &options);
         let call = async move {
-            let client = link.client().await?;
-            let version = client.versions().choose(api, versions)?;
-            let response = client.call_version(version, &request, timeout).await?;
+            let response = request(link.client().await?).await?;
             Ok((link, response))
         };
-        ctx.spawn(wrap_future::<_, Self>(call).map(|result, actor, ctx| {
+        ctx.spawn(wrap_future::<_, Self>(call).map(move |result, actor, ctx| {
             let response = result.map(|(link, response)| {
-                actor.connections.keep(now(), link);
+                pool(actor).keep(now(), link);
                 response
             });
             deliver(&mut actor.machine, response);
             actor.advance(ctx);
         }));
+    }
+}
+
+fn complete<E>(replies: &mut BTreeMap<CallId, Reply<E>>, id: CallId, result: Result<(), E>) {
+    if let Some(reply) = replies.remove(&id) {
+        // The caller may have dropped its future.
+        let _ = reply.send(result);
     }
 }
 
@@ -136,21 +180,58 @@ impl Drop for ProducerActor {
     }
 }
 
-/// Handle -> Producer: write this record.
+/// Handle -> Producer: write these records.
 #[derive(actix::Message)]
 #[rtype(result = "()")]
 pub(crate) struct Enqueue {
-    pub(crate) id: SendId,
-    pub(crate) message: Message,
-    pub(crate) reply: Reply,
+    pub(crate) id: CallId,
+    pub(crate) messages: Vec<Message>,
+    pub(crate) reply: Reply<SendFailure>,
 }
 
 impl Handler<Enqueue> for ProducerActor {
     type Result = ();
 
-    fn handle(&mut self, Enqueue { id, message, reply }: Enqueue, ctx: &mut Context<Self>) {
-        self.replies.insert(id, reply);
-        self.machine.enqueue(now(), id, message);
+    fn handle(&mut self, call: Enqueue, ctx: &mut Context<Self>) {
+        self.sends.insert(call.id, call.reply);
+        self.machine.send(now(), call.id, call.messages);
+        self.advance(ctx);
+    }
+}
+
+/// Handle -> Producer: acquire the transactional id.
+#[derive(actix::Message)]
+#[rtype(result = "()")]
+pub(crate) struct InitTransactions {
+    pub(crate) id: CallId,
+    pub(crate) reply: Reply<TransactionError>,
+}
+
+impl Handler<InitTransactions> for ProducerActor {
+    type Result = ();
+
+    fn handle(&mut self, call: InitTransactions, ctx: &mut Context<Self>) {
+        self.transactions.insert(call.id, call.reply);
+        self.machine.transact(call.id, None);
+        self.advance(ctx);
+    }
+}
+
+/// Handle -> Producer: run this transaction.
+#[derive(actix::Message)]
+#[rtype(result = "()")]
+pub(crate) struct Transact {
+    pub(crate) id: CallId,
+    pub(crate) transaction: Transaction,
+    pub(crate) reply: Reply<TransactionError>,
+}
+
+impl Handler<Transact> for ProducerActor {
+    type Result = ();
+
+    fn handle(&mut self, call: Transact, ctx: &mut Context<Self>) {
+        self.transactions.insert(call.id, call.reply);
+        self.machine.transact(call.id, Some(call.transaction));
         self.advance(ctx);
     }
 }
@@ -158,13 +239,14 @@ impl Handler<Enqueue> for ProducerActor {
 /// Handle -> Producer: the caller dropped its future.
 #[derive(actix::Message)]
 #[rtype(result = "()")]
-pub(crate) struct Cancel(pub(crate) SendId);
+pub(crate) struct Cancel(pub(crate) CallId);
 
 impl Handler<Cancel> for ProducerActor {
     type Result = ();
 
     fn handle(&mut self, Cancel(id): Cancel, ctx: &mut Context<Self>) {
-        self.replies.remove(&id);
+        self.sends.remove(&id);
+        self.transactions.remove(&id);
         self.machine.cancel(id);
         self.advance(ctx);
     }
@@ -175,7 +257,7 @@ impl Handler<SnapshotChanged> for ProducerActor {
     type Result = ();
 
     fn handle(&mut self, SnapshotChanged(snapshot): SnapshotChanged, ctx: &mut Context<Self>) {
-        self.machine.set_brokers(snapshot.brokers.clone());
+        self.machine.writer().set_brokers(snapshot.brokers.clone());
         self.advance(ctx);
     }
 }

@@ -1,45 +1,100 @@
-//! Converts between the machine's types and Metadata and Produce messages.
+//! Sends the machine's Metadata, InitProducerId and Produce requests, and converts their responses.
+
+mod transactions;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{
-    MetadataRequest, MetadataResponse, ProduceRequest, ProduceResponse, TopicName,
+    ApiKey, InitProducerIdRequest, InitProducerIdResponse, MetadataRequest, ProduceRequest,
+    ProduceResponse, TopicName,
 };
-use kafka_protocol::protocol::VersionRange;
+use kafka_protocol::protocol::{Request, StrBytes, VersionRange};
 use kafka_types::{Address, ErrorCode, NodeId, TopicPartition};
-use record_batch::encode::{BatchFields, put_record};
+use kafka_wire::WireError;
+use kafka_wire::control::ControlClient;
 
-use crate::machine::{Batches, Leaders, Metadata, Produced};
-use crate::{Message, ProduceError};
-
-/// Version 3 introduced v2 batches; version 13 replaces topic names with ids.
-pub(crate) const PRODUCE_VERSIONS: VersionRange = VersionRange { min: 3, max: 12 };
+pub(crate) use self::transactions::coordinate;
+use crate::ProduceError;
+use crate::machine::{Batches, Leaders, Metadata, Produced, ProducerId, Protocol};
 
 /// Version 4 introduced `allow_auto_topic_creation`.
-pub(crate) const METADATA_VERSIONS: VersionRange = VersionRange { min: 4, max: 13 };
+const METADATA_VERSIONS: VersionRange = versions(4, 13);
 
 const ACKS_ALL: i16 = -1;
 
-fn topic_name(name: &str) -> TopicName {
-    TopicName(name.to_owned().into())
+const fn versions(min: i16, max: i16) -> VersionRange {
+    VersionRange { min, max }
 }
 
-pub(crate) fn metadata_request(topics: &BTreeSet<Arc<str>>, auto_create: bool) -> MetadataRequest {
+/// Version 3 introduced v2 batches, and version 13 replaces topic names with ids. In a transaction, version 12 selects
+/// protocol version 2.
+const fn produce_versions(protocol: Option<Protocol>) -> VersionRange {
+    match protocol {
+        None => versions(3, 12),
+        Some(Protocol::V1) => versions(3, 11),
+        Some(Protocol::V2) => versions(12, 12),
+    }
+}
+
+fn text(text: &str) -> StrBytes {
+    text.to_owned().into()
+}
+
+fn topic_name(name: &str) -> TopicName {
+    TopicName(text(name))
+}
+
+fn millis(duration: Duration) -> i32 {
+    duration.as_millis().try_into().unwrap_or(i32::MAX)
+}
+
+/// Groups a request's entries by topic.
+fn by_topic<'a, T>(
+    entries: impl Iterator<Item = (&'a TopicPartition, T)>,
+) -> impl Iterator<Item = (TopicName, Vec<T>)> {
+    let mut topics = BTreeMap::<_, Vec<_>>::new();
+    for (partition, entry) in entries {
+        topics.entry(partition.topic()).or_default().push(entry);
+    }
+    topics
+        .into_iter()
+        .map(|(name, entries)| (topic_name(name), entries))
+}
+
+async fn call<R: Request<Response: Send + 'static>>(
+    client: &ControlClient,
+    (api, ours): (ApiKey, VersionRange),
+    request: R,
+    timeout: Duration,
+) -> Result<R::Response, WireError> {
+    let version = client.versions().choose(api, ours)?;
+    client.call_version(version, &request, timeout).await
+}
+
+pub(crate) async fn metadata(
+    client: &ControlClient,
+    topics: &BTreeSet<Arc<str>>,
+    auto_create: bool,
+    timeout: Duration,
+) -> Result<Metadata, WireError> {
     let topics = topics
         .iter()
         .map(|name| MetadataRequestTopic::default().with_name(Some(topic_name(name))));
-    MetadataRequest::default()
+    let request = MetadataRequest::default()
         .with_topics(Some(topics.collect()))
-        .with_allow_auto_topic_creation(auto_create)
-}
-
-pub(crate) fn metadata(response: MetadataResponse) -> Metadata {
+        .with_allow_auto_topic_creation(auto_create);
+    let response = call(
+        client,
+        (ApiKey::Metadata, METADATA_VERSIONS),
+        request,
+        timeout,
+    )
+    .await?;
     let brokers = response.brokers.iter().filter_map(|broker| {
         let address = Address::new(&*broker.host, broker.port.try_into().ok()?);
         Some((NodeId(broker.node_id.0), address))
@@ -48,10 +103,10 @@ pub(crate) fn metadata(response: MetadataResponse) -> Metadata {
         .topics
         .iter()
         .filter_map(|topic| Some((topic.name.as_ref()?.as_str().into(), leaders(topic))));
-    Metadata {
+    Ok(Metadata {
         brokers: brokers.collect(),
         topics: topics.collect(),
-    }
+    })
 }
 
 fn leaders(topic: &MetadataResponseTopic) -> Result<Leaders, ErrorCode> {
@@ -70,42 +125,66 @@ fn leaders(topic: &MetadataResponseTopic) -> Result<Leaders, ErrorCode> {
     Ok(leaders)
 }
 
-pub(crate) fn produce_request(
-    batches: &Batches,
-    timestamp: i64,
+/// Requests a producer id without a transactional id. The inner error is the response's.
+pub(crate) async fn producer_id(
+    client: &ControlClient,
     timeout: Duration,
-) -> ProduceRequest {
-    let mut topics = BTreeMap::<_, Vec<_>>::new();
-    for (partition, messages) in batches {
-        let data = PartitionProduceData::default()
-            .with_index(partition.partition())
-            .with_records(Some(batch(messages, timestamp)));
-        topics.entry(partition.topic()).or_default().push(data);
+) -> Result<Result<ProducerId, ErrorCode>, WireError> {
+    let request = InitProducerIdRequest::default()
+        .with_transactional_id(None)
+        .with_transaction_timeout_ms(i32::MAX);
+    let response = call(
+        client,
+        (ApiKey::InitProducerId, versions(0, 5)),
+        request,
+        timeout,
+    )
+    .await?;
+    Ok(assigned(&response))
+}
+
+fn assigned(response: &InitProducerIdResponse) -> Result<ProducerId, ErrorCode> {
+    valid_id(
+        response.error_code,
+        response.producer_id.0,
+        response.producer_epoch,
+    )
+}
+
+/// The producer id in a response. A negative one would silently turn off the broker's checks.
+const fn valid_id(error_code: i16, id: i64, epoch: i16) -> Result<ProducerId, ErrorCode> {
+    match ErrorCode(error_code) {
+        ErrorCode::NONE if id >= 0 && epoch >= 0 => Ok(ProducerId { id, epoch }),
+        ErrorCode::NONE => Err(ErrorCode::UNKNOWN_SERVER_ERROR),
+        code => Err(code),
     }
-    let topics = topics.into_iter().map(|(name, partitions)| {
+}
+
+pub(crate) async fn produce(
+    client: &ControlClient,
+    batches: Batches,
+    timeout: Duration,
+) -> Result<Produced, WireError> {
+    let partitions = batches.partitions.iter().map(|(partition, batch)| {
+        let data = PartitionProduceData::default().with_index(partition.partition());
+        (partition, data.with_records(Some(batch.clone())))
+    });
+    let topics = by_topic(partitions).map(|(name, partitions)| {
         TopicProduceData::default()
-            .with_name(topic_name(name))
+            .with_name(name)
             .with_partition_data(partitions)
     });
-    ProduceRequest::default()
+    let (id, protocol) = batches.transaction.unzip();
+    let request = ProduceRequest::default()
+        .with_transactional_id(id.map(|id| text(&id).into()))
         .with_acks(ACKS_ALL)
-        .with_timeout_ms(timeout.as_millis().try_into().unwrap_or(i32::MAX))
-        .with_topic_data(topics.collect())
+        .with_timeout_ms(millis(timeout))
+        .with_topic_data(topics.collect());
+    let api = (ApiKey::Produce, produce_versions(protocol));
+    call(client, api, request, timeout).await.map(produced)
 }
 
-fn batch(messages: &[Message], timestamp: i64) -> Bytes {
-    let mut fields = BatchFields::default();
-    (fields.base_timestamp, fields.max_timestamp) = (timestamp, timestamp);
-    let mut records = Vec::with_capacity(messages.iter().map(Message::size).sum());
-    for (delta, message) in (0..).zip(messages) {
-        let (key, value) = (message.key.as_deref(), message.value.as_deref());
-        put_record(&mut records, 0, delta, key, value, &message.headers);
-        (fields.last_offset_delta, fields.record_count) = (delta, delta + 1);
-    }
-    fields.encode(&records)
-}
-
-pub(crate) fn produced(response: ProduceResponse) -> Produced {
+fn produced(response: ProduceResponse) -> Produced {
     let mut partitions = BTreeMap::new();
     for topic in &response.responses {
         let name: Arc<str> = topic.name.as_str().into();
@@ -116,7 +195,7 @@ pub(crate) fn produced(response: ProduceResponse) -> Produced {
                 .find_map(|error| error.batch_index_error_message.as_deref());
             let reason = of_record.or(partition.error_message.as_deref());
             let result = match ErrorCode(partition.error_code) {
-                ErrorCode::NONE => Ok(()),
+                ErrorCode::NONE | ErrorCode::DUPLICATE_SEQUENCE_NUMBER => Ok(()),
                 code => Err(ProduceError::from_code(&name, code, reason)),
             };
             partitions.insert(

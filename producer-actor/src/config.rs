@@ -1,11 +1,13 @@
 //! The producer's settings.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use actor_kit::Backoff;
 use kafka_types::Address;
+use record_batch::Compression;
 
-/// The settings of a [`ProducerActor`](crate::ProducerActor), named after the consumer's keys.
+/// The settings of a [`ProducerActor`](crate::ProducerActor), named after Kafka's keys.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct ProducerConfig {
@@ -15,7 +17,8 @@ pub struct ProducerConfig {
     pub retry: Backoff,
     /// `request.timeout.ms`.
     pub request_timeout: Duration,
-    /// `default.api.timeout.ms`: how long one send is retried. A Produce request in flight is still awaited.
+    /// `default.api.timeout.ms`: how long one send is retried. A Produce request in flight is still awaited. With
+    /// idempotence or transactions, it limits only the wait for a missing topic.
     pub delivery_timeout: Duration,
     /// `metadata.max.age.ms`.
     pub metadata_max_age: Duration,
@@ -23,10 +26,20 @@ pub struct ProducerConfig {
     pub max_idle: Option<Duration>,
     /// `allow.auto.create.topics`.
     pub auto_create_topics: bool,
+    /// `enable.idempotence`. If the cluster does not support or permit it, the producer logs one warning and writes without.
+    pub idempotence: bool,
+    /// `compression.type`.
+    pub compression: Compression,
+    /// `batch.size`: the most bytes in a batch of several records, before compression. The producer never waits to fill one.
+    pub batch_size: usize,
+    /// `max.request.size`: the most bytes of batches in a request. A larger record is sent alone.
+    pub max_request_size: usize,
+    /// Makes the producer transactional. It then writes only through [`transact`](crate::Producer::transact).
+    pub transactions: Option<TransactionConfig>,
 }
 
 impl ProducerConfig {
-    /// Kafka's default timeouts, without topic creation.
+    /// Kafka's default timeouts, without topic creation, idempotence or compression.
     pub const fn new(bootstrap: Vec<Address>) -> Self {
         Self {
             bootstrap,
@@ -39,6 +52,29 @@ impl ProducerConfig {
             metadata_max_age: Duration::from_secs(300),
             max_idle: Some(Duration::from_secs(540)),
             auto_create_topics: false,
+            idempotence: false,
+            compression: Compression::None,
+            // This is just below the default `max.message.bytes` of every broker version.
+            batch_size: 1_000_000,
+            max_request_size: 4 << 20,
+            transactions: None,
         }
+    }
+}
+
+/// The settings of a transactional producer.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct TransactionConfig {
+    /// `transactional.id`.
+    pub id: Arc<str>,
+    /// `transaction.timeout.ms`.
+    pub timeout: Duration,
+}
+
+impl TransactionConfig {
+    /// The settings for `transactional.id` and `transaction.timeout.ms`.
+    pub const fn new(id: Arc<str>, timeout: Duration) -> Self {
+        Self { id, timeout }
     }
 }

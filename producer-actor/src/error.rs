@@ -80,6 +80,35 @@ pub enum ProduceError {
     /// The producer has stopped.
     #[error("Produce failed: the producer has stopped")]
     Closed,
+    /// The record names a partition that the topic does not have.
+    #[error(
+        "Produce to {topic} failed: the topic has no partition {partition}; choose one that exists, or add partitions"
+    )]
+    #[non_exhaustive]
+    UnknownPartition {
+        /// The destination.
+        topic: Arc<str>,
+        /// The record's partition.
+        partition: i32,
+    },
+}
+
+/// The first failure among several messages.
+#[derive(Debug, Clone, thiserror::Error)]
+#[error("{error}")]
+#[non_exhaustive]
+pub struct SendFailure {
+    /// The position of the failed message in its list.
+    pub index: usize,
+    /// The cause.
+    pub error: ProduceError,
+}
+
+impl SendFailure {
+    /// The failure of the message at `index`.
+    pub const fn new(index: usize, error: ProduceError) -> Self {
+        Self { index, error }
+    }
 }
 
 fn suffix(separator: &str, detail: Option<impl std::fmt::Display>) -> String {
@@ -94,6 +123,7 @@ impl ProduceError {
             Self::Rejected { code, .. } => code.is_retriable(),
             Self::Connection { source, .. } => source.is_retriable(),
             Self::UnknownTopic { .. }
+            | Self::UnknownPartition { .. }
             | Self::Unauthorized { .. }
             | Self::TooLarge { .. }
             | Self::Closed => false,
@@ -128,13 +158,26 @@ impl ProduceError {
         self.is_retriable() || matches!(self, Self::UnknownTopic { .. })
     }
 
-    /// Whether one record can cause this error for its whole batch. Brokers before 2.4 report invalid records as corrupt.
-    pub(crate) const fn is_caused_by_record(&self) -> bool {
+    /// The code of a [`Rejected`](Self::Rejected) error.
+    pub(crate) const fn rejection(&self) -> Option<ErrorCode> {
+        match self {
+            Self::Rejected { code, .. } => Some(*code),
+            _ => None,
+        }
+    }
+
+    /// Whether the record is the cause, so that other records can still be written: it is too large, has an invalid
+    /// timestamp, lacks the key that a compacted topic requires, or names a missing partition. Brokers before 2.4 report
+    /// invalid records as corrupt.
+    pub const fn is_caused_by_record(&self) -> bool {
         matches!(
             self,
             Self::TooLarge { .. }
+                | Self::UnknownPartition { .. }
                 | Self::Rejected {
-                    code: ErrorCode::INVALID_RECORD | ErrorCode::CORRUPT_MESSAGE,
+                    code: ErrorCode::INVALID_RECORD
+                        | ErrorCode::INVALID_TIMESTAMP
+                        | ErrorCode::CORRUPT_MESSAGE,
                     ..
                 }
         )

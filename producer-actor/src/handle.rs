@@ -6,9 +6,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use actix::{Actor, Addr};
 use tokio::sync::oneshot;
 
-use crate::actor::{Cancel, Enqueue};
-use crate::machine::SendId;
-use crate::{Message, ProduceError, ProducerActor};
+use crate::actor::{Cancel, Enqueue, InitTransactions, Transact};
+use crate::machine::CallId;
+use crate::{
+    FatalError, Message, ProduceError, ProducerActor, SendFailure, Transaction, TransactionError,
+};
 
 /// A handle to a [`ProducerActor`]. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -36,22 +38,96 @@ impl Producer {
 
     /// Writes a record and waits until all in-sync replicas have it.
     ///
-    /// Dropping the future withdraws the record and releases its bytes. A request already in flight may still write it.
+    /// Dropping the future withdraws the record and releases its bytes. A batch that was already sent may still write it.
     ///
     /// # Errors
-    /// Permanent errors immediately; transient ones after [`delivery_timeout`](crate::ProducerConfig::delivery_timeout).
+    /// Permanent errors immediately; a missing topic after [`delivery_timeout`](crate::ProducerConfig::delivery_timeout).
+    /// Other transient errors are also returned after that time, except with idempotence: then they are retried until the
+    /// future is dropped, because sending the record again could write it twice.
     pub async fn send(&self, message: Message) -> Result<(), ProduceError> {
-        let id = SendId(self.next_id.fetch_add(1, Ordering::Relaxed));
+        self.send_all(vec![message])
+            .await
+            .map_err(|failure| failure.error)
+    }
+
+    /// Like [`send`](Self::send) for several records, which keep their order within each partition.
+    ///
+    /// ```
+    /// # use producer_actor::{Message, Producer, SendFailure};
+    /// # async fn example(producer: Producer) -> Result<(), SendFailure> {
+    /// let message = |topic: &str| Message::keyed(topic.into(), Some("order-1".into()), None, Vec::new());
+    /// producer.send_all(vec![message("invoices"), message("audit")]).await
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// The first failure. Records that were not sent by then are withdrawn; the others may be written.
+    pub async fn send_all(&self, messages: Vec<Message>) -> Result<(), SendFailure> {
+        let id = self.next_id();
         let (reply, result) = oneshot::channel();
-        self.actor.do_send(Enqueue { id, message, reply });
+        self.actor.do_send(Enqueue {
+            id,
+            messages,
+            reply,
+        });
+        let result = self.cancel_on_drop(id, result).await;
+        result.unwrap_or(Err(SendFailure::new(0, ProduceError::Closed)))
+    }
+
+    /// Acquires the `transactional.id`, which fences its previous producer and aborts that producer's open transaction.
+    /// Transient errors are retried until the future is dropped. The first [`transact`](Self::transact) does this if needed.
+    ///
+    /// # Errors
+    /// Only [`TransactionError::Fatal`].
+    pub async fn init_transactions(&self) -> Result<(), TransactionError> {
+        let id = self.next_id();
+        let (reply, result) = oneshot::channel();
+        self.actor.do_send(InitTransactions { id, reply });
+        self.cancel_on_drop(id, result).await.unwrap_or(CLOSED)
+    }
+
+    /// Runs one whole transaction. Calls are served one at a time, and dropping the future does not cancel one.
+    ///
+    /// ```
+    /// # use std::collections::BTreeMap;
+    /// # use kafka_types::TopicPartition;
+    /// # use producer_actor::{InputOffset, Member, Message, Producer, Transaction, TransactionError};
+    /// # async fn example(producer: Producer, member: Member, invoice: Message) -> Result<(), TransactionError> {
+    /// let offsets = BTreeMap::from([(TopicPartition::new("orders", 0), InputOffset::new(8, None, String::new()))]);
+    /// producer.transact(Transaction::new(vec![invoice], member, offsets)).await
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// After a failure, the producer aborts the transaction and obtains a new epoch. It returns only when that has succeeded
+    /// or failed permanently.
+    pub async fn transact(&self, transaction: Transaction) -> Result<(), TransactionError> {
+        let id = self.next_id();
+        let (reply, result) = oneshot::channel();
+        self.actor.do_send(Transact {
+            id,
+            transaction,
+            reply,
+        });
+        result.await.unwrap_or(CLOSED)
+    }
+
+    fn next_id(&self) -> CallId {
+        CallId(self.next_id.fetch_add(1, Ordering::Relaxed))
+    }
+
+    /// Waits for a call's result; `None` if the actor has stopped.
+    async fn cancel_on_drop<T>(&self, id: CallId, result: oneshot::Receiver<T>) -> Option<T> {
         let guard = CancelOnDrop(&self.actor, id);
-        let result = result.await.unwrap_or(Err(ProduceError::Closed));
+        let result = result.await.ok();
         std::mem::forget(guard);
         result
     }
 }
 
-struct CancelOnDrop<'a>(&'a Addr<ProducerActor>, SendId);
+const CLOSED: Result<(), TransactionError> = Err(TransactionError::Fatal(FatalError::Closed));
+
+struct CancelOnDrop<'a>(&'a Addr<ProducerActor>, CallId);
 
 impl Drop for CancelOnDrop<'_> {
     fn drop(&mut self) {

@@ -1,10 +1,17 @@
-//! A small Kafka producer for dead letters.
+//! The Kafka producer of a processor's outputs and dead letters.
 //!
-//! [`Producer::send`] returns when all in-sync replicas have the record (`acks=all`). One Produce request is in flight per
-//! broker and per partition; records sent meanwhile form the next batches, in order. There is no idempotence, so a retry
-//! after a lost response may write a record twice. There is no compression and no queue limit: callers bound their sends.
+//! Every write waits for all in-sync replicas (`acks=all`). One Produce request is in flight per broker, and one batch per
+//! partition; records sent meanwhile form the next batches, in order. There is no queue limit: callers bound their sends.
 //!
-//! A state machine routes, batches and retries; the actor performs the I/O.
+//! | [`ProducerConfig`] | calls | after a lost response |
+//! |---|---|---|
+//! | the default | [`Producer::send`], [`Producer::send_all`] | the retry may write a record twice |
+//! | `idempotence` | the same | the broker recognizes the retry by its sequence number |
+//! | `transactions` | [`Producer::transact`] | records and input offsets commit together, once, or not at all |
+//!
+//! Transactions need Kafka 2.5. They use version 2 of the protocol (KIP-890) if the cluster has finalized it.
+//!
+//! State machines route, batch, retry and run transactions; the actor performs the I/O.
 
 mod actor;
 mod codec;
@@ -13,9 +20,16 @@ mod error;
 mod handle;
 mod machine;
 mod message;
+mod partitioner;
+mod transaction;
 
 pub use actor::ProducerActor;
-pub use config::ProducerConfig;
-pub use error::ProduceError;
+pub use config::{ProducerConfig, TransactionConfig};
+pub use error::{ProduceError, SendFailure};
 pub use handle::Producer;
 pub use message::Message;
+pub use record_batch::Compression;
+pub use transaction::{
+    AbortCause, FatalError, InputOffset, Member, Resource, Transaction, TransactionError,
+    TransientCause,
+};

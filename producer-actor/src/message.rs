@@ -5,14 +5,33 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-/// A record and its destination. Its timestamp is the time of the Produce request. `Debug` omits the contents.
+/// A record and its destination. `Debug` omits the contents.
+///
+/// ```
+/// use producer_actor::Message;
+///
+/// let message = Message::keyed("invoices".into(), Some("order-1".into()), Some("paid".into()), Vec::new())
+///     .in_partition(3)
+///     .at_time(1_700_000_000_000);
+/// assert_eq!(message.topic(), "invoices");
+/// ```
 #[derive(Clone)]
 pub struct Message {
     pub(crate) topic: Arc<str>,
-    pub(crate) partition_hint: i32,
+    pub(crate) placement: Placement,
+    pub(crate) timestamp: Option<i64>,
     pub(crate) key: Option<Bytes>,
     pub(crate) value: Option<Bytes>,
     pub(crate) headers: Vec<(Bytes, Option<Bytes>)>,
+}
+
+/// How a record's partition is chosen.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Placement {
+    /// This number modulo the partition count.
+    Hint(i32),
+    ByKey,
+    Exact(i32),
 }
 
 impl Message {
@@ -24,28 +43,64 @@ impl Message {
         value: Option<Bytes>,
         headers: Vec<(Bytes, Option<Bytes>)>,
     ) -> Self {
+        let mut message = Self::keyed(topic, key, value, headers);
+        message.placement = Placement::Hint(partition_hint);
+        message
+    }
+
+    /// A record for the partition that the Java client chooses for `key`. Records without a key fill one batch, and then
+    /// move on to the next partition.
+    pub const fn keyed(
+        topic: Arc<str>,
+        key: Option<Bytes>,
+        value: Option<Bytes>,
+        headers: Vec<(Bytes, Option<Bytes>)>,
+    ) -> Self {
         Self {
             topic,
-            partition_hint,
+            placement: Placement::ByKey,
+            timestamp: None,
             key,
             value,
             headers,
         }
     }
 
-    /// An upper bound on the encoded size.
-    pub(crate) fn size(&self) -> usize {
+    /// Selects exactly this partition. If the topic lacks it, the record fails with
+    /// [`UnknownPartition`](crate::ProduceError::UnknownPartition).
+    #[must_use]
+    pub const fn in_partition(mut self, partition: i32) -> Self {
+        self.placement = Placement::Exact(partition);
+        self
+    }
+
+    /// Sets the timestamp, in milliseconds since 1970; -1 means none, and a lower value fails the record. The default is the
+    /// time at which the record's batch is built.
+    #[must_use]
+    pub const fn at_time(mut self, millis: i64) -> Self {
+        self.timestamp = Some(millis);
+        self
+    }
+
+    /// The destination.
+    pub fn topic(&self) -> &str {
+        &self.topic
+    }
+
+    /// An upper bound on the encoded size, in bytes.
+    pub fn size(&self) -> usize {
         const VARINT: usize = 5;
-        /// Length, offset delta and header count; attributes and a timestamp delta of 0.
-        const FIXED: usize = 3 * VARINT + 2;
-        let headers = self
-            .headers
-            .iter()
-            .flat_map(|(name, value)| [Some(name), value.as_ref()]);
-        let fields = headers.chain([self.key.as_ref(), self.value.as_ref()]);
-        fields
-            .map(|field| VARINT + field.map_or(0, Bytes::len))
-            .fold(FIXED, usize::saturating_add)
+        const VARLONG: usize = 10;
+        /// Length, offset delta and header count; the timestamp delta; attributes.
+        const FIXED: usize = 3 * VARINT + VARLONG + 1;
+        let field = |bytes: Option<&Bytes>| VARINT + bytes.map_or(0, Bytes::len);
+        let headers = self.headers.iter();
+        headers
+            .map(|(name, value)| field(Some(name)) + field(value.as_ref()))
+            .fold(
+                FIXED + field(self.key.as_ref()) + field(self.value.as_ref()),
+                usize::saturating_add,
+            )
     }
 }
 
@@ -53,7 +108,7 @@ impl fmt::Debug for Message {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Message")
             .field("topic", &self.topic)
-            .field("partition_hint", &self.partition_hint)
+            .field("placement", &self.placement)
             .field("size", &self.size())
             .finish_non_exhaustive()
     }

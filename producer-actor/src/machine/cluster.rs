@@ -1,4 +1,4 @@
-//! The brokers and leaders that the producer knows.
+//! The brokers and leaders that the producer knows, and the choice of a record's partition.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -8,52 +8,118 @@ use kafka_types::{Address, NodeId, Peer};
 
 use super::queue::Route;
 use crate::Message;
+use crate::message::Placement;
+use crate::partitioner::partition_of;
 
 /// The leaders of a topic, by partition.
 pub(crate) type Leaders = Vec<Option<NodeId>>;
 
+#[derive(Debug)]
+pub(super) struct Topic {
+    leaders: Leaders,
+    updated: Instant,
+    /// The most bytes in a batch of several records. It shrinks when a broker rejects a batch as too large.
+    pub(super) batch_size: usize,
+    /// The partition for records without a key, and the bytes placed there since it was chosen.
+    sticky: (usize, usize),
+}
+
+impl Topic {
+    /// The partition of `message`; `None` if the topic has none. An exact partition is returned even if it is missing.
+    pub(super) fn partition(&mut self, message: &Message) -> Option<i32> {
+        let count = i32::try_from(self.leaders.len())
+            .ok()
+            .filter(|count| *count > 0)?;
+        match (message.placement, &message.key) {
+            (Placement::Exact(partition), _) => Some(partition),
+            (Placement::Hint(hint), _) => Some(hint.rem_euclid(count)),
+            (Placement::ByKey, Some(key)) => partition_of(key, count),
+            (Placement::ByKey, None) => self.sticky_partition(message.size()).try_into().ok(),
+        }
+    }
+
+    fn sticky_partition(&mut self, size: usize) -> usize {
+        let (current, bytes) = self.sticky;
+        let has_leader = |index: &usize| matches!(self.leaders.get(*index), Some(Some(_)));
+        if bytes >= self.batch_size || !has_leader(&current) {
+            let count = self.leaders.len();
+            let mut following = (1..=count).map(|step| (current + step) % count);
+            self.sticky = (following.find(has_leader).unwrap_or(current % count), 0);
+        }
+        self.sticky.1 = self.sticky.1.saturating_add(size);
+        self.sticky.0
+    }
+
+    /// Moves records without a key on to the next partition, if their batch has just been built.
+    pub(super) fn batch_built(&mut self, route: &Route) {
+        if route.index() == Some(self.sticky.0) {
+            self.sticky.1 = usize::MAX;
+        }
+    }
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Cluster {
     pub(super) brokers: BTreeMap<NodeId, Address>,
-    topics: BTreeMap<Arc<str>, (Leaders, Instant)>,
-    /// Addresses that Metadata requests skip until all others have been tried.
+    pub(super) topics: BTreeMap<Arc<str>, Topic>,
+    /// Addresses that lookups skip until all others have been tried.
     avoided: BTreeSet<Address>,
 }
 
 impl Cluster {
-    pub(super) fn set_leaders(&mut self, now: Instant, topic: &Arc<str>, leaders: Leaders) {
-        self.topics.insert(Arc::clone(topic), (leaders, now));
+    /// Stores a topic's leaders. For a new topic, `random` selects the first partition for records without a key.
+    pub(super) fn set_leaders(
+        &mut self,
+        now: Instant,
+        name: &Arc<str>,
+        leaders: Leaders,
+        batch_size: usize,
+        random: u64,
+    ) {
+        let first = (random as usize).checked_rem(leaders.len()).unwrap_or(0);
+        let known = self.topics.get(name);
+        let (batch_size, sticky) = known.map_or((batch_size, (first, 0)), |topic| {
+            (topic.batch_size, topic.sticky)
+        });
+        self.topics.insert(
+            Arc::clone(name),
+            Topic {
+                leaders,
+                updated: now,
+                batch_size,
+                sticky,
+            },
+        );
     }
 
     pub(super) fn expire(&mut self, now: Instant, max_age: Duration) {
         self.topics
-            .retain(|_, (_, updated)| now - *updated <= max_age);
+            .retain(|_, topic| now - topic.updated <= max_age);
     }
 
-    pub(super) fn route(&self, message: &Message) -> Route {
-        let known = self.topics.get(&message.topic);
-        let count = known.and_then(|(leaders, _)| i32::try_from(leaders.len()).ok());
-        Route {
-            topic: Arc::clone(&message.topic),
-            partition: count.and_then(|count| message.partition_hint.checked_rem_euclid(count)),
-        }
+    /// Whether the partition is known to exist.
+    pub(super) fn has(&self, route: &Route) -> bool {
+        self.slot(route).is_some()
     }
 
     pub(super) fn leader(&self, route: &Route) -> Option<(NodeId, &Address)> {
-        let (leaders, _) = self.topics.get(&route.topic)?;
-        let node = (*leaders.get(route.index()?)?)?;
+        let node = (*self.slot(route)?)?;
         Some((node, self.brokers.get(&node)?))
     }
 
+    fn slot(&self, route: &Route) -> Option<&Option<NodeId>> {
+        self.topics.get(&route.topic)?.leaders.get(route.index()?)
+    }
+
     pub(super) fn forget_leader(&mut self, route: &Route) {
-        if let Some((leaders, _)) = self.topics.get_mut(&route.topic)
-            && let Some(leader) = route.index().and_then(|index| leaders.get_mut(index))
+        if let Some(topic) = self.topics.get_mut(&route.topic)
+            && let Some(leader) = route.index().and_then(|index| topic.leaders.get_mut(index))
         {
             *leader = None;
         }
     }
 
-    /// The broker for the next Metadata request: known brokers first, then the bootstrap servers. Taking turns gets past a
+    /// The broker for the next lookup: known brokers first, then the bootstrap servers. Taking turns gets past a
     /// broker that is down or has stale metadata.
     pub(super) fn next_peer(&mut self, bootstrap: &[Address]) -> Option<Peer> {
         let peer = self.untried(bootstrap).or_else(|| {

@@ -1,14 +1,15 @@
 //! The unacknowledged records of one partition.
 
-use std::collections::BTreeMap;
+use std::collections::VecDeque;
+use std::fmt;
 use std::sync::Arc;
 use std::time::Instant;
 
-use super::SendId;
-use crate::{Message, ProduceError};
+use kafka_types::TopicPartition;
 
-/// The limit for a request with several records, below the default `max.message.bytes`.
-const MAX_REQUEST_BYTES: usize = 1_000_000;
+use super::CallId;
+use super::batch::Batch;
+use crate::{Message, ProduceError};
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Route {
@@ -21,14 +22,46 @@ impl Route {
     pub(super) fn index(&self) -> Option<usize> {
         usize::try_from(self.partition?).ok()
     }
+
+    pub(super) fn topic_partition(&self) -> Option<TopicPartition> {
+        Some(TopicPartition::new(
+            Arc::clone(&self.topic),
+            self.partition?,
+        ))
+    }
 }
 
-#[derive(Debug)]
-pub(super) struct Pending {
-    pub(super) message: Message,
-    pub(super) enqueued: Instant,
-    /// The most records in a batch that starts with this one. Halving it isolates a record that the broker rejects.
-    pub(super) batch_limit: usize,
+/// The records of one call for one partition. They stay in the call's list, so that queueing one costs only its index.
+pub(super) struct Run {
+    pub(super) call: CallId,
+    pub(super) list: Arc<Vec<Message>>,
+    /// Ascending, and never empty.
+    pub(super) indices: VecDeque<usize>,
+}
+
+impl Run {
+    pub(super) fn messages(&self) -> impl Iterator<Item = &Message> {
+        self.indices.iter().map(|index| &self.list[*index])
+    }
+
+    /// The call, and the index of the run's first record in it.
+    pub(super) fn first(&self) -> (CallId, usize) {
+        (self.call, self.indices[0])
+    }
+
+    pub(super) fn split_front(&mut self, count: usize) -> Self {
+        Self {
+            call: self.call,
+            list: Arc::clone(&self.list),
+            indices: self.indices.drain(..count).collect(),
+        }
+    }
+}
+
+impl fmt::Debug for Run {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} records of {:?}", self.indices.len(), self.call)
+    }
 }
 
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
@@ -42,37 +75,60 @@ pub(super) enum State {
 
 #[derive(Debug, Default)]
 pub(super) struct Queue {
-    /// In send order, including those in flight.
-    pub(super) records: BTreeMap<SendId, Pending>,
+    /// The batch that is in flight or will be sent again. It may include records of calls that have ended.
+    pub(super) batch: Option<Batch>,
+    /// The records after it: one run per call, in call order.
+    pub(super) waiting: VecDeque<Run>,
+    /// How many of the first records include one that the broker rejects. Sending half of them at a time isolates it.
+    pub(super) suspects: usize,
     pub(super) state: State,
     /// Consecutive failures.
     pub(super) failures: u32,
     pub(super) last_error: Option<ProduceError>,
+    /// Since when every failure has reported a missing topic.
+    pub(super) missing_since: Option<Instant>,
 }
 
 impl Queue {
-    /// A request in flight runs to its own timeout. If its records expired, the caller would send them again although the broker
-    /// may be about to acknowledge them.
-    pub(super) fn can_expire(&self) -> bool {
-        self.state != State::InFlight
+    pub(super) fn is_empty(&self) -> bool {
+        self.batch.is_none() && self.waiting.is_empty()
     }
 
-    /// The oldest records that fit into a request that already holds `request_bytes`. An empty request accepts any record.
-    pub(super) fn next_batch(&self, request_bytes: &mut usize) -> Vec<(SendId, Message)> {
-        let limit = self
-            .records
-            .values()
-            .next()
-            .map_or(0, |first| first.batch_limit);
-        let mut batch = Vec::new();
-        for (id, pending) in self.records.iter().take(limit) {
-            let total = *request_bytes + pending.message.size();
-            if *request_bytes > 0 && total > MAX_REQUEST_BYTES {
-                break;
+    /// All runs, oldest first.
+    pub(super) fn runs(&self) -> impl Iterator<Item = &Run> {
+        let sent = self.batch.iter().flat_map(|batch| &batch.runs);
+        sent.chain(&self.waiting)
+    }
+
+    pub(super) fn insert(&mut self, mut run: Run) {
+        match self.position(run.call) {
+            Ok(at) => {
+                let indices = &mut self.waiting[at].indices;
+                indices.append(&mut run.indices);
+                indices.make_contiguous().sort();
             }
-            *request_bytes = total;
-            batch.push((*id, pending.message.clone()));
+            Err(at) => self.waiting.insert(at, run),
         }
-        batch
+    }
+
+    pub(super) fn withdraw(&mut self, call: CallId) {
+        if let Ok(at) = self.position(call) {
+            self.waiting.remove(at);
+        }
+    }
+
+    fn position(&self, call: CallId) -> Result<usize, usize> {
+        self.waiting.binary_search_by_key(&call, |run| run.call)
+    }
+
+    pub(super) fn max_records(&self) -> usize {
+        match self.suspects {
+            0 => usize::MAX,
+            suspects => suspects.div_ceil(2),
+        }
+    }
+
+    pub(super) fn reset_failures(&mut self) {
+        (self.failures, self.last_error, self.missing_since) = (0, None, None);
     }
 }

@@ -1,0 +1,166 @@
+//! Sends the requests to the transaction coordinator and the group coordinator, and converts their responses.
+
+use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
+use kafka_protocol::messages::txn_offset_commit_request::{
+    TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
+};
+use kafka_protocol::messages::{
+    AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, ApiKey, EndTxnRequest,
+    InitProducerIdRequest, TxnOffsetCommitRequest,
+};
+use kafka_types::{ErrorCode, TopicPartition};
+use kafka_wire::WireError;
+use kafka_wire::control::{ControlClient, find_coordinator, find_transaction_coordinator};
+
+use super::{assigned, by_topic, call, millis, text, valid_id, versions};
+use crate::machine::{Call, Protocol, Request, Response, Session};
+
+/// The first version of TxnOffsetCommit and of EndTxn that selects protocol version 2.
+const V2: i16 = 5;
+
+/// The version of InitProducerId that added epoch bumps (KIP-360), and of TxnOffsetCommit that added the member (KIP-447).
+const KAFKA_2_5: i16 = 3;
+
+pub(crate) async fn coordinate(
+    client: &ControlClient,
+    Call {
+        id,
+        request,
+        timeout,
+        ..
+    }: Call,
+) -> Result<Response, WireError> {
+    let api = request.api();
+    let transactional_id = text(&id).into();
+    let of_protocol = |protocol, min| match protocol {
+        Protocol::V1 => (api, versions(min, V2 - 1)),
+        Protocol::V2 => (api, versions(V2, V2)),
+    };
+    let response = match request {
+        Request::FindTransactionCoordinator => find_transaction_coordinator(client, &id, timeout)
+            .await?
+            .map(Response::Coordinator),
+        Request::FindGroupCoordinator(group) => find_coordinator(client, &group, timeout)
+            .await?
+            .map(Response::Coordinator),
+        Request::Init(current, transaction_timeout) => {
+            let (id, epoch) = current.map_or((-1, -1), |current| (current.id, current.epoch));
+            let request = InitProducerIdRequest::default()
+                .with_transactional_id(Some(transactional_id))
+                .with_transaction_timeout_ms(millis(transaction_timeout))
+                .with_producer_id(id.into())
+                .with_producer_epoch(epoch);
+            let response = call(client, (api, versions(KAFKA_2_5, 5)), request, timeout).await?;
+            let protocol = protocol(client);
+            assigned(&response).map(|producer| Response::Session(Session { producer, protocol }))
+        }
+        Request::AddPartitions(producer, partitions) => {
+            let topics = by_topic(
+                partitions
+                    .iter()
+                    .map(|partition| (partition, partition.partition())),
+            )
+            .map(|(name, partitions)| {
+                AddPartitionsToTxnTopic::default()
+                    .with_name(name)
+                    .with_partitions(partitions)
+            });
+            let request = AddPartitionsToTxnRequest::default()
+                .with_v3_and_below_transactional_id(transactional_id)
+                .with_v3_and_below_producer_id(producer.id.into())
+                .with_v3_and_below_producer_epoch(producer.epoch)
+                .with_v3_and_below_topics(topics.collect());
+            let response = call(client, (api, versions(0, 3)), request, timeout).await?;
+            let codes = response
+                .results_by_topic_v3_and_below
+                .iter()
+                .flat_map(|topic| {
+                    topic.results_by_partition.iter().map(|result| {
+                        let partition =
+                            TopicPartition::new(topic.name.as_str(), result.partition_index);
+                        (partition, ErrorCode(result.partition_error_code))
+                    })
+                });
+            Ok(Response::Partitions(codes.collect()))
+        }
+        Request::AddOffsets(producer, group) => {
+            let request = AddOffsetsToTxnRequest::default()
+                .with_transactional_id(transactional_id)
+                .with_producer_id(producer.id.into())
+                .with_producer_epoch(producer.epoch)
+                .with_group_id(text(&group).into());
+            let response = call(client, (api, versions(0, 4)), request, timeout).await?;
+            done(response.error_code)
+        }
+        Request::CommitOffsets(Session { producer, protocol }, member, offsets) => {
+            let partitions = offsets.iter().map(|(partition, input)| {
+                let entry = TxnOffsetCommitRequestPartition::default()
+                    .with_partition_index(partition.partition())
+                    .with_committed_offset(input.offset)
+                    .with_committed_leader_epoch(input.leader_epoch.unwrap_or(-1))
+                    .with_committed_metadata(Some(text(&input.metadata)));
+                (partition, entry)
+            });
+            let topics = by_topic(partitions).map(|(name, partitions)| {
+                TxnOffsetCommitRequestTopic::default()
+                    .with_name(name)
+                    .with_partitions(partitions)
+            });
+            let request = TxnOffsetCommitRequest::default()
+                .with_transactional_id(transactional_id)
+                .with_producer_id(producer.id.into())
+                .with_producer_epoch(producer.epoch)
+                .with_group_id(text(&member.group_id).into())
+                .with_generation_id(member.generation)
+                .with_member_id(text(&member.member_id))
+                .with_group_instance_id(member.instance_id.as_deref().map(text))
+                .with_topics(topics.collect());
+            let response = call(client, of_protocol(protocol, KAFKA_2_5), request, timeout).await?;
+            let codes = response.topics.iter().flat_map(|topic| {
+                topic.partitions.iter().map(|result| {
+                    let partition =
+                        TopicPartition::new(topic.name.as_str(), result.partition_index);
+                    (partition, ErrorCode(result.error_code))
+                })
+            });
+            Ok(Response::Partitions(codes.collect()))
+        }
+        Request::End {
+            session: Session { producer, protocol },
+            commit,
+        } => {
+            let request = EndTxnRequest::default()
+                .with_transactional_id(transactional_id)
+                .with_producer_id(producer.id.into())
+                .with_producer_epoch(producer.epoch)
+                .with_committed(commit);
+            let response = call(client, of_protocol(protocol, 0), request, timeout).await?;
+            match protocol {
+                Protocol::V1 => done(response.error_code),
+                Protocol::V2 => valid_id(
+                    response.error_code,
+                    response.producer_id.0,
+                    response.producer_epoch,
+                )
+                .map(|producer| Response::Session(Session { producer, protocol })),
+            }
+        }
+    };
+    Ok(response.unwrap_or_else(Response::Error))
+}
+
+const fn done(error_code: i16) -> Result<Response, ErrorCode> {
+    match ErrorCode(error_code) {
+        ErrorCode::NONE => Ok(Response::Done),
+        code => Err(code),
+    }
+}
+
+fn protocol(client: &ControlClient) -> Protocol {
+    let broker = client.versions();
+    let has_requests = broker.choose(ApiKey::EndTxn, versions(V2, V2)).is_ok();
+    match broker.finalized_feature("transaction.version") {
+        Some(2..) if has_requests => Protocol::V2,
+        _ => Protocol::V1,
+    }
+}

@@ -1,0 +1,101 @@
+//! Producer ids, epochs and sequence numbers (KIP-98, KIP-360).
+//!
+//! A partition has one batch in flight, so its sequence advances only with an acknowledgement, and a rejected batch leaves no
+//! gap. Brokers also keep the epoch per partition, so an idempotent producer bumps it for one partition at a time.
+
+use std::collections::BTreeMap;
+
+use super::queue::Route;
+use crate::ProducerConfig;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct ProducerId {
+    pub(crate) id: i64,
+    pub(crate) epoch: i16,
+}
+
+/// The version of the transaction protocol. Version 2 (KIP-890) adds partitions implicitly and bumps the epoch in EndTxn.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Protocol {
+    V1,
+    V2,
+}
+
+/// A transactional producer's identity. The protocol changes only with the epoch.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Session {
+    pub(crate) producer: ProducerId,
+    pub(crate) protocol: Protocol,
+}
+
+/// A batch's producer and first sequence number.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Sequence {
+    pub(super) producer: ProducerId,
+    pub(super) first: i32,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Mode {
+    Plain,
+    /// With the producer id for partitions that have none yet.
+    Idempotent(Option<ProducerId>),
+    /// With a session while batches may be sent.
+    Transactional(Option<Session>),
+}
+
+#[derive(Debug)]
+pub(super) struct Sequences {
+    pub(super) mode: Mode,
+    next: BTreeMap<Route, Sequence>,
+}
+
+impl Sequences {
+    pub(super) const fn new(config: &ProducerConfig) -> Self {
+        let mode = match (&config.transactions, config.idempotence) {
+            (Some(_), _) => Mode::Transactional(None),
+            (None, true) => Mode::Idempotent(None),
+            (None, false) => Mode::Plain,
+        };
+        Self {
+            mode,
+            next: BTreeMap::new(),
+        }
+    }
+
+    /// The sequence of the partition's next batch; `None` without a producer id.
+    pub(super) fn next(&self, route: &Route) -> Option<Sequence> {
+        let known = self.next.get(route).copied();
+        let start = |producer| Sequence { producer, first: 0 };
+        match self.mode {
+            Mode::Plain | Mode::Transactional(None) => None,
+            Mode::Idempotent(producer) => known.or(producer.map(start)),
+            // Sequences restart in each epoch.
+            Mode::Transactional(Some(Session { producer, .. })) => known
+                .filter(|known| known.producer == producer)
+                .or(Some(start(producer))),
+        }
+    }
+
+    /// Advances past an acknowledged batch. Sequence numbers wrap from 2^31 - 1 to 0.
+    pub(super) fn acknowledged(&mut self, route: &Route, batch: Sequence, records: usize) {
+        let first = batch.first.wrapping_add(records as i32) & i32::MAX;
+        self.next.insert(route.clone(), Sequence { first, ..batch });
+    }
+
+    /// Starts a new epoch in the partition of a batch that will not be sent again. Otherwise the broker could mistake the next
+    /// batch for a duplicate of it. A transactional producer gets its epochs from the coordinator instead.
+    pub(super) fn bump_epoch(&mut self, route: &Route, Sequence { producer, .. }: Sequence) {
+        let Mode::Idempotent(current) = &mut self.mode else {
+            return;
+        };
+        if let Some(epoch) = producer.epoch.checked_add(1) {
+            let producer = ProducerId { epoch, ..producer };
+            self.next
+                .insert(route.clone(), Sequence { producer, first: 0 });
+        } else {
+            self.next.remove(route);
+            current.take_if(|current| current.id == producer.id);
+        }
+    }
+}

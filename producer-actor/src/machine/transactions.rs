@@ -1,0 +1,361 @@
+//! Runs transactions, one at a time, with at most one request to a coordinator in flight.
+//!
+//! ```text
+//! Idle -> Route -> AddPartitions -> AddOffsets -> CommitOffsets -> Flush -> Commit -> Idle
+//!                  \------------------ any failure --------------------------/
+//!                                           -> Abort -> Init -> Idle
+//! ```
+//!
+//! Protocol version 2 skips the two `Add` steps. The writer sends its batches from the end of `AddPartitions` on, while the
+//! offsets are committed. Every failure ends with InitProducerId, which succeeds only when the transaction is settled, and
+//! whose new epoch fences delayed requests. The abort comes first because older coordinators fence a producer whose own
+//! InitProducerId finds its transaction open.
+
+mod failure;
+mod requests;
+mod responses;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use kafka_types::{ErrorCode, Peer, TopicPartition};
+
+pub(crate) use self::requests::{Call, Request, Response};
+use super::writer::Writer;
+use super::{CallId, Effect, Protocol, Session};
+use crate::{
+    AbortCause, FatalError, InputOffset, Member, Transaction, TransactionConfig, TransactionError,
+    TransientCause,
+};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Step {
+    Idle,
+    /// Waits for the partitions of all records. The broker knows nothing of the transaction yet.
+    Route,
+    AddPartitions,
+    AddOffsets,
+    CommitOffsets,
+    /// Waits for the acknowledgement of all records.
+    Flush,
+    Commit,
+    Abort,
+    Init,
+}
+
+impl Step {
+    /// Whether the transaction may still commit, and is subject to its timeout.
+    fn is_running(self) -> bool {
+        (Self::Route..=Self::Commit).contains(&self)
+    }
+}
+
+/// The current transaction.
+#[derive(Debug)]
+struct Active {
+    call: CallId,
+    member: Member,
+    offsets: Arc<BTreeMap<TopicPartition, InputOffset>>,
+    partitions: Vec<TopicPartition>,
+    /// No later than the start of the coordinator's timeout.
+    started: Instant,
+    is_flushed: bool,
+    /// The first failure.
+    error: Option<TransactionError>,
+    evidence: Evidence,
+}
+
+/// What the responses have shown about the transaction's state at the coordinator.
+#[derive(Debug, Default)]
+struct Evidence {
+    /// A write succeeded, so the transaction was open.
+    opened: bool,
+    /// A request got no response, so it may still arrive.
+    lost_response: bool,
+    /// An EndTxn may have committed.
+    may_have_committed: bool,
+    /// InitProducerId found a transaction in progress, which may be a successor's.
+    init_was_concurrent: bool,
+    /// InitProducerId is being tried with the next epoch.
+    assumed_timeout: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct Transactions {
+    config: TransactionConfig,
+    /// The calls after the current one. Those without a transaction only wait for a session.
+    calls: VecDeque<(CallId, Option<Transaction>)>,
+    active: Option<Active>,
+    step: Step,
+    session: Option<Session>,
+    /// Whether the session needs a new epoch before the next transaction.
+    needs_init: bool,
+    is_fenced: bool,
+    coordinator: Option<Peer>,
+    group_coordinator: Option<(Arc<str>, Peer)>,
+    in_flight: Option<Call>,
+    retry_at: Option<Instant>,
+    /// Consecutive failures of the current step.
+    failures: u32,
+}
+
+impl Transactions {
+    pub(super) const fn new(config: TransactionConfig) -> Self {
+        Self {
+            config,
+            calls: VecDeque::new(),
+            active: None,
+            step: Step::Idle,
+            session: None,
+            needs_init: true,
+            is_fenced: false,
+            coordinator: None,
+            group_coordinator: None,
+            in_flight: None,
+            retry_at: None,
+            failures: 0,
+        }
+    }
+
+    pub(super) fn enqueue(&mut self, call: CallId, transaction: Option<Transaction>) {
+        self.calls.push_back((call, transaction));
+    }
+
+    pub(super) fn cancel(&mut self, call: CallId) {
+        self.calls.retain(|(id, _)| *id != call);
+    }
+
+    pub(super) fn next_timeout(&self, writer: &Writer) -> Option<Instant> {
+        let next = self.retry_at.into_iter().chain(self.deadline(writer)).min();
+        next.filter(|_| self.in_flight.is_none())
+    }
+
+    /// When the running transaction is aborted. A missing topic has its own deadline, whose error names it.
+    fn deadline(&self, writer: &Writer) -> Option<Instant> {
+        if !self.step.is_running() || (self.step == Step::Route && writer.awaits_topic()) {
+            return None;
+        }
+        self.active
+            .as_ref()?
+            .started
+            .checked_add(self.config.timeout)
+    }
+
+    pub(super) fn advance(&mut self, now: Instant, writer: &mut Writer) {
+        self.retry_at.take_if(|at| *at <= now);
+        loop {
+            self.take_output_results(writer);
+            if self.in_flight.is_some() {
+                return;
+            }
+            if self
+                .deadline(writer)
+                .is_some_and(|deadline| deadline <= now)
+            {
+                let cause = AbortCause::Transient(TransientCause::TimedOut(self.config.timeout));
+                self.fail(writer, TransactionError::Aborted(cause));
+            }
+            if !self.take_step(now, writer) {
+                return;
+            }
+        }
+    }
+
+    fn take_output_results(&mut self, writer: &mut Writer) {
+        let Some(active) = &mut self.active else {
+            return;
+        };
+        active.evidence.opened |= std::mem::take(&mut writer.acknowledged);
+        active.evidence.lost_response |= std::mem::take(&mut writer.lost_response);
+        match writer.results.pop() {
+            Some((_, Ok(()))) => active.is_flushed = true,
+            Some((_, Err(failure))) => {
+                self.fail(writer, failure::of_output(&self.config.id, failure))
+            }
+            None => {}
+        }
+    }
+
+    /// Records why the transaction cannot commit, and stops its writes.
+    fn fail(&mut self, writer: &mut Writer, error: TransactionError) {
+        if let Some(active) = &mut self.active {
+            writer.withdraw(active.call);
+            writer.set_session(None);
+            active.error.get_or_insert(match error {
+                TransactionError::Aborted(_) if active.evidence.may_have_committed => {
+                    TransactionError::Unknown
+                }
+                error => error,
+            });
+        }
+    }
+
+    /// Moves to the next step and returns `true`, or else sends the current step's request if it is due.
+    fn take_step(&mut self, now: Instant, writer: &mut Writer) -> bool {
+        let (Some(active), Some(session)) = (&mut self.active, self.session) else {
+            return self.take_step_between_transactions(now, writer);
+        };
+        let (producer, is_v2) = (session.producer, session.protocol == Protocol::V2);
+        let request = match self.step {
+            Step::Idle | Step::Route if active.error.is_some() => {
+                self.finish(writer);
+                return true;
+            }
+            step if step.is_running() && active.error.is_some() => return self.enter(Step::Abort),
+            Step::Idle | Step::Route => {
+                let Some(partitions) = writer.partitions() else {
+                    return false;
+                };
+                (active.partitions, active.started) = (partitions, now);
+                return self.enter(Step::AddPartitions);
+            }
+            Step::AddPartitions if is_v2 || active.partitions.is_empty() => {
+                return self.start_writing(writer);
+            }
+            Step::AddPartitions => Request::AddPartitions(producer, active.partitions.clone()),
+            Step::AddOffsets if active.offsets.is_empty() => return self.enter(Step::Flush),
+            Step::AddOffsets if is_v2 => return self.enter(Step::CommitOffsets),
+            Step::AddOffsets => Request::AddOffsets(producer, Arc::clone(&active.member.group_id)),
+            Step::CommitOffsets => {
+                Request::CommitOffsets(session, active.member.clone(), Arc::clone(&active.offsets))
+            }
+            // The broker would commit without the missing records.
+            Step::Flush => return active.is_flushed && self.enter(Step::Commit),
+            Step::Commit => Request::End {
+                session,
+                commit: true,
+            },
+            Step::Abort => Request::End {
+                session,
+                commit: false,
+            },
+            Step::Init => {
+                let mut producer = producer;
+                producer.epoch = producer
+                    .epoch
+                    .saturating_add(active.evidence.assumed_timeout.into());
+                Request::Init(Some(producer), self.config.timeout)
+            }
+        };
+        self.send(now, writer, request);
+        false
+    }
+
+    fn take_step_between_transactions(&mut self, now: Instant, writer: &mut Writer) -> bool {
+        if self.step == Step::Init {
+            if self.session.is_none() && self.calls.is_empty() {
+                return self.enter(Step::Idle);
+            }
+            let current = self.session.map(|session| session.producer);
+            self.send(now, writer, Request::Init(current, self.config.timeout));
+            return false;
+        }
+        if self.needs_init && !self.is_fenced && !self.calls.is_empty() {
+            return self.enter(Step::Init);
+        }
+        let Some((call, transaction)) = self.calls.pop_front() else {
+            return false;
+        };
+        let result = match transaction {
+            _ if self.is_fenced => Err(TransactionError::Fatal(FatalError::Fenced)),
+            None => Ok(()),
+            // The group coordinator would accept these as the values of a consumer outside the group.
+            Some(Transaction { member, .. })
+                if member.generation < 0 || member.member_id.is_empty() =>
+            {
+                Err(TransactionError::Aborted(AbortCause::Membership(
+                    ErrorCode::UNKNOWN_MEMBER_ID,
+                )))
+            }
+            Some(Transaction {
+                messages, offsets, ..
+            }) if messages.is_empty() && offsets.is_empty() => Ok(()),
+            Some(Transaction {
+                messages,
+                member,
+                offsets,
+            }) => {
+                writer.enqueue(now, call, messages);
+                self.active = Some(Active {
+                    call,
+                    member,
+                    offsets: Arc::new(offsets),
+                    partitions: Vec::new(),
+                    started: now,
+                    is_flushed: false,
+                    error: None,
+                    evidence: Evidence::default(),
+                });
+                return self.enter(Step::Route);
+            }
+        };
+        writer
+            .effects
+            .push(Effect::CompleteTransaction(call, result));
+        true
+    }
+
+    /// Returns `true`, for [`take_step`](Self::take_step).
+    const fn enter(&mut self, step: Step) -> bool {
+        (self.step, self.failures, self.retry_at) = (step, 0, None);
+        true
+    }
+
+    fn start_writing(&mut self, writer: &mut Writer) -> bool {
+        writer.set_session(self.session);
+        self.enter(Step::AddOffsets)
+    }
+
+    /// Reports the current transaction's result.
+    fn finish(&mut self, writer: &mut Writer) {
+        writer.set_session(None);
+        if let Some(active) = self.active.take() {
+            let result = active.error.map_or(Ok(()), Err);
+            writer
+                .effects
+                .push(Effect::CompleteTransaction(active.call, result));
+        }
+        self.enter(Step::Idle);
+    }
+
+    /// Sends `request` to its coordinator, or looks that coordinator up.
+    fn send(&mut self, now: Instant, writer: &mut Writer, request: Request) {
+        if self.retry_at.is_some() {
+            return;
+        }
+        let (coordinator, lookup) = match &request {
+            Request::CommitOffsets(_, Member { group_id, .. }, _) => {
+                let known = self
+                    .group_coordinator
+                    .as_ref()
+                    .filter(|(group, _)| group == group_id);
+                (
+                    known.map(|(_, peer)| peer),
+                    Request::FindGroupCoordinator(Arc::clone(group_id)),
+                )
+            }
+            _ => (
+                self.coordinator.as_ref(),
+                Request::FindTransactionCoordinator,
+            ),
+        };
+        let (peer, request) = match coordinator {
+            Some(peer) => (Some(peer.clone()), request),
+            None => (writer.next_peer(), lookup),
+        };
+        // The abort waits for this response, so the request must not outlast the transaction.
+        let remaining = self
+            .deadline(writer)
+            .map_or(Duration::MAX, |deadline| deadline - now);
+        self.in_flight = peer.map(|peer| Call {
+            peer,
+            id: Arc::clone(&self.config.id),
+            request,
+            timeout: writer.config.request_timeout.min(remaining),
+        });
+        writer
+            .effects
+            .extend(self.in_flight.clone().map(Effect::Coordinate));
+    }
+}

@@ -1,0 +1,161 @@
+//! Classifies the errors of a transaction's requests (KIP-1050).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use kafka_protocol::messages::ApiKey;
+use kafka_types::{ErrorCode, TopicPartition};
+use kafka_wire::WireError;
+
+use super::{Call, Request};
+use crate::{
+    AbortCause, FatalError, ProduceError, Resource, SendFailure, TransactionError, TransientCause,
+};
+
+#[derive(Debug)]
+pub(super) enum Failure {
+    /// The same request may succeed later.
+    Retry(WireError),
+    /// The transaction cannot commit.
+    End(TransactionError),
+}
+
+/// Whether the coordinator has a newer epoch. Brokers before 2.7 use the first code for both.
+pub(super) const fn is_fenced(code: ErrorCode) -> bool {
+    matches!(
+        code,
+        ErrorCode::INVALID_PRODUCER_EPOCH | ErrorCode::PRODUCER_FENCED
+    )
+}
+
+/// Whether an abort and a new epoch can cure the error.
+const fn is_recoverable(code: ErrorCode) -> bool {
+    is_fenced(code)
+        || matches!(
+            code,
+            ErrorCode::TRANSACTION_ABORTABLE
+                | ErrorCode::INVALID_TXN_STATE
+                | ErrorCode::INVALID_PRODUCER_ID_MAPPING
+                | ErrorCode::UNKNOWN_PRODUCER_ID
+                | ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER
+                | ErrorCode::TRANSACTION_COORDINATOR_FENCED
+                | ErrorCode::OPERATION_NOT_ATTEMPTED
+                | ErrorCode::UNKNOWN_SERVER_ERROR
+        )
+}
+
+const fn is_membership(code: ErrorCode) -> bool {
+    matches!(
+        code,
+        ErrorCode::ILLEGAL_GENERATION
+            | ErrorCode::UNKNOWN_MEMBER_ID
+            | ErrorCode::FENCED_INSTANCE_ID
+            | ErrorCode::STALE_MEMBER_EPOCH
+            | ErrorCode::REBALANCE_IN_PROGRESS
+            | ErrorCode::GROUP_ID_NOT_FOUND
+    )
+}
+
+const fn transient(api: ApiKey, code: ErrorCode) -> TransactionError {
+    TransactionError::Aborted(AbortCause::Transient(TransientCause::Rejected {
+        api,
+        code,
+    }))
+}
+
+const fn unauthorized(resource: Resource) -> TransactionError {
+    TransactionError::Fatal(FatalError::Unauthorized { resource })
+}
+
+pub(super) fn of_output(id: &Arc<str>, failure: SendFailure) -> TransactionError {
+    match failure.error.rejection() {
+        _ if failure.error.is_caused_by_record() => {
+            TransactionError::Aborted(AbortCause::Message(failure))
+        }
+        Some(code) if is_recoverable(code) => transient(ApiKey::Produce, code),
+        Some(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED) => {
+            unauthorized(Resource::TransactionalId(Arc::clone(id)))
+        }
+        _ => TransactionError::Fatal(FatalError::Produce(failure.error)),
+    }
+}
+
+impl Failure {
+    pub(super) fn of_wire(source: WireError) -> Self {
+        match source {
+            _ if source.is_retriable() => Self::Retry(source),
+            WireError::UnsupportedVersion { .. } => {
+                Self::End(TransactionError::Fatal(FatalError::UnsupportedBroker))
+            }
+            _ => Self::End(TransactionError::Fatal(FatalError::Other { source })),
+        }
+    }
+
+    pub(super) fn of_code(call: &Call, code: ErrorCode) -> Self {
+        let (peer, api) = (call.peer.clone(), call.request.api());
+        let source = WireError::Rejected { peer, api, code };
+        let group = match &call.request {
+            Request::FindGroupCoordinator(group) | Request::AddOffsets(_, group) => Some(group),
+            Request::CommitOffsets(_, member, _) => Some(&member.group_id),
+            _ => None,
+        };
+        let outside_transaction = matches!(api, ApiKey::FindCoordinator | ApiKey::InitProducerId);
+        Self::End(match (code, group) {
+            _ if code.is_retriable() => return Self::Retry(source),
+            (ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED, _) => {
+                unauthorized(Resource::TransactionalId(Arc::clone(&call.id)))
+            }
+            (ErrorCode::GROUP_AUTHORIZATION_FAILED, Some(group)) => {
+                unauthorized(Resource::Group(Arc::clone(group)))
+            }
+            (ErrorCode::INVALID_TRANSACTION_TIMEOUT, _) => {
+                TransactionError::Fatal(FatalError::InvalidTimeout)
+            }
+            _ if api == ApiKey::InitProducerId && is_fenced(code) => {
+                TransactionError::Fatal(FatalError::Fenced)
+            }
+            _ if is_recoverable(code) && outside_transaction => return Self::Retry(source),
+            _ if is_recoverable(code) => transient(api, code),
+            _ if is_membership(code) && api == ApiKey::TxnOffsetCommit => {
+                TransactionError::Aborted(AbortCause::Membership(code))
+            }
+            _ => TransactionError::Fatal(FatalError::Other { source }),
+        })
+    }
+
+    /// The failure of AddPartitionsToTxn or TxnOffsetCommit; `None` if no partition was rejected.
+    pub(super) fn of_partitions(
+        call: &Call,
+        mut rejected: BTreeMap<TopicPartition, ErrorCode>,
+    ) -> Option<Self> {
+        let api = call.request.api();
+        // The gravest code decides, and OPERATION_NOT_ATTEMPTED only refers to another partition's.
+        let (partition, &code) = rejected.iter().max_by_key(|(_, code)| match **code {
+            ErrorCode::OPERATION_NOT_ATTEMPTED => 0,
+            ErrorCode::UNKNOWN_TOPIC_OR_PARTITION | ErrorCode::OFFSET_METADATA_TOO_LARGE => 2,
+            code if code.is_retriable() => 1,
+            _ => 3,
+        })?;
+        let topic = partition.shared_topic();
+        let of_offsets = api == ApiKey::TxnOffsetCommit;
+        Some(Self::End(match code {
+            ErrorCode::TOPIC_AUTHORIZATION_FAILED if of_offsets => {
+                unauthorized(Resource::InputTopic(topic))
+            }
+            ErrorCode::TOPIC_AUTHORIZATION_FAILED => {
+                TransactionError::Fatal(FatalError::Produce(ProduceError::Unauthorized { topic }))
+            }
+            // The next transaction looks the topic up again, and reports it if it is still missing.
+            ErrorCode::UNKNOWN_TOPIC_OR_PARTITION if !of_offsets => transient(api, code),
+            ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+            | ErrorCode::OFFSET_METADATA_TOO_LARGE
+            | ErrorCode::INVALID_COMMIT_OFFSET_SIZE
+                if of_offsets =>
+            {
+                rejected.retain(|_, code| *code != ErrorCode::OPERATION_NOT_ATTEMPTED);
+                TransactionError::Aborted(AbortCause::Offsets(rejected))
+            }
+            _ => return Some(Self::of_code(call, code)),
+        }))
+    }
+}

@@ -1,0 +1,80 @@
+//! The requests to the coordinators, and their responses.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kafka_protocol::messages::ApiKey;
+use kafka_types::{ErrorCode, Peer, TopicPartition};
+
+use crate::machine::{ProducerId, Session};
+use crate::{InputOffset, Member};
+
+#[derive(Debug, Clone)]
+pub(crate) struct Call {
+    pub(crate) peer: Peer,
+    /// The transactional id.
+    pub(crate) id: Arc<str>,
+    pub(crate) request: Request,
+    pub(crate) timeout: Duration,
+}
+
+#[derive(Debug, Clone)]
+pub(crate) enum Request {
+    FindTransactionCoordinator,
+    FindGroupCoordinator(Arc<str>),
+    /// With the producer id whose epoch is to be bumped, and the transaction timeout.
+    Init(Option<ProducerId>, Duration),
+    AddPartitions(ProducerId, Vec<TopicPartition>),
+    /// With the group id.
+    AddOffsets(ProducerId, Arc<str>),
+    CommitOffsets(Session, Member, Arc<BTreeMap<TopicPartition, InputOffset>>),
+    End {
+        session: Session,
+        commit: bool,
+    },
+}
+
+impl Request {
+    pub(crate) const fn api(&self) -> ApiKey {
+        match self {
+            Self::FindTransactionCoordinator | Self::FindGroupCoordinator(_) => {
+                ApiKey::FindCoordinator
+            }
+            Self::Init(..) => ApiKey::InitProducerId,
+            Self::AddPartitions(..) => ApiKey::AddPartitionsToTxn,
+            Self::AddOffsets(..) => ApiKey::AddOffsetsToTxn,
+            Self::CommitOffsets(..) => ApiKey::TxnOffsetCommit,
+            Self::End { .. } => ApiKey::EndTxn,
+        }
+    }
+
+    /// The partitions of this request that did not succeed. One that the response omits has failed too.
+    pub(super) fn rejected(
+        &self,
+        codes: &BTreeMap<TopicPartition, ErrorCode>,
+    ) -> BTreeMap<TopicPartition, ErrorCode> {
+        let sent = match self {
+            Self::AddPartitions(_, partitions) => partitions.iter().collect(),
+            Self::CommitOffsets(_, _, offsets) => offsets.keys().collect(),
+            _ => Vec::new(),
+        };
+        let results = sent.into_iter().filter_map(|partition| {
+            let code = codes
+                .get(partition)
+                .unwrap_or(&ErrorCode::UNKNOWN_SERVER_ERROR);
+            (!code.is_ok()).then(|| (partition.clone(), *code))
+        });
+        results.collect()
+    }
+}
+
+#[derive(Debug)]
+pub(crate) enum Response {
+    Coordinator(Peer),
+    /// The success of InitProducerId, or of EndTxn in protocol version 2.
+    Session(Session),
+    Partitions(BTreeMap<TopicPartition, ErrorCode>),
+    Done,
+    Error(ErrorCode),
+}

@@ -1,0 +1,326 @@
+//! How the writer reacts to Metadata, InitProducerId and Produce responses.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::sync::Arc;
+use std::time::Instant;
+
+use kafka_types::{ErrorCode, NodeId};
+use kafka_wire::WireError;
+
+use super::Writer;
+use crate::ProduceError;
+use crate::machine::batch::Batch;
+use crate::machine::queue::{Route, Run, State};
+use crate::machine::sequences::Mode;
+use crate::machine::{CONCURRENT_BACKOFF, Effect, Metadata, Produced, ProducerId};
+
+impl Writer {
+    pub(crate) fn metadata_received(
+        &mut self,
+        now: Instant,
+        response: Result<Metadata, WireError>,
+    ) {
+        self.metadata_in_flight = false;
+        let waiting = self.routes_where(|_, queue| queue.state == State::AwaitingMetadata);
+        let metadata = match response {
+            Ok(metadata) => metadata,
+            Err(error) => return self.lookup_failed(now, &waiting, &error),
+        };
+        self.set_brokers(metadata.brokers);
+        let mut errors = BTreeMap::new();
+        for (topic, leaders) in metadata.topics {
+            match leaders {
+                Ok(leaders) => {
+                    let random = self.jitter.next();
+                    self.cluster
+                        .set_leaders(now, &topic, leaders, self.config.batch_size, random);
+                    self.reroute(&topic);
+                }
+                Err(code) => {
+                    self.cluster.topics.remove(&topic);
+                    errors.insert(topic, code);
+                }
+            }
+        }
+        for route in waiting {
+            if self.cluster.leader(&route).is_some() || self.queue(&route).is_empty() {
+                self.queue(&route).state = State::Ready;
+                continue;
+            }
+            let code = match errors.get(&route.topic) {
+                Some(code) => *code,
+                None if route.partition.is_some() && self.is_missing(&route) => {
+                    ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+                }
+                None => ErrorCode::LEADER_NOT_AVAILABLE,
+            };
+            match ProduceError::from_code(&route.topic, code, None) {
+                error if error.is_transient() => self.back_off(now, &route, error),
+                error => self.fail_queue(&route, &error),
+            }
+        }
+    }
+
+    /// Whether the topic is known, and the route is none of its partitions.
+    fn is_missing(&self, route: &Route) -> bool {
+        self.cluster.topics.contains_key(&route.topic) && !self.cluster.has(route)
+    }
+
+    fn lookup_failed(&mut self, now: Instant, waiting: &[Route], source: &WireError) {
+        for route in waiting {
+            let error = ProduceError::from_wire(&route.topic, source);
+            let failures = self.queue(route).failures;
+            if error.is_transient() || !self.tried_all_peers(failures) {
+                self.back_off(now, route, error);
+            } else {
+                self.fail_queue(route, &error);
+            }
+        }
+    }
+
+    /// Places the records of a topic that have no partition yet, or whose partition does not exist.
+    fn reroute(&mut self, topic: &Arc<str>) {
+        // An open transaction must write only to the partitions that it has announced.
+        if matches!(self.sequences.mode, Mode::Transactional(Some(_))) {
+            return;
+        }
+        let is_stray =
+            |writer: &Self, route: &Route| route.topic == *topic && writer.is_missing(route);
+        for route in self
+            .routes_where(|route, queue| queue.state != State::InFlight && is_stray(self, route))
+        {
+            if let Some(batch) = self
+                .queue(&route)
+                .batch
+                .take_if(|batch| !batch.may_be_written)
+            {
+                self.requeue(&route, batch);
+            }
+            for run in std::mem::take(&mut self.queue(&route).waiting) {
+                if self.calls.contains_key(&run.call) {
+                    self.place(run.call, &run.list, run.indices.into_iter());
+                }
+            }
+        }
+        // The records that are still outside the topic have named their partition.
+        for route in self.routes_where(|route, _| is_stray(self, route)) {
+            let Some(partition) = route
+                .partition
+                .filter(|_| self.queues[&route].state != State::InFlight)
+            else {
+                continue;
+            };
+            for run in std::mem::take(&mut self.queue(&route).waiting) {
+                let topic = Arc::clone(topic);
+                self.fail(
+                    run.first(),
+                    ProduceError::UnknownPartition { topic, partition },
+                );
+            }
+        }
+    }
+
+    pub(crate) fn producer_id_received(
+        &mut self,
+        now: Instant,
+        response: Result<Result<ProducerId, ErrorCode>, WireError>,
+    ) {
+        self.producer_id_in_flight = false;
+        if self.sequences.mode == Mode::Plain {
+            return;
+        }
+        let waiting = self.routes_where(|route, queue| {
+            queue.state == State::Ready && self.lacks_producer_id(route)
+        });
+        match response {
+            Ok(Ok(producer)) => self.sequences.mode = Mode::Idempotent(Some(producer)),
+            Ok(Err(code)) if code.is_retriable() => {
+                for route in waiting {
+                    let error =
+                        ProduceError::from_code(&route.topic, code, Some("InitProducerId failed"));
+                    self.back_off(now, &route, error);
+                }
+            }
+            Ok(Err(code)) => self.disable_idempotence(code),
+            Err(WireError::UnsupportedVersion { .. }) => {
+                self.disable_idempotence(ErrorCode::UNSUPPORTED_VERSION)
+            }
+            Err(error) => self.lookup_failed(now, &waiting, &error),
+        }
+    }
+
+    fn disable_idempotence(&mut self, code: ErrorCode) {
+        if std::mem::replace(&mut self.sequences.mode, Mode::Plain) != Mode::Plain {
+            self.effects.push(Effect::IdempotenceUnavailable(code));
+        }
+    }
+
+    pub(crate) fn produced(
+        &mut self,
+        now: Instant,
+        node: NodeId,
+        mut response: Result<Produced, WireError>,
+    ) {
+        match &response {
+            Ok(produced) => {
+                self.throttled.insert(node, now + produced.throttle);
+            }
+            Err(error) => {
+                self.lost_response = true;
+                if let Some(peer) = error.peer() {
+                    self.cluster.avoid(peer);
+                }
+            }
+        }
+        for route in self.in_flight.remove(&node).unwrap_or_default() {
+            let result = match &mut response {
+                Ok(produced) => {
+                    let result = route
+                        .topic_partition()
+                        .and_then(|key| produced.partitions.remove(&key));
+                    result.unwrap_or_else(|| {
+                        let reason = Some("the response omits the partition");
+                        Err(ProduceError::from_code(
+                            &route.topic,
+                            ErrorCode::UNKNOWN_SERVER_ERROR,
+                            reason,
+                        ))
+                    })
+                }
+                Err(source) => Err(ProduceError::from_wire(&route.topic, source)),
+            };
+            let queue = self.queue(&route);
+            queue.state = State::Ready;
+            match (queue.batch.take(), result) {
+                (Some(batch), Ok(())) => self.batch_written(&route, batch),
+                (Some(batch), Err(error)) => self.batch_failed(now, &route, batch, error),
+                (None, _) => {}
+            }
+        }
+    }
+
+    fn batch_written(&mut self, route: &Route, batch: Batch) {
+        let queue = self.queue(route);
+        queue.reset_failures();
+        queue.suspects = queue.suspects.saturating_sub(batch.records);
+        if let Some(sequence) = batch.sequence {
+            self.sequences.acknowledged(route, sequence, batch.records);
+        }
+        for run in batch.runs {
+            if let Entry::Occupied(mut call) = self.calls.entry(run.call) {
+                self.acknowledged = true;
+                call.get_mut().unacknowledged -= run.indices.len();
+                if call.get().unacknowledged == 0 {
+                    call.remove();
+                    self.results.push((run.call, Ok(())));
+                }
+            }
+        }
+    }
+
+    fn batch_failed(&mut self, now: Instant, route: &Route, mut batch: Batch, error: ProduceError) {
+        let is_transactional = matches!(self.sequences.mode, Mode::Transactional(_));
+        let idempotent = batch.sequence.filter(|_| !is_transactional);
+        match (error.rejection(), idempotent) {
+            _ if error.is_caused_by_record() && batch.records > 1 => {
+                self.split(route, batch, &error)
+            }
+            // The broker would have recognized the batch if it were in the log, unless retention has removed it.
+            (
+                Some(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER | ErrorCode::UNKNOWN_PRODUCER_ID),
+                Some(sequence),
+            ) => {
+                self.sequences.bump_epoch(route, sequence);
+                self.requeue(route, batch);
+                self.back_off(now, route, error);
+            }
+            (
+                Some(
+                    code @ (ErrorCode::CLUSTER_AUTHORIZATION_FAILED
+                    | ErrorCode::UNSUPPORTED_FOR_MESSAGE_FORMAT),
+                ),
+                Some(_),
+            ) => {
+                self.disable_idempotence(code);
+                self.requeue(route, batch);
+            }
+            (Some(ErrorCode::CONCURRENT_TRANSACTIONS), _) if is_transactional => {
+                let random = self.jitter.next();
+                let queue = self.queue(route);
+                queue.state =
+                    State::BackingOff(now + CONCURRENT_BACKOFF.delay(queue.failures, random));
+                queue.failures = queue.failures.saturating_add(1);
+                queue.batch = Some(batch);
+            }
+            _ if error.is_transient() && !error.is_caused_by_record() => {
+                // Even NOT_LEADER_OR_FOLLOWER can follow a write (KAFKA-13574).
+                batch.may_be_written |= !matches!(error, ProduceError::UnknownTopic { .. });
+                match batch.sequence {
+                    Some(_) => self.queue(route).batch = Some(batch),
+                    None => self.requeue(route, batch),
+                }
+                self.back_off(now, route, error);
+            }
+            _ => self.give_up(route, batch, &error),
+        }
+    }
+
+    /// Sends the records of a rejected batch in smaller ones, which start at the same sequence number.
+    fn split(&mut self, route: &Route, batch: Batch, error: &ProduceError) {
+        match (error, self.cluster.topics.get_mut(&route.topic)) {
+            (ProduceError::TooLarge { .. }, Some(topic)) => {
+                topic.batch_size = topic.batch_size.min(batch.uncompressed_size / 2);
+            }
+            _ => self.queue(route).suspects = batch.records,
+        }
+        self.requeue(route, batch);
+    }
+
+    fn give_up(&mut self, route: &Route, batch: Batch, error: &ProduceError) {
+        let queue = self.queue(route);
+        queue.reset_failures();
+        queue.suspects = 0;
+        if let Some(sequence) = batch.sequence {
+            self.sequences.bump_epoch(route, sequence);
+        }
+        if matches!(error, ProduceError::Connection { .. }) {
+            self.cluster.forget_leader(route);
+        }
+        for run in batch.runs {
+            self.fail(run.first(), error.clone());
+        }
+    }
+
+    /// Returns a batch's records to its queue, except those of calls that have ended.
+    fn requeue(&mut self, route: &Route, batch: Batch) {
+        let queue = self.queues.entry(route.clone()).or_default();
+        for run in batch.runs.into_iter().rev() {
+            if self.calls.contains_key(&run.call) {
+                queue.insert(run);
+            }
+        }
+    }
+
+    fn back_off(&mut self, now: Instant, route: &Route, error: ProduceError) {
+        self.cluster.forget_leader(route);
+        let queue = self.queues.entry(route.clone()).or_default();
+        if queue.last_error.is_none() {
+            self.effects.push(Effect::Retrying(error.clone()));
+        }
+        queue.state =
+            State::BackingOff(now + self.config.retry.delay(queue.failures, self.jitter.next()));
+        queue.failures = queue.failures.saturating_add(1);
+        let is_missing = matches!(error, ProduceError::UnknownTopic { .. });
+        queue.missing_since = is_missing.then(|| queue.missing_since.unwrap_or(now));
+        queue.last_error = Some(error);
+    }
+
+    fn fail_queue(&mut self, route: &Route, error: &ProduceError) {
+        let queue = self.queue(route);
+        queue.state = State::Ready;
+        for record in queue.runs().map(Run::first).collect::<Vec<_>>() {
+            self.fail(record, error.clone());
+        }
+    }
+}

@@ -1,0 +1,239 @@
+//! The contents of a transaction, and the ways in which it fails.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kafka_protocol::messages::ApiKey;
+use kafka_types::{ErrorCode, TopicPartition};
+use kafka_wire::WireError;
+
+use crate::{Message, ProduceError, SendFailure};
+
+/// Records and input offsets that commit together. See [`Producer::transact`](crate::Producer::transact).
+pub struct Transaction {
+    pub(crate) messages: Vec<Message>,
+    pub(crate) member: Member,
+    pub(crate) offsets: BTreeMap<TopicPartition, InputOffset>,
+}
+
+impl Transaction {
+    /// A transaction that writes `messages`, in this order within each partition, and commits `offsets` as `member`.
+    /// Either collection may be empty.
+    pub const fn new(
+        messages: Vec<Message>,
+        member: Member,
+        offsets: BTreeMap<TopicPartition, InputOffset>,
+    ) -> Self {
+        Self {
+            messages,
+            member,
+            offsets,
+        }
+    }
+}
+
+impl fmt::Debug for Transaction {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Transaction")
+            .field("messages", &self.messages.len())
+            .field("member", &self.member)
+            .field("offsets", &self.offsets)
+            .finish()
+    }
+}
+
+/// The group member that read a transaction's inputs. The group coordinator rejects the offsets of a former member (KIP-447).
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Member {
+    /// `group.id`.
+    pub group_id: Arc<str>,
+    /// The generation, or the member epoch in the consumer protocol.
+    pub generation: i32,
+    /// The member id.
+    pub member_id: Arc<str>,
+    /// `group.instance.id`.
+    pub instance_id: Option<Arc<str>>,
+}
+
+impl Member {
+    /// A member's identity. With a negative generation or an empty member id, a transaction fails with
+    /// [`AbortCause::Membership`].
+    pub const fn new(
+        group_id: Arc<str>,
+        generation: i32,
+        member_id: Arc<str>,
+        instance_id: Option<Arc<str>>,
+    ) -> Self {
+        Self {
+            group_id,
+            generation,
+            member_id,
+            instance_id,
+        }
+    }
+}
+
+/// The offset to commit for one input partition.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct InputOffset {
+    /// The next offset to read.
+    pub offset: i64,
+    /// The leader epoch of the record before it.
+    pub leader_epoch: Option<i32>,
+    /// The commit metadata.
+    pub metadata: String,
+}
+
+impl InputOffset {
+    /// An offset with its leader epoch and commit metadata.
+    pub const fn new(offset: i64, leader_epoch: Option<i32>, metadata: String) -> Self {
+        Self {
+            offset,
+            leader_epoch,
+            metadata,
+        }
+    }
+}
+
+/// A transaction is not known to have committed.
+#[derive(Debug, Clone, thiserror::Error)]
+#[non_exhaustive]
+pub enum TransactionError {
+    /// The transaction did not commit. The producer is ready for the next one.
+    #[error("the transaction was aborted: {0}")]
+    Aborted(AbortCause),
+    /// EndTxn was sent, and the transaction has either committed or been aborted. An OffsetFetch with `require_stable` shows
+    /// which. The producer is ready for the next one.
+    #[error(
+        "EndTxn did not report whether the transaction committed; the group's committed offsets show the outcome"
+    )]
+    Unknown,
+    /// Transactions cannot succeed without an operator's action. The last one may have committed, if EndTxn was sent.
+    #[error(transparent)]
+    Fatal(FatalError),
+}
+
+/// Why a transaction was aborted.
+#[derive(Debug, Clone, thiserror::Error)]
+#[non_exhaustive]
+pub enum AbortCause {
+    /// This record cannot be written; see [`ProduceError::is_caused_by_record`].
+    #[error(transparent)]
+    Message(SendFailure),
+    /// The member's identity is not current.
+    #[error("TxnOffsetCommit failed: {0}; the group has rebalanced or removed this member")]
+    Membership(ErrorCode),
+    /// The group coordinator rejected the offsets of these partitions.
+    #[error("TxnOffsetCommit failed for {}", list(.0))]
+    Offsets(BTreeMap<TopicPartition, ErrorCode>),
+    /// The same transaction may succeed later.
+    #[error(transparent)]
+    Transient(TransientCause),
+}
+
+fn list(codes: &BTreeMap<TopicPartition, ErrorCode>) -> String {
+    let entries = codes
+        .iter()
+        .map(|(partition, code)| format!("{partition}: {code}"));
+    entries.collect::<Vec<_>>().join(", ")
+}
+
+/// The details of [`AbortCause::Transient`].
+#[derive(Debug, Clone, thiserror::Error)]
+#[non_exhaustive]
+pub enum TransientCause {
+    /// The transaction's timeout passed.
+    #[error("it did not finish within {} ms (transaction.timeout.ms)", .0.as_millis())]
+    TimedOut(Duration),
+    /// A broker rejected a request, for example because the coordinator had already aborted the transaction.
+    #[error("{api:?} failed: {code}")]
+    #[non_exhaustive]
+    Rejected {
+        /// The request.
+        api: ApiKey,
+        /// The broker's error code.
+        code: ErrorCode,
+    },
+}
+
+/// Why transactions cannot continue.
+#[derive(Debug, Clone, thiserror::Error)]
+#[non_exhaustive]
+pub enum FatalError {
+    /// Another instance has the `transactional.id`. All later calls fail too.
+    #[error(
+        "the transaction failed: {}; another instance uses the same transactional.id, so stop this one or give each its own id",
+        ErrorCode::PRODUCER_FENCED
+    )]
+    Fenced,
+    /// An ACL is missing.
+    #[error("the transaction failed: {}; grant {resource}", resource.code())]
+    #[non_exhaustive]
+    Unauthorized {
+        /// The resource that lacks the ACL.
+        resource: Resource,
+    },
+    /// A broker lacks the required API versions.
+    #[error("transactions need Kafka 2.5 or later; upgrade the brokers")]
+    UnsupportedBroker,
+    /// The coordinator rejected the timeout.
+    #[error(
+        "InitProducerId failed: {}; set transaction.timeout.ms between 1 and the broker's transaction.max.timeout.ms",
+        ErrorCode::INVALID_TRANSACTION_TIMEOUT
+    )]
+    InvalidTimeout,
+    /// An output topic is missing or cannot be written.
+    #[error(transparent)]
+    Produce(ProduceError),
+    /// The producer has stopped.
+    #[error("the transaction failed: the producer has stopped")]
+    Closed,
+    /// The producer has no [`TransactionConfig`](crate::TransactionConfig).
+    #[error("the producer is not transactional; set ProducerConfig::transactions")]
+    NotConfigured,
+    /// Any other permanent failure of a request.
+    #[error("the transaction failed: {source}")]
+    #[non_exhaustive]
+    Other {
+        /// The cause.
+        source: WireError,
+    },
+}
+
+/// A resource that a transaction needs an ACL for. `Display` includes the operation.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Resource {
+    /// The `transactional.id`.
+    TransactionalId(Arc<str>),
+    /// The group whose offsets are committed.
+    Group(Arc<str>),
+    /// A topic whose offsets are committed.
+    InputTopic(Arc<str>),
+}
+
+impl Resource {
+    const fn code(&self) -> ErrorCode {
+        match self {
+            Self::TransactionalId(_) => ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
+            Self::Group(_) => ErrorCode::GROUP_AUTHORIZATION_FAILED,
+            Self::InputTopic(_) => ErrorCode::TOPIC_AUTHORIZATION_FAILED,
+        }
+    }
+}
+
+impl fmt::Display for Resource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::TransactionalId(id) => {
+                write!(f, "Write and Describe on the transactional id {id}")
+            }
+            Self::Group(group) => write!(f, "Read on the group {group}"),
+            Self::InputTopic(topic) => write!(f, "Read on the topic {topic}"),
+        }
+    }
+}
