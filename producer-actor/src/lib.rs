@@ -21,6 +21,8 @@ mod handle;
 mod machine;
 mod message;
 mod partitioner;
+#[cfg(test)]
+mod tests;
 mod transaction;
 
 pub use actor::ProducerActor;

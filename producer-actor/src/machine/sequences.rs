@@ -28,6 +28,13 @@ pub(crate) struct Session {
     pub(crate) protocol: Protocol,
 }
 
+impl Session {
+    pub(super) const fn with_next_epoch(mut self) -> Self {
+        self.producer.epoch = self.producer.epoch.saturating_add(1);
+        self
+    }
+}
+
 /// A batch's producer and first sequence number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Sequence {
@@ -97,5 +104,55 @@ impl Sequences {
             self.next.remove(route);
             current.take_if(|current| current.id == producer.id);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn idempotent(epoch: i16) -> (Sequences, Route, ProducerId) {
+        let producer = ProducerId { id: 7, epoch };
+        let sequences = Sequences {
+            mode: Mode::Idempotent(Some(producer)),
+            next: BTreeMap::new(),
+        };
+        (
+            sequences,
+            Route {
+                topic: "out".into(),
+                partition: Some(0),
+            },
+            producer,
+        )
+    }
+
+    #[test]
+    fn sequence_numbers_wrap_to_zero() {
+        let (mut sequences, route, producer) = idempotent(0);
+        for (records, expected) in [(1, i32::MAX), (2, 0), (5, 3)] {
+            sequences.acknowledged(
+                &route,
+                Sequence {
+                    producer,
+                    first: i32::MAX - 1,
+                },
+                records,
+            );
+            assert_eq!(sequences.next(&route).unwrap().first, expected);
+        }
+    }
+
+    #[test]
+    fn the_last_epoch_is_followed_by_a_new_producer_id() {
+        let (mut sequences, route, _) = idempotent(i16::MAX - 1);
+        sequences.bump_epoch(&route, sequences.next(&route).unwrap());
+        let last = sequences.next(&route).unwrap();
+        assert_eq!((last.producer.epoch, last.first), (i16::MAX, 0));
+        sequences.bump_epoch(&route, last);
+        assert_eq!(
+            (sequences.mode, sequences.next(&route)),
+            (Mode::Idempotent(None), None)
+        );
     }
 }

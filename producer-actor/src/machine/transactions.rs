@@ -9,7 +9,7 @@
 //! Protocol version 2 skips the two `Add` steps. The writer sends its batches from the end of `AddPartitions` on, while the
 //! offsets are committed. Every failure ends with InitProducerId, which succeeds only when the transaction is settled, and
 //! whose new epoch fences delayed requests. The abort comes first because older coordinators fence a producer whose own
-//! InitProducerId finds its transaction open.
+//! InitProducerId finds its transaction open. `Probe` is described at `Transactions::fenced`.
 
 mod failure;
 mod requests;
@@ -41,6 +41,8 @@ enum Step {
     Flush,
     Commit,
     Abort,
+    /// Repeats the abort with the next epoch, to find out who fenced the producer.
+    Probe,
     Init,
 }
 
@@ -75,10 +77,12 @@ struct Evidence {
     lost_response: bool,
     /// An EndTxn may have committed.
     may_have_committed: bool,
-    /// InitProducerId found a transaction in progress, which may be a successor's.
-    init_was_concurrent: bool,
-    /// InitProducerId is being tried with the next epoch.
-    assumed_timeout: bool,
+    /// An EndTxn may have committed or aborted.
+    may_have_ended: bool,
+    has_probed: bool,
+    /// The probed epoch may be a successor's. The coordinator would then give both instances the same next epoch, taking one
+    /// request for a retry of the other, so the epoch is bumped twice.
+    may_share_epoch: bool,
 }
 
 #[derive(Debug)]
@@ -230,13 +234,11 @@ impl Transactions {
                 session,
                 commit: false,
             },
-            Step::Init => {
-                let mut producer = producer;
-                producer.epoch = producer
-                    .epoch
-                    .saturating_add(active.evidence.assumed_timeout.into());
-                Request::Init(Some(producer), self.config.timeout)
-            }
+            Step::Probe => Request::End {
+                session: session.with_next_epoch(),
+                commit: false,
+            },
+            Step::Init => Request::Init(Some(producer), self.config.timeout),
         };
         self.send(now, writer, request);
         false
@@ -244,7 +246,7 @@ impl Transactions {
 
     fn take_step_between_transactions(&mut self, now: Instant, writer: &mut Writer) -> bool {
         if self.step == Step::Init {
-            if self.session.is_none() && self.calls.is_empty() {
+            if self.calls.is_empty() {
                 return self.enter(Step::Idle);
             }
             let current = self.session.map(|session| session.producer);

@@ -115,6 +115,12 @@ impl Failure {
                 TransactionError::Fatal(FatalError::Fenced)
             }
             _ if is_recoverable(code) && outside_transaction => return Self::Retry(source),
+            // This code shows nothing about the transaction's state, and the abort must reach a result.
+            (ErrorCode::UNKNOWN_SERVER_ERROR, _)
+                if matches!(call.request, Request::End { commit: false, .. }) =>
+            {
+                return Self::Retry(source);
+            }
             _ if is_recoverable(code) => transient(api, code),
             _ if is_membership(code) && api == ApiKey::TxnOffsetCommit => {
                 TransactionError::Aborted(AbortCause::Membership(code))

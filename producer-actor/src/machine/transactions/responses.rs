@@ -7,9 +7,9 @@ use kafka_types::ErrorCode;
 use kafka_wire::WireError;
 
 use super::failure::{Failure, is_fenced};
-use super::{Call, Request, Response, Step, Transactions};
+use super::{Active, Call, Request, Response, Step, Transactions};
 use crate::machine::writer::Writer;
-use crate::machine::{CONCURRENT_BACKOFF, Effect, Protocol};
+use crate::machine::{CONCURRENT_BACKOFF, Effect, Protocol, Session};
 use crate::{FatalError, TransactionError};
 
 impl Transactions {
@@ -69,7 +69,10 @@ impl Transactions {
             Some(Failure::End(error)) => match self.step {
                 // There may be nothing to abort. InitProducerId shows whether the failure lasts.
                 Step::Abort => self.start_init(),
-                Step::Init => self.stop(writer, error),
+                Step::Probe if matches!(error, TransactionError::Aborted(_)) => {
+                    self.fenced(now, writer)
+                }
+                Step::Probe | Step::Init => self.stop(writer, error),
                 _ => self.fail(writer, error),
             },
         }
@@ -81,47 +84,48 @@ impl Transactions {
         };
         evidence.lost_response |=
             response.is_err() && call.request.api() != ApiKey::FindCoordinator;
-        let code = match response {
-            Ok(Response::Error(code)) => Some(*code),
-            _ => None,
-        };
-        match call.request {
-            // Even NOT_COORDINATOR can follow the write of the decision.
-            Request::End { commit: true, .. } => {
-                evidence.may_have_committed |= !code.is_some_and(|code| {
-                    is_fenced(code)
-                        || matches!(
-                            code,
-                            ErrorCode::CONCURRENT_TRANSACTIONS
-                                | ErrorCode::INVALID_TXN_STATE
-                                | ErrorCode::INVALID_PRODUCER_ID_MAPPING
-                        )
-                });
-            }
-            Request::Init(..) => {
-                evidence.init_was_concurrent |= code == Some(ErrorCode::CONCURRENT_TRANSACTIONS)
-            }
-            _ => {}
+        if let Request::End { commit, .. } = call.request {
+            // Any other error, even NOT_COORDINATOR, can follow the write of the decision.
+            let had_no_effect = matches!(
+                response,
+                Ok(Response::Error(
+                    ErrorCode::CONCURRENT_TRANSACTIONS
+                        | ErrorCode::INVALID_PRODUCER_EPOCH
+                        | ErrorCode::PRODUCER_FENCED
+                        | ErrorCode::INVALID_TXN_STATE
+                        | ErrorCode::INVALID_PRODUCER_ID_MAPPING
+                ))
+            );
+            evidence.may_have_ended |= !had_no_effect;
+            evidence.may_have_committed |= commit && !had_no_effect;
         }
     }
 
     fn succeeded(&mut self, writer: &mut Writer) {
         let is_v1 = self.is_v1();
-        let Some(active) = self.active.as_mut().filter(|_| self.step != Step::Init) else {
-            self.needs_init = false;
-            return self.finish(writer);
+        if self.step == Step::Init {
+            let active = self.active.as_mut();
+            self.needs_init =
+                active.is_some_and(|active| std::mem::take(&mut active.evidence.may_share_epoch));
+            return if self.needs_init {
+                self.start_init()
+            } else {
+                self.finish(writer)
+            };
+        }
+        let Some(active) = &mut self.active else {
+            return;
         };
         active.evidence.opened |= self.step.is_running();
         match self.step {
             Step::Abort => self.start_init(),
-            Step::Commit => {
-                // Version 1 keeps the epoch, so a delayed request would act on the next transaction (KAFKA-17754).
-                let must_fence = is_v1 && active.evidence.lost_response;
-                self.finish(writer);
-                if must_fence {
-                    self.start_init();
-                }
+            Step::Probe => {
+                self.session = self.session.map(Session::with_next_epoch);
+                self.start_init();
             }
+            // Version 1 keeps the epoch, so a delayed request would act on the next transaction (KAFKA-17754).
+            Step::Commit if is_v1 && active.evidence.lost_response => self.start_init(),
+            Step::Commit => self.finish(writer),
             _ if active.error.is_some() => {}
             Step::AddPartitions => {
                 self.start_writing(writer);
@@ -146,29 +150,31 @@ impl Transactions {
             .is_some_and(|session| session.protocol == Protocol::V1)
     }
 
-    /// Handles a newer epoch at the coordinator, which has either timed the transaction out or given the id to a successor.
+    /// Handles a newer epoch at the coordinator, which has either aborted the transaction or given the id to a successor.
     ///
-    /// Recent coordinators accept the previous epoch in InitProducerId only after a timeout. Older ones reject it in both
-    /// cases. But a timeout adds one to the epoch, whereas a successor that finds a transaction open adds two, so only after a
-    /// timeout is the next epoch accepted.
+    /// In version 1 the coordinator rejects the old epoch in both cases. But its own abort leaves an aborted transaction at the
+    /// next epoch, where a repeated abort succeeds and changes nothing. A successor has no such transaction, and it is two
+    /// epochs ahead if it found ours open. InitProducerId would abort the successor's transaction, so it is sent only if ours
+    /// may have timed out and the next epoch may be the successor's.
     fn fenced(&mut self, now: Instant, writer: &mut Writer) {
         let is_v1 = self.is_v1();
-        if let Some(active) = &mut self.active {
-            let evidence = &mut active.evidence;
-            let is_overdue = now - active.started >= self.config.timeout;
-            // InitProducerId would abort a successor's transaction, so it is sent only if ours may have timed out.
-            if self.step == Step::Abort && (evidence.opened || is_overdue) {
-                return self.start_init();
+        if let Some(Active {
+            evidence, started, ..
+        }) = &mut self.active
+            && !evidence.has_probed
+        {
+            let is_aborting = self.step == Step::Abort;
+            let may_be_aborted = match is_aborting {
+                true => evidence.opened && !evidence.may_have_ended,
+                // The transaction may have stayed open, or a delayed request may have opened another.
+                false => evidence.lost_response || evidence.may_have_ended,
+            };
+            if is_v1 && may_be_aborted {
+                (evidence.has_probed, evidence.may_share_epoch) = (true, !is_aborting);
+                self.enter(Step::Probe);
+                return;
             }
-            let stayed_open = evidence.opened && !evidence.may_have_committed;
-            let may_have_stayed_open =
-                is_overdue && evidence.lost_response && !evidence.init_was_concurrent;
-            if self.step == Step::Init
-                && is_v1
-                && !evidence.assumed_timeout
-                && (stayed_open || may_have_stayed_open)
-            {
-                evidence.assumed_timeout = true;
+            if is_aborting && now - *started >= self.config.timeout {
                 return self.start_init();
             }
         }
@@ -178,8 +184,13 @@ impl Transactions {
 
     /// Fails every call, because the producer cannot obtain a session.
     fn stop(&mut self, writer: &mut Writer, error: TransactionError) {
-        if let Some(active) = &mut self.active {
-            active.error = Some(error.clone());
+        // A transaction without an error has committed.
+        if let Some(first) = self
+            .active
+            .as_mut()
+            .and_then(|active| active.error.as_mut())
+        {
+            *first = error.clone();
         }
         self.finish(writer);
         let calls = self.calls.drain(..);

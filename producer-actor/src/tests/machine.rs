@@ -1,0 +1,187 @@
+//! What the broker cannot show: the bytes of a retry, the search for a rejected record, warnings and allocations.
+
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use bytes::Bytes;
+use kafka_types::{Address, ErrorCode, NodeId, TopicPartition};
+use record_batch::BatchHeader;
+
+use super::{SECOND, config, numbered};
+use crate::machine::{CallId, Effect, Metadata, Produced, ProducerId, ProducerMachine};
+use crate::{Message, ProduceError, SendFailure};
+
+const NODE: NodeId = NodeId(1);
+
+/// An idempotent producer, and one broker that leads the twelve partitions of `out`.
+struct Harness {
+    machine: ProducerMachine,
+    now: Instant,
+    producer_id: Result<ProducerId, ErrorCode>,
+    timestamp: i64,
+    results: Vec<(u64, Result<(), SendFailure>)>,
+    warnings: usize,
+}
+
+impl Harness {
+    fn new() -> Self {
+        let mut config = config();
+        config.idempotence = true;
+        Self {
+            machine: ProducerMachine::new(config, 1),
+            now: actor_kit::now(),
+            producer_id: Ok(ProducerId { id: 7, epoch: 0 }),
+            timestamp: 0,
+            results: Vec::new(),
+            warnings: 0,
+        }
+    }
+
+    fn send(&mut self, call: u64, messages: Vec<Message>) {
+        self.machine.send(self.now, CallId(call), messages);
+    }
+
+    /// Advances to the next Produce request, which is empty if the machine becomes idle.
+    fn produce(&mut self) -> Vec<(TopicPartition, Bytes)> {
+        loop {
+            (self.now, self.timestamp) = (self.now + 2 * SECOND, self.timestamp + 1);
+            let effects = self.machine.advance(self.now, self.timestamp);
+            if effects.is_empty() {
+                return Vec::new();
+            }
+            for effect in effects {
+                let writer = self.machine.writer();
+                match effect {
+                    Effect::RequestMetadata(..) => {
+                        let brokers = BTreeMap::from([(NODE, Address::new("node-1", 9092))]);
+                        let topics = BTreeMap::from([("out".into(), Ok(vec![Some(NODE); 12]))]);
+                        writer.metadata_received(self.now, Ok(Metadata { brokers, topics }));
+                    }
+                    Effect::RequestProducerId(_) => {
+                        writer.producer_id_received(self.now, Ok(self.producer_id))
+                    }
+                    Effect::Produce(_, _, batches) => return batches.partitions,
+                    Effect::CompleteSend(CallId(call), result) => self.results.push((call, result)),
+                    Effect::IdempotenceUnavailable(_) => self.warnings += 1,
+                    _ => {}
+                }
+            }
+        }
+    }
+
+    fn respond(&mut self, request: &[(TopicPartition, Bytes)], code: ErrorCode) {
+        let result = match code {
+            ErrorCode::NONE => Ok(()),
+            code => Err(ProduceError::from_code(&"out".into(), code, None)),
+        };
+        let partitions = request
+            .iter()
+            .map(|(partition, _)| (partition.clone(), result.clone()))
+            .collect();
+        let throttle = Default::default();
+        self.machine.writer().produced(
+            self.now,
+            NODE,
+            Ok(Produced {
+                partitions,
+                throttle,
+            }),
+        );
+    }
+}
+
+fn header(request: &[(TopicPartition, Bytes)]) -> BatchHeader {
+    BatchHeader::parse(&request[0].1).unwrap()
+}
+
+#[test]
+fn t05_a_retry_has_the_same_bytes_despite_later_and_cancelled_sends() {
+    let mut test = Harness::new();
+    test.send(0, numbered(0..2));
+    test.send(1, numbered(2..3));
+    let first = test.produce();
+    test.machine.cancel(CallId(0));
+    test.send(2, numbered(3..4));
+    test.respond(&first, ErrorCode::NOT_LEADER_OR_FOLLOWER);
+    assert_eq!(test.produce(), first);
+    test.respond(&first, ErrorCode::NONE);
+    assert_eq!(header(&test.produce()).base_sequence(), 3);
+    assert!(matches!(test.results[..], [(1, Ok(()))]));
+}
+
+#[test]
+fn a_rejected_record_is_found_by_bisection_and_the_others_keep_their_order() {
+    for bad in [0, 1, 37, 63] {
+        let mut test = Harness::new();
+        for number in 0..64 {
+            test.send(
+                number as u64,
+                vec![numbered([number]).remove(0).at_time(number.into())],
+            );
+        }
+        let (mut written, mut requests) = (Vec::new(), 0);
+        while let request = test.produce()
+            && !request.is_empty()
+        {
+            let records = header(&request).base_timestamp()..=header(&request).max_timestamp();
+            requests += 1;
+            if records.contains(&bad) {
+                test.respond(&request, ErrorCode::INVALID_RECORD);
+            } else {
+                written.extend(records);
+                test.respond(&request, ErrorCode::NONE);
+            }
+        }
+        assert_eq!(
+            written,
+            Vec::from_iter((0..64).filter(|number| *number != bad))
+        );
+        let failed = test.results.iter().filter(|(_, result)| result.is_err());
+        assert_eq!(Vec::from_iter(failed.map(|(call, _)| *call as i64)), [bad]);
+        // The whole batch, six halvings, the record alone, and the rest.
+        assert!(requests <= 9, "{requests}");
+    }
+}
+
+#[test]
+fn the_fallback_from_idempotence_warns_once() {
+    let mut test = Harness::new();
+    test.producer_id = Err(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
+    for call in 0..3 {
+        test.send(call, numbered(0..1));
+        let request = test.produce();
+        assert_eq!(header(&request).producer_id(), None);
+        test.respond(&request, ErrorCode::NONE);
+    }
+    assert_eq!(test.warnings, 1);
+}
+
+#[test]
+fn a_large_call_allocates_per_batch_and_not_per_record() {
+    let keyed = |n: u32| {
+        Message::keyed(
+            "out".into(),
+            Some(n.to_string().into()),
+            Some("value".into()),
+            Vec::new(),
+        )
+    };
+    let (mut test, messages) = (Harness::new(), (0..100_000).map(keyed).collect());
+    let allocations = allocation_counter::measure(|| {
+        test.send(0, messages);
+        let request = test.produce();
+        assert_eq!(request.len(), 12);
+        test.respond(&request, ErrorCode::NONE);
+        assert!(test.produce().is_empty());
+    });
+    assert!(matches!(test.results[..], [(0, Ok(()))]));
+    assert!(allocations.count_total < 500, "{allocations:?}");
+}
+
+#[test]
+fn the_state_for_a_panic_report_has_no_record_contents() {
+    let mut test = Harness::new();
+    test.send(0, numbered([987_654_321]));
+    test.produce();
+    assert!(!format!("{:?}", test.machine).contains("987654321"));
+}
