@@ -73,6 +73,8 @@ struct Active {
 struct Evidence {
     /// A write succeeded, so the transaction was open.
     opened: bool,
+    /// AddPartitionsToTxn or AddOffsetsToTxn may have opened it.
+    may_have_opened: bool,
     /// A request got no response, so it may still arrive.
     lost_response: bool,
     /// An EndTxn may have committed.

@@ -1,5 +1,7 @@
 //! Transactions, in both protocol versions.
 
+mod recovery;
+
 use std::collections::BTreeMap;
 
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
@@ -194,8 +196,11 @@ fn t01_a_delayed_end_txn_does_not_commit_the_next_transaction() {
         );
         test.copy(0).await.unwrap();
         // The second record never arrives, and the first is written when the delayed EndTxn does.
-        test.broker
-            .inject(Fault::error(ResponseError::NotEnoughReplicas).partition("out", 1));
+        test.broker.inject(
+            Fault::error(ResponseError::NotEnoughReplicas)
+                .on(ApiKey::Produce)
+                .partition("out", 1),
+        );
         let messages = vec![
             keyless("out", 1).in_partition(0),
             keyless("out", 1).in_partition(1),
@@ -444,133 +449,6 @@ fn t17_only_records_or_only_offsets_commit_and_nothing_opens_no_transaction() {
             .unwrap();
         test.assert_copied(&[0]).await;
         assert_eq!(test.state().commits, 2);
-    });
-}
-
-#[test]
-fn t18_the_producer_recovers_after_the_coordinators_timeout() {
-    in_both_versions(async |test| {
-        test.broker
-            .inject(Fault::delay(SECOND).on(ApiKey::Produce).times(1));
-        let (result, ()) = tokio::join!(test.copy(0), async {
-            sleep(SECOND / 2).await;
-            // The clock jumps as it does for a frozen process.
-            tokio::time::advance(3 * TIMEOUT).await;
-        });
-        assert_transient(result);
-        test.copy(1).await.unwrap();
-        test.assert_copied(&[1]).await;
-    });
-}
-
-#[test]
-fn t18_the_producer_recovers_if_it_never_learned_that_the_transaction_was_open() {
-    in_both_versions(async |test| {
-        for api in [
-            ApiKey::AddPartitionsToTxn,
-            ApiKey::Produce,
-            ApiKey::TxnOffsetCommit,
-        ] {
-            test.broker.inject(Fault::close().on(api).after_applying());
-        }
-        test.broker.inject(Fault::close().on(ApiKey::EndTxn));
-        let (result, ()) = tokio::join!(test.copy(0), async {
-            sleep(2 * TIMEOUT).await;
-            assert_eq!(test.state().aborts, 1);
-            test.broker.clear_faults();
-        });
-        assert_transient(result);
-        // The timeout bumps the epoch once. In version 1 that epoch could have been a successor's, so two more bumps follow.
-        assert_eq!(
-            test.state().producer_epoch,
-            if test.level == V1 { 3 } else { 2 }
-        );
-        test.copy(1).await.unwrap();
-        test.assert_copied(&[1]).await;
-    });
-}
-
-#[test]
-fn t18_the_producer_recovers_after_its_id_has_expired() {
-    in_both_versions(async |test| {
-        test.copy(0).await.unwrap();
-        sleep(SECOND).await;
-        assert!(test.broker.expire_transactional_id("id"));
-        assert_transient(test.copy(1).await);
-        test.copy(1).await.unwrap();
-        test.assert_copied(&[0, 1]).await;
-    });
-}
-
-#[test]
-fn a_transaction_that_cannot_finish_is_aborted_at_its_timeout() {
-    in_both_versions(async |test| {
-        test.stall_records();
-        let start = Instant::now();
-        assert_transient(test.copy(0).await);
-        assert!((TIMEOUT..TIMEOUT + SECOND).contains(&start.elapsed()));
-        test.broker.clear_faults();
-        test.copy(1).await.unwrap();
-        test.assert_copied(&[1]).await;
-    });
-}
-
-#[test]
-fn t19_a_replaced_producer_stops_without_disturbing_its_successor() {
-    for is_open in [false, true] {
-        in_both_versions(async |test| {
-            let successor = transactional(&test.broker);
-            test.broker.inject(
-                Fault::delay(SECOND)
-                    .on(ApiKey::TxnOffsetCommit)
-                    .times(is_open.into()),
-            );
-            let first = async {
-                sleep(if is_open { Duration::ZERO } else { SECOND }).await;
-                test.copy(0).await
-            };
-            // The successor's transaction is open while the first producer recovers.
-            let second = async {
-                sleep(SECOND / 2).await;
-                successor.init_transactions().await.unwrap();
-                test.broker
-                    .inject(Fault::delay(SECOND).on(ApiKey::EndTxn).times(1));
-                successor.transact(test.transaction(numbered([1]), 2)).await
-            };
-            let (first, second) = tokio::join!(first, second);
-            assert!(matches!(first, Err(Fatal(FatalError::Fenced))), "{first:?}");
-            second.unwrap();
-            test.broker.clear_requests();
-            assert!(matches!(
-                test.producer.init_transactions().await,
-                Err(Fatal(FatalError::Fenced))
-            ));
-            assert!(test.broker.requests().is_empty());
-            test.assert_copied(&[1]).await;
-        });
-    }
-}
-
-#[test]
-fn t19_a_takeover_after_an_unconfirmed_commit_is_not_taken_for_a_timeout() {
-    in_both_versions(async |test| {
-        let successor = transactional(&test.broker);
-        test.broker
-            .inject(Fault::close().on(ApiKey::EndTxn).after_applying());
-        let (result, ()) = tokio::join!(test.copy(0), async {
-            sleep(2 * TIMEOUT).await;
-            successor.init_transactions().await.unwrap();
-            test.broker.clear_faults();
-        });
-        assert!(
-            matches!(result, Err(Fatal(FatalError::Fenced))),
-            "{result:?}"
-        );
-        successor
-            .transact(test.transaction(numbered([1]), 2))
-            .await
-            .unwrap();
-        test.assert_copied(&[0, 1]).await;
     });
 }
 

@@ -84,20 +84,20 @@ impl Transactions {
         };
         evidence.lost_response |=
             response.is_err() && call.request.api() != ApiKey::FindCoordinator;
-        if let Request::End { commit, .. } = call.request {
-            // Any other error, even NOT_COORDINATOR, can follow the write of the decision.
-            let had_no_effect = matches!(
-                response,
-                Ok(Response::Error(
-                    ErrorCode::CONCURRENT_TRANSACTIONS
-                        | ErrorCode::INVALID_PRODUCER_EPOCH
-                        | ErrorCode::PRODUCER_FENCED
-                        | ErrorCode::INVALID_TXN_STATE
-                        | ErrorCode::INVALID_PRODUCER_ID_MAPPING
-                ))
-            );
-            evidence.may_have_ended |= !had_no_effect;
-            evidence.may_have_committed |= commit && !had_no_effect;
+        let may_have_applied = match response {
+            Ok(Response::Error(code)) => !had_no_effect(*code),
+            Ok(Response::Partitions(codes)) => !codes.values().copied().any(had_no_effect),
+            _ => true,
+        };
+        match call.request {
+            Request::AddPartitions(..) | Request::AddOffsets(..) => {
+                evidence.may_have_opened |= may_have_applied
+            }
+            Request::End { commit, .. } => {
+                evidence.may_have_ended |= may_have_applied;
+                evidence.may_have_committed |= commit && may_have_applied;
+            }
+            _ => {}
         }
     }
 
@@ -155,7 +155,7 @@ impl Transactions {
     /// In version 1 the coordinator rejects the old epoch in both cases. But its own abort leaves an aborted transaction at the
     /// next epoch, where a repeated abort succeeds and changes nothing. A successor has no such transaction, and it is two
     /// epochs ahead if it found ours open. InitProducerId would abort the successor's transaction, so it is sent only if ours
-    /// may have timed out and the next epoch may be the successor's.
+    /// may have been aborted and the next epoch may be the successor's.
     fn fenced(&mut self, now: Instant, writer: &mut Writer) {
         let is_v1 = self.is_v1();
         if let Some(Active {
@@ -164,17 +164,21 @@ impl Transactions {
             && !evidence.has_probed
         {
             let is_aborting = self.step == Step::Abort;
-            let may_be_aborted = match is_aborting {
-                true => evidence.opened && !evidence.may_have_ended,
-                // The transaction may have stayed open, or a delayed request may have opened another.
-                false => evidence.lost_response || evidence.may_have_ended,
+            let stayed_open = evidence.opened && !evidence.may_have_ended;
+            // Besides the timeout, a delayed InitProducerId of our own makes the coordinator abort.
+            let may_have_been_open = evidence.may_have_opened || evidence.lost_response;
+            let can_probe = if is_aborting {
+                stayed_open
+            } else {
+                may_have_been_open
             };
-            if is_v1 && may_be_aborted {
+            if is_v1 && can_probe {
                 (evidence.has_probed, evidence.may_share_epoch) = (true, !is_aborting);
                 self.enter(Step::Probe);
                 return;
             }
-            if is_aborting && now - *started >= self.config.timeout {
+            let is_overdue = now - *started >= self.config.timeout;
+            if is_aborting && (is_overdue || (is_v1 && may_have_been_open)) {
                 return self.start_init();
             }
         }
@@ -225,4 +229,15 @@ impl Transactions {
             _ => self.coordinator = None,
         }
     }
+}
+
+/// Whether the coordinator has certainly not applied the request. Even NOT_COORDINATOR can follow its write.
+const fn had_no_effect(code: ErrorCode) -> bool {
+    is_fenced(code)
+        || matches!(
+            code,
+            ErrorCode::CONCURRENT_TRANSACTIONS
+                | ErrorCode::INVALID_TXN_STATE
+                | ErrorCode::INVALID_PRODUCER_ID_MAPPING
+        )
 }
