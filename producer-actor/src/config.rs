@@ -70,11 +70,17 @@ pub struct TransactionConfig {
     pub id: Arc<str>,
     /// `transaction.timeout.ms`.
     pub timeout: Duration,
+    /// No other instance can have the id. A newer epoch is then the result of a timeout or of a delayed request, never of a takeover.
+    pub is_exclusive: bool,
 }
 
 impl TransactionConfig {
     /// The settings for `transactional.id` and `transaction.timeout.ms`.
     pub const fn new(id: Arc<str>, timeout: Duration) -> Self {
-        Self { id, timeout }
+        Self {
+            id,
+            timeout,
+            is_exclusive: false,
+        }
     }
 }

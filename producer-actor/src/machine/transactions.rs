@@ -6,8 +6,8 @@
 //!                                           -> Abort -> Init -> Idle
 //! ```
 //!
-//! Protocol version 2 skips the two `Add` steps. The writer sends its batches from the end of `AddPartitions` on, while the
-//! offsets are committed. Every failure ends with InitProducerId, which succeeds only when the transaction is settled, and
+//! Protocol version 2 skips the two `Add` steps. The writer sends its batches from the end of `AddPartitions` on, and the
+//! offsets follow them. Every failure ends with InitProducerId, which succeeds only when the transaction is settled, and
 //! whose new epoch fences delayed requests. The abort comes first because older coordinators fence a producer whose own
 //! InitProducerId finds its transaction open. `Probe` is described at `Transactions::fenced`.
 
@@ -97,6 +97,8 @@ pub(super) struct Transactions {
     session: Option<Session>,
     /// Whether the session needs a new epoch before the next transaction.
     needs_init: bool,
+    /// InitProducerId must not name the session's epoch, which the coordinator has rejected.
+    is_epoch_stale: bool,
     is_fenced: bool,
     coordinator: Option<Peer>,
     group_coordinator: Option<(Arc<str>, Peer)>,
@@ -115,6 +117,7 @@ impl Transactions {
             step: Step::Idle,
             session: None,
             needs_init: true,
+            is_epoch_stale: false,
             is_fenced: false,
             coordinator: None,
             group_coordinator: None,
@@ -223,6 +226,8 @@ impl Transactions {
             Step::AddOffsets if active.offsets.is_empty() => return self.enter(Step::Flush),
             Step::AddOffsets if is_v2 => return self.enter(Step::CommitOffsets),
             Step::AddOffsets => Request::AddOffsets(producer, Arc::clone(&active.member.group_id)),
+            // A broker verifies one request of a transaction at a time, and fails the other with a retriable error.
+            Step::CommitOffsets if !active.is_flushed => return false,
             Step::CommitOffsets => {
                 Request::CommitOffsets(session, active.member.clone(), Arc::clone(&active.offsets))
             }
@@ -240,7 +245,10 @@ impl Transactions {
                 session: session.with_next_epoch(),
                 commit: false,
             },
-            Step::Init => Request::Init(Some(producer), self.config.timeout),
+            Step::Init => Request::Init(
+                Some(producer).filter(|_| !self.is_epoch_stale),
+                self.config.timeout,
+            ),
         };
         self.send(now, writer, request);
         false
@@ -251,7 +259,10 @@ impl Transactions {
             if self.calls.is_empty() {
                 return self.enter(Step::Idle);
             }
-            let current = self.session.map(|session| session.producer);
+            let current = self
+                .session
+                .filter(|_| !self.is_epoch_stale)
+                .map(|session| session.producer);
             self.send(now, writer, Request::Init(current, self.config.timeout));
             return false;
         }

@@ -175,14 +175,14 @@ fn the_feature_level_selects_the_requests_and_consecutive_commits_are_quick() {
 }
 
 #[test]
-fn records_and_offsets_are_sent_concurrently() {
+fn offsets_are_sent_after_the_records() {
     in_both_versions(async |test| {
         for api in [ApiKey::Produce, ApiKey::TxnOffsetCommit] {
             test.broker.inject(Fault::delay(SECOND).on(api));
         }
         let start = Instant::now();
         test.copy(0).await.unwrap();
-        assert_eq!(start.elapsed(), SECOND);
+        assert_eq!(start.elapsed(), SECOND * 2);
     });
 }
 

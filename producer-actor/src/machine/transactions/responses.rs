@@ -34,7 +34,7 @@ impl Transactions {
                 return;
             }
             Ok(Response::Session(session)) => {
-                self.session = Some(session);
+                (self.session, self.is_epoch_stale) = (Some(session), false);
                 None
             }
             Ok(Response::Done) => None,
@@ -157,6 +157,9 @@ impl Transactions {
     /// epochs ahead if it found ours open. InitProducerId would abort the successor's transaction, so it is sent only if ours
     /// may have been aborted and the next epoch may be the successor's.
     fn fenced(&mut self, now: Instant, writer: &mut Writer) {
+        if self.config.is_exclusive && !std::mem::replace(&mut self.is_epoch_stale, true) {
+            return self.start_init();
+        }
         let is_v1 = self.is_v1();
         if let Some(Active {
             evidence, started, ..
