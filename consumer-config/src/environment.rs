@@ -106,7 +106,8 @@ pub(super) fn is_consumer_key(key: &ConfigKey) -> bool {
         .iter()
         .chain(compat::registry::KEYS)
         .chain(super::registry::KEYS)
-        .chain(super::monitoring::KEYS);
+        .chain(super::monitoring::KEYS)
+        .chain(super::producer::KEYS);
     !dialect::is_librdkafka_only(key.name) && others.all(|other| other.name != key.name)
 }
 

@@ -7,7 +7,8 @@ use super::error::{ConfigError, excerpt};
 use super::feature::Feature;
 use super::kind::{Kind, ParseFailure};
 use super::{
-    ConsumerConfig, client, compat, fetch, group, kerberos, monitoring, registry, sasl, tls, tokens,
+    ConsumerConfig, client, compat, fetch, group, kerberos, monitoring, producer, registry, sasl,
+    tls, tokens,
 };
 
 /// Describes a configuration key; [`ConsumerConfig::keys`] lists them all.
@@ -162,6 +163,7 @@ pub(super) static SECTIONS: &[(&str, &[ConfigKey])] = &[
     ("Fetching", fetch::KEYS),
     ("Groups", group::KEYS),
     ("Monitoring", monitoring::KEYS),
+    ("Outputs", producer::KEYS),
     ("TLS", tls::KEYS),
     ("SASL", sasl::KEYS),
     ("Kerberos (GSSAPI)", kerberos::KEYS),

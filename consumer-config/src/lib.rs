@@ -25,6 +25,7 @@ mod key;
 mod kind;
 mod monitoring;
 mod offset_reset;
+mod producer;
 mod properties;
 mod providers;
 mod registry;
@@ -86,6 +87,7 @@ pub struct ConsumerConfig {
     fetch: fetch::Fetch,
     group: group::Group,
     monitoring: monitoring::Monitoring,
+    producer: producer::Producer,
     tls: tls::Tls,
     sasl: sasl::Sasl,
     kerberos: kerberos::Kerberos,

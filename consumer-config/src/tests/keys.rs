@@ -14,6 +14,10 @@ const SUPPORTED: &str = "
 bootstrap.servers | | a:9092 ~ a:9092, b:9093 -> a:9092,b:9093 | a ~ ∅ ~ ,
 share.acknowledgement.mode | implicit | explicit ~ IMPLICIT -> implicit | auto ~ ∅
 share.acquire.mode | record_limit | batch_optimized | exact ~ ∅
+compression.type | | x |
+max.request.size | | x |
+transaction.timeout.ms | | x |
+transactional.id | | x |
 schema.registry.url | | x -> [hidden] |
 basic.auth.credentials.source | | x |
 basic.auth.user.info | | x -> [hidden] |

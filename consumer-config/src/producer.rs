@@ -1,0 +1,25 @@
+//! Keys of the producer that writes a processor's outputs. A consumer may share its file with another producer, so their values are
+//! checked only when such a processor starts.
+
+use super::ConsumerConfig;
+use super::key::{ConfigKey, Field, KindInfo, Slot};
+use super::kind::{Kind, Optional, Shown, Text};
+use super::section::{returned, section};
+
+section! {
+    /// Outputs.
+    Producer in producer, None;
+
+    /// The codec of a processor's outputs: `none` (the default), `gzip`, `snappy`, `lz4` or `zstd`.
+    "compression.type" => pub compression_type: Option<String> as Option<&str> = Optional(Text::ANY), None;
+
+    /// The most bytes of outputs in one Produce request; 4 MiB by default. A larger output is sent alone.
+    "max.request.size" => pub max_request_size: Option<String> as Option<&str> = Optional(Text::ANY), None;
+
+    /// After this time the broker aborts the transaction of an exactly-once processor that has crashed; 10 s by default.
+    "transaction.timeout.ms" => pub transaction_timeout_ms: Option<String> as Option<&str> = Optional(Text::ANY), None;
+
+    /// The prefix of an exactly-once processor's transactional id; `group.id` by default. Each instance appends `-` and its
+    /// `group.instance.id` or a random suffix.
+    "transactional.id" => pub transactional_id: Option<String> as Option<&str> = Optional(Text::ANY), None;
+}
