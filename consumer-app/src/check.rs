@@ -22,6 +22,7 @@ mod registry;
 mod report;
 mod topic;
 mod trace;
+mod transactions;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -47,6 +48,7 @@ use crate::{ConsumerBuilder, Error, Result};
 pub struct Check {
     builder: ConsumerBuilder,
     topics: BTreeSet<String>,
+    has_transactions: bool,
     timeout: Duration,
     resolver: Option<Box<dyn Resolve>>,
 }
@@ -57,6 +59,7 @@ impl Check {
         Self {
             builder,
             topics: BTreeSet::new(),
+            has_transactions: false,
             timeout: Duration::from_secs(4),
             resolver: None,
         }
@@ -66,6 +69,14 @@ impl Check {
     #[must_use]
     pub fn topics(mut self, topics: impl IntoIterator<Item = impl Into<String>>) -> Self {
         self.topics.extend(topics.into_iter().map(Into::into));
+        self
+    }
+
+    /// Also checks the keys, the broker version and the transactional id's ACL that
+    /// [`exactly_once`](crate::processor::Processor::exactly_once) needs. The output topics' ACLs cannot be tested without writing.
+    #[must_use]
+    pub const fn exactly_once(mut self) -> Self {
+        self.has_transactions = true;
         self
     }
 
@@ -151,6 +162,7 @@ impl Check {
             connector: plan.connector,
             timeout: self.timeout,
             resolves,
+            has_transactions: self.has_transactions,
         };
         let checks = join(
             cluster::check(&prober, &self.topics),

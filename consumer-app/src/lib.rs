@@ -167,6 +167,7 @@ pub use buffer_actor::Policy;
 #[doc = include_str!("../../docs/guide/configuration-files.md")]
 #[doc = include_str!("../../docs/guide/delivery-guarantees.md")]
 #[doc = include_str!("../../docs/guide/errors-and-shutdown.md")]
+#[doc = include_str!("../../docs/guide/exactly-once.md")]
 #[doc = include_str!("../../docs/guide/flow-control.md")]
 #[doc = include_str!("../../docs/guide/getting-started.md")]
 #[doc = include_str!("../../docs/guide/health.md")]

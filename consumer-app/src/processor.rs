@@ -44,6 +44,7 @@ mod log_start;
 mod metadata;
 mod metrics;
 mod outage_log;
+mod output;
 mod queue;
 mod route;
 mod scheduler;
@@ -60,6 +61,8 @@ mod tests;
 mod time_slice;
 mod topics;
 mod tracker;
+mod transactions;
+mod transform;
 mod until_end;
 mod wall_time;
 mod workers;
@@ -79,8 +82,10 @@ pub use self::delivery_builder::DeliveryBuilder;
 pub use self::error::{BoxError, Failure, Outage, Permanent, ProcessorError, RetryAfter};
 pub use self::handlers::with_state;
 pub use self::metrics::{
-    HandlerTime, ProcessorHandle, ProcessorMetrics, RouteMetrics, UnfinishedRecord,
+    HandlerTime, ProcessorHandle, ProcessorMetrics, RouteMetrics, TransactionMetrics,
+    UnfinishedRecord,
 };
+pub use self::output::Output;
 pub use self::route::Route;
 pub use self::settings::Order;
 use self::settings::{FOREVER, LastResort, Settings};
@@ -282,7 +287,8 @@ impl<S> Processor<S> {
         self
     }
 
-    /// The time between commits. The default is 1 s. The processor also commits on revocation and at shutdown.
+    /// The time between commits. The default is 1 s, or 100 ms with [`exactly_once`](Self::exactly_once). The processor
+    /// also commits on revocation and at shutdown.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -292,7 +298,7 @@ impl<S> Processor<S> {
     /// # }
     /// ```
     pub fn commit_interval(mut self, interval: Duration) -> Self {
-        self.settings.commit_interval = interval.min(FOREVER);
+        self.settings.commit_interval = Some(interval.min(FOREVER));
         self
     }
 

@@ -11,7 +11,7 @@ use kafka_wire::{Address, Peer};
 use tokio::sync::mpsc;
 
 use super::probe::{Prober, Reached};
-use super::{Finding, Status, Step, Subject, group, topic};
+use super::{Finding, Status, Step, Subject, group, topic, transactions};
 
 /// The limit on concurrent connections, which stays below the usual limits on file descriptors.
 const MAX_CONNECTIONS: usize = 200;
@@ -86,11 +86,16 @@ async fn check_discovered(
     let ((brokers, roles), topics) =
         join(brokers, topic::check(prober, &bootstrap.client, topics)).await;
     let group = group.map(|group| group::conclude(group, &roles));
+    let transactions = match prober.has_transactions {
+        true => transactions::check(prober, &bootstrap.client).await,
+        false => Vec::new(),
+    };
     brokers
         .into_iter()
         .flatten()
         .chain(topics)
         .chain(group)
+        .chain(transactions)
         .collect()
 }
 

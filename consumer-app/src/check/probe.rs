@@ -26,6 +26,7 @@ pub(super) struct Prober {
     pub(super) timeout: Duration,
     /// Whether there is a DNS step. A custom connector resolves names itself.
     pub(super) resolves: bool,
+    pub(super) has_transactions: bool,
 }
 
 /// A broker that passed all steps.

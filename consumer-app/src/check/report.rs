@@ -4,7 +4,7 @@ use std::fmt::{self, Display};
 
 use kafka_types::Peer;
 
-/// All findings, in this order: configuration, bootstrap servers, brokers, topics, group, registry. Steps that a failure prevented are omitted.
+/// All findings, in this order: configuration, bootstrap servers, brokers, topics, group, transactions, registry. Steps that a failure prevented are omitted.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Report {
@@ -70,6 +70,8 @@ pub enum Subject {
     Group(String),
     /// A schema registry, by the origin of its URL.
     Registry(String),
+    /// The transactions of an exactly-once processor.
+    Transactions,
 }
 
 impl Subject {
@@ -98,6 +100,7 @@ impl Display for Subject {
             Self::Broker(peer) => peer.to_string(),
             Self::Topic(topic) => format!("topic {topic}"),
             Self::Group(group) => format!("group {group}"),
+            Self::Transactions => "transactions".to_owned(),
             Self::Registry(origin) => format!("registry {origin}"),
         }))
     }

@@ -1,4 +1,4 @@
-//! Starts the dead-letter producer on first use.
+//! Starts the producer on first use.
 
 use std::sync::Arc;
 
@@ -7,18 +7,19 @@ use metadata_actor::messages::SnapshotChanged;
 use producer_actor::Producer;
 
 use super::FacadeActor;
+use crate::producer::Writes;
 
 /// Handle -> Facade: return the consumer's producer.
 #[derive(Debug, actix::Message)]
 #[rtype(result = "Producer")]
-pub(crate) struct GetProducer;
+pub(crate) struct GetProducer(pub(crate) Writes);
 
 impl Handler<GetProducer> for FacadeActor {
     type Result = MessageResult<GetProducer>;
 
-    fn handle(&mut self, _: GetProducer, _: &mut Context<Self>) -> Self::Result {
+    fn handle(&mut self, GetProducer(writes): GetProducer, _: &mut Context<Self>) -> Self::Result {
         let producer = self.producer.get_or_insert_with(|| {
-            let producer = self.wiring.start_producer();
+            let producer = self.wiring.start_producer(writes);
             // The bootstrap servers may be gone by the time of the first dead letter.
             if let Some(snapshot) = &self.snapshot {
                 producer

@@ -13,6 +13,7 @@ use session_actor::machine::SessionConfig;
 use crate::config::{
     ConsumerConfig, IsolationLevel, MetadataRecoveryStrategy, OffsetReset, unmapped,
 };
+use crate::producer::{Writes, keys};
 use crate::reader::ReaderOptions;
 
 pub(crate) fn reader(config: &ConsumerConfig) -> ReaderOptions {
@@ -84,7 +85,7 @@ pub(super) fn metadata(config: &ConsumerConfig) -> MetadataConfig {
     }
 }
 
-pub(super) fn producer(config: &ConsumerConfig) -> ProducerConfig {
+pub(super) fn producer(config: &ConsumerConfig, writes: Writes) -> ProducerConfig {
     let mut producer = ProducerConfig::new(bootstrap(config));
     producer.retry = retry(config);
     producer.request_timeout = config.request_timeout();
@@ -93,6 +94,8 @@ pub(super) fn producer(config: &ConsumerConfig) -> ProducerConfig {
     producer.metadata_max_age = config.metadata_max_age();
     producer.max_idle = config.connections_max_idle();
     producer.auto_create_topics = config.allow_auto_create_topics();
+    // The processor has validated the keys.
+    let _ = keys::apply(config, writes, &mut producer);
     producer
 }
 

@@ -10,10 +10,13 @@ use super::reports::HandlerReport;
 use super::snapshot::millis;
 use super::{Problem, ProblemKind};
 use crate::error::abridged;
-use crate::processor::RouteMetrics;
+use crate::processor::{RouteMetrics, TransactionMetrics};
 
 /// The number of routes that one problem names.
 const ROUTES_SHOWN: usize = 10;
+
+/// A rebalance can abort a few transactions in a row. With their backoff, this many take about 5 s.
+const LASTING_ABORTS: u64 = 10;
 
 /// Whether a snapshot includes the handlers' errors, which may quote a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -53,6 +56,8 @@ pub struct ProcessorSnapshot {
     pub routes: Vec<RouteSnapshot>,
     /// The records that hold back a commit and are stuck or have failed, oldest first.
     pub blocking: Vec<BlockingRecord>,
+    /// Its transactions, if it is exactly-once.
+    pub transactions: Option<TransactionMetrics>,
 }
 
 /// The state of one route of a processor.
@@ -133,6 +138,7 @@ impl ProcessorSnapshot {
             handler_time: metrics.handler_time.sum(),
             routes: routes.collect(),
             blocking,
+            transactions: metrics.transactions.clone(),
         })
     }
 }
@@ -159,5 +165,17 @@ pub(super) fn problems(handlers: &HandlerReport) -> impl Iterator<Item = Problem
         let message = format!("the application has paused {subject}");
         Problem::new(ProblemKind::Paused, Degraded, message)
     });
-    breaker.into_iter().chain(pause)
+    let transactions =
+        (handlers.metrics.as_ref()).and_then(|metrics| metrics.transactions.as_ref());
+    let aborts = transactions
+        .filter(|found| found.consecutive_aborts >= LASTING_ABORTS)
+        .map(|found| {
+            let (count, cause) = (
+                found.consecutive_aborts,
+                found.last_abort.as_deref().unwrap_or_default(),
+            );
+            let message = format!("the last {count} transactions did not commit: {cause}");
+            Problem::new(ProblemKind::TransactionsAborting, Degraded, message)
+        });
+    breaker.into_iter().chain(pause).chain(aborts)
 }

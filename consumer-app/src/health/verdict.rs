@@ -87,6 +87,8 @@ pub enum ProblemKind {
     Paused,
     /// The circuit breaker of the processor or of one of its routes is open.
     BreakerOpen,
+    /// An exactly-once processor's transactions keep being aborted.
+    TransactionsAborting,
 }
 
 impl Health {

@@ -208,6 +208,10 @@ function renderProcessor(processor) {
     ["Dead letters", number(processor.dead_letters), `${number(processor.skipped)} skipped`, processor.dead_letters && "bad"],
     ["Handler time", callMs == null ? "–" : callMs < 1 ? "< 1 ms" : duration(callMs), "mean of recent calls"],
   ];
+  if (processor.transactions) {
+    const { commits, aborts, fenced, consecutive_aborts } = processor.transactions;
+    counts.push(["Transactions", number(commits), `${number(aborts)} aborted, ${number(fenced)} fenced`, consecutive_aborts && "wait"]);
+  }
   update($("#states"), routeStates(routes));
   update($("#counts"), counts.map(([name, value, note, tone]) => element("div", tone || "", element("span", "muted", name), element("strong", "", value), element("small", "", note))));
   $("#routes").hidden = routes.every(({ name }) => !name);

@@ -45,7 +45,13 @@ pub(crate) fn series(metrics: &ProcessorMetrics) -> impl Iterator<Item = Series<
         ]
         .map(|row| (name, row))
     });
-    let rows = whole.into_iter().map(|row| (None, row)).chain(routes);
+    let transactions = metrics.transactions.iter().flat_map(|found| [
+        ("records-uncommitted", Gauge, "Finished records whose outputs wait for a transaction.", found.uncommitted as f64),
+        ("transactions-committed-total", Counter, "Committed transactions.", found.commits as f64),
+        ("transactions-aborted-total", Counter, "Transactions that did not commit.", found.aborts as f64),
+        ("transactions-fenced-total", Counter, "Aborts in which the group fenced this member's generation.", found.fenced as f64),
+    ]);
+    let rows = whole.into_iter().chain(transactions).map(|row| (None, row)).chain(routes);
     rows.map(|(route, (name, kind, meaning, value))| Series { name, kind, meaning, route, value })
 }
 

@@ -1,6 +1,7 @@
 //! One handler call: its start, its timeout and its cancellation. [`failure`] decides what follows an error.
 
 mod failure;
+mod outputs;
 
 use std::future::poll_fn;
 use std::panic::AssertUnwindSafe;
@@ -11,6 +12,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::select_all;
+use producer_actor::Message;
 use tokio::task::coop;
 use tracing::{Instrument, Span};
 
@@ -52,7 +54,7 @@ fn delivery(job: &Job<Arc<Received>>) -> Delivery {
 }
 
 impl Attempt {
-    fn new(shared: &Arc<Shared>, work: Work<Arc<Received>>) -> Self {
+    pub(super) fn new(shared: &Arc<Shared>, work: Work<Arc<Received>>) -> Self {
         Self {
             shared: Arc::clone(shared),
             first: delivery(&work.first),
@@ -104,7 +106,7 @@ impl Attempt {
     /// Calls a handler and acts on its result, for as long as each success finds another record ready.
     pub(super) async fn run<F, E>(mut self, handler: impl Fn(&Self) -> F, slice: &mut TimeSlice)
     where
-        F: Future<Output = Result<(), E>>,
+        F: Future<Output = Result<Vec<Message>, E>>,
         E: Into<BoxError>,
     {
         let route = self.first.received.assignment.route;
@@ -121,13 +123,22 @@ impl Attempt {
                 });
                 result.await
             };
-            match self.supervise(call, timeout).await {
-                Some(Ok(())) => {}
+            let mut outputs = match self.supervise(call, timeout).await {
+                Some(Ok(outputs)) => outputs,
                 Some(Err(Failure::Error(error))) if error.is::<Unavailable>() => {
                     return self.shared.fail(ProcessorError::HandlerUnavailable(error));
                 }
                 Some(Err(failure)) => return self.fail(failure),
                 None => return self.interrupted(),
+            };
+            if !outputs.is_empty() && !self.shared.settings.is_transactional() {
+                // Boxed, so that the workers of other entry points stay small.
+                let Some(written) =
+                    Box::pin(self.write_outputs(std::mem::take(&mut outputs))).await
+                else {
+                    return;
+                };
+                (self, has_waited) = (written, true);
             }
             let now = actor_kit::now();
             if has_waited {
@@ -138,7 +149,7 @@ impl Attempt {
                 coop::has_budget_remaining() && !slice.is_over(now, &self.shared.signal);
             let finished = self.work.take();
             self.work = self.shared.with(|state| {
-                state.finish(finished?, Finish::Succeeded, now);
+                state.finish_with(finished?, Finish::Succeeded, outputs, now);
                 may_continue.then(|| state.scheduler.start(route, now))?
             });
             let Some(work) = &self.work else { return };
@@ -149,11 +160,11 @@ impl Attempt {
     }
 
     /// Runs application code. Returns `None` if it was cancelled or interrupted. Either way it has been dropped before the key is released.
-    async fn supervise(
+    async fn supervise<T>(
         &self,
-        call: impl Future<Output = Result<(), BoxError>>,
+        call: impl Future<Output = Result<T, BoxError>>,
         timeout: Option<Duration>,
-    ) -> Option<Result<(), Failure>> {
+    ) -> Option<Result<T, Failure>> {
         if self.is_cancelled() {
             return None;
         }
@@ -229,10 +240,14 @@ impl Attempt {
         }
     }
 
-    pub(super) fn finish(mut self, how: Finish) {
+    pub(super) fn finish(self, how: Finish) {
+        self.finish_with(how, Vec::new());
+    }
+
+    fn finish_with(mut self, how: Finish, outputs: Vec<Message>) {
         if let Some(work) = self.work.take() {
             self.shared
-                .with(|state| state.finish(work, how, actor_kit::now()));
+                .with(|state| state.finish_with(work, how, outputs, actor_kit::now()));
         }
     }
 }

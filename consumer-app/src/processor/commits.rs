@@ -34,15 +34,18 @@ pub(super) struct CommitState {
     sent: BoundOffsets,
     /// For partitions whose metadata the broker rejected: the lowered limit, and its time.
     limits: BTreeMap<TopicPartition, (usize, Instant)>,
+    /// Under transactions, what the group has stored for each partition.
+    pub(super) stored: BTreeMap<TopicPartition, OffsetAndMetadata>,
 }
 
 impl CommitState {
     pub(super) fn forget(&mut self, partition: &TopicPartition) {
         self.sent.remove(partition);
         self.limits.remove(partition);
+        self.stored.remove(partition);
     }
 
-    fn metadata_limit(&self, partition: &TopicPartition) -> usize {
+    pub(super) fn metadata_limit(&self, partition: &TopicPartition) -> usize {
         self.limits
             .get(partition)
             .map_or(MAX_LENGTH, |(limit, since)| {
@@ -51,7 +54,7 @@ impl CommitState {
             })
     }
 
-    fn shorten(&mut self, partition: &TopicPartition, rejected_length: usize) {
+    pub(super) fn shorten(&mut self, partition: &TopicPartition, rejected_length: usize) {
         let limit = self.metadata_limit(partition).min(rejected_length / 2);
         self.limits
             .insert(partition.clone(), (limit, Instant::now()));
@@ -68,7 +71,7 @@ enum Scope {
 }
 
 pub(super) async fn commit_periodically(shared: &Shared) -> Infallible {
-    let mut ticks = interval(shared.settings.commit_interval);
+    let mut ticks = interval(shared.settings.commit_interval());
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut pending = FuturesUnordered::new();
     let mut refreshed = Instant::now();

@@ -72,6 +72,18 @@ impl DeadLetter {
         headers.extend(added);
         headers
     }
+
+    pub(super) fn to_message(&self, topic: &Arc<str>) -> Message {
+        let record = &self.record;
+        let key = record.key().map(Bytes::copy_from_slice);
+        Message::new(
+            Arc::clone(topic),
+            record.partition(),
+            key,
+            record.value_bytes(),
+            self.headers(),
+        )
+    }
 }
 
 /// The original record's location and time, as a dead letter's headers state them.
@@ -158,28 +170,15 @@ impl fmt::Debug for Destination {
 }
 
 impl Destination {
-    pub(super) async fn write(
-        &self,
-        consumer: &ConsumerHandle,
-        letter: DeadLetter,
-    ) -> Result<(), BoxError> {
+    pub(super) async fn write(&self, shared: &Shared, letter: DeadLetter) -> Result<(), BoxError> {
         let topic = match self {
             Self::Topic(topic) => topic,
             Self::Sink(sink) => return sink.write_boxed(letter).await,
         };
-        let (producer, record) = (consumer.producer().await?, &letter.record);
-        let message = || {
-            Message::new(
-                Arc::clone(topic),
-                record.partition(),
-                record.key().map(Bytes::copy_from_slice),
-                record.value_bytes(),
-                letter.headers(),
-            )
-        };
+        let producer = shared.producer().await?;
         loop {
-            // Each call retries with backoff for `default.api.timeout.ms`.
-            match producer.send(message()).await {
+            // Where idempotence is unavailable, each call retries only for `default.api.timeout.ms`.
+            match producer.send(letter.to_message(topic)).await {
                 Err(error @ ProduceError::TimedOut { .. }) => {
                     warn!(%error, "cannot write a dead letter; retrying")
                 }

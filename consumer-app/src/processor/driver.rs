@@ -20,8 +20,9 @@ use super::stuck::StuckWatch;
 use super::workers::Worker;
 use super::{
     Processor, ProcessorError, commits, control, dead_letter, fence, log, share_group, topics,
-    until_end,
+    transactions, until_end,
 };
+use crate::producer::keys;
 use crate::{Consumer, Error, ShareConsumer};
 
 /// The limit for the final commit after a full drain, and again for leaving the group.
@@ -70,6 +71,10 @@ impl<S> Processor<S> {
             let (builder, events) = self.builder.for_share_processor();
             (builder, Some(events))
         } else {
+            if self.settings.is_transactional() {
+                // Outputs of an aborted input could not be taken back.
+                self.builder = self.builder.set("isolation.level", "read_committed");
+            }
             (
                 self.builder.for_processor(|application| {
                     Arc::new(Listener {
@@ -86,6 +91,9 @@ impl<S> Processor<S> {
             builder.build().await?
         };
         let handle = consumer.handle();
+        if let Some(rule) = keys::violation(handle.config(), self.settings.writes()) {
+            return Err(ProcessorError::InvalidSetting(rule));
+        }
         let member = if let Some(events) = share_events {
             let mut consumer = ShareConsumer::new(consumer, events);
             consumer
@@ -167,12 +175,16 @@ async fn drive(shared: &Arc<Shared>, mut member: Member) {
     log::stopped(shared);
 }
 
-async fn run_consumer_group(shared: &Shared, consumer: &mut Consumer) -> Result<(), Error> {
+async fn run_consumer_group(shared: &Arc<Shared>, consumer: &mut Consumer) -> Result<(), Error> {
     let drained = async {
         shared.stopping.wait().await;
         let (partitions, drain_timeout) = (shared.assigned(), shared.settings.drain_timeout);
         let close_at = Instant::now() + drain_timeout + CLOSE_TIMEOUT;
         handover::end_handlers(shared, &partitions, drain_timeout, CLOSE_TIMEOUT).await;
+        if shared.settings.is_transactional() {
+            let committed = transactions::commit_finally(shared, &partitions, close_at).await;
+            return (Either::Left(ready(committed)), CLOSE_TIMEOUT);
+        }
         let deadline = close_at + CLOSE_TIMEOUT;
         let mut commit =
             Box::pin(async move { commits::commit_finally(shared, &partitions, deadline).await });
@@ -185,12 +197,19 @@ async fn run_consumer_group(shared: &Shared, consumer: &mut Consumer) -> Result<
             }
         }
     };
+    let commits = async {
+        if shared.settings.is_transactional() {
+            transactions::run(shared).await
+        } else {
+            commits::commit_periodically(shared).await
+        }
+    };
     let (commit, close_timeout) = tokio::select! {
         biased;
         drained = drained => drained,
         never = fence::watch_membership(shared) => match never {},
         never = until_end::run(shared) => match never {},
-        never = commits::commit_periodically(shared) => match never {},
+        never = commits => match never {},
         never = Intake::new(shared).run(consumer) => match never {},
     };
     // The close revokes the partitions, which must not start a second final commit.

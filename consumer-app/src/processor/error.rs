@@ -50,6 +50,21 @@ pub enum ProcessorError {
         /// The sink's failure.
         cause: Failure,
     },
+    /// Outputs or transactions cannot be written until an operator acts: a topic or an ACL is missing, the brokers are too old, or
+    /// another instance has the transactional id.
+    #[error("cannot write the outputs: {0}")]
+    CannotWrite(BoxError),
+    /// An exactly-once processor cannot read which records the previous owner has written.
+    #[error(
+        "{partition} at offset {offset}: the commit metadata is damaged or from a newer version, so outputs could be duplicated; upgrade, or reset the group's offset to accept that"
+    )]
+    #[non_exhaustive]
+    UnreadableCommit {
+        /// The partition.
+        partition: TopicPartition,
+        /// Its committed offset.
+        offset: i64,
+    },
     /// The actor has stopped, or the service's `poll_ready` has failed. No record is skipped or dead-lettered for that.
     #[error("the handler is unavailable: {0}")]
     HandlerUnavailable(BoxError),

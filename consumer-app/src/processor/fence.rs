@@ -40,6 +40,19 @@ pub(super) async fn watch_membership(shared: &Shared) -> Infallible {
     }
 }
 
+/// Completes when the member learns that it was removed from the group.
+pub(super) async fn removal(shared: &Shared) {
+    loop {
+        sleep(CHECK_INTERVAL).await;
+        if standing(shared)
+            .await
+            .is_some_and(|standing| standing.is_removed)
+        {
+            return;
+        }
+    }
+}
+
 async fn standing(shared: &Shared) -> Option<Standing> {
     let coordinator = shared.consumer.ports.coordinator.as_ref()?;
     coordinator.send(Inspect::<Standing>::default()).await.ok()

@@ -1,5 +1,6 @@
 //! Takes partitions over from their last commit, and hands them back: drain, cancel, commit, release.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,13 +15,15 @@ use super::scheduler::RouteId;
 use super::settings::EntryPoint;
 use super::shared::Shared;
 use super::tracker::{Checkpoint, Position, Tracker};
-use super::{ProcessorError, ProcessorHandle, commits, log_start};
+use super::{ProcessorError, ProcessorHandle, commits, log_start, transactions};
 use crate::group::Callbacks;
 use crate::{
     Error, ErrorCode, GroupError, OffsetAndMetadata, RebalanceContext, Result, TopicPartition,
 };
 
 pub(super) const DRAIN_CHECK_INTERVAL: Duration = Duration::from_millis(10);
+
+const LOOKUP_BACKOFF: Duration = Duration::from_millis(200);
 
 /// How long cancelled handlers have to be dropped. One that blocks its thread is not waited for any longer.
 pub(super) const CANCEL_TIMEOUT: Duration = Duration::from_millis(500);
@@ -109,18 +112,16 @@ async fn take_over(shared: &Shared, partitions: &[TopicPartition], limit: Durati
         const RULE: &str = "the group assigned a topic that matches no route; use patterns that mean the same in RE2 and in Rust";
         return shared.fail(ProcessorError::InvalidSetting(RULE));
     };
-    let fetched = tokio::select! {
+    let committed = tokio::select! {
         biased;
         _ = shared.stopping.wait() => return,
-        fetched = timeout(limit, shared.consumer.committed(partitions)) => fetched,
+        committed = last_commits(shared, partitions, limit) => committed,
     };
-    let committed = fetched
-        .ok()
-        .and_then(|fetched| fetched.map_err(|error| shared.tolerate(error)).ok());
-    let committed = committed.unwrap_or_else(|| {
-        warn!("cannot fetch the commit metadata; finished records after the committed offsets will be redelivered");
-        Default::default()
-    });
+    if shared.settings.is_transactional()
+        && let Some(error) = unreadable(&committed)
+    {
+        return shared.fail(error);
+    }
     let trackers = partitions.iter().zip(&routes).map(|(partition, route)| {
         let has_deadline = shared.settings.policy_of(*route).retry_for.is_some();
         let committed = committed.get(partition).and_then(Option::as_ref);
@@ -143,6 +144,12 @@ async fn take_over(shared: &Shared, partitions: &[TopicPartition], limit: Durati
             return;
         }
         state.takeovers += 1;
+        if shared.settings.is_transactional() {
+            let stored = committed
+                .into_iter()
+                .filter_map(|(partition, next)| Some((partition, next?)));
+            state.commits.stored.extend(stored);
+        }
         let added = trackers.into_iter().zip(&routes);
         (state.scheduler)
             .assign(added.map(|((partition, tracker), route)| (partition, *route, tracker)));
@@ -154,6 +161,46 @@ async fn take_over(shared: &Shared, partitions: &[TopicPartition], limit: Durati
     shared.assigned_changed.notify_one();
     // The scheduler starts with no partition paused, whereas the consumer may keep a pause through a rebalance.
     drop(shared.consumer.resume(partitions));
+}
+
+type Commits = BTreeMap<TopicPartition, Option<OffsetAndMetadata>>;
+
+/// Without the metadata some records are repeated, which only an at-least-once processor can accept.
+async fn last_commits(shared: &Shared, partitions: &[TopicPartition], limit: Duration) -> Commits {
+    if shared.settings.is_transactional() {
+        transactions::settled(shared).await;
+        loop {
+            match shared.consumer.committed(partitions).await {
+                Ok(committed) => return committed,
+                Err(error) if error.needs_operator() => shared.fail(error.into()),
+                Err(error) => shared.tolerate(error),
+            }
+            sleep(LOOKUP_BACKOFF).await;
+        }
+    }
+    let fetched = timeout(limit, shared.consumer.committed(partitions))
+        .await
+        .ok();
+    let committed =
+        fetched.and_then(|fetched| fetched.map_err(|error| shared.tolerate(error)).ok());
+    committed.unwrap_or_else(|| {
+        warn!("cannot fetch the commit metadata; finished records after the committed offsets will be redelivered");
+        Commits::new()
+    })
+}
+
+fn unreadable(committed: &Commits) -> Option<ProcessorError> {
+    committed.iter().find_map(|(partition, next)| {
+        let OffsetAndMetadata {
+            offset, metadata, ..
+        } = next.as_ref()?;
+        let is_unreadable =
+            Finished::is_ours(metadata) && Finished::decode(metadata, partition, *offset).is_err();
+        is_unreadable.then(|| ProcessorError::UnreadableCommit {
+            partition: partition.clone(),
+            offset: *offset,
+        })
+    })
 }
 
 /// A single handler also gets the topics to which the application has subscribed the consumer itself.
@@ -197,7 +244,11 @@ pub(super) async fn hand_back(
 ) -> Result<()> {
     let deadline = Instant::now() + drain_timeout + commit_timeout;
     end_handlers(shared, partitions, drain_timeout, commit_timeout).await;
-    let result = commits::commit_finally(shared, partitions, deadline).await;
+    let result = if shared.settings.is_transactional() {
+        transactions::commit_finally(shared, partitions, deadline).await
+    } else {
+        commits::commit_finally(shared, partitions, deadline).await
+    };
     release(shared, partitions);
     result
 }
@@ -222,7 +273,10 @@ pub(super) async fn end_handlers(
     }
     cancel(shared, partitions);
     drain(shared, partitions, CANCEL_TIMEOUT.min(commit_timeout / 2)).await;
-    for partition in partitions {
+    for partition in partitions
+        .iter()
+        .filter(|_| !shared.settings.is_transactional())
+    {
         if let Some((next, false)) = shared.with(|state| commits::encode(state, partition)) {
             warn!(%partition, offset = next.offset, "the commit metadata cannot list all finished records; the rest will be redelivered");
         }
@@ -236,6 +290,7 @@ async fn drain(shared: &Shared, partitions: &[TopicPartition], limit: Duration) 
         shared.with(|state| {
             let assignment = state.assignments.get(*partition);
             let is_open = !state.is_halted
+                && !shared.settings.is_transactional()
                 && assignment.is_some_and(|assignment| !assignment.is_cancelled())
                 && (shared.settings.is_sink()
                     || commits::encode(state, partition).is_some_and(|(_, fits)| !fits));

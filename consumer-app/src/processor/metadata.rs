@@ -51,6 +51,11 @@ pub(super) enum Unreadable {
 }
 
 impl Finished {
+    /// Whether some version of the processor may have written this metadata.
+    pub(super) fn is_ours(text: &str) -> bool {
+        text.starts_with("done.v")
+    }
+
     /// Encodes the lowest ranges that fit into `limit` characters. Returns the text and the number of ranges in it.
     pub(super) fn encode(
         &self,

@@ -50,6 +50,26 @@ pub struct ProcessorMetrics {
     pub failing_keys: usize,
     /// The state of each [route](super::Route). A processor without routes has one, with an empty name.
     pub routes: Vec<RouteMetrics>,
+    /// Set with [`exactly_once`](super::Processor::exactly_once). The totals of records then count only committed ones.
+    pub transactions: Option<TransactionMetrics>,
+}
+
+/// A snapshot of an exactly-once processor's transactions.
+#[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize)]
+#[non_exhaustive]
+pub struct TransactionMetrics {
+    /// Finished records whose outputs wait for a commit.
+    pub uncommitted: usize,
+    /// Total committed transactions.
+    pub commits: u64,
+    /// Total transactions that did not commit. Their records are retried without a handler call.
+    pub aborts: u64,
+    /// The aborts since the latest commit.
+    pub consecutive_aborts: u64,
+    /// The aborts in which the group coordinator fenced this member's generation, as it may during a rebalance.
+    pub fenced: u64,
+    /// The cause of the latest abort. It remains after recovery.
+    pub last_abort: Option<String>,
 }
 
 /// A snapshot of one handler's slots and controls.

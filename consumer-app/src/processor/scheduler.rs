@@ -17,6 +17,7 @@ mod rate;
 mod report;
 mod retries;
 mod route;
+mod staging;
 mod withdrawal;
 mod work;
 mod writes;
@@ -39,6 +40,7 @@ pub(super) use self::rate::Rate;
 use self::retries::Backoffs;
 use self::route::Route;
 pub(super) use self::route::{Control, MAX_ROUTES, RouteId, RouteLimits};
+pub(super) use self::staging::Selection;
 pub(super) use self::withdrawal::Withdrawal;
 use self::work::{Call, Owner, Purpose, Stage};
 pub(super) use self::work::{Outcome, Retry, Work};
@@ -90,6 +92,10 @@ pub(super) struct Scheduler<T> {
     calls: u64,
     running_records: usize,
     handler_time: HandlerTime,
+    /// The bytes that were staged since the latest transaction began.
+    staged_bytes: u64,
+    /// Since then, staged records have kept a partition from starting or taking others.
+    is_waiting_for_commit: bool,
     is_intake_due: bool,
     is_suspended: bool,
 }
@@ -118,6 +124,8 @@ impl<T> Scheduler<T> {
             calls: 0,
             running_records: 0,
             handler_time: HandlerTime::default(),
+            staged_bytes: 0,
+            is_waiting_for_commit: false,
             is_intake_due: false,
             is_suspended: false,
         }
@@ -163,6 +171,7 @@ impl<T> Scheduler<T> {
         for name in names {
             if let Some(&id) = self.by_name.get(name) {
                 discarded.extend(self.partitions[id].revoke().map(|job| (id, job)));
+                self.prune_stage(id);
                 self.refresh(id);
             }
         }
@@ -177,8 +186,9 @@ impl<T> Scheduler<T> {
         for (id, mut job) in discarded {
             self.remove(id, &mut job);
         }
-        self.partitions
-            .retain(|_, partition| partition.tracker.is_some() || partition.running > 0);
+        self.partitions.retain(|_, partition| {
+            partition.tracker.is_some() || partition.running + partition.selections > 0
+        });
         self.by_name.retain(|_, id| self.partitions.contains(*id));
         self.pauses.retain(|(name, _)| {
             let id = self.by_name.get(name);
@@ -374,16 +384,12 @@ impl<T> Scheduler<T> {
         now: Instant,
     ) {
         let id = owner.partition;
-        self.running_records -= batch.len();
-        // Another partition may be waiting for the overdraft.
-        self.is_intake_due |= self.holds_overdraft(id);
-        let partition = &mut self.partitions[id];
-        partition.end_call(now.saturating_duration_since(call.started));
-        if partition.revocations != owner.revocations {
+        self.end_part(id, batch.len(), call, now);
+        if self.partitions[id].revocations != owner.revocations {
             for mut job in batch.into_jobs() {
                 self.remove(id, &mut job);
             }
-        } else if matches!(outcome, Outcome::Succeeded | Outcome::GivenUp) {
+        } else if outcome.is_finish() {
             for mut job in batch.into_jobs() {
                 if outcome == Outcome::Succeeded {
                     self.key_succeeded(id, &job);
@@ -391,9 +397,7 @@ impl<T> Scheduler<T> {
                 self.partitions[id].finish(job.receipt, now);
                 self.remove(id, &mut job);
             }
-            if call.purpose != Purpose::Dismissal {
-                self.succeeded(id, call.purpose, call.started, now);
-            }
+            self.succeeded(id, call.purpose, call.started, now);
         } else if let Some(batch) = self.return_to_queue(id, batch, call, outcome) {
             self.back_off(id, batch, outcome, call.retry, now);
             if outcome == Outcome::Outage && self.collector.is_none() {
@@ -402,6 +406,14 @@ impl<T> Scheduler<T> {
         }
         self.end_outage_if_over(self.partitions[id].topic);
         self.refresh(id);
+    }
+
+    /// The reverse of [`run`](Self::run).
+    fn end_part(&mut self, id: usize, records: usize, call: &Call, now: Instant) {
+        self.running_records -= records;
+        // Another partition may be waiting for the overdraft.
+        self.is_intake_due |= self.holds_overdraft(id);
+        self.partitions[id].end_call(now.saturating_duration_since(call.started));
     }
 
     fn remove(&mut self, id: usize, job: &mut Job<T>) {
@@ -417,7 +429,12 @@ impl<T> Scheduler<T> {
     /// Updates what is derived from a partition's state. Every change of a partition ends with this.
     fn refresh(&mut self, id: usize) {
         let is_exempt = self.holds_overdraft(id);
+        let is_short = self.partitions[id].stage.count() > 0
+            && (self.waits_for_commit(id) || self.is_full(id));
+        self.is_waiting_for_commit |= is_short && self.staged_bytes > 0;
+        let waits_for_commit = is_short && self.waits_for_commit(id);
         let partition = &mut self.partitions[id];
+        partition.waits_for_commit = waits_for_commit;
         let fresh = partition.startable_fresh(is_exempt);
         let route = &mut self.routes[partition.route.0];
         route.fresh = route.fresh - std::mem::replace(&mut partition.counted_fresh, fresh) + fresh;

@@ -10,6 +10,7 @@ use super::scheduler::{MAX_ROUTES, Rate, RouteId, RouteLimits};
 use super::topics::Topics;
 use super::wall_time::WallTime;
 use crate::handle::topics::is_topic_name;
+use crate::producer::Writes;
 
 /// Longer durations are shortened to this, so that deadlines cannot overflow.
 pub(super) const FOREVER: Duration = Duration::from_secs(365 * 24 * 60 * 60);
@@ -42,6 +43,15 @@ pub(super) enum EntryPoint {
     Stream,
     Sink { wait: Duration },
     Routes,
+    Transform,
+}
+
+/// How outputs and offsets are committed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Guarantee {
+    AtLeastOnce,
+    ExactlyOnce,
+    ExactlyOnceInOrder,
 }
 
 /// The settings that a route can override. `None` means the processor's value, or the default.
@@ -176,10 +186,11 @@ pub(super) struct Settings {
     pub(super) policy: Policy,
     pub(super) rate: Option<Rate>,
     pub(super) entry_point: EntryPoint,
+    pub(super) guarantee: Guarantee,
     pub(super) is_share_group: bool,
     pub(super) batch_size: usize,
     pub(super) batch_bytes: Option<u64>,
-    pub(super) commit_interval: Duration,
+    pub(super) commit_interval: Option<Duration>,
     pub(super) drain_timeout: Duration,
     pub(super) is_bounded: bool,
     pub(super) is_redrive: bool,
@@ -194,10 +205,11 @@ impl Settings {
             policy: Policy::default(),
             rate: None,
             entry_point: EntryPoint::Handler,
+            guarantee: Guarantee::AtLeastOnce,
             is_share_group: false,
             batch_size: 1,
             batch_bytes: None,
-            commit_interval: Duration::from_secs(1),
+            commit_interval: None,
             drain_timeout: Duration::from_secs(15),
             is_bounded: false,
             is_redrive: false,
@@ -212,6 +224,25 @@ impl Settings {
 
     pub(super) fn wall_time(&self) -> WallTime {
         (self.wall_clock).map_or_else(WallTime::now, |now| WallTime::of(now()))
+    }
+
+    pub(super) const fn is_transactional(&self) -> bool {
+        !matches!(self.guarantee, Guarantee::AtLeastOnce)
+    }
+
+    pub(super) const fn writes(&self) -> Writes {
+        match self.entry_point {
+            EntryPoint::Transform if self.is_transactional() => Writes::Transactions,
+            EntryPoint::Transform => Writes::Outputs,
+            _ => Writes::DeadLetters,
+        }
+    }
+
+    /// Outputs become visible only with their commit, so transactions are more frequent.
+    pub(super) fn commit_interval(&self) -> Duration {
+        let default = if self.is_transactional() { 100 } else { 1000 };
+        self.commit_interval
+            .unwrap_or(Duration::from_millis(default))
     }
 
     pub(super) const fn is_sink(&self) -> bool {
@@ -283,6 +314,10 @@ impl Settings {
                 is_rate(self.rate) && all(&|route| is_rate(route.rate)),
                 RATE_RULE,
             ),
+            (
+                !self.is_transactional() || self.entry_point == EntryPoint::Transform,
+                "exactly_once covers only the outputs of run_transform",
+            ),
             (self.batch_size > 0, "the batch size must be at least 1"),
             (
                 self.batch_bytes != Some(0),
@@ -293,7 +328,7 @@ impl Settings {
                 "max_batch_bytes applies only to run_sink",
             ),
             (
-                !self.commit_interval.is_zero(),
+                !self.commit_interval().is_zero(),
                 "commit_interval must not be zero",
             ),
         ]);
@@ -304,6 +339,10 @@ impl Settings {
                         .order
                         .is_none_or(|order| order == Order::Unordered),
                     "a share group delivers in no order; use Order::Unordered, or a consumer group",
+                ),
+                (
+                    !self.is_transactional(),
+                    "a share group cannot acknowledge records in a transaction; exactly_once needs a consumer group",
                 ),
                 (
                     !has_routes,

@@ -6,8 +6,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
 use actor_kit::Jitter;
+use producer_actor::{Message, Producer};
 use tokio::runtime::Handle;
-use tokio::sync::{Notify, SetOnce};
+use tokio::sync::{Notify, OnceCell, SetOnce};
 use tracing::error;
 
 use super::assignment::Assignment;
@@ -20,7 +21,8 @@ use super::scheduler::{Limits, Outcome, RouteId, Scheduler, Work, WriteLimits};
 use super::settings::{EntryPoint, RouteSettings, Settings};
 use super::share_group::LOCK_OVERHEAD;
 use super::time_slice::{Signal, TimeSlice};
-use super::{ProcessorError, ProcessorMetrics};
+use super::transactions::Transactions;
+use super::{ProcessorError, ProcessorMetrics, TransactionMetrics};
 use crate::share::AcknowledgeType;
 use crate::{ConsumerHandle, Error, TopicPartition};
 
@@ -40,6 +42,8 @@ pub(super) struct Shared {
     pub(super) assigned_changed: Notify,
     /// The application waits for the next item of the stream.
     pub(super) is_stream_waiting: AtomicBool,
+    pub(super) transactions: Transactions,
+    producer: OnceCell<Producer>,
     /// For each route.
     work_ready: Vec<Notify>,
     error_log: ErrorLog,
@@ -61,33 +65,60 @@ pub(super) struct State {
     /// No further record may start, not even to complete a drain.
     pub(super) is_halted: bool,
     pub(super) error: Option<ProcessorError>,
+    is_transactional: bool,
 }
 
-#[derive(Clone, Copy)]
+#[derive(Debug, Clone, Copy)]
 pub(super) enum Finish {
     Succeeded,
     Skipped,
     DeadLettered,
 }
 
+impl Finish {
+    pub(super) const fn total(self, totals: &mut ProcessorMetrics) -> &mut u64 {
+        match self {
+            Self::Succeeded => &mut totals.succeeded,
+            Self::Skipped => &mut totals.skipped,
+            Self::DeadLettered => &mut totals.dead_letters,
+        }
+    }
+
+    pub(super) const fn outcome(self) -> Outcome {
+        match self {
+            Self::Succeeded => Outcome::Succeeded,
+            Self::Skipped | Self::DeadLettered => Outcome::GivenUp,
+        }
+    }
+}
+
 impl State {
     pub(super) fn finish(&mut self, work: Work<Arc<Received>>, how: Finish, now: Instant) {
-        let (total, kind) = match how {
-            Finish::Succeeded => (&mut self.totals.succeeded, AcknowledgeType::Accept),
-            Finish::Skipped => (&mut self.totals.skipped, AcknowledgeType::Reject),
-            // A reject could make the broker write a second dead letter.
-            Finish::DeadLettered => (&mut self.totals.dead_letters, AcknowledgeType::Accept),
-        };
-        *total += work.len() as u64;
+        self.finish_with(work, how, Vec::new(), now);
+    }
+
+    /// `outputs` are for a transaction, and otherwise empty.
+    pub(super) fn finish_with(
+        &mut self,
+        work: Work<Arc<Received>>,
+        how: Finish,
+        outputs: Vec<Message>,
+        now: Instant,
+    ) {
+        if self.is_transactional {
+            return self.scheduler.stage(work, outputs, how, now);
+        }
+        *how.total(&mut self.totals) += work.len() as u64;
         if work.first.record.delivery_count.is_some() {
+            let kind = match how {
+                Finish::Skipped => AcknowledgeType::Reject,
+                // A reject could make the broker write a second dead letter.
+                Finish::Succeeded | Finish::DeadLettered => AcknowledgeType::Accept,
+            };
             let records = work.jobs().map(|job| (Arc::clone(&job.record), kind));
             self.acknowledgements.extend(records);
         }
-        let outcome = match how {
-            Finish::Succeeded => Outcome::Succeeded,
-            Finish::Skipped | Finish::DeadLettered => Outcome::GivenUp,
-        };
-        self.scheduler.settle(work, outcome, now);
+        self.scheduler.settle(work, how.outcome(), now);
     }
 }
 
@@ -114,6 +145,7 @@ impl Shared {
         };
         let routes = settings.routes.iter().map(RouteSettings::limits);
         let scheduler = Scheduler::new(limits, routes, Jitter::new(fastrand::u64(..)));
+        let is_transactional = settings.is_transactional();
         Self {
             work_ready: settings.routes.iter().map(|_| Notify::new()).collect(),
             settings,
@@ -126,6 +158,8 @@ impl Shared {
             is_stream_waiting: false.into(),
             concurrency_changed: Notify::new(),
             assigned_changed: Notify::new(),
+            transactions: Transactions::default(),
+            producer: OnceCell::new(),
             error_log: ErrorLog::default(),
             state: Mutex::new(State {
                 scheduler,
@@ -134,16 +168,26 @@ impl Shared {
                 is_assignment_settled: false,
                 commits: CommitState::default(),
                 acknowledgements: Vec::new(),
-                totals: ProcessorMetrics::default(),
+                totals: ProcessorMetrics {
+                    transactions: is_transactional.then(TransactionMetrics::default),
+                    ..ProcessorMetrics::default()
+                },
                 outage_log: OutageLog::default(),
                 is_halted: false,
                 error: None,
+                is_transactional,
             }),
         }
     }
 
     pub(super) fn group(&self) -> &str {
         self.consumer.config().group_id().unwrap_or_default()
+    }
+
+    /// The producer of outputs and dead letters, which starts on first use.
+    pub(super) async fn producer(&self) -> Result<&Producer, Error> {
+        let start = || self.consumer.producer(self.settings.writes());
+        self.producer.get_or_try_init(start).await
     }
 
     pub(super) fn routes(&self) -> impl Iterator<Item = RouteId> + use<> {
@@ -160,12 +204,13 @@ impl Shared {
             (
                 scheduler.is_intake_due() || !acknowledgements.is_empty(),
                 scheduler.next_retry(),
+                scheduler.is_commit_urgent(),
             )
         };
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        let (was_due, old_retry) = signals(&state);
+        let (was_due, old_retry, was_urgent) = signals(&state);
         let result = access(&mut state);
-        let (is_due, retry) = signals(&state);
+        let (is_due, retry, is_urgent) = signals(&state);
         let startable = state.scheduler.startable();
         drop(state);
         for route in startable {
@@ -173,6 +218,9 @@ impl Shared {
         }
         if is_due && !was_due {
             self.intake_changed.notify_one();
+        }
+        if is_urgent && !was_urgent {
+            self.transactions.wanted.notify_one();
         }
         if retry != old_retry {
             self.retry_changed.notify_one();

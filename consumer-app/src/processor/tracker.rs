@@ -63,6 +63,8 @@ pub(super) struct Tracker {
     /// When each record with a retry deadline first failed, possibly under an earlier owner. A record that a rewind has made stale is
     /// still retried, and its offset may name another record by then.
     failing_since: BTreeMap<Receipt, WallTime>,
+    /// Under transactions, the end of the offsets whose outputs are committed. Every commit must keep the ranges below it.
+    written_end: i64,
     rewinds: u64,
     /// The position at a change of the topic id that kept it. What finished below it may belong to the previous topic.
     foreign_end: i64,
@@ -86,6 +88,7 @@ impl Tracker {
         };
         Self {
             position: Some(position),
+            written_end: finished.ranges.last().map_or(0, |range| range.end),
             restored: finished.ranges.into(),
             restored_epoch: finished.leader_epoch,
             failing_since: (finished.failing_since.iter())
@@ -114,6 +117,7 @@ impl Tracker {
             let from = if is_new_topic { i64::MIN } else { to.offset };
             self.unfinished.truncate(from);
             self.rewinds += 1;
+            self.written_end = self.written_end.min(from);
             self.foreign_end = self.foreign_end.min(from.max(0));
             self.restored_epoch = None;
         } else {
@@ -207,6 +211,30 @@ impl Tracker {
         self.failing_since.remove(&receipt);
     }
 
+    /// Like [`finish`](Self::finish), for a record whose outputs a transaction has committed.
+    pub(super) fn finish_for_good(&mut self, receipt: Receipt) {
+        if self.is_unfinished(receipt) {
+            self.written_end = self.written_end.max(receipt.offset.saturating_add(1));
+            self.finish(receipt);
+        }
+    }
+
+    pub(super) fn is_unfinished(&self, receipt: Receipt) -> bool {
+        (self.unfinished.get(receipt.offset))
+            .is_some_and(|record| record.rewinds == receipt.rewinds)
+    }
+
+    /// Whether a checkpoint would not list records that finish out of order, because they may belong to a previous topic.
+    pub(super) fn omits_ranges(&self) -> bool {
+        self.oldest()
+            .is_some_and(|(offset, _)| offset < self.foreign_end)
+    }
+
+    /// The unfinished offsets, ascending.
+    pub(super) fn unfinished(&self) -> impl Iterator<Item = i64> {
+        self.unfinished.iter().map(|(offset, _)| *offset)
+    }
+
     /// Registers a failure of an unfinished record, and returns the time of its first. Another host's clock may be ahead.
     pub(super) fn failed(&mut self, receipt: Receipt, now: WallTime) -> WallTime {
         let since = self.failing_since.entry(receipt).or_insert(now);
@@ -236,8 +264,32 @@ impl Tracker {
     }
 
     pub(super) fn checkpoint(&self) -> Option<Checkpoint> {
+        self.checkpoint_with(self.unfinished.iter())
+    }
+
+    /// The checkpoint once these unfinished offsets, which ascend, have finished. It has only the ranges that a transaction must store:
+    /// those after the highest finished record are mere gaps in the log.
+    pub(super) fn checkpoint_after(
+        &self,
+        finishing: impl Iterator<Item = i64>,
+    ) -> Option<Checkpoint> {
+        let (mut finishing, mut end) = (finishing.peekable(), self.written_end);
+        let rest = self.unfinished.iter().filter(|(offset, _)| {
+            let finished = finishing.next_if_eq(*offset);
+            end = finished.map_or(end, |offset| end.max(offset.saturating_add(1)));
+            finished.is_none()
+        });
+        let rest: Vec<_> = rest.collect();
+        let mut checkpoint = self.checkpoint_with(rest.iter().copied())?;
+        checkpoint.finished.ranges.retain(|range| range.start < end);
+        Some(checkpoint)
+    }
+
+    fn checkpoint_with<'a>(
+        &self,
+        unfinished: impl Iterator<Item = (&'a i64, &'a Unfinished)> + Clone,
+    ) -> Option<Checkpoint> {
         let next = self.position?;
-        let unfinished = self.unfinished.iter();
         let mut position = unfinished
             .clone()
             .next()

@@ -3,7 +3,9 @@
 use std::convert::Infallible;
 use std::sync::Arc;
 
+use futures_util::TryFutureExt;
 use futures_util::future::BoxFuture;
+use producer_actor::Message;
 use tokio::task::JoinSet;
 
 use super::attempt::Attempt;
@@ -21,7 +23,7 @@ impl Worker {
     pub(super) fn new<H, F, E>(handler: H) -> Self
     where
         H: Fn(&Attempt) -> F + Send + Sync + 'static,
-        F: Future<Output = Result<(), E>> + Send + 'static,
+        F: Future<Output = Result<Vec<Message>, E>> + Send + 'static,
         E: Into<BoxError> + 'static,
     {
         let handler = Arc::new(handler);
@@ -43,7 +45,7 @@ impl Worker {
         F: Future<Output = Result<(), E>> + Send + 'static,
         E: Into<BoxError> + 'static,
     {
-        Self::new(move |attempt| handler(attempt.first.clone()))
+        Self::new(move |attempt| handler(attempt.first.clone()).map_ok(|()| Vec::new()))
     }
 
     pub(super) fn for_batches<H, F, E>(handler: H) -> Self
@@ -52,7 +54,7 @@ impl Worker {
         F: Future<Output = Result<(), E>> + Send + 'static,
         E: Into<BoxError> + 'static,
     {
-        Self::new(move |attempt| handler(attempt.deliveries().collect()))
+        Self::new(move |attempt| handler(attempt.deliveries().collect()).map_ok(|()| Vec::new()))
     }
 }
 

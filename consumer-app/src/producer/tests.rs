@@ -9,7 +9,7 @@ use record_batch::OwnedRecord;
 use test_broker::RequestSummary;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::Producer;
+use super::{Producer, Writes};
 use crate::testing::{self, ApiKey, Fault, ResponseError, TestBroker, run};
 use crate::{Consumer, ConsumerBuilder, Error, TopicPartition};
 
@@ -35,7 +35,7 @@ impl Fixture {
         let broker = broker.nodes(2).topic("dlq", 3).start_in_memory().unwrap();
         broker.move_leader("dlq", 0, 1).unwrap();
         let consumer = configure(testing::builder(&broker)).spawn_local().unwrap();
-        let producer = consumer.producer().await.unwrap();
+        let producer = consumer.producer(Writes::DeadLetters).await.unwrap();
         Self {
             broker,
             consumer,
@@ -266,12 +266,6 @@ fn errors_name_their_cause_immediately_or_at_the_deadline() {
             DEADLINE,
             false,
         ),
-        (
-            ResponseError::NotEnoughReplicas,
-            "NOT_ENOUGH_REPLICAS",
-            DEADLINE,
-            true,
-        ),
     ];
     for (code, name, after, retriable) in cases {
         for api in [ApiKey::Metadata, ApiKey::Produce] {
@@ -292,6 +286,21 @@ fn errors_name_their_cause_immediately_or_at_the_deadline() {
                 assert_eq!(test.numbers(0).await, [1]);
             });
         }
+    }
+}
+
+#[test]
+fn a_transient_error_is_retried_beyond_the_deadline() {
+    for api in [ApiKey::Metadata, ApiKey::Produce] {
+        run(async {
+            let mut test = Fixture::new().await;
+            let error = Fault::error(ResponseError::NotEnoughReplicas);
+            let fault = test.broker.inject(error.on(api).topic("dlq").times(100));
+            let start = Instant::now();
+            test.send(0, 1).await.unwrap();
+            assert!(start.elapsed() > DEADLINE && test.broker.fault_hits(fault) == 100);
+            assert_eq!(test.numbers(0).await, [1]);
+        });
     }
 }
 
@@ -350,7 +359,10 @@ fn connects_at_the_first_send_and_stops_with_the_consumer() {
         });
         assert!(matches!(in_flight, Err(ProduceError::Closed)));
         assert!(matches!(send().await, Err(ProduceError::Closed)));
-        assert!(matches!(handle.producer().await, Err(Error::Closed)));
+        assert!(matches!(
+            handle.producer(Writes::DeadLetters).await,
+            Err(Error::Closed)
+        ));
     });
 }
 

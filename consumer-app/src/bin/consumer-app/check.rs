@@ -21,6 +21,9 @@ pub(super) struct Arguments {
     /// A consumer group that must be accessible; it is not joined. Defaults to group.id.
     #[arg(short, long, value_parser = NonEmptyStringValueParser::new())]
     group: Option<String>,
+    /// Also check what an exactly-once processor needs.
+    #[arg(long)]
+    exactly_once: bool,
     /// Timeout for connecting to a broker, and for each later request.
     #[arg(long, value_name = "MS", default_value_t = 4000, value_parser = clap::value_parser!(u32).range(1..))]
     timeout_ms: u32,
@@ -50,11 +53,13 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<()> {
     let timeout = Duration::from_millis(arguments.timeout_ms.into());
     let report = match arguments.connection.builder(&command) {
         Ok(builder) => {
-            Check::new(builder)
-                .topics(arguments.topic)
-                .timeout(timeout)
-                .run()
-                .await?
+            let check = Check::new(builder);
+            let check = if arguments.exactly_once {
+                check.exactly_once()
+            } else {
+                check
+            };
+            check.topics(arguments.topic).timeout(timeout).run().await?
         }
         Err(error) => Report::invalid_config(error),
     };

@@ -222,6 +222,20 @@ impl Attempt {
         });
     }
 
+    /// Gives up a record whose outputs the broker has rejected in a transaction.
+    pub(in crate::processor) fn reject(self, failure: Failure) {
+        let error = summary(&failure);
+        self.give_up(failure, &error);
+    }
+
+    pub(in crate::processor) fn dead_letter_failed(self, cause: Failure) {
+        self.shared.fail(ProcessorError::DeadLetterFailed {
+            partition: self.first.received.assignment.partition.clone(),
+            offset: self.first.received.offset(),
+            cause,
+        });
+    }
+
     fn give_up(self, failure: Failure, error: &str) {
         let received = &self.first.received;
         match self
@@ -249,7 +263,7 @@ impl Attempt {
         }
     }
 
-    /// Returns whether the letter was written.
+    /// Returns whether the letter was written, or staged for a transaction.
     pub(in crate::processor) async fn write_dead_letter(
         mut self,
         destination: Destination,
@@ -260,17 +274,19 @@ impl Attempt {
             failure,
             group: self.shared.group().to_owned(),
         };
-        let write = destination.write(&self.shared.consumer, letter);
+        if let Destination::Topic(topic) = &destination
+            && self.shared.settings.is_transactional()
+        {
+            self.finish_with(Finish::DeadLettered, vec![letter.to_message(topic)]);
+            return true;
+        }
+        let write = destination.write(&self.shared, letter);
         match self.supervise(write, None).await {
             Some(Ok(())) => {
                 self.finish(Finish::DeadLettered);
                 return true;
             }
-            Some(Err(cause)) => self.shared.fail(ProcessorError::DeadLetterFailed {
-                partition: self.first.received.assignment.partition.clone(),
-                offset: self.first.received.offset(),
-                cause,
-            }),
+            Some(Err(cause)) => self.dead_letter_failed(cause),
             None => self.interrupted(),
         }
         false

@@ -128,10 +128,15 @@ impl<T> Scheduler<T> {
         {
             return true;
         }
-        partition.needed.is_some_and(|needed| match partition.jobs {
-            0 => !self.fits(id, needed) && (self.route_of(id).is_stopped() || !self.can_overdraw()),
-            _ => !self.fits(id, needed.max(self.budget.share() / 4)),
-        })
+        partition
+            .needed
+            .is_some_and(|needed| match partition.jobs + partition.stage.count() {
+                0 => {
+                    !self.fits(id, needed)
+                        && (self.route_of(id).is_stopped() || !self.can_overdraw())
+                }
+                _ => !self.fits(id, needed.max(self.budget.share() / 4)),
+            })
     }
 
     /// A partition that an outage has stopped reads ahead, so that probes can reach keys behind the failing ones.
@@ -258,6 +263,7 @@ impl<T> Scheduler<T> {
         partition.claim = None;
         partition.last_finish = None;
         partition.last_error = None;
+        self.prune_stage(id);
         if is_rewind {
             self.reset_end(id);
         }
@@ -310,7 +316,7 @@ impl<T> Scheduler<T> {
         if (is_known && !is_deferred) || offset >= partition.bound() || self.fits(id, bytes) {
             return Oversized::Deliver;
         }
-        if partition.jobs == 0 && !self.route_of(id).is_stopped() {
+        if partition.jobs + partition.stage.count() == 0 && !self.route_of(id).is_stopped() {
             self.sequence += 1;
             let claim = *self.partitions[id].claim.get_or_insert(self.sequence);
             if self.can_overdraw() && !self.has_claim_before(claim) {

@@ -97,7 +97,7 @@ impl<T> Scheduler<T> {
     pub(in crate::processor) fn progress(&self, name: &TopicPartition) -> Progress {
         match self.get(name).filter(|partition| partition.has_ended()) {
             None => Progress::Reading,
-            Some(partition) if partition.jobs > 0 => Progress::Handling,
+            Some(partition) if partition.jobs + partition.stage.count() > 0 => Progress::Handling,
             Some(partition) if partition.position() > Some(partition.bound()) => Progress::Beyond,
             Some(_) => Progress::Finished,
         }

@@ -240,8 +240,8 @@ impl<T> Scheduler<T> {
         else {
             return;
         };
-        // A call from before the outage says nothing about it.
-        if started < outage.began {
+        // Neither a call from before the outage nor an operator says anything about it.
+        if started < outage.began || purpose == Purpose::Dismissal {
             return;
         }
         brake.has_succeeded = true;

@@ -9,6 +9,7 @@ use super::RouteId;
 use super::admission::{Backlog, Deferred};
 use super::ends::End;
 use super::outage::Brake;
+use super::staging::Stage;
 use super::work::Purpose;
 use super::writes::Collected;
 use crate::processor::queue::{Batch, Job, Queue};
@@ -41,6 +42,9 @@ pub(super) struct Partition<T> {
     pub(super) jobs: usize,
     pub(super) bytes: u64,
     pub(super) running: usize,
+    pub(super) stage: Stage<T>,
+    /// The open transactions that include it.
+    pub(super) selections: usize,
     /// Its records may start.
     pub(super) is_open: bool,
     pub(super) is_paused: bool,
@@ -70,6 +74,7 @@ pub(super) struct Partition<T> {
     // The rest is derived by `Scheduler::refresh`.
     pub(super) turn: Option<Turn>,
     pub(super) is_ready: bool,
+    pub(super) waits_for_commit: bool,
     /// It has a turn or a running call.
     pub(super) is_active: bool,
     /// Its part of `Route::fresh`.
@@ -90,6 +95,8 @@ impl<T> Partition<T> {
             jobs: 0,
             bytes: 0,
             running: 0,
+            stage: Stage::default(),
+            selections: 0,
             is_open: false,
             is_paused: false,
             is_flushing: false,
@@ -107,6 +114,7 @@ impl<T> Partition<T> {
             prefers_retry: false,
             turn: None,
             is_ready: false,
+            waits_for_commit: false,
             is_active: false,
             counted_fresh: 0,
             collected: Collected::default(),
@@ -145,6 +153,7 @@ impl<T> Partition<T> {
     /// The first attempts that may start. With `is_exempt`, the brake does not apply.
     pub(super) fn startable_fresh(&self, is_exempt: bool) -> usize {
         match &self.brake {
+            _ if self.waits_for_commit => 0,
             Some(brake) if brake.is_engaged() && !is_exempt => {
                 brake.probes().min(self.queue.fresh())
             }
@@ -192,12 +201,14 @@ impl<T> Partition<T> {
         if let Some(tracker) = &mut self.tracker {
             tracker.finish(receipt);
         }
-        self.last_error
-            .take_if(|(offset, _)| *offset == receipt.offset);
-        let highest = self
-            .last_finish
-            .map_or(receipt.offset, |(offset, _)| offset);
-        self.last_finish = Some((highest.max(receipt.offset), now));
+        self.advance(receipt.offset, now);
+    }
+
+    /// Notes that the record needs no further call.
+    pub(super) fn advance(&mut self, offset: i64, now: Instant) {
+        self.last_error.take_if(|(failed, _)| *failed == offset);
+        let highest = self.last_finish.map_or(offset, |(highest, _)| highest);
+        self.last_finish = Some((highest.max(offset), now));
         self.advanced_at = Some(now);
     }
 

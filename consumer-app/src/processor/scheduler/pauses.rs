@@ -111,7 +111,7 @@ impl<T> Scheduler<T> {
                 if partition.backlog != Backlog::None {
                     self.set_paused(id, true);
                 }
-            } else if partition.jobs == 0
+            } else if partition.jobs + partition.stage.count() == 0
                 && !self.route_of(id).is_stopped()
                 && !is_in_backoff
                 && !is_overdraft_stalled

@@ -64,6 +64,9 @@ impl<T> Scheduler<T> {
             .map(|(_, found)| found.jobs + usize::from(found.deferred.is_some()))
             .sum();
         metrics.retrying = unfinished - metrics.in_flight - metrics.waiting;
+        if let Some(transactions) = &mut metrics.transactions {
+            transactions.uncommitted = partitions().map(|(_, found)| found.stage.count()).sum();
+        }
         metrics.held_bytes = self.budget.used() + self.overdraft.map_or(0, |record| record.bytes);
         let oldest = partitions().filter_map(|(id, partition)| {
             let (offset, since) = partition.tracker.as_ref()?.oldest()?;

@@ -28,6 +28,7 @@ impl<T> Scheduler<T> {
         let is_unfinished = |id: &usize| {
             let tracker = self.partitions[*id].tracker.as_ref();
             tracker.is_some_and(|tracker| tracker.received_at(offset).is_some())
+                && !self.partitions[*id].stage.contains(offset)
         };
         let Some(id) = self.by_name.get(name).copied().filter(is_unfinished) else {
             return Withdrawal::NotUnfinished;
@@ -54,8 +55,12 @@ impl<T> Scheduler<T> {
         if let Some(rest) = rest {
             partition.queue.push_retry(rest);
         }
+        Withdrawal::Taken(Box::new(self.dismissal(id, Batch::single(job), now)))
+    }
+
+    pub(super) fn dismissal(&mut self, id: usize, batch: Batch<T>, now: Instant) -> Work<T> {
         let call = Call {
-            route: partition.route,
+            route: self.partitions[id].route,
             number: self.calls,
             started: now,
             purpose: Purpose::Dismissal,
@@ -64,7 +69,6 @@ impl<T> Scheduler<T> {
             is_metered: false,
             retry: Retry::Backoff,
         };
-        let batch = Batch::single(job);
-        Withdrawal::Taken(Box::new(Work::new(call, self.run(id, &batch), batch)))
+        Work::new(call, self.run(id, &batch), batch)
     }
 }

@@ -78,6 +78,12 @@ pub(in crate::processor) enum Outcome {
     Abandoned,
 }
 
+impl Outcome {
+    pub(super) const fn is_finish(self) -> bool {
+        matches!(self, Self::Succeeded | Self::GivenUp)
+    }
+}
+
 impl<T> Work<T> {
     pub(super) fn new(call: Call, owner: Owner, batch: Batch<T>) -> Self {
         Self {

@@ -1,0 +1,123 @@
+//! A record that a handler returns, to be written to Kafka.
+
+use std::fmt;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use producer_actor::Message;
+
+use crate::handle::topics::is_topic_name;
+
+/// The memory that an output takes besides its data: its allocations, and its copy in a transaction.
+const OUTPUT_OVERHEAD: u64 = 320;
+
+/// A record that [`run_transform`](super::Processor::run_transform) writes. Its key and value are null until they are set. `Debug`
+/// omits the contents.
+///
+/// ```
+/// use consumer_app::processor::Output;
+///
+/// let invoice = Output::to("invoices").key("customer-7").value(r#"{"cents":1250}"#).header("type", "invoice");
+/// let tombstone = Output::to("open-orders").key("order-41");
+/// ```
+#[derive(Clone, PartialEq, Eq)]
+#[must_use = "an output is written only if the handler returns it"]
+#[non_exhaustive]
+pub struct Output {
+    topic: Arc<str>,
+    partition: Option<i32>,
+    timestamp: Option<i64>,
+    key: Option<Bytes>,
+    value: Option<Bytes>,
+    headers: Vec<(Bytes, Option<Bytes>)>,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum InvalidOutput {
+    #[error(
+        "an output's topic name must have 1 to 249 of the characters a-z, A-Z, 0-9, '.', '_' and '-'"
+    )]
+    Topic,
+    #[error("an output's partition must not be negative")]
+    Partition,
+    #[error("an output's timestamp must not be negative")]
+    Timestamp,
+}
+
+impl Output {
+    /// A record for `topic`, on the consumer's cluster.
+    pub fn to(topic: impl Into<Arc<str>>) -> Self {
+        Self {
+            topic: topic.into(),
+            partition: None,
+            timestamp: None,
+            key: None,
+            value: None,
+            headers: Vec::new(),
+        }
+    }
+
+    /// The key, which selects the partition as Java's producer does. Outputs without one are spread over the partitions.
+    pub fn key(mut self, key: impl Into<Bytes>) -> Self {
+        self.key = Some(key.into());
+        self
+    }
+
+    /// The value. [`Delivery::value_bytes`](super::Delivery::value_bytes) passes an input's value on without a copy.
+    pub fn value(mut self, value: impl Into<Bytes>) -> Self {
+        self.value = Some(value.into());
+        self
+    }
+
+    /// Appends a header. Names may repeat.
+    pub fn header(mut self, name: impl Into<String>, value: impl Into<Bytes>) -> Self {
+        self.headers.push((name.into().into(), Some(value.into())));
+        self
+    }
+
+    /// Unix time in milliseconds. The default is the time of the write.
+    pub const fn timestamp(mut self, timestamp: i64) -> Self {
+        self.timestamp = Some(timestamp);
+        self
+    }
+
+    /// Writes to this partition, whatever the key.
+    pub const fn partition(mut self, partition: i32) -> Self {
+        self.partition = Some(partition);
+        self
+    }
+
+    pub(super) fn into_message(self) -> Result<Message, InvalidOutput> {
+        if !is_topic_name(&self.topic) {
+            return Err(InvalidOutput::Topic);
+        }
+        let message = Message::keyed(self.topic, self.key, self.value, self.headers);
+        let message = match self.partition {
+            Some(..0) => return Err(InvalidOutput::Partition),
+            Some(partition) => message.in_partition(partition),
+            None => message,
+        };
+        match self.timestamp {
+            Some(..0) => Err(InvalidOutput::Timestamp),
+            Some(timestamp) => Ok(message.at_time(timestamp)),
+            None => Ok(message),
+        }
+    }
+}
+
+impl fmt::Debug for Output {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Output")
+            .field("topic", &self.topic)
+            .field("partition", &self.partition)
+            .finish_non_exhaustive()
+    }
+}
+
+/// What these outputs count against the budget.
+pub(super) fn memory(outputs: &[Message]) -> u64 {
+    outputs
+        .iter()
+        .map(|output| output.size() as u64 + OUTPUT_OVERHEAD)
+        .sum()
+}

@@ -1,0 +1,333 @@
+//! Holds finished records with their outputs until a transaction has committed them.
+//!
+//! A *staged* record has released its key and its slot, but is still unfinished for the tracker, and still counts against the budget.
+//! A transaction takes each partition's lowest staged records, as many as the commit metadata can list. The records of a key are staged
+//! in offset order, so its outputs keep that order. Staging survives an abort, so no handler has to run again.
+
+use std::time::Instant;
+
+use kafka_types::TopicPartition;
+use producer_actor::Message;
+
+use super::partition::Partition;
+use super::work::Owner;
+use super::{Outcome, Scheduler, Work};
+use crate::processor::output;
+use crate::processor::queue::{Batch, Job};
+use crate::processor::shared::Finish;
+use crate::processor::sorted::SortedMap;
+use crate::processor::tracker::{Checkpoint, Tracker};
+
+/// A transaction begins early when staged records take this fraction of the budget, so that handlers can fill the rest meanwhile.
+const EARLY_COMMIT: u64 = 4;
+
+#[derive(Debug)]
+pub(in crate::processor) struct Staged<T> {
+    job: Job<T>,
+    pub(in crate::processor) outputs: Vec<Message>,
+    pub(in crate::processor) how: Finish,
+}
+
+/// One partition's staged records.
+#[derive(Debug)]
+pub(super) struct Stage<T> {
+    /// By offset. Those of the open transaction are in its [`Selection`] instead.
+    records: SortedMap<i64, Staged<T>>,
+    /// Including those in the open transaction.
+    count: usize,
+    /// The highest offset that was staged since `count` was last zero.
+    highest: i64,
+    /// The broker has rejected this record's outputs. Later records wait until it has been given up.
+    rejected: Option<i64>,
+}
+
+impl<T> Default for Stage<T> {
+    fn default() -> Self {
+        Self {
+            records: SortedMap::default(),
+            count: 0,
+            highest: i64::MIN,
+            rejected: None,
+        }
+    }
+}
+
+impl<T> Stage<T> {
+    pub(super) const fn count(&self) -> usize {
+        self.count
+    }
+
+    pub(super) fn contains(&self, offset: i64) -> bool {
+        self.records.get(offset).is_some()
+    }
+}
+
+/// The records of one partition in a transaction. It must be passed back to the scheduler.
+#[derive(Debug)]
+pub(in crate::processor) struct Selection<T> {
+    owner: Owner,
+    pub(in crate::processor) records: Vec<Staged<T>>,
+    /// Further records were left out for their size alone.
+    pub(in crate::processor) is_capped: bool,
+}
+
+impl<T> Selection<T> {
+    pub(in crate::processor) fn bytes(&self) -> u64 {
+        self.records.iter().map(|record| record.job.bytes).sum()
+    }
+}
+
+impl<T> Partition<T> {
+    /// Whether its next first attempt comes after all staged records, so that none of them can be waiting for it.
+    pub(super) fn is_ahead_of_stage(&self) -> bool {
+        let next = self.queue.first_fresh().map(|job| job.receipt.offset);
+        self.stage.count > 0 && next > Some(self.stage.highest)
+    }
+}
+
+impl<T> Scheduler<T> {
+    /// Replaces the bytes that a running record counts for its outputs.
+    pub(in crate::processor) fn set_extra_bytes(&mut self, work: &mut Work<T>, old: u64, new: u64) {
+        let held = &mut self.partitions[work.owner.partition].bytes;
+        self.budget.release(held, old);
+        self.budget.charge(held, new);
+        work.first.bytes = work.first.bytes - old + new;
+    }
+
+    /// Like [`settle`](Self::settle) for a finished record, which now waits for a transaction.
+    pub(in crate::processor) fn stage(
+        &mut self,
+        mut work: Work<T>,
+        outputs: Vec<Message>,
+        how: Finish,
+        now: Instant,
+    ) {
+        let id = work.owner.partition;
+        let partition = &self.partitions[id];
+        let is_current = partition.revocations == work.owner.revocations
+            && (partition.tracker.as_ref())
+                .is_some_and(|tracker| tracker.is_unfinished(work.first.receipt));
+        if !is_current {
+            return self.settle(work, how.outcome(), now);
+        }
+        // The overdraft's own job has no size, and the record is still needed.
+        let overdraft = self
+            .overdraft
+            .filter(|record| record.sequence == work.first.sequence);
+        let bytes = work.first.bytes
+            + overdraft.map_or(0, |record| record.bytes)
+            + output::memory(&outputs);
+        self.end_call(&mut work.call, how.outcome(), now);
+        let (call, mut job) = (work.call, work.first);
+        self.end_part(id, 1, &call, now);
+        if how.outcome() == Outcome::Succeeded {
+            self.key_succeeded(id, &job);
+        }
+        self.remove(id, &mut job);
+        (job.bytes, job.holds_key) = (bytes, false);
+        let (partition, offset) = (&mut self.partitions[id], job.receipt.offset);
+        self.budget.charge(&mut partition.bytes, bytes);
+        self.staged_bytes += bytes;
+        partition.advance(offset, now);
+        let stage = &mut partition.stage;
+        stage.highest = if stage.count == 0 {
+            offset
+        } else {
+            stage.highest.max(offset)
+        };
+        stage.count += 1;
+        stage.rejected.take_if(|rejected| *rejected == offset);
+        stage.records.insert(offset, Staged { job, outputs, how });
+        self.succeeded(id, call.purpose, call.started, now);
+        self.end_outage_if_over(self.partitions[id].topic);
+        self.refresh(id);
+    }
+
+    /// Whether so much has been staged since the last transaction began that the next should not wait for its interval.
+    pub(in crate::processor) const fn is_commit_urgent(&self) -> bool {
+        self.staged_bytes >= self.limits.bytes / EARLY_COMMIT || self.is_waiting_for_commit
+    }
+
+    pub(in crate::processor) const fn begin_transaction(&mut self) {
+        (self.staged_bytes, self.is_waiting_for_commit) = (0, false);
+    }
+
+    /// Whether outputs have used up the partition's memory. Only a commit can free it, so the partition starts no further record.
+    pub(super) fn waits_for_commit(&self, id: usize) -> bool {
+        let partition = &self.partitions[id];
+        partition.is_ahead_of_stage()
+            && self.budget.reserved(partition.bytes) == 0
+            && self.budget.pool_free() == 0
+    }
+
+    /// Takes the most staged records whose checkpoint `encode` accepts, and returns its result. With `is_in_order`, it takes none after
+    /// an unfinished record. The last one may exceed `max_bytes`.
+    pub(in crate::processor) fn select<C>(
+        &mut self,
+        name: &TopicPartition,
+        is_in_order: bool,
+        max_bytes: u64,
+        encode: impl Fn(Checkpoint) -> Option<C>,
+    ) -> Option<(Selection<T>, C)> {
+        let id = *self.by_name.get(name)?;
+        let partition = &mut self.partitions[id];
+        let (tracker, stage) = (partition.tracker.as_ref()?, &mut partition.stage);
+        let end = stage.rejected.unwrap_or(i64::MAX);
+        let (mut staged, mut bytes) = (Vec::with_capacity(stage.records.len()), 0);
+        let mut candidates = stage
+            .records
+            .iter()
+            .take_while(|(offset, _)| **offset < end);
+        while bytes < max_bytes
+            && let Some((offset, record)) = candidates.next()
+        {
+            staged.push(*offset);
+            bytes += record.job.bytes;
+        }
+        let capped_at = candidates.next().map(|_| staged.len());
+        drop(candidates);
+        let staged = staged.iter().copied();
+        let most = match is_in_order || tracker.omits_ranges() {
+            true => (staged.clone().zip(tracker.unfinished()))
+                .take_while(|(own, lowest)| own == lowest)
+                .count(),
+            false => staged.clone().count(),
+        };
+        let commit = |count| encode(tracker.checkpoint_after(staged.clone().take(count))?);
+        let (count, commit) = commit(most).map(|commit| (most, commit)).or_else(|| {
+            // More records usually need more ranges, and any count that fits is correct.
+            let (mut low, mut high, mut best) = (0, most, commit(0).map(|commit| (0, commit)));
+            while low + 1 < high {
+                let middle = low + (high - low) / 2;
+                match commit(middle) {
+                    Some(commit) => (low, best) = (middle, Some((middle, commit))),
+                    None => high = middle,
+                }
+            }
+            best
+        })?;
+        let mut records = Vec::with_capacity(count);
+        records.extend(std::iter::from_fn(|| stage.records.pop_first()).take(count));
+        // The partition must outlive its selection, as it outlives a running call.
+        partition.selections += 1;
+        let owner = Owner {
+            partition: id,
+            revocations: partition.revocations,
+        };
+        let is_capped = capped_at == Some(count);
+        Some((
+            Selection {
+                owner,
+                records,
+                is_capped,
+            },
+            commit,
+        ))
+    }
+
+    /// Whether the selection's partition has been assigned without interruption since.
+    pub(in crate::processor) fn is_owned(&self, selection: &Selection<T>) -> bool {
+        self.partitions[selection.owner.partition].revocations == selection.owner.revocations
+    }
+
+    /// Finishes the records of a committed transaction. Returns them, so that the caller can free them outside its lock.
+    pub(in crate::processor) fn committed(&mut self, selection: Selection<T>) -> Vec<Staged<T>> {
+        let (is_owned, id) = (self.is_owned(&selection), selection.owner.partition);
+        for record in &selection.records {
+            if is_owned && let Some(tracker) = &mut self.partitions[id].tracker {
+                tracker.finish_for_good(record.job.receipt);
+            }
+            self.unstage(id, record, is_owned);
+        }
+        self.end_selection(id);
+        selection.records
+    }
+
+    /// Stages the records of an aborted transaction again, unless they have been revoked or rewound.
+    pub(in crate::processor) fn aborted(&mut self, selection: Selection<T>) {
+        let (is_owned, id) = (self.is_owned(&selection), selection.owner.partition);
+        for record in selection.records {
+            let partition = &mut self.partitions[id];
+            let is_unfinished = |tracker: &Tracker| tracker.is_unfinished(record.job.receipt);
+            if is_owned && partition.tracker.as_ref().is_some_and(is_unfinished) {
+                partition
+                    .stage
+                    .records
+                    .insert(record.job.receipt.offset, record);
+            } else {
+                self.unstage(id, &record, is_owned);
+            }
+        }
+        self.end_selection(id);
+    }
+
+    /// Removes the record whose output the broker has rejected from a selection, and returns it as running, to be given up.
+    pub(in crate::processor) fn reject(
+        &mut self,
+        selection: &mut Selection<T>,
+        index: usize,
+        now: Instant,
+    ) -> Option<(Work<T>, Finish)> {
+        let id = selection.owner.partition;
+        let tracker = self.partitions[id]
+            .tracker
+            .as_ref()
+            .filter(|_| self.is_owned(selection))?;
+        tracker
+            .is_unfinished(selection.records.get(index)?.job.receipt)
+            .then_some(())?;
+        let Staged { job, outputs, how } = selection.records.remove(index);
+        let partition = &mut self.partitions[id];
+        partition.stage.count -= 1;
+        partition.stage.rejected = Some(job.receipt.offset);
+        partition.jobs += 1;
+        let mut work = self.dismissal(id, Batch::single(job), now);
+        self.set_extra_bytes(&mut work, output::memory(&outputs), 0);
+        Some((work, how))
+    }
+
+    /// Drops the staged records that a revocation or a rewind has made stale.
+    pub(super) fn prune_stage(&mut self, id: usize) {
+        let mut records = std::mem::take(&mut self.partitions[id].stage.records);
+        while let Some(record) = records.pop_first() {
+            let partition = &mut self.partitions[id];
+            match &partition.tracker {
+                Some(tracker) if tracker.is_unfinished(record.job.receipt) => {
+                    partition
+                        .stage
+                        .records
+                        .insert(record.job.receipt.offset, record);
+                }
+                _ => self.unstage(id, &record, true),
+            }
+        }
+        let Partition { tracker, stage, .. } = &mut self.partitions[id];
+        match tracker {
+            Some(tracker) => drop(
+                stage
+                    .rejected
+                    .take_if(|offset| tracker.received_at(*offset).is_none()),
+            ),
+            None => *stage = Stage::default(),
+        }
+    }
+
+    /// `is_counted` is false after a revocation, which has reset the count.
+    fn unstage(&mut self, id: usize, record: &Staged<T>, is_counted: bool) {
+        let partition = &mut self.partitions[id];
+        partition.stage.count -= usize::from(is_counted);
+        self.budget.release(&mut partition.bytes, record.job.bytes);
+    }
+
+    fn end_selection(&mut self, id: usize) {
+        self.partitions[id].selections -= 1;
+        self.refresh(id);
+    }
+
+    /// The pool may have room again for partitions that were not in the transaction.
+    pub(in crate::processor) fn end_transaction(&mut self) {
+        for id in Vec::from_iter(self.partitions.iter().map(|(id, _)| id)) {
+            self.refresh(id);
+        }
+    }
+}

@@ -1,0 +1,443 @@
+//! Commits staged outputs together with their offsets, one transaction at a time, in place of `commits`.
+//!
+//! Periodic and final commits are rounds of the same loop, so outputs and offsets always come from one selection. The producer
+//! settles each transaction before it returns. If it cannot tell the outcome, the group's committed offsets do.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use actor_kit::Backoff;
+use producer_actor::{
+    AbortCause, InputOffset, Member, Producer, SendFailure, Transaction, TransactionError,
+    TransientCause,
+};
+use tokio::sync::{Mutex, Notify, watch};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
+use tracing::{debug, warn};
+
+use super::attempt::Attempt;
+use super::delivery::Received;
+use super::intake::synchronise;
+use super::scheduler::Selection;
+use super::settings::Guarantee;
+use super::shared::{Finish, Shared, State};
+use super::tracker::Checkpoint;
+use super::{Failure, Permanent, ProcessorError, fence};
+use crate::{ErrorCode, GroupError, OffsetAndMetadata, TopicPartition};
+
+/// Unchanged offsets are committed again this often, so that they do not expire; see `commits`. Kafka keeps them for 7 days by default.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(6 * 3600);
+
+/// For how long transactions omit a partition whose topic the coordinator does not know, so that the others can commit.
+const UNKNOWN_TOPIC_BACKOFF: Duration = Duration::from_secs(5);
+
+const BACKOFF: Backoff = Backoff {
+    base: Duration::from_millis(20),
+    max: Duration::from_secs(1),
+};
+
+/// What the loop shares with the rebalance listener and the handlers.
+#[derive(Debug, Default)]
+pub(super) struct Transactions {
+    /// Held during the producer's start and during each round.
+    turn: Mutex<()>,
+    /// The next round should begin at once.
+    pub(super) wanted: Notify,
+    rounds: watch::Sender<Rounds>,
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+struct Rounds {
+    begun: u64,
+    /// The latest round that left nothing to commit of what was staged when it began.
+    complete: u64,
+    has_failed: bool,
+}
+
+/// What the loop has learnt from aborts.
+#[derive(Default)]
+struct Restrictions {
+    /// The most bytes of a transaction, after one has taken longer than this timeout.
+    cap: Option<(u64, Duration)>,
+    omitted_until: BTreeMap<TopicPartition, Instant>,
+}
+
+impl Restrictions {
+    /// Returns whether the next transaction omits what has aborted this one.
+    fn learn(&mut self, error: Option<&TransactionError>, bytes: u64, began: Instant) -> bool {
+        match error {
+            None => {
+                if let Some((cap, timeout)) = &mut self.cap
+                    && began.elapsed() < *timeout / 4
+                {
+                    *cap = cap.saturating_mul(2);
+                }
+            }
+            Some(TransactionError::Aborted(AbortCause::Transient(TransientCause::TimedOut(
+                timeout,
+            )))) => {
+                self.cap = Some((bytes / 2 + 1, *timeout));
+            }
+            Some(TransactionError::Aborted(AbortCause::Offsets(codes))) => {
+                let gone = codes.iter().filter(|(_, code)| {
+                    matches!(
+                        **code,
+                        ErrorCode::UNKNOWN_TOPIC_OR_PARTITION | ErrorCode::UNKNOWN_TOPIC_ID
+                    )
+                });
+                let (until, known) = (
+                    Instant::now() + UNKNOWN_TOPIC_BACKOFF,
+                    self.omitted_until.len(),
+                );
+                self.omitted_until
+                    .extend(gone.map(|(partition, _)| (partition.clone(), until)));
+                return self.omitted_until.len() > known;
+            }
+            Some(_) => {}
+        }
+        false
+    }
+}
+
+/// One partition's part of a transaction.
+struct Part {
+    partition: TopicPartition,
+    next: OffsetAndMetadata,
+    selection: Selection<Arc<Received>>,
+}
+
+pub(super) async fn run(shared: &Arc<Shared>) -> Infallible {
+    let Err(error) = commit_until_failure(shared).await;
+    shared
+        .transactions
+        .rounds
+        .send_modify(|rounds| rounds.has_failed = true);
+    shared.fail(error);
+    std::future::pending().await
+}
+
+async fn commit_until_failure(shared: &Arc<Shared>) -> Result<Infallible, ProcessorError> {
+    let Transactions {
+        turn,
+        wanted,
+        rounds,
+    } = &shared.transactions;
+    let starting = turn.lock().await;
+    let producer = shared.producer().await?;
+    producer.init_transactions().await.map_err(cannot_write)?;
+    drop(starting);
+    let (mut began, mut refreshed, mut failures) = (Instant::now(), Instant::now(), 0_u32);
+    let mut restrictions = Restrictions::default();
+    loop {
+        match failures.checked_sub(1) {
+            Some(attempt) => sleep(BACKOFF.delay(attempt, fastrand::u64(..))).await,
+            None => timeout_at(began + shared.settings.commit_interval(), wanted.notified())
+                .await
+                .unwrap_or_default(),
+        }
+        let _turn = turn.lock().await;
+        began = Instant::now();
+        rounds.send_modify(|rounds| rounds.begun += 1);
+        let is_refresh = began >= refreshed + REFRESH_INTERVAL;
+        match round(shared, producer, &mut restrictions, is_refresh).await? {
+            Round::Complete => {
+                rounds.send_modify(|rounds| rounds.complete = rounds.begun);
+                failures = 0;
+                if is_refresh {
+                    refreshed = began;
+                }
+            }
+            Round::Unfinished => {
+                failures = 0;
+                wanted.notify_one();
+            }
+            Round::Aborted => failures = failures.saturating_add(1),
+        }
+    }
+}
+
+fn cannot_write(error: TransactionError) -> ProcessorError {
+    ProcessorError::CannotWrite(error.into())
+}
+
+enum Round {
+    Complete,
+    /// The next should follow at once: this one was capped, or was aborted for a record or a partition that the next omits.
+    Unfinished,
+    Aborted,
+}
+
+async fn round(
+    shared: &Arc<Shared>,
+    producer: &Producer,
+    restrictions: &mut Restrictions,
+    is_refresh: bool,
+) -> Result<Round, ProcessorError> {
+    // The identity is read before the selection. A newer generation could otherwise commit a partition that was lost in between,
+    // since the broker checks only the generation.
+    let member = shared.consumer.group_metadata().await?;
+    let mut parts = select(shared, restrictions, is_refresh);
+    if parts.is_empty() {
+        return Ok(Round::Complete);
+    }
+    let records = parts.iter().flat_map(|part| &part.selection.records);
+    let mut messages = Vec::with_capacity(records.clone().map(|record| record.outputs.len()).sum());
+    records.for_each(|record| messages.extend_from_slice(&record.outputs));
+    let offsets = parts.iter().map(
+        |Part {
+             partition, next, ..
+         }| {
+            (
+                partition.clone(),
+                InputOffset::new(next.offset, next.leader_epoch, next.metadata.clone()),
+            )
+        },
+    );
+    let member = Member::new(
+        member.group_id,
+        member.generation_id,
+        member.member_id,
+        member.group_instance_id,
+    );
+    let began = Instant::now();
+    let result = producer
+        .transact(Transaction::new(messages, member, offsets.collect()))
+        .await;
+    let error = match result {
+        Err(TransactionError::Unknown) if has_committed(shared, &parts).await => None,
+        result => result.err(),
+    };
+    let bytes = parts.iter().map(|part| part.selection.bytes()).sum();
+    let is_corrected = restrictions.learn(error.as_ref(), bytes, began);
+    let round = match &error {
+        None if parts.iter().any(|part| part.selection.is_capped) => Round::Unfinished,
+        None => Round::Complete,
+        Some(TransactionError::Aborted(AbortCause::Message(failure))) => {
+            reject(shared, &mut parts, failure);
+            Round::Unfinished
+        }
+        Some(_) if is_corrected => Round::Unfinished,
+        Some(_) => Round::Aborted,
+    };
+    drop(shared.with(|state| end(state, parts, error.as_ref())));
+    match error {
+        None => {}
+        Some(error @ TransactionError::Fatal(_)) => return Err(cannot_write(error)),
+        // Every rebalance can cause this, and the next round has the new generation.
+        Some(error @ TransactionError::Aborted(AbortCause::Membership(_))) => {
+            debug!(group = shared.group(), %error, "retrying the transaction")
+        }
+        Some(error) => {
+            warn!(group = shared.group(), %error, "the transaction did not commit; retrying its records")
+        }
+    }
+    Ok(round)
+}
+
+fn select(shared: &Shared, restrictions: &mut Restrictions, is_refresh: bool) -> Vec<Part> {
+    let is_in_order = shared.settings.guarantee == Guarantee::ExactlyOnceInOrder;
+    shared.with(|state| state.scheduler.begin_transaction());
+    let (mut partitions, now) = (shared.assigned(), Instant::now());
+    restrictions.omitted_until.retain(|_, until| *until > now);
+    partitions.retain(|partition| !restrictions.omitted_until.contains_key(partition));
+    let max_bytes = (restrictions.cap).map_or(u64::MAX, |(cap, _)| {
+        cap.div_ceil(partitions.len().max(1) as u64)
+    });
+    let parts = partitions.into_iter().filter_map(|partition| {
+        synchronise(shared, &partition).then_some(())?;
+        shared.with(|state| {
+            // The broker has accepted the stored length, and the ranges in it cannot be dropped.
+            let stored = state
+                .commits
+                .stored
+                .get(&partition)
+                .map_or(0, |stored| stored.metadata.len());
+            let limit = state.commits.metadata_limit(&partition).max(stored);
+            let encode = |Checkpoint { position, finished }| {
+                let (metadata, count) = finished.encode(&partition, position.offset, limit);
+                // The next owner would write the outputs of an omitted range again.
+                (count == finished.ranges.len()).then_some(OffsetAndMetadata {
+                    offset: position.offset,
+                    leader_epoch: position.leader_epoch,
+                    metadata,
+                })
+            };
+            let (selection, next) =
+                state
+                    .scheduler
+                    .select(&partition, is_in_order, max_bytes, encode)?;
+            let is_stored = state
+                .commits
+                .stored
+                .get(&partition)
+                .is_some_and(|stored| is_same(stored, &next));
+            if selection.records.is_empty() && is_stored && !is_refresh {
+                state.scheduler.aborted(selection);
+                return None;
+            }
+            Some(Part {
+                partition: partition.clone(),
+                next,
+                selection,
+            })
+        })
+    });
+    parts.collect()
+}
+
+/// Brokers do not always return the leader epoch.
+fn is_same(one: &OffsetAndMetadata, other: &OffsetAndMetadata) -> bool {
+    (one.offset, &one.metadata) == (other.offset, &other.metadata)
+}
+
+/// Decides a transaction whose outcome is unknown. It may have committed although this returns false, but only if its partitions have
+/// since moved on under another owner. The retry then has a stale generation, and is rejected.
+async fn has_committed(shared: &Shared, parts: &[Part]) -> bool {
+    let mut attempt = 0_u32;
+    loop {
+        // A part with records always changes the commit. One match suffices, since a deleted topic loses its offsets.
+        let owned = |part: &&Part| {
+            !part.selection.records.is_empty()
+                && shared.with(|state| state.scheduler.is_owned(&part.selection))
+        };
+        let parts: Vec<_> = parts.iter().filter(owned).collect();
+        if parts.is_empty() {
+            return false;
+        }
+        match shared
+            .consumer
+            .committed(parts.iter().map(|part| &part.partition))
+            .await
+        {
+            Ok(stored) => {
+                let is_stored = |part: &&Part| {
+                    let stored = stored.get(&part.partition).and_then(Option::as_ref);
+                    stored.is_some_and(|stored| is_same(stored, &part.next))
+                };
+                return parts.iter().any(is_stored);
+            }
+            Err(error) if error.needs_operator() && !shared.stopping.initialized() => {
+                shared.fail(error.into())
+            }
+            Err(error) => shared.tolerate(error),
+        }
+        sleep(BACKOFF.delay(attempt, fastrand::u64(..))).await;
+        attempt = attempt.saturating_add(1);
+    }
+}
+
+/// Gives up the input record of a rejected output.
+fn reject(shared: &Arc<Shared>, parts: &mut [Part], failure: &SendFailure) {
+    let mut outputs = 0;
+    let found = parts.iter_mut().find_map(|Part { selection, .. }| {
+        let index = selection.records.iter().position(|record| {
+            outputs += record.outputs.len();
+            failure.index < outputs
+        })?;
+        Some((selection, index))
+    });
+    let rejected = found.and_then(|(selection, index)| {
+        shared.with(|state| state.scheduler.reject(selection, index, actor_kit::now()))
+    });
+    let Some((work, how)) = rejected else { return };
+    let (attempt, failure) = (
+        Attempt::new(shared, work),
+        Failure::Error(Permanent::new(failure.error.clone()).into()),
+    );
+    match how {
+        Finish::DeadLettered => attempt.dead_letter_failed(failure),
+        Finish::Succeeded | Finish::Skipped => attempt.reject(failure),
+    }
+}
+
+/// Applies a transaction's outcome. Returns what it has finished, to be freed outside the lock.
+fn end(
+    state: &mut State,
+    parts: Vec<Part>,
+    error: Option<&TransactionError>,
+) -> impl Sized + use<> {
+    let no_rejections = BTreeMap::new();
+    let rejections = match error {
+        Some(TransactionError::Aborted(AbortCause::Offsets(rejections))) => rejections,
+        _ => &no_rejections,
+    };
+    let mut finished = Vec::new();
+    for Part {
+        partition,
+        next,
+        selection,
+    } in parts
+    {
+        let is_owned = state.scheduler.is_owned(&selection);
+        if error.is_some() {
+            let code = rejections.get(&partition).filter(|_| is_owned);
+            if let Some(
+                &(ErrorCode::OFFSET_METADATA_TOO_LARGE | ErrorCode::INVALID_COMMIT_OFFSET_SIZE),
+            ) = code
+            {
+                state.commits.shorten(&partition, next.metadata.len());
+            }
+            state.scheduler.aborted(selection);
+            continue;
+        }
+        selection
+            .records
+            .iter()
+            .for_each(|record| *record.how.total(&mut state.totals) += 1);
+        finished.push(state.scheduler.committed(selection));
+        if is_owned {
+            state.commits.stored.insert(partition, next);
+        }
+    }
+    state.scheduler.end_transaction();
+    let totals = state.totals.transactions.get_or_insert_default();
+    match error {
+        None => (totals.commits, totals.consecutive_aborts) = (totals.commits + 1, 0),
+        Some(error) => {
+            totals.aborts += 1;
+            totals.consecutive_aborts += 1;
+            totals.fenced += u64::from(matches!(
+                error,
+                TransactionError::Aborted(AbortCause::Membership(_))
+            ));
+            totals.last_abort = Some(error.to_string());
+        }
+    }
+    finished
+}
+
+/// Waits until the producer has started, and has settled any transaction that may hold offsets of an earlier assignment.
+pub(super) async fn settled(shared: &Shared) {
+    drop(shared.transactions.turn.lock().await);
+}
+
+/// Commits all that has been staged and can be listed. What remains is handled again by the partition's next owner.
+pub(super) async fn commit_finally(
+    shared: &Shared,
+    partitions: &[TopicPartition],
+    deadline: Instant,
+) -> crate::Result<()> {
+    let mut rounds = shared.transactions.rounds.subscribe();
+    let next = rounds.borrow().begun + 1;
+    // The close revokes partitions that have been released, after the loop has ended.
+    if partitions
+        .iter()
+        .all(|partition| shared.assignment(partition).is_none())
+    {
+        return Ok(());
+    }
+    shared.transactions.wanted.notify_one();
+    // A failure of the loop has already become the processor's result.
+    let committed = rounds.wait_for(|rounds| rounds.complete >= next || rounds.has_failed);
+    let group = shared.group().into();
+    let error = tokio::select! {
+        biased;
+        _ = committed => return Ok(()),
+        // The member cannot rejoin, and no transaction can commit, until this returns.
+        () = fence::removal(shared) => GroupError::CommitFailed { group, error: ErrorCode::UNKNOWN_MEMBER_ID },
+        () = sleep_until(deadline) => GroupError::TimedOut { group, last: None },
+    };
+    Err(error.in_final_commit(partitions.to_vec()).into())
+}

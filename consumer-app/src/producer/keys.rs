@@ -1,0 +1,79 @@
+//! Turns the producer's keys into its settings.
+
+use std::time::Duration;
+
+use producer_actor::{Compression, ProducerConfig, TransactionConfig};
+
+use super::Writes;
+use crate::config::ConsumerConfig;
+
+const DEFAULT_TRANSACTION_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Dead letters alone use none of the keys, so that a value meant for another producer cannot stop such a processor.
+///
+/// # Errors
+/// The rule that a value breaks.
+pub(crate) fn apply(
+    config: &ConsumerConfig,
+    writes: Writes,
+    producer: &mut ProducerConfig,
+) -> Result<(), &'static str> {
+    producer.idempotence = true;
+    if writes == Writes::DeadLetters {
+        return Ok(());
+    }
+    producer.compression = match config
+        .compression_type()
+        .map(str::to_ascii_lowercase)
+        .as_deref()
+    {
+        None | Some("none") => Compression::None,
+        Some("gzip") => Compression::Gzip,
+        Some("snappy") => Compression::Snappy,
+        Some("lz4") => Compression::Lz4,
+        Some("zstd") => Compression::Zstd,
+        Some(_) => return Err("compression.type must be none, gzip, snappy, lz4 or zstd"),
+    };
+    if let Some(text) = config.max_request_size() {
+        producer.max_request_size =
+            positive(text).ok_or("max.request.size must be from 1 to 2147483647")? as usize;
+        producer.batch_size = producer.batch_size.min(producer.max_request_size);
+    }
+    if writes == Writes::Transactions {
+        let timeout = config.transaction_timeout_ms().map(|text| {
+            let millis =
+                positive(text).ok_or("transaction.timeout.ms must be from 1 to 2147483647");
+            millis.map(|millis| Duration::from_millis(millis.into()))
+        });
+        let timeout = timeout.unwrap_or(Ok(DEFAULT_TRANSACTION_TIMEOUT))?;
+        let id = transactional_id(config);
+        if id.len() > i16::MAX as usize {
+            return Err("transactional.id and its suffix must have at most 32767 bytes");
+        }
+        let mut transactions = TransactionConfig::new(id.into(), timeout);
+        transactions.is_exclusive = config.group_instance_id().is_none();
+        producer.transactions = Some(transactions);
+    }
+    Ok(())
+}
+
+/// Each instance needs its own id. A static member keeps it, so that a restart aborts the predecessor's transaction at once.
+pub(crate) fn transactional_id(config: &ConsumerConfig) -> String {
+    let prefix = config.transactional_id().filter(|id| !id.is_empty());
+    let prefix = prefix.or_else(|| config.group_id()).unwrap_or_default();
+    match config.group_instance_id() {
+        Some(instance) => format!("{prefix}-{instance}"),
+        None => format!("{prefix}-{:032x}", fastrand::u128(..)),
+    }
+}
+
+/// The settings are validated without a producer, which starts later.
+pub(crate) fn violation(config: &ConsumerConfig, writes: Writes) -> Option<&'static str> {
+    apply(config, writes, &mut ProducerConfig::new(Vec::new())).err()
+}
+
+fn positive(text: &str) -> Option<u32> {
+    text.parse()
+        .ok()
+        .filter(|value| (1..=i32::MAX as u32).contains(value))
+}

@@ -1,0 +1,253 @@
+//! `run_transform`, in what both guarantees have in common.
+
+use consumer_app::processor::Output;
+use test_broker::{ApiKey, Fault, ResponseError};
+
+use super::pipeline::{assert_outputs, cluster, complete, outputs, start, start_with, visible};
+use super::share_group::worker;
+use super::*;
+use crate::support::run;
+
+type Mode = fn(Processor) -> Processor;
+const MODES: [Mode; 3] = [
+    |plain| plain,
+    Processor::exactly_once,
+    Processor::exactly_once_in_order,
+];
+
+#[test]
+fn failed_attempts_write_nothing_and_keys_keep_their_order() {
+    for mode in MODES {
+        run(async {
+            let broker = cluster(TestBroker::builder(), 3, 200);
+            let _service = start(mode(processor(&broker)), async |record| {
+                sleep(Duration::from_millis(record.offset() as u64 * 37 % 50)).await;
+                fail_if(record.offset() % 11 == 0 && record.attempt() < 3).await
+            });
+            complete(&broker, 3, 200).await;
+        });
+    }
+}
+
+#[test]
+fn an_output_keeps_its_fields() {
+    for mode in MODES {
+        run(async {
+            let broker = cluster(TestBroker::builder(), 1, 1);
+            let _service = start_with(mode(processor(&broker)), async |_| {
+                let full = Output::to("out")
+                    .key("k")
+                    .value("v")
+                    .header("h", "1")
+                    .header("h", "2");
+                Ok(vec![
+                    full.timestamp(1234).partition(2),
+                    Output::to("out").partition(2),
+                ])
+            });
+            until(|| committed(&broker, 0) == 1).await;
+            let records = broker.partition_records("out", 2).unwrap();
+            let [full, empty] = records.as_slice() else {
+                panic!("{records:?}")
+            };
+            let full = full.as_record();
+            let headers: Vec<_> = full
+                .headers()
+                .into_iter()
+                .map(|header| header.value().unwrap())
+                .collect();
+            assert_eq!(
+                (full.key(), full.value(), full.timestamp()),
+                (Some(&b"k"[..]), Some(&b"v"[..]), 1234)
+            );
+            assert_eq!(headers, [b"1", b"2"]);
+            assert!(empty.key().is_none() && empty.value().is_none());
+        });
+    }
+}
+
+#[test]
+fn t05_lost_responses_duplicate_neither_outputs_nor_dead_letters() {
+    for mode in MODES {
+        for fault in [
+            Fault::close(),
+            Fault::error(ResponseError::NotLeaderOrFollower),
+        ] {
+            run(async {
+                let broker = cluster(TestBroker::builder(), 1, 50);
+                for topic in ["out", "dead"] {
+                    broker.inject(
+                        fault
+                            .clone()
+                            .on(ApiKey::Produce)
+                            .topic(topic)
+                            .after_applying()
+                            .times(3),
+                    );
+                }
+                let _service = start(
+                    mode(processor(&broker)).dead_letter_topic("dead"),
+                    |record| fail_if(record.offset() == 2),
+                );
+                complete(&broker, 1, 50).await;
+                assert_eq!(broker.records("dead").unwrap().len(), 1);
+            });
+        }
+    }
+}
+
+fn unwritable() -> [Output; 5] {
+    let output = || Output::to("out").key("k").value("v");
+    [
+        output().value(vec![0; 2_000_000]),
+        output().partition(3),
+        output().partition(-1),
+        output().timestamp(-5),
+        Output::to("o ut"),
+    ]
+}
+
+#[test]
+fn t07_an_unwritable_output_fails_only_its_input() {
+    for mode in MODES {
+        for bad in unwritable() {
+            run(async {
+                let broker = cluster(TestBroker::builder(), 1, 50);
+                let service = start_with(
+                    mode(processor(&broker)).dead_letter_topic("dead"),
+                    move |record| {
+                        std::future::ready(Ok(if record.offset() == 9 {
+                            vec![bad.clone()]
+                        } else {
+                            outputs(&record)
+                        }))
+                    },
+                );
+                until(|| committed(&broker, 0) == 50).await;
+                assert_outputs(&broker, 1, (0..50).filter(|offset| *offset != 9));
+                assert_eq!(broker.records("dead").unwrap().len(), 1);
+                assert_eq!(
+                    (
+                        service.handle.metrics().succeeded,
+                        service.handle.metrics().held_bytes
+                    ),
+                    (49, 0)
+                );
+            });
+        }
+    }
+}
+
+#[test]
+fn a_rejected_output_that_stops_the_processor_is_not_overtaken_by_its_key() {
+    for mode in MODES {
+        run(async {
+            let broker = cluster(TestBroker::builder(), 1, 50);
+            let service = start_with(mode(processor(&broker)), async |record| {
+                match record.offset() {
+                    9 => Ok(unwritable()[..1].to_vec()),
+                    _ => Ok(outputs(&record)),
+                }
+            });
+            let error = service.error().await;
+            assert!(
+                matches!(error, ProcessorError::RecordFailed { offset: 9, .. }),
+                "{error}"
+            );
+            let _service = start(mode(processor(&broker)), succeed);
+            complete(&broker, 1, 50).await;
+        });
+    }
+}
+
+#[test]
+fn a_missing_topic_or_acl_stops_the_processor_and_commits_no_input() {
+    for mode in MODES {
+        for (is_missing, expected) in [(true, "create the topic"), (false, "grant Write")] {
+            run(async {
+                let broker = cluster(TestBroker::builder(), 1, 1);
+                if is_missing {
+                    broker.delete_topic("out").unwrap();
+                }
+                broker.inject(
+                    Fault::error(ResponseError::TopicAuthorizationFailed).on(ApiKey::Produce),
+                );
+                let processor = member(&broker)
+                    .set("allow.auto.create.topics", "false")
+                    .processor(["t"]);
+                let error = start(mode(processor).skip_failed(), succeed).error().await;
+                assert!(
+                    matches!(error, ProcessorError::CannotWrite(_))
+                        && error.to_string().contains(expected),
+                    "{error}"
+                );
+                assert!(committed(&broker, 0) <= 0);
+            });
+        }
+    }
+}
+
+#[test]
+fn outputs_count_against_the_budget_while_the_broker_is_slow() {
+    for mode in MODES {
+        run(async {
+            let broker = cluster(TestBroker::builder(), 2, 300);
+            broker.inject(Fault::delay(SECOND / 2).on(ApiKey::Produce));
+            let processor = member(&broker)
+                .set("buffer.memory", "4194304")
+                .processor(["t"]);
+            let service = start_with(mode(processor).concurrency(4), async |_| {
+                Ok(vec![Output::to("out").key("k").value(vec![0; 20_000])])
+            });
+            let mut peak = 0;
+            until(|| {
+                peak = service.handle.metrics().held_bytes.max(peak);
+                (0..2).all(|partition| committed(&broker, partition) == 300)
+            })
+            .await;
+            assert!((80_000..2_097_152 + 4 * 21_000).contains(&peak), "{peak}");
+            assert_eq!(visible(&broker).len(), 600);
+        });
+    }
+}
+
+#[test]
+fn until_end_and_records_beyond_the_budget_work_with_outputs() {
+    for mode in MODES {
+        run(async {
+            let broker = cluster(TestBroker::builder(), 2, 0);
+            for offset in 0..6 {
+                (0..2).for_each(|partition| append(&broker, partition, [offset], 900_000));
+            }
+            let processor = member(&broker)
+                .set("buffer.memory", "2097152")
+                .processor(["t"]);
+            let service = start(mode(processor).until_end(), succeed);
+            timeout(SECOND * 300, service.task)
+                .await
+                .unwrap()
+                .unwrap()
+                .unwrap();
+            sleep(SECOND).await;
+            assert_outputs(&broker, 2, 0..6);
+        });
+    }
+}
+
+#[test]
+fn a_share_group_writes_outputs_at_least_once_and_rejects_transactions() {
+    run(async {
+        let broker = cluster(TestBroker::builder(), 1, 30);
+        let error = start(worker(&broker).exactly_once(), succeed).error().await;
+        assert!(
+            error.to_string().contains("needs a consumer group"),
+            "{error}"
+        );
+        let error = Service::start(processor(&broker).exactly_once(), succeed)
+            .error()
+            .await;
+        assert!(error.to_string().contains("run_transform"), "{error}");
+        let _service = start(worker(&broker), succeed);
+        until(|| visible(&broker).len() == 30).await;
+    });
+}
