@@ -1,4 +1,5 @@
 import com.fasterxml.jackson.databind.JsonNode;
+import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.HashMap;
@@ -36,6 +37,14 @@ final class Consuming {
         List<long[]> offsets = new ArrayList<>();
         readAll(arguments, deadline, partition -> { }, record -> offsets.add(new long[] {record.partition(), record.offset()}));
         return offsets;
+    }
+
+    /** The partition, offset, key and value of each record. Unlike {@link #records}, this is compact enough for large topics. */
+    Object texts(JsonNode arguments, Deadline deadline) throws Exception {
+        List<Object> texts = new ArrayList<>();
+        readAll(arguments, deadline, partition -> { }, record -> texts.add(List.of(record.partition(), record.offset(),
+            new String(record.key(), StandardCharsets.UTF_8), new String(record.value(), StandardCharsets.UTF_8))));
+        return texts;
     }
 
     /** The records with all their fields. */

@@ -58,6 +58,7 @@ public final class Helper {
             Map.entry("end_transaction", producing::endTransaction),
             Map.entry("consume", consuming::consume),
             Map.entry("offsets", consuming::offsets),
+            Map.entry("texts", consuming::texts),
             Map.entry("records", consuming::records),
             Map.entry("metrics", metrics::read));
 

@@ -52,7 +52,7 @@ mod topics;
 
 pub use assignors::{AssignCase, Assigned, CaseMember, JavaAssignors};
 pub use cluster::{Builder, Cluster};
-pub use consume::{ConsumeSpec, Consumed, Isolation, JavaRecord, TimestampType};
+pub use consume::{ConsumeSpec, Consumed, Isolation, JavaRecord, JavaText, TimestampType};
 pub use control::Asked;
 pub use error::{Error, Result};
 pub use groups::{GroupDescription, GroupMember};

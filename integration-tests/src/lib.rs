@@ -13,6 +13,7 @@ mod tally;
 #[cfg(feature = "real-kafka")]
 pub mod kafka;
 pub mod lab;
+pub mod pipeline;
 
 pub use key_order::{Call, KeyOrder};
 pub use lab::rss;

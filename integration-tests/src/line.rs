@@ -30,6 +30,7 @@ struct State {
 enum Condition {
     Forwarding,
     Silent,
+    RequestsOnly,
     Refusing,
 }
 
@@ -72,6 +73,11 @@ impl Line {
         self.set(Condition::Silent);
     }
 
+    /// Forwards requests but holds their responses back. A [`reset`](Self::reset) then loses those responses.
+    pub fn hold_responses(&self) {
+        self.set(Condition::RequestsOnly);
+    }
+
     /// Resets all current connections and every new one.
     pub fn refuse(&self) {
         self.set(Condition::Refusing);
@@ -92,6 +98,12 @@ impl Line {
     fn set(&self, condition: Condition) {
         self.state.send_modify(|state| state.condition = condition);
     }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Direction {
+    Requests,
+    Responses,
 }
 
 type Watched = watch::Receiver<State>;
@@ -139,7 +151,7 @@ async fn connect_and_pass(
         return Err(refused());
     }
     let target = begin.target.ok_or_else(refused)?;
-    forwarding(watched).await?;
+    forwarding(watched, Direction::Requests).await?;
     let mut server = TcpStream::connect(target).await?;
     for stream in [&*client, &server] {
         stream.set_nodelay(true)?;
@@ -147,8 +159,13 @@ async fn connect_and_pass(
     let (from_client, to_client) = client.split();
     let (from_server, to_server) = server.split();
     tokio::try_join!(
-        pass(from_client, to_server, watched.clone()),
-        pass(from_server, to_client, watched.clone()),
+        pass(from_client, to_server, Direction::Requests, watched.clone()),
+        pass(
+            from_server,
+            to_client,
+            Direction::Responses,
+            watched.clone()
+        ),
     )?;
     Ok(())
 }
@@ -156,12 +173,13 @@ async fn connect_and_pass(
 async fn pass(
     mut from: ReadHalf<'_>,
     mut to: WriteHalf<'_>,
+    direction: Direction,
     mut watched: Watched,
 ) -> io::Result<()> {
     let mut buffer = vec![0; 64 * 1024];
     loop {
         let read = from.read(&mut buffer).await?;
-        forwarding(&mut watched).await?;
+        forwarding(&mut watched, direction).await?;
         match buffer.get(..read) {
             Some(piece @ [_, ..]) => to.write_all(piece).await?,
             _ => return to.shutdown().await,
@@ -169,8 +187,12 @@ async fn pass(
     }
 }
 
-async fn forwarding(watched: &mut Watched) -> io::Result<()> {
-    let forwarding = watched.wait_for(|now| now.condition == Condition::Forwarding);
+async fn forwarding(watched: &mut Watched, direction: Direction) -> io::Result<()> {
+    let forwarding = watched.wait_for(|now| match now.condition {
+        Condition::Forwarding => true,
+        Condition::RequestsOnly => direction == Direction::Requests,
+        Condition::Silent | Condition::Refusing => false,
+    });
     match forwarding.await {
         Ok(_) => Ok(()),
         Err(_) => Err(io::ErrorKind::ConnectionAborted.into()),

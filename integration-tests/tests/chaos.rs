@@ -1,5 +1,5 @@
 //! Runs our consumers against three Apache Kafka brokers that are killed, frozen and cut off while leaders move and
-//! producers keep writing. No record may be lost.
+//! producers keep writing. No record may be lost, and a pipeline may write no output twice.
 
 #![expect(
     clippy::disallowed_methods,
@@ -14,6 +14,9 @@ mod chaos {
     pub(crate) mod member;
     #[cfg(target_os = "linux")]
     pub(crate) mod namespace;
+    pub(crate) mod pipeline;
+    pub(crate) mod pipeline_faults;
+    pub(crate) mod pipeline_outputs;
     pub(crate) mod reader;
     pub(crate) mod run;
     pub(crate) mod setup;

@@ -86,6 +86,19 @@ pub struct JavaRecord {
     pub headers: Vec<(String, Option<Vec<u8>>)>,
 }
 
+/// A record whose key and value are text.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+pub struct JavaText {
+    /// The partition.
+    pub partition: i32,
+    /// The offset.
+    pub offset: i64,
+    /// The key.
+    pub key: String,
+    /// The value.
+    pub value: String,
+}
+
 /// The origin of a record's timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 pub enum TimestampType {
@@ -118,6 +131,16 @@ impl Cluster {
     pub fn java_offsets(&self, what: impl Into<ConsumeSpec>) -> Result<BTreeSet<(i32, i64)>> {
         let spec = what.into();
         self.helper.call("offsets", &spec.topic, json!(spec), LONG)
+    }
+
+    /// Reads a whole topic whose keys and values are UTF-8 with the Java consumer, per partition in order.
+    ///
+    /// # Errors
+    ///
+    /// As [`java_consume`](Self::java_consume); also if a key or value is null.
+    pub fn java_texts(&self, what: impl Into<ConsumeSpec>) -> Result<Vec<JavaText>> {
+        let spec = what.into();
+        self.helper.call("texts", &spec.topic, json!(spec), LONG)
     }
 
     /// Reads a whole topic of at most 100,000 records with the Java consumer, per partition in order.

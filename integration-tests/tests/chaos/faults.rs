@@ -15,7 +15,7 @@ use super::setup::{
 };
 
 #[derive(Clone, Copy, Debug)]
-enum Fault {
+pub(crate) enum Fault {
     /// The broker receives SIGKILL and is started again.
     Kill,
     /// The broker receives SIGTERM and is started again.
@@ -26,6 +26,8 @@ enum Fault {
     Delay,
     /// The proxy holds all traffic back, and then resets its connections.
     Cut,
+    /// The proxy delivers requests but no responses, and then resets its connections.
+    LoseResponses,
     /// The proxy resets its connections, and new ones too.
     Refuse,
     /// The proxy resets its connections once.
@@ -38,9 +40,10 @@ enum Fault {
 
 /// The node that a fault affects.
 #[derive(Clone, Copy, Debug)]
-enum Target {
+pub(crate) enum Target {
     Node(i32),
     CoordinatorOf(&'static str),
+    LeaderOf(&'static str, i32),
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -80,7 +83,7 @@ impl Drawn {
             // The delay stays below `request.timeout.ms`, so that an old commit cannot arrive after a newer one that
             // used another connection.
             Delay => 100..1_500,
-            Refuse => 300..5_000,
+            Refuse | Fault::LoseResponses => 300..5_000,
             Reset | MoveLeader => 0..1,
         };
         let partition = if random.u8(..4) == 0 {
@@ -131,20 +134,38 @@ pub(crate) fn inject_faults(
 }
 
 impl World {
+    /// Injects one fault into a broker or its proxy, and waits until it is repaired.
+    pub(crate) fn inject_one(&self, fault: Fault, target: Target, length: Duration) -> Result<()> {
+        let node = self
+            .node_of(target)?
+            .with_context(|| format!("no node is {target:?}"))?;
+        self.disturb(
+            node,
+            Drawn {
+                fault,
+                target,
+                length,
+                max_brokers_down: 1,
+                partition: (TOPIC, 0),
+            },
+        )
+    }
+
     fn inject(&self, drawn: Drawn) -> Result<()> {
         if let Fault::MoveLeader = drawn.fault {
             return self.move_leader(drawn);
         }
-        let node = match drawn.target {
-            Target::Node(node) => node,
-            Target::CoordinatorOf(group) => match self.coordinator_of(group) {
-                Ok(Some(node)) => node,
-                unknown => {
-                    self.log(&format!("no coordinator of {group}: {unknown:?}"));
-                    return Ok(());
-                }
-            },
+        let node = match self.node_of(drawn.target) {
+            Ok(Some(node)) => node,
+            unknown => {
+                self.log(&format!("no node is {:?}: {unknown:?}", drawn.target));
+                return Ok(());
+            }
         };
+        self.disturb(node, drawn)
+    }
+
+    fn disturb(&self, node: i32, drawn: Drawn) -> Result<()> {
         match drawn.fault {
             Fault::Kill | Fault::Restart | Fault::Freeze => self.broker(node, drawn),
             _ => self.line_or_link(node, drawn),
@@ -188,6 +209,7 @@ impl World {
         let line = self.line(node)?;
         match fault {
             Fault::Delay | Fault::Cut => line.silence(),
+            Fault::LoseResponses => line.hold_responses(),
             Fault::Refuse => line.refuse(),
             Fault::Reset => line.reset(),
             _ => self.network.set_plugged(node, false)?,
@@ -195,7 +217,7 @@ impl World {
         thread::sleep(length);
         match fault {
             // The reset discards the data that was held back.
-            Fault::Cut => line.reset(),
+            Fault::Cut | Fault::LoseResponses => line.reset(),
             Fault::Unplug => self.network.set_plugged(node, true)?,
             _ => {}
         }
@@ -223,9 +245,14 @@ impl World {
         Ok(())
     }
 
-    fn coordinator_of(&self, group: &str) -> Result<Option<i32>, Error> {
-        let offsets = self.kafka.describe_topic(OFFSETS)?;
-        let partition = offsets.partitions.get(&offsets_partition_of(group));
+    fn node_of(&self, target: Target) -> Result<Option<i32>, Error> {
+        let (topic, partition) = match target {
+            Target::Node(node) => return Ok(Some(node)),
+            Target::CoordinatorOf(group) => (OFFSETS, offsets_partition_of(group)),
+            Target::LeaderOf(topic, partition) => (topic, partition),
+        };
+        let description = self.kafka.describe_topic(topic)?;
+        let partition = description.partitions.get(&partition);
         Ok(partition.and_then(|partition| partition.leader))
     }
 }

@@ -15,6 +15,7 @@ use tracing_subscriber::EnvFilter;
 
 #[cfg(target_os = "linux")]
 use super::namespace::Namespace;
+use super::pipeline::PROMPT_ABORTS;
 
 pub(crate) const NODES: i32 = 3;
 pub(crate) const TOPIC: &str = "chaos";
@@ -31,7 +32,7 @@ pub(crate) fn offsets_partition_of(group: &str) -> i32 {
     let hash = group.bytes().fold(0i32, |hash, byte| {
         hash.wrapping_mul(31).wrapping_add(i32::from(byte))
     });
-    (hash & i32::MAX) % OFFSETS_PARTITIONS
+    (hash % OFFSETS_PARTITIONS).abs()
 }
 
 /// The parameters of a run. They fix its random choices, but not its timing.
@@ -131,6 +132,7 @@ impl World {
                 "offsets.topic.num.partitions",
                 &OFFSETS_PARTITIONS.to_string(),
             )
+            .property(PROMPT_ABORTS.0, PROMPT_ABORTS.1)
             .listener(LISTENER, "PLAINTEXT");
         for node in 1..=NODES {
             let line = Line::open(network.address(node))?;

@@ -11,8 +11,10 @@
 //! With `processor.sink=true` as well, that processor is a sink.
 //! With `share.events=FILE` it joins a share group; see [`share`].
 //! With `service.delay.ms=MILLISECONDS` it runs the processor of the README; see [`service`].
+//! With `pipeline=exactly-once` it writes outputs in transactions; see [`pipeline`].
 
 mod events;
+mod pipeline;
 mod processor;
 mod service;
 mod share;
@@ -56,6 +58,7 @@ async fn main() -> Result<()> {
             "processor.sink" => is_sink = value.parse()?,
             "share.events" => share_events = Some(value),
             "service.delay.ms" => delay = Some(Duration::from_millis(value.parse()?)),
+            "pipeline" => {}
             _ => builder = builder.set(key, value),
         }
     }
@@ -70,6 +73,9 @@ async fn main() -> Result<()> {
     }
     if setting("auto.offset.reset=").is_none() {
         builder = builder.auto_offset_reset(OffsetReset::Earliest);
+    }
+    if setting("pipeline=") == Some("exactly-once") {
+        return pipeline::run(builder, topic, end.recv()).await;
     }
     if let Some(delay) = delay {
         return service::run(builder, topic, delay, end.recv()).await;

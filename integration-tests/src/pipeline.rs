@@ -1,0 +1,17 @@
+//! The results that the pipeline of the `member` program derives from each input, and that its tests expect.
+
+/// The two output topics.
+pub const OUTPUTS: [&str; 2] = ["invoices", "receipts"];
+/// The dead-letter topic.
+pub const DEAD_LETTERS: &str = "declined";
+
+/// Whether the input at this offset fails permanently.
+pub fn is_poison(offset: i64) -> bool {
+    offset % 499 == 13
+}
+
+/// The index and topic of each output of the input at this offset. There are 0 to 3.
+pub fn outputs_of(offset: i64) -> impl Iterator<Item = (i64, &'static str)> {
+    let count = if is_poison(offset) { 0 } else { offset % 4 };
+    (0..count).zip(OUTPUTS.into_iter().cycle())
+}

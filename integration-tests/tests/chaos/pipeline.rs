@@ -1,0 +1,286 @@
+//! Runs an exactly-once pipeline in member processes while inputs keep arriving. The `older_brokers` suite uses it too.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::thread::{self, sleep};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use integration_tests::kafka::{Cluster, Key, Offset, Process, ProduceSpec, Value};
+use integration_tests::pipeline::{DEAD_LETTERS, OUTPUTS};
+
+use super::pipeline_outputs;
+
+/// The name of the input topic and of the group.
+pub(crate) const ORDERS: &str = "orders";
+/// The broker setting that aborts a transaction soon after its timeout. The default takes up to 10 s.
+pub(crate) const PROMPT_ABORTS: (&str, &str) = (
+    "transaction.abort.timed.out.transaction.cleanup.interval.ms",
+    "500",
+);
+/// A freeze of this length exceeds the transaction timeout (3 s) and the session timeout (6 s).
+pub(crate) const FREEZE: Duration = Duration::from_secs(8);
+const LIMIT: Duration = Duration::from_secs(120);
+const INPUT_INTERVAL: Duration = Duration::from_micros(700);
+const CODECS: [&str; 5] = ["none", "lz4", "zstd", "gzip", "snappy"];
+
+/// The cluster and the settings of a run.
+pub(crate) struct Pipeline<'a> {
+    pub(crate) kafka: &'a Cluster,
+    pub(crate) bootstrap_servers: &'a str,
+    pub(crate) replicas: i16,
+    /// `group.protocol`.
+    pub(crate) protocol: &'a str,
+    /// The directory for the members' output and logs.
+    pub(crate) folder: &'a Path,
+}
+
+impl Pipeline<'_> {
+    /// Produces inputs while `faults` starts and disturbs the members. Then lets them finish, and checks the outputs.
+    pub(crate) fn run(&self, faults: impl FnOnce(&mut Members) -> Result<()>) -> Result<()> {
+        let topics = [ORDERS, OUTPUTS[0], OUTPUTS[1], DEAD_LETTERS];
+        let in_sync = self.replicas.min(2).to_string();
+        for (topic, partitions) in topics.into_iter().zip([6, 5, 3, 2]) {
+            let configs = [("min.insync.replicas", in_sync.as_str())];
+            self.kafka
+                .create_topic(topic, partitions, self.replicas, &configs)?;
+        }
+        let (inputs, is_over) = (AtomicU64::new(0), AtomicBool::new(false));
+        let mut members = Members {
+            pipeline: self,
+            inputs: &inputs,
+            running: BTreeMap::new(),
+            started: 0,
+        };
+        thread::scope(|scope| {
+            let producer = scope.spawn(|| self.produce(&inputs, &is_over));
+            let outcome = faults(&mut members);
+            is_over.store(true, Ordering::Relaxed);
+            let produced = producer.join();
+            produced
+                .map_err(|_| anyhow!("the producer panicked"))?
+                .and(outcome)
+        })?;
+        members.finish()?;
+        pipeline_outputs::check(self.kafka, ORDERS)
+    }
+
+    fn produce(&self, inputs: &AtomicU64, is_over: &AtomicBool) -> Result<()> {
+        let spec = ProduceSpec {
+            keys: vec![Key::Numbered {
+                distinct: 1_000,
+                size: 7,
+            }],
+            values: vec![Value::Empty],
+            linger_ms: 50,
+            ..ProduceSpec::new(ORDERS, 4_000)
+        };
+        while !is_over.load(Ordering::Relaxed) {
+            self.kafka.produce_paced(spec.clone(), INPUT_INTERVAL)?;
+            inputs.fetch_add(spec.records, Ordering::Relaxed);
+        }
+        Ok(())
+    }
+
+    /// The partition and first offset of each partition's oldest open transaction.
+    fn open_transactions(&self, topic: &str) -> Result<Vec<(i32, i64)>> {
+        let ends = self.kafka.end_offsets(topic)?;
+        let stable = self.kafka.list_offsets(topic, Offset::LatestStable)?;
+        let mut open = Vec::new();
+        for (partition, end) in ends {
+            let stable = stable[&partition].context("no last stable offset")?;
+            open.extend((stable < end).then_some((partition, stable)));
+        }
+        Ok(open)
+    }
+}
+
+/// The member processes, by slot. In a classic group, those in odd slots are static members.
+pub(crate) struct Members<'a> {
+    pipeline: &'a Pipeline<'a>,
+    inputs: &'a AtomicU64,
+    running: BTreeMap<u8, Member>,
+    started: usize,
+}
+
+struct Member {
+    process: Process,
+    /// This file grows whenever the member commits.
+    commits: PathBuf,
+    log: PathBuf,
+}
+
+impl Member {
+    fn signal(&mut self, name: &str) -> Result<()> {
+        ensure!(self.process.signal(name)?, self.stopped());
+        Ok(())
+    }
+
+    fn stopped(&self) -> String {
+        let log = fs::read_to_string(&self.log).unwrap_or_default();
+        let error = log.rsplit_once("\nError: ").map_or("", |(_, error)| error);
+        format!("a member has stopped: {error}; see {}", self.log.display())
+    }
+}
+
+impl Members<'_> {
+    /// Starts a member, after sending SIGKILL to the slot's previous one.
+    pub(crate) fn start(&mut self, slot: u8) -> Result<()> {
+        self.check()?;
+        self.running.remove(&slot);
+        self.started += 1;
+        let Pipeline {
+            bootstrap_servers,
+            protocol,
+            folder,
+            ..
+        } = *self.pipeline;
+        let mut command = Command::new(env!("CARGO_BIN_EXE_member"));
+        command
+            .args([bootstrap_servers, ORDERS, ORDERS, "pipeline=exactly-once"])
+            .args(["transaction.timeout.ms=3000", "request.timeout.ms=5000"])
+            .arg(format!("group.protocol={protocol}"))
+            .arg(format!(
+                "compression.type={}",
+                CODECS[self.started % CODECS.len()]
+            ));
+        if protocol == "classic" {
+            command.args(["session.timeout.ms=6000", "heartbeat.interval.ms=500"]);
+        }
+        // Under the consumer protocol, the broker rejects the instance id of a killed member until its session has expired.
+        if protocol == "classic" && slot % 2 == 1 {
+            command.arg(format!("group.instance.id={slot}"));
+        }
+        let commits = folder.join(format!("member-{}-slot-{slot}", self.started));
+        let log = commits.with_extension("log");
+        let process = Process::spawn(&command, &commits, &log)?;
+        self.running.insert(
+            slot,
+            Member {
+                process,
+                commits,
+                log,
+            },
+        );
+        Ok(())
+    }
+
+    /// Sends SIGTERM, and requires a successful exit.
+    pub(crate) fn stop(&mut self, slot: u8) -> Result<()> {
+        self.check()?;
+        let mut member = self.running.remove(&slot).context("an empty slot")?;
+        // The process may exit before the signal is confirmed, so only its status is checked.
+        member.process.signal("TERM")?;
+        let status = member
+            .process
+            .wait(LIMIT)?
+            .context("a member ignores SIGTERM")?;
+        ensure!(status.success(), member.stopped());
+        Ok(())
+    }
+
+    /// Freezes a member at a moment when a transaction is open and makes no progress.
+    pub(crate) fn freeze_in_transaction(&mut self, slot: u8) -> Result<()> {
+        let (pipeline, begin) = (self.pipeline, Instant::now());
+        loop {
+            self.member(slot)?.signal("STOP")?;
+            let open = pipeline.open_transactions(OUTPUTS[0])?;
+            if !open.is_empty() {
+                // A commit that was already sent completes in this time.
+                sleep(Duration::from_millis(700));
+                let still_open = pipeline.open_transactions(OUTPUTS[0])?;
+                if open.iter().any(|one| still_open.contains(one)) {
+                    return Ok(());
+                }
+            }
+            self.member(slot)?.signal("CONT")?;
+            ensure!(begin.elapsed() < LIMIT, "slot {slot} opens no transaction");
+            sleep(Duration::from_millis(fastrand::u64(..100)));
+        }
+    }
+
+    /// Lets a frozen member continue, and waits until it has recovered.
+    pub(crate) fn thaw(&mut self, slot: u8) -> Result<()> {
+        self.member(slot)?.signal("CONT")?;
+        // Two reports may stem from before the freeze: an unprinted commit, and one whose response was unread.
+        (0..3).try_for_each(|_| self.await_commit(&[slot]).map(drop))
+    }
+
+    /// Waits until a member in one of `slots` commits, and returns the slots of those that did.
+    pub(crate) fn await_commit(&mut self, slots: &[u8]) -> Result<Vec<u8>> {
+        let mut before = Vec::new();
+        for &slot in slots {
+            before.push((slot, fs::metadata(&self.member(slot)?.commits)?.len()));
+        }
+        let begin = Instant::now();
+        loop {
+            sleep(Duration::from_millis(300));
+            self.check()?;
+            let mut committing = Vec::new();
+            for &(slot, length) in &before {
+                if fs::metadata(&self.member(slot)?.commits)?.len() > length {
+                    committing.push(slot);
+                }
+            }
+            if !committing.is_empty() {
+                return Ok(committing);
+            }
+            ensure!(begin.elapsed() < LIMIT, "no commit in the slots {slots:?}");
+        }
+    }
+
+    /// The number of inputs produced so far.
+    pub(crate) fn inputs(&self) -> u64 {
+        self.inputs.load(Ordering::Relaxed)
+    }
+
+    fn member(&mut self, slot: u8) -> Result<&mut Member> {
+        self.running.get_mut(&slot).context("an empty slot")
+    }
+
+    /// Fails if a member has stopped by itself, for example because it took a timeout for fencing.
+    fn check(&mut self) -> Result<()> {
+        for member in self.running.values_mut() {
+            ensure!(member.process.ended()?.is_none(), member.stopped());
+        }
+        Ok(())
+    }
+
+    /// Waits until all inputs are committed, stops the members, and waits until no transaction is open.
+    fn finish(mut self) -> Result<()> {
+        let (pipeline, begin) = (self.pipeline, Instant::now());
+        let ends = pipeline.kafka.end_offsets(ORDERS)?;
+        loop {
+            self.check()?;
+            let committed = pipeline.kafka.committed(ORDERS)?;
+            let committed = committed.iter().map(|one| (one.partition, one.offset));
+            let committed: BTreeMap<_, _> = committed.collect();
+            if committed == ends {
+                break;
+            }
+            ensure!(
+                begin.elapsed() < LIMIT,
+                "committed {committed:?} of {ends:?}"
+            );
+            sleep(Duration::from_millis(300));
+        }
+        while let Some(&slot) = self.running.keys().next() {
+            self.stop(slot)?;
+        }
+        // The transaction of a killed member stays open until its timeout.
+        let begin = Instant::now();
+        for topic in [OUTPUTS[0], OUTPUTS[1], DEAD_LETTERS, "__consumer_offsets"] {
+            while let open @ [_, ..] = pipeline.open_transactions(topic)?.as_slice() {
+                if begin.elapsed() > LIMIT {
+                    bail!("transactions stay open in {topic}: {open:?}");
+                }
+                sleep(Duration::from_millis(300));
+            }
+        }
+        println!("{} inputs, {} members", self.inputs(), self.started);
+        Ok(())
+    }
+}
