@@ -1,9 +1,9 @@
 //! Decides whether an ordinary failure is its record's fault, or part of an outage that the handler has not marked.
 //!
 //! The evidence is the order in which calls started. Failures of different records with no later success open the breaker, and a later
-//! success closes it. A record that such a success has overtaken is *singled out*: the dependency worked while it failed. Neither its
-//! retries nor the next records of its key open the breaker, or the poison records that remain after a backlog would keep each other
-//! from becoming dead letters.
+//! success closes it. A record that such a success has overtaken is *singled out*: the dependency worked while it failed. Its retries
+//! do not open the breaker, and the next records of its key count as one. Otherwise the poison records that remain after a backlog
+//! would keep each other from becoming dead letters.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -25,6 +25,13 @@ const LONG_OUTAGE: Duration = Duration::from_secs(10);
 type Key = (usize, OrderKey);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Failing {
+    /// By its sequence number.
+    Record(u64),
+    Suspect(Key),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::processor) enum Blame {
     /// The failure uses an attempt.
     Record,
@@ -36,8 +43,8 @@ pub(in crate::processor) enum Blame {
 /// All numbers are those of calls, which start at 1.
 #[derive(Debug, Default)]
 pub(super) struct Breaker {
-    /// The sequence number and the latest failure of each record that no success has followed; at most [`RECORDS`].
-    run: Vec<(u64, u64)>,
+    /// The latest failure of each record or suspect that no success has followed; at most [`RECORDS`].
+    run: Vec<(Failing, u64)>,
     /// The latest keys with a singled-out record and no success since.
     suspects: VecDeque<Key>,
     opened_at: Option<Instant>,
@@ -62,17 +69,17 @@ impl Breaker {
             return Blame::Outage;
         }
         let key = job.key.map(|key| (partition, key));
-        if key.is_some_and(|key| self.suspects.contains(&key)) {
-            return Blame::Record;
-        }
+        let suspect = key.filter(|key| self.suspects.contains(key));
         if job.first_failure < self.last_success {
-            self.suspects.truncate(MAX_SUSPECTS - 1);
-            key.into_iter()
-                .for_each(|key| self.suspects.push_front(key));
+            if let (Some(key), None) = (key, suspect) {
+                self.suspects.truncate(MAX_SUSPECTS - 1);
+                self.suspects.push_front(key);
+            }
             return Blame::Record;
         }
-        self.run.retain(|(other, _)| *other != job.sequence);
-        self.run.push((job.sequence, call));
+        let failing = suspect.map_or(Failing::Record(job.sequence), Failing::Suspect);
+        self.run.retain(|(other, _)| *other != failing);
+        self.run.push((failing, call));
         if self.run.len() < RECORDS {
             return Blame::Undecided;
         }

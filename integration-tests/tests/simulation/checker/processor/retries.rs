@@ -42,7 +42,7 @@ struct Breaker {
     last_success: u64,
     /// The keys of the records that first failed after it, in calls that have ended since the latest success.
     evidence: BTreeSet<(usize, i64)>,
-    /// Each key's latest failed call, if that is later.
+    /// Each record's latest failed call, if that is later.
     failures: BTreeMap<(usize, i64), u64>,
 }
 
@@ -177,7 +177,7 @@ impl Retries {
         let first_call = *history.first_failed_call.get_or_insert(call.number);
         let has_breaker = !self.breakers.is_empty();
         if let Some(breaker) = self.breakers.get_mut(&call.route) {
-            breaker.failures.insert((row.topic, row.key), call.number);
+            breaker.failures.insert(row.id(), call.number);
             if first_call > breaker.last_success {
                 breaker.evidence.insert((row.topic, row.key));
             }
