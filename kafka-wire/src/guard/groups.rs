@@ -122,17 +122,20 @@ pub static OFFSET_COMMIT: Schema = Schema {
             Kind::Array(&Kind::Struct(&[
                 Field::new("name", Kind::String).until(9),
                 Field::new("topic_id", UUID).since(10),
-                Field::new(
-                    "partitions",
-                    Kind::Array(&Kind::Struct(&[
-                        Field::new("partition_index", INT32),
-                        Field::new("error_code", INT16),
-                    ])),
-                ),
+                COMMIT_RESULTS,
             ])),
         ),
     ],
 };
+
+/// A topic's partitions in OffsetCommitResponse and TxnOffsetCommitResponse.
+pub(super) const COMMIT_RESULTS: Field = Field::new(
+    "partitions",
+    Kind::Array(&Kind::Struct(&[
+        Field::new("partition_index", INT32),
+        Field::new("error_code", INT16),
+    ])),
+);
 
 /// A committed offset in OffsetFetchResponse.
 const COMMITTED: Kind = Kind::Struct(&[

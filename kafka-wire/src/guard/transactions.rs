@@ -1,5 +1,6 @@
 //! The schemas of the responses to an idempotent or transactional producer, in the versions that this client sends.
 
+use super::groups::COMMIT_RESULTS;
 use super::schema::{Field, INT16, INT32, INT64, Kind, Schema};
 
 /// InitProducerIdResponse, v0 to v5.
@@ -60,13 +61,7 @@ pub static TXN_OFFSET_COMMIT: Schema = Schema {
             "topics",
             Kind::Array(&Kind::Struct(&[
                 Field::new("name", Kind::String),
-                Field::new(
-                    "partitions",
-                    Kind::Array(&Kind::Struct(&[
-                        Field::new("partition_index", INT32),
-                        Field::new("error_code", INT16),
-                    ])),
-                ),
+                COMMIT_RESULTS,
             ])),
         ),
     ],

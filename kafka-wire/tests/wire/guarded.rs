@@ -4,6 +4,7 @@
 use crate::allocations::allocated;
 use crate::random::Random;
 use crate::responses::CASES;
+use kafka_protocol::messages::ApiKey;
 use kafka_wire::guard;
 use proptest::prelude::*;
 
@@ -83,6 +84,17 @@ pub(crate) fn mutated(whole: &[u8], random: &mut Random) -> Vec<u8> {
         }
     }
     body
+}
+
+#[test]
+fn every_guarded_response_has_a_case() {
+    let apis = (0..=i16::MAX).filter_map(|key| ApiKey::try_from(key).ok());
+    for name in apis.filter_map(guard::response).map(guard::Schema::name) {
+        assert!(
+            CASES.iter().any(|case| case.schema.name() == name),
+            "{name}"
+        );
+    }
 }
 
 #[test]

@@ -9,3 +9,4 @@ mod java_fetch;
 mod random;
 mod responses;
 mod share;
+mod transactions;

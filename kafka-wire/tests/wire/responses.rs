@@ -21,7 +21,7 @@ pub(crate) fn encoded(message: &impl Encodable, version: i16) -> Vec<u8> {
     bytes
 }
 
-fn decoded<T: Decodable>(bytes: &[u8], version: i16) -> Option<usize> {
+pub(crate) fn decoded<T: Decodable>(bytes: &[u8], version: i16) -> Option<usize> {
     let mut bytes = bytes::Bytes::copy_from_slice(bytes);
     T::decode(&mut bytes, version).ok().map(|_| bytes.len())
 }
@@ -39,8 +39,14 @@ macro_rules! case {
         }
     };
 }
+pub(crate) use case;
 
-pub(crate) const CASES: [Case; 21] = [
+pub(crate) const CASES: [Case; 26] = [
+    crate::transactions::INIT_PRODUCER_ID,
+    crate::transactions::ADD_PARTITIONS_TO_TXN,
+    crate::transactions::ADD_OFFSETS_TO_TXN,
+    crate::transactions::TXN_OFFSET_COMMIT,
+    crate::transactions::END_TXN,
     crate::share::FETCH,
     crate::share::ACKNOWLEDGE,
     Case {
