@@ -1,6 +1,6 @@
 //! A step-by-step diagnosis of a consumer's connections and ACLs, as `consumer-app check` prints it.
 //!
-//! A check changes nothing on the cluster: it creates no topic, joins no group, reads no record and commits no offset.
+//! A check changes nothing on the cluster: it creates no topic, joins no group, reads or writes no record and commits no offset.
 //!
 //! ```no_run
 //! use consumer_app::{Consumer, check::Check};
@@ -38,6 +38,7 @@ use tokio::task::LocalSet;
 pub use self::report::{Finding, Report, Status, Step, Subject};
 use self::{
     probe::Prober,
+    topic::Access,
     trace::{TracedResolver, TracedTransport},
 };
 use crate::config::ConfigWarning;
@@ -47,7 +48,7 @@ use crate::{ConsumerBuilder, Error, Result};
 /// `schema.registry.url` is set.
 pub struct Check {
     builder: ConsumerBuilder,
-    topics: BTreeSet<String>,
+    topics: BTreeSet<(String, Access)>,
     has_transactions: bool,
     timeout: Duration,
     resolver: Option<Box<dyn Resolve>>,
@@ -67,13 +68,29 @@ impl Check {
 
     /// Adds topics that must exist, have leaders and be readable.
     #[must_use]
-    pub fn topics(mut self, topics: impl IntoIterator<Item = impl Into<String>>) -> Self {
-        self.topics.extend(topics.into_iter().map(Into::into));
+    pub fn topics(self, topics: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.with_topics(topics, Access::Read)
+    }
+
+    /// Adds topics that must exist, have leaders and be writable: those of a processor's outputs and dead letters. The check reads
+    /// their ACLs from the metadata, and writes nothing.
+    #[must_use]
+    pub fn output_topics(self, topics: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.with_topics(topics, Access::Write)
+    }
+
+    fn with_topics(
+        mut self,
+        topics: impl IntoIterator<Item = impl Into<String>>,
+        access: Access,
+    ) -> Self {
+        self.topics
+            .extend(topics.into_iter().map(|name| (name.into(), access)));
         self
     }
 
     /// Also checks the keys, the broker version and the transactional id's ACL that
-    /// [`exactly_once`](crate::processor::Processor::exactly_once) needs. The output topics' ACLs cannot be tested without writing.
+    /// [`exactly_once`](crate::processor::Processor::exactly_once) needs. Name its topics in [`output_topics`](Self::output_topics).
     #[must_use]
     pub const fn exactly_once(mut self) -> Self {
         self.has_transactions = true;

@@ -11,12 +11,13 @@ use kafka_wire::{Address, Peer};
 use tokio::sync::mpsc;
 
 use super::probe::{Prober, Reached};
+use super::topic::Access;
 use super::{Finding, Status, Step, Subject, group, topic, transactions};
 
 /// The limit on concurrent connections, which stays below the usual limits on file descriptors.
 const MAX_CONNECTIONS: usize = 200;
 
-pub(super) async fn check(prober: &Prober, topics: &BTreeSet<String>) -> Vec<Finding> {
+pub(super) async fn check(prober: &Prober, topics: &BTreeSet<(String, Access)>) -> Vec<Finding> {
     let (sender, mut receiver) = mpsc::unbounded_channel();
     let bootstrap = join_all(prober.config.bootstrap_servers().iter().map(|server| {
         let sender = sender.clone();
@@ -67,7 +68,7 @@ pub(super) async fn check(prober: &Prober, topics: &BTreeSet<String>) -> Vec<Fin
 async fn check_discovered(
     prober: &Prober,
     bootstrap: &Reached,
-    topics: &BTreeSet<String>,
+    topics: &BTreeSet<(String, Access)>,
 ) -> Vec<Finding> {
     let group = prober.config.group_id();
     let mut brokers: Vec<_> = bootstrap.metadata.brokers.iter().collect();

@@ -124,7 +124,7 @@ pub enum Step {
     Sasl,
     /// The broker returns the cluster's metadata.
     Metadata,
-    /// The topic, group or registry is available, and the ACLs allow reading it.
+    /// The topic, group or registry is available, and the ACLs allow reading it, or writing to an output topic.
     Access,
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
-use kafka_protocol::messages::{MetadataRequest, TopicName};
+use kafka_protocol::messages::{ApiKey, MetadataRequest, TopicName};
 use kafka_wire::ErrorCode;
 use kafka_wire::control::ControlClient;
 
@@ -14,23 +14,55 @@ use super::{Finding, Status, Step, Subject};
 const AUTO_CREATION_FLAG_SINCE: i16 = 4;
 const OPERATIONS_SINCE: i16 = 8;
 
-/// Bits of `topic_authorized_operations`, by `AclOperation` code.
-const READ: i32 = 1 << 3;
+/// The bit of `topic_authorized_operations` for DESCRIBE. Each bit's position is an `AclOperation` code.
 const DESCRIBE: i32 = 1 << 8;
 
-const GRANT: &str = "grant this principal the READ ACL on the topic";
+/// The operation that a topic must allow.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Access {
+    Read,
+    Write,
+}
+
+impl Access {
+    const fn bit(self) -> i32 {
+        match self {
+            Self::Read => 1 << 3,
+            Self::Write => 1 << 4,
+        }
+    }
+
+    const fn acl(self) -> &'static str {
+        match self {
+            Self::Read => "READ",
+            Self::Write => "WRITE",
+        }
+    }
+
+    const fn api(self) -> ApiKey {
+        match self {
+            Self::Read => ApiKey::Fetch,
+            Self::Write => ApiKey::Produce,
+        }
+    }
+
+    fn grant(self) -> String {
+        format!("grant this principal the {} ACL on the topic", self.acl())
+    }
+}
 
 pub(super) async fn check(
     prober: &Prober,
     client: &ControlClient,
-    topics: &BTreeSet<String>,
+    topics: &BTreeSet<(String, Access)>,
 ) -> Vec<Finding> {
     if topics.is_empty() {
         return Vec::new();
     }
     let version = client.version::<MetadataRequest>().unwrap_or(0);
-    let response = prober.call(client, &request(version, topics)).await;
-    let finding = |name: &String| {
+    let names = topics.iter().map(|(name, _)| name).collect();
+    let response = prober.call(client, &request(version, names)).await;
+    let finding = |(name, access): &(String, Access)| {
         let is_named = |topic: &&MetadataResponseTopic| {
             topic
                 .name
@@ -41,10 +73,13 @@ pub(super) async fn check(
             .as_ref()
             .map(|response| response.topics.iter().find(is_named))
         {
-            Ok(Some(topic)) => assess(topic),
+            Ok(Some(topic)) => assess(topic, *access),
             Ok(None) => (
                 Status::Failed,
-                format!("the broker does not list the topic; check its name, or {GRANT}"),
+                format!(
+                    "the broker does not list the topic; check its name, or {}",
+                    access.grant()
+                ),
             ),
             Err(detail) => (Status::Failed, detail.clone()),
         };
@@ -53,7 +88,7 @@ pub(super) async fn check(
     topics.iter().map(finding).collect()
 }
 
-fn request(version: i16, topics: &BTreeSet<String>) -> MetadataRequest {
+fn request(version: i16, topics: BTreeSet<&String>) -> MetadataRequest {
     if version < AUTO_CREATION_FLAG_SINCE {
         // Naming a topic could create it, so request all of them.
         return MetadataRequest::default().with_topics((version == 0).then(Vec::new));
@@ -62,16 +97,17 @@ fn request(version: i16, topics: &BTreeSet<String>) -> MetadataRequest {
         MetadataRequestTopic::default().with_name(Some(TopicName(name.clone().into())))
     };
     MetadataRequest::default()
-        .with_topics(Some(topics.iter().map(named).collect()))
+        .with_topics(Some(topics.into_iter().map(named).collect()))
         .with_allow_auto_topic_creation(false)
         .with_include_topic_authorized_operations(version >= OPERATIONS_SINCE)
 }
 
-fn assess(topic: &MetadataResponseTopic) -> (Status, String) {
+fn assess(topic: &MetadataResponseTopic, access: Access) -> (Status, String) {
+    let (acl, api, grant) = (access.acl(), access.api(), access.grant());
     let code = ErrorCode(topic.error_code);
     if code != ErrorCode::NONE {
         let remedy = match code {
-            ErrorCode::TOPIC_AUTHORIZATION_FAILED => GRANT,
+            ErrorCode::TOPIC_AUTHORIZATION_FAILED => grant.as_str(),
             ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {
                 "the topic does not exist: check its name, or create it"
             }
@@ -82,12 +118,12 @@ fn assess(topic: &MetadataResponseTopic) -> (Status, String) {
         };
         return (Status::Failed, format!("{code}; {remedy}"));
     }
-    let operations = topic.topic_authorized_operations & (READ | DESCRIBE);
+    let operations = topic.topic_authorized_operations & (access.bit() | DESCRIBE);
     if operations == DESCRIBE {
         let code = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
         return (
             Status::Failed,
-            format!("DESCRIBE is allowed, but Fetch would fail with {code}; {GRANT}"),
+            format!("DESCRIBE is allowed, but {api:?} would fail with {code}; {grant}"),
         );
     }
     let partitions = topic.partitions.len();
@@ -108,13 +144,13 @@ fn assess(topic: &MetadataResponseTopic) -> (Status, String) {
         (
             Status::Warning,
             format!(
-                "READ is not verified, because the broker does not report ACLs (KIP-430); partitions: {partitions}"
+                "{acl} is not verified, because the broker does not report ACLs (KIP-430); partitions: {partitions}"
             ),
         )
     } else {
         (
             Status::Passed,
-            format!("READ allowed, partitions: {partitions}"),
+            format!("{acl} allowed, partitions: {partitions}"),
         )
     }
 }

@@ -32,6 +32,24 @@ fn a_healthy_cluster_passes_and_the_group_comes_from_the_settings() {
 }
 
 #[test]
+fn output_topics_must_exist_and_be_writable() {
+    let broker = Broker::with_topic("invoices", 2);
+    let options = ["--output-topic", "invoices", "--output-topic", "dead"];
+    let ended = check(&broker.address, &options);
+    assert_eq!(ended.code, Some(1));
+    let text = ended.text();
+    assert!(
+        text.contains("topic invoices\n  access    ok       WRITE allowed"),
+        "{text}"
+    );
+    assert!(
+        ended.stderr.contains("topic dead: access failed"),
+        "{}",
+        ended.stderr
+    );
+}
+
+#[test]
 fn a_closed_port_fails_with_the_setting_to_correct() {
     // Bound but not listening, so connections are refused and no other test can take the port.
     let socket = TcpSocket::new_v4().unwrap();

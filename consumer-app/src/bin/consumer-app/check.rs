@@ -18,6 +18,9 @@ pub(super) struct Arguments {
     /// A topic that must be readable; may be repeated.
     #[arg(short, long, value_parser = NonEmptyStringValueParser::new())]
     topic: Vec<String>,
+    /// A topic that must be writable, for a processor's outputs or dead letters; may be repeated. Nothing is written.
+    #[arg(long, value_name = "TOPIC", value_parser = NonEmptyStringValueParser::new())]
+    output_topic: Vec<String>,
     /// A consumer group that must be accessible; it is not joined. Defaults to group.id.
     #[arg(short, long, value_parser = NonEmptyStringValueParser::new())]
     group: Option<String>,
@@ -53,7 +56,7 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<()> {
     let timeout = Duration::from_millis(arguments.timeout_ms.into());
     let report = match arguments.connection.builder(&command) {
         Ok(builder) => {
-            let check = Check::new(builder);
+            let check = Check::new(builder).output_topics(arguments.output_topic);
             let check = if arguments.exactly_once {
                 check.exactly_once()
             } else {

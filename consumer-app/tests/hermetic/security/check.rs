@@ -443,6 +443,16 @@ fn an_offline_partition_fails_and_inconclusive_results_are_warnings() {
 
 /// A Metadata v8 response of another cluster, in which `t` may only be described.
 fn metadata(brokers: &[(&'static str, i32)]) -> Fault {
+    metadata_allowing(brokers, &[DESCRIBE])
+}
+
+/// Kafka's `AclOperation` codes.
+const READ: u8 = 3;
+const WRITE: u8 = 4;
+const DESCRIBE: u8 = 8;
+
+fn metadata_allowing(brokers: &[(&'static str, i32)], operations: &[u8]) -> Fault {
+    let operations = operations.iter().map(|code| 1 << code).sum();
     let brokers = brokers.iter().zip(1..).map(|(&(host, port), id)| {
         MetadataResponseBroker::default()
             .with_node_id(id.into())
@@ -453,10 +463,54 @@ fn metadata(brokers: &[(&'static str, i32)]) -> Fault {
     let response = MetadataResponse::default()
         .with_cluster_id(Some("\x1b]0;other\x07".into()))
         .with_brokers(brokers.collect())
-        .with_topics(vec![topic.with_topic_authorized_operations(1 << 8)]);
+        .with_topics(vec![topic.with_topic_authorized_operations(operations)]);
     let mut body = Vec::new();
     response.encode(&mut body, 8).unwrap();
     Fault::answer_body(body).on(ApiKey::Metadata)
+}
+
+#[test]
+fn an_input_topic_needs_read_and_an_output_topic_needs_write() {
+    use Status::{Failed, Passed, Warning};
+    let cases: [(&[u8], _); 4] = [
+        (
+            &[DESCRIBE, READ],
+            [(Passed, "READ allowed"), (Failed, "the WRITE ACL")],
+        ),
+        (
+            &[DESCRIBE, WRITE],
+            [(Failed, "the READ ACL"), (Passed, "WRITE allowed")],
+        ),
+        (
+            &[DESCRIBE],
+            [(Failed, "Fetch would fail"), (Failed, "Produce would fail")],
+        ),
+        (
+            &[],
+            [
+                (Warning, "READ is not verified"),
+                (Warning, "WRITE is not verified"),
+            ],
+        ),
+    ];
+    for (operations, expected) in cases {
+        run(async {
+            let broker = older_broker(1, ApiKey::Metadata, 0..=8);
+            broker.inject(metadata_allowing(&[("node-1", 9092)], operations));
+            let mut findings = report(check(builder(&broker)).output_topics(["t"]))
+                .await
+                .findings;
+            findings.retain(|finding| finding.subject.to_string() == "topic t");
+            assert_eq!(findings.len(), 2);
+            for (finding, (status, part)) in findings.iter().zip(expected) {
+                assert!(
+                    finding.status == status && finding.detail.contains(part),
+                    "{finding}"
+                );
+            }
+            assert!(broker.requests_of(ApiKey::Produce).is_empty());
+        });
+    }
 }
 
 #[test]
