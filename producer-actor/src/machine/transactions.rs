@@ -58,7 +58,8 @@ impl Step {
 struct Active {
     call: CallId,
     member: Member,
-    offsets: Arc<BTreeMap<TopicPartition, InputOffset>>,
+    /// The offsets that the group coordinator has yet to accept, with one entry per request. The last is sent next.
+    offsets: Vec<Arc<BTreeMap<TopicPartition, InputOffset>>>,
     partitions: Vec<TopicPartition>,
     /// No later than the start of the coordinator's timeout.
     started: Instant,
@@ -228,9 +229,12 @@ impl Transactions {
             Step::AddOffsets => Request::AddOffsets(producer, Arc::clone(&active.member.group_id)),
             // A broker verifies one request of a transaction at a time, and fails the other with a retriable error.
             Step::CommitOffsets if !active.is_flushed => return false,
-            Step::CommitOffsets => {
-                Request::CommitOffsets(session, active.member.clone(), Arc::clone(&active.offsets))
-            }
+            Step::CommitOffsets => match active.offsets.last() {
+                Some(next) => {
+                    Request::CommitOffsets(session, active.member.clone(), Arc::clone(next))
+                }
+                None => return self.enter(Step::Flush),
+            },
             // The broker would commit without the missing records.
             Step::Flush => return active.is_flushed && self.enter(Step::Commit),
             Step::Commit => Request::End {
@@ -295,7 +299,7 @@ impl Transactions {
                 self.active = Some(Active {
                     call,
                     member,
-                    offsets: Arc::new(offsets),
+                    offsets: Vec::from_iter((!offsets.is_empty()).then(|| Arc::new(offsets))),
                     partitions: Vec::new(),
                     started: now,
                     is_flushed: false,

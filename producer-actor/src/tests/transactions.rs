@@ -353,12 +353,10 @@ fn t08_one_rejected_offset_aborts_the_records() {
 fn t08_a_former_member_or_an_omitted_partition_aborts_the_records() {
     in_both_versions(async |test| {
         // The body has a throttle time, and no topics or tags.
-        test.broker.inject(
-            Fault::answer_body(vec![0, 0, 0, 0, 1, 0])
-                .on(ApiKey::TxnOffsetCommit)
-                .times(1),
-        );
+        test.broker
+            .inject(Fault::answer_body(vec![0, 0, 0, 0, 1, 0]).on(ApiKey::TxnOffsetCommit));
         assert_transient(test.copy(0).await);
+        test.broker.clear_faults();
         assert!(test.broker.expel_member("group", &test.member.member_id));
         let result = test.copy(0).await;
         assert!(
@@ -367,6 +365,32 @@ fn t08_a_former_member_or_an_omitted_partition_aborts_the_records() {
         );
         test.assert_copied(&[]).await;
     });
+}
+
+#[test]
+fn t08_offsets_that_need_several_requests_commit_together_or_not_at_all() {
+    for level in [V1, V2] {
+        run(async {
+            let test = Fixture::new(level, TestBroker::builder().max_commit_bytes(6000)).await;
+            let large = || {
+                let mut transaction = test.transaction(numbered([0]), 1);
+                (transaction.offsets.values_mut())
+                    .for_each(|input| input.metadata = "x".repeat(4000));
+                transaction
+            };
+            // The first half is accepted, and the second is not.
+            let fault = Fault::error(ResponseError::UnknownServerError).on(ApiKey::TxnOffsetCommit);
+            let fault = fault.after_applying();
+            test.broker.inject(fault.partition("in", 1));
+            assert_transient(test.producer.transact(large()).await);
+            test.assert_copied(&[]).await;
+            test.broker.clear_faults();
+            test.broker.clear_requests();
+            test.producer.transact(large()).await.unwrap();
+            test.assert_copied(&[0]).await;
+            assert_eq!(test.versions(ApiKey::TxnOffsetCommit).len(), 3);
+        });
+    }
 }
 
 #[test]

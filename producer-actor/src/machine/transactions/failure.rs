@@ -56,6 +56,14 @@ const fn is_membership(code: ErrorCode) -> bool {
     )
 }
 
+/// Whether TxnOffsetCommit may have exceeded `max.message.bytes` of `__consumer_offsets`. Kafka 4.4 has no code for that.
+pub(super) const fn may_be_too_large(code: ErrorCode) -> bool {
+    matches!(
+        code,
+        ErrorCode::INVALID_COMMIT_OFFSET_SIZE | ErrorCode::UNKNOWN_SERVER_ERROR
+    )
+}
+
 const fn transient(api: ApiKey, code: ErrorCode) -> TransactionError {
     TransactionError::Aborted(AbortCause::Transient(TransientCause::Rejected {
         api,

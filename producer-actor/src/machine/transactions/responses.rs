@@ -1,12 +1,14 @@
 //! How a transaction reacts to the coordinators' responses, including the decision whether the producer has been replaced.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Instant;
 
 use kafka_protocol::messages::ApiKey;
-use kafka_types::ErrorCode;
+use kafka_types::{ErrorCode, TopicPartition};
 use kafka_wire::WireError;
 
-use super::failure::{Failure, is_fenced};
+use super::failure::{Failure, is_fenced, may_be_too_large};
 use super::{Active, Call, Request, Response, Step, Transactions};
 use crate::machine::writer::Writer;
 use crate::machine::{CONCURRENT_BACKOFF, Effect, Protocol, Session};
@@ -41,6 +43,9 @@ impl Transactions {
             // EndTxn would commit the records even if an offset was rejected, so every partition's code counts.
             Ok(Response::Partitions(codes)) => {
                 let rejected = call.request.rejected(&codes);
+                if self.split_offsets(&call.request, &rejected) {
+                    return;
+                }
                 for (partition, code) in &rejected {
                     if *code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION {
                         writer.cluster.topics.remove(partition.topic());
@@ -76,6 +81,29 @@ impl Transactions {
                 _ => self.fail(writer, error),
             },
         }
+    }
+
+    /// Halves a TxnOffsetCommit request that may be too large as a whole, and returns whether it did. The rejection has left the
+    /// transaction open, and the halves still commit together.
+    fn split_offsets(
+        &mut self,
+        request: &Request,
+        rejected: &BTreeMap<TopicPartition, ErrorCode>,
+    ) -> bool {
+        let (Request::CommitOffsets(_, _, sent), Some(active)) = (request, &mut self.active) else {
+            return false;
+        };
+        let is_too_large = sent.len() > 1
+            && rejected.len() == sent.len()
+            && rejected.values().copied().all(may_be_too_large);
+        let Some(middle) = sent.keys().nth(sent.len() / 2).filter(|_| is_too_large) else {
+            return false;
+        };
+        let mut first = BTreeMap::clone(sent);
+        let second = first.split_off(middle);
+        active.offsets.pop();
+        active.offsets.extend([second, first].map(Arc::new));
+        true
     }
 
     fn record_evidence(&mut self, call: &Call, response: &Result<Response, WireError>) {
@@ -134,7 +162,8 @@ impl Transactions {
                 self.enter(Step::CommitOffsets);
             }
             Step::CommitOffsets => {
-                self.enter(Step::Flush);
+                active.offsets.pop();
+                self.enter(Step::CommitOffsets);
             }
             Step::Idle | Step::Route | Step::Flush | Step::Init => {}
         }
