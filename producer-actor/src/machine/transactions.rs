@@ -19,6 +19,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use kafka_protocol::messages::ApiKey;
 use kafka_types::{ErrorCode, Peer, TopicPartition};
 
 pub(crate) use self::requests::{Call, Request, Response};
@@ -82,6 +83,8 @@ struct Evidence {
     may_have_committed: bool,
     /// An EndTxn may have committed or aborted.
     may_have_ended: bool,
+    /// This request met CONCURRENT_TRANSACTIONS.
+    blocked: Option<ApiKey>,
     has_probed: bool,
     /// The probed epoch may be a successor's. The coordinator would then give both instances the same next epoch, taking one
     /// request for a retry of the other, so the epoch is bumped twice.
@@ -163,12 +166,27 @@ impl Transactions {
                 .deadline(writer)
                 .is_some_and(|deadline| deadline <= now)
             {
-                let cause = AbortCause::Transient(TransientCause::TimedOut(self.config.timeout));
+                let cause = AbortCause::Transient(self.timeout_cause());
                 self.fail(writer, TransactionError::Aborted(cause));
             }
             if !self.take_step(now, writer) {
                 return;
             }
+        }
+    }
+
+    /// A transaction that only waited for its predecessor's markers is not too large, as a caller may conclude from a timeout.
+    fn timeout_cause(&self) -> TransientCause {
+        match self.active.as_ref().map(|active| &active.evidence) {
+            Some(&Evidence {
+                blocked: Some(api),
+                opened: false,
+                ..
+            }) => TransientCause::Rejected {
+                api,
+                code: ErrorCode::CONCURRENT_TRANSACTIONS,
+            },
+            _ => TransientCause::TimedOut(self.config.timeout),
         }
     }
 
@@ -178,6 +196,9 @@ impl Transactions {
         };
         active.evidence.opened |= std::mem::take(&mut writer.acknowledged);
         active.evidence.lost_response |= std::mem::take(&mut writer.lost_response);
+        if std::mem::take(&mut writer.met_concurrent) {
+            active.evidence.blocked = Some(ApiKey::Produce);
+        }
         match writer.results.pop() {
             Some((_, Ok(()))) => active.is_flushed = true,
             Some((_, Err(failure))) => {

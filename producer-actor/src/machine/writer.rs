@@ -43,6 +43,8 @@ pub(crate) struct Writer {
     pub(super) lost_response: bool,
     /// Whether a batch of a pending call was acknowledged, until the owner resets it.
     pub(super) acknowledged: bool,
+    /// Whether a batch met CONCURRENT_TRANSACTIONS, until the owner resets it.
+    pub(super) met_concurrent: bool,
     calls: BTreeMap<CallId, Pending>,
     queues: BTreeMap<Route, Queue>,
     sequences: Sequences,
@@ -65,6 +67,7 @@ impl Writer {
             results: Vec::new(),
             lost_response: false,
             acknowledged: false,
+            met_concurrent: false,
             calls: BTreeMap::new(),
             queues: BTreeMap::new(),
             encoder: Encoder::default(),

@@ -240,7 +240,12 @@ impl Transactions {
             WireError::Rejected {
                 code: ErrorCode::CONCURRENT_TRANSACTIONS,
                 ..
-            } => CONCURRENT_BACKOFF,
+            } => {
+                if let Some(active) = &mut self.active {
+                    active.evidence.blocked = Some(call.request.api());
+                }
+                CONCURRENT_BACKOFF
+            }
             _ => {
                 self.forget_coordinator(call);
                 if self.failures == 0 {

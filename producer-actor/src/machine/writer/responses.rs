@@ -246,6 +246,7 @@ impl Writer {
                 self.requeue(route, batch);
             }
             (Some(ErrorCode::CONCURRENT_TRANSACTIONS), _) if is_transactional => {
+                self.met_concurrent = true;
                 let random = self.jitter.next();
                 let queue = self.queue(route);
                 queue.state =
