@@ -148,6 +148,11 @@ fn idempotence_is_used_where_the_cluster_permits_it() {
             ApiKey::InitProducerId,
             ResponseError::ClusterAuthorizationFailed,
         ),
+        (
+            TestBroker::builder(),
+            Some(Fault::error(ResponseError::UnknownServerError).on(ApiKey::InitProducerId)),
+            -1,
+        ),
         rejected(ApiKey::Produce, ResponseError::ClusterAuthorizationFailed),
         rejected(ApiKey::Produce, ResponseError::UnsupportedForMessageFormat),
     ];

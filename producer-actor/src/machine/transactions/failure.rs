@@ -40,6 +40,7 @@ const fn is_recoverable(code: ErrorCode) -> bool {
                 | ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER
                 | ErrorCode::TRANSACTION_COORDINATOR_FENCED
                 | ErrorCode::OPERATION_NOT_ATTEMPTED
+                | ErrorCode::BROKER_NOT_AVAILABLE
                 | ErrorCode::UNKNOWN_SERVER_ERROR
         )
 }
@@ -123,8 +124,8 @@ impl Failure {
                 TransactionError::Fatal(FatalError::Fenced)
             }
             _ if is_recoverable(code) && outside_transaction => return Self::Retry(source),
-            // This code shows nothing about the transaction's state, and the abort must reach a result.
-            (ErrorCode::UNKNOWN_SERVER_ERROR, _)
+            // These codes show nothing about the transaction's state, and the abort must reach a result.
+            (ErrorCode::UNKNOWN_SERVER_ERROR | ErrorCode::BROKER_NOT_AVAILABLE, _)
                 if matches!(call.request, Request::End { commit: false, .. }) =>
             {
                 return Self::Retry(source);

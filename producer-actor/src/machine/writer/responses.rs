@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use kafka_types::{ErrorCode, NodeId};
 use kafka_wire::WireError;
@@ -14,6 +14,14 @@ use crate::machine::batch::Batch;
 use crate::machine::queue::{Route, Run, State};
 use crate::machine::sequences::Mode;
 use crate::machine::{CONCURRENT_BACKOFF, Effect, Metadata, Produced, ProducerId};
+
+/// For how long a partition must be missing before a batch that it may contain goes to another one. A broker with stale metadata
+/// also omits a new partition, and the records would then be written twice.
+const STALE_METADATA: Duration = Duration::from_secs(5);
+
+/// How often InitProducerId may fail without a stated cause before the producer writes without idempotence. Some
+/// Kafka-compatible services never succeed.
+const PRODUCER_ID_RETRIES: u32 = 10;
 
 impl Writer {
     pub(crate) fn metadata_received(
@@ -133,9 +141,15 @@ impl Writer {
         let waiting = self.routes_where(|route, queue| {
             queue.state == State::Ready && self.lacks_producer_id(route)
         });
+        let is_transient = |code: ErrorCode| match code {
+            ErrorCode::UNKNOWN_SERVER_ERROR | ErrorCode::BROKER_NOT_AVAILABLE => {
+                (waiting.iter()).all(|route| self.queues[route].failures < PRODUCER_ID_RETRIES)
+            }
+            _ => code.is_retriable(),
+        };
         match response {
             Ok(Ok(producer)) => self.sequences.mode = Mode::Idempotent(Some(producer)),
-            Ok(Err(code)) if code.is_retriable() => {
+            Ok(Err(code)) if is_transient(code) => {
                 for route in waiting {
                     let error =
                         ProduceError::from_code(&route.topic, code, Some("InitProducerId failed"));
