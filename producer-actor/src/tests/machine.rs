@@ -50,16 +50,12 @@ impl Harness {
                 return Vec::new();
             }
             for effect in effects {
-                let writer = self.machine.writer();
                 match effect {
-                    Effect::RequestMetadata(..) => {
-                        let brokers = BTreeMap::from([(NODE, Address::new("node-1", 9092))]);
-                        let topics = BTreeMap::from([("out".into(), Ok(vec![Some(NODE); 12]))]);
-                        writer.metadata_received(self.now, Ok(Metadata { brokers, topics }));
-                    }
-                    Effect::RequestProducerId(_) => {
-                        writer.producer_id_received(self.now, Ok(self.producer_id))
-                    }
+                    Effect::RequestMetadata(..) => self.describe(12),
+                    Effect::RequestProducerId(_) => self
+                        .machine
+                        .writer()
+                        .producer_id_received(self.now, Ok(self.producer_id)),
                     Effect::Produce(_, _, batches) => return batches.partitions,
                     Effect::CompleteSend(CallId(call), result) => self.results.push((call, result)),
                     Effect::IdempotenceUnavailable(_) => self.warnings += 1,
@@ -67,6 +63,16 @@ impl Harness {
                 }
             }
         }
+    }
+
+    /// Responds to a Metadata request.
+    fn describe(&mut self, partitions: usize) {
+        let brokers = BTreeMap::from([(NODE, Address::new("node-1", 9092))]);
+        let topics = BTreeMap::from([("out".into(), Ok(vec![Some(NODE); partitions]))]);
+        let metadata = Metadata { brokers, topics };
+        self.machine
+            .writer()
+            .metadata_received(self.now, Ok(metadata));
     }
 
     fn respond(&mut self, request: &[(TopicPartition, Bytes)], code: ErrorCode) {
@@ -107,6 +113,27 @@ fn t05_a_retry_has_the_same_bytes_despite_later_and_cancelled_sends() {
     test.respond(&first, ErrorCode::NONE);
     assert_eq!(header(&test.produce()).base_sequence(), 3);
     assert!(matches!(test.results[..], [(1, Ok(()))]));
+}
+
+#[test]
+fn t05_a_batch_that_may_be_written_stays_in_a_partition_that_stale_metadata_omits() {
+    let mut test = Harness::new();
+    test.send(
+        0,
+        vec![Message::new("out".into(), 11, None, None, Vec::new())],
+    );
+    let first = test.produce();
+    test.respond(&first, ErrorCode::NOT_LEADER_OR_FOLLOWER);
+    for _ in 0..2 {
+        test.now += 2 * SECOND;
+        let effects = test.machine.advance(test.now, 0);
+        assert!(
+            matches!(effects.last(), Some(Effect::RequestMetadata(..))),
+            "{effects:?}"
+        );
+        test.describe(4);
+    }
+    assert_eq!(test.produce(), first);
 }
 
 #[test]

@@ -8,8 +8,8 @@ use super::share_group::worker;
 use super::*;
 use crate::support::run;
 
-type Mode = fn(Processor) -> Processor;
-const MODES: [Mode; 3] = [
+pub(super) type Mode = fn(Processor) -> Processor;
+pub(super) const MODES: [Mode; 3] = [
     |plain| plain,
     Processor::exactly_once,
     Processor::exactly_once_in_order,
@@ -91,6 +91,38 @@ fn t05_lost_responses_duplicate_neither_outputs_nor_dead_letters() {
                 );
                 complete(&broker, 1, 50).await;
                 assert_eq!(broker.records("dead").unwrap().len(), 1);
+            });
+        }
+    }
+}
+
+#[test]
+fn a_batch_in_flight_follows_a_topic_that_is_recreated_with_fewer_partitions() {
+    for (mode, version) in [(MODES[0], 2), (MODES[1], 1), (MODES[1], 2)] {
+        for topic in ["out", "dead"] {
+            println!("version {version}, {topic}");
+            run(async {
+                let broker = cluster(TestBroker::builder().transaction_version(version), 3, 0);
+                broker.add_partitions("dead", 3).unwrap();
+                let lost = broker.inject(Fault::close().on(ApiKey::Produce).after_applying());
+                // The wait for a missing topic would end before this timeout.
+                let builder = member(&broker).set("transaction.timeout.ms", "120000");
+                let processor = mode(builder.processor(["t"])).max_attempts(1);
+                let service =
+                    start_with(processor.dead_letter_topic("dead"), move |_| async move {
+                        fail_if(topic == "dead").await?;
+                        // Java's partitioner puts this key into partition 1 of 3.
+                        Ok(vec![Output::to("out").key("a")])
+                    });
+                append(&broker, 2, [0], 1);
+                until(|| broker.fault_hits(lost) > 0).await;
+                broker.clear_faults();
+                broker.delete_topic(topic).unwrap();
+                broker.create_topic(topic, 1).unwrap();
+                until(|| committed(&broker, 2) == 1).await;
+                service.stop().await;
+                sleep(SECOND).await;
+                assert_eq!(broker.records(topic).unwrap().len(), 1);
             });
         }
     }

@@ -82,6 +82,8 @@ pub(super) fn of_output(id: &Arc<str>, failure: SendFailure) -> TransactionError
             TransactionError::Aborted(AbortCause::Message(failure))
         }
         Some(code) if is_recoverable(code) => transient(ApiKey::Produce, code),
+        // The topic has lost the record's partition.
+        Some(code @ ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => transient(ApiKey::Produce, code),
         Some(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED) => {
             unauthorized(Resource::TransactionalId(Arc::clone(id)))
         }

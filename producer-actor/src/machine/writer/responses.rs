@@ -43,7 +43,7 @@ impl Writer {
                     let random = self.jitter.next();
                     self.cluster
                         .set_leaders(now, &topic, leaders, self.config.batch_size, random);
-                    self.reroute(&topic);
+                    self.reroute(now, &topic);
                 }
                 Err(code) => {
                     self.cluster.topics.remove(&topic);
@@ -88,21 +88,33 @@ impl Writer {
     }
 
     /// Places the records of a topic that have no partition yet, or whose partition does not exist.
-    fn reroute(&mut self, topic: &Arc<str>) {
-        // An open transaction must write only to the partitions that it has announced.
-        if matches!(self.sequences.mode, Mode::Transactional(Some(_))) {
-            return;
-        }
+    fn reroute(&mut self, now: Instant, topic: &Arc<str>) {
         let is_stray =
             |writer: &Self, route: &Route| route.topic == *topic && writer.is_missing(route);
-        for route in self
-            .routes_where(|route, queue| queue.state != State::InFlight && is_stray(self, route))
-        {
-            if let Some(batch) = self
-                .queue(&route)
+        let strays = self
+            .routes_where(|route, queue| queue.state != State::InFlight && is_stray(self, route));
+        // An open transaction must write only to the partitions that it has announced, so the next one places the records.
+        if matches!(self.sequences.mode, Mode::Transactional(Some(_))) {
+            let error = ProduceError::Rejected {
+                topic: Arc::clone(topic),
+                code: ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+                reason: None,
+            };
+            return strays
+                .iter()
+                .for_each(|route| self.fail_queue(route, &error));
+        }
+        let patience = STALE_METADATA.min(self.config.delivery_timeout / 2);
+        for route in strays {
+            let queue = self.queue(&route);
+            let is_gone = (queue.missing_since).is_some_and(|since| now - since >= patience);
+            if let Some(batch) = queue
                 .batch
-                .take_if(|batch| !batch.may_be_written)
+                .take_if(|batch| is_gone || !batch.may_be_written)
             {
+                if let Some(sequence) = batch.sequence.filter(|_| batch.may_be_written) {
+                    self.sequences.bump_epoch(&route, sequence);
+                }
                 self.requeue(&route, batch);
             }
             for run in std::mem::take(&mut self.queue(&route).waiting) {
