@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actor_kit::Backoff;
+use metadata_actor::messages::LeaderUnknown;
 use producer_actor::{
     AbortCause, InputOffset, Member, Producer, SendFailure, Transaction, TransactionError,
     TransientCause,
@@ -32,6 +33,10 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(6 * 3600);
 
 /// For how long transactions omit a partition whose topic the coordinator does not know, so that the others can commit.
 const UNKNOWN_TOPIC_BACKOFF: Duration = Duration::from_secs(5);
+
+/// TxnOffsetCommit has no topic ids, and a full buffer sends no Fetch. While transactions commit, the metadata is therefore refreshed
+/// this often, so that the position in a recreated topic soon replaces any offset of the deleted one.
+const TOPIC_ID_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 const BACKOFF: Backoff = Backoff {
     base: Duration::from_millis(20),
@@ -62,6 +67,7 @@ struct Restrictions {
     /// The most bytes of a transaction, after one has taken longer than this timeout.
     cap: Option<(u64, Duration)>,
     omitted_until: BTreeMap<TopicPartition, Instant>,
+    next_topic_id_check: Option<Instant>,
 }
 
 impl Restrictions {
@@ -181,6 +187,10 @@ async fn round(
     let mut parts = select(shared, restrictions, is_refresh);
     if parts.is_empty() {
         return Ok(Round::Complete);
+    }
+    if restrictions.next_topic_id_check <= Some(Instant::now()) {
+        restrictions.next_topic_id_check = Some(Instant::now() + TOPIC_ID_CHECK_INTERVAL);
+        shared.consumer.ports.metadata.do_send(LeaderUnknown);
     }
     let records = parts.iter().flat_map(|part| &part.selection.records);
     let mut messages = Vec::with_capacity(records.clone().map(|record| record.outputs.len()).sum());
