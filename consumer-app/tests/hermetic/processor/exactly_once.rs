@@ -1,5 +1,8 @@
 //! Transactions under faults. `docs/decisions/transactions.md` defines the hazards T01 to T20.
 
+mod field_reports;
+mod recovery;
+
 use consumer_app::OffsetReset;
 use consumer_app::processor::Order;
 use test_broker::{ApiKey, Fault, RequestSummary, ResponseError};
@@ -177,6 +180,10 @@ fn t11_results_of_an_earlier_assignment_are_never_committed() {
             sleep(SECOND * 200).await;
             assert_eq!(broker.group("g").unwrap().members.len(), 2);
             complete(&broker, 2, 100).await;
+            // The results for the partition that did not return have been dropped too.
+            let metrics = zombie.handle.metrics();
+            let uncommitted = metrics.transactions.unwrap().uncommitted;
+            assert_eq!((uncommitted, metrics.held_bytes), (0, 0));
         });
     }
 }
@@ -270,34 +277,6 @@ fn t09_unreadable_metadata_of_ours_is_an_error_and_another_clients_is_not() {
             }
         });
     }
-}
-
-#[test]
-fn t10_rejected_metadata_is_shortened_by_withholding_outputs() {
-    run(async {
-        let broker = versioned(2, 1, 400);
-        let late = Instant::now() + SECOND * 30;
-        let service = start(
-            pipeline(member(&broker)).concurrency(KEYS as usize),
-            move |record| async move {
-                tokio::time::sleep_until(if record.offset() == 0 {
-                    late
-                } else {
-                    Instant::now()
-                })
-                .await;
-                Ok(())
-            },
-        );
-        broker.inject(
-            Fault::error(ResponseError::OffsetMetadataTooLarge)
-                .on(ApiKey::TxnOffsetCommit)
-                .times(1),
-        );
-        sleep(SECOND * 20).await;
-        assert!(service.handle.metrics().transactions.unwrap().aborts > 0);
-        complete(&broker, 1, 400).await;
-    });
 }
 
 #[test]

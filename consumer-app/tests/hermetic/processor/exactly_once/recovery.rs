@@ -1,0 +1,257 @@
+//! Unknown outcomes, lost memberships, rejected metadata and recreated input topics.
+
+use std::collections::BTreeSet;
+
+use tokio::time::sleep_until;
+
+use super::*;
+
+fn aborts(service: &Service) -> u64 {
+    service.handle.metrics().transactions.unwrap().aborts
+}
+
+#[test]
+fn t03_the_records_of_an_aborted_transaction_commit_without_another_call() {
+    for version in VERSIONS {
+        run(async {
+            let broker = versioned(version, 2, 20);
+            let fault = Fault::error(ResponseError::IllegalGeneration).on(ApiKey::TxnOffsetCommit);
+            broker.inject(fault.times(3));
+            let service = start(pipeline(member(&broker)), succeed);
+            complete(&broker, 2, 20).await;
+            // The inspector's page reads these names.
+            let snapshot = service
+                .handle
+                .consumer()
+                .await
+                .unwrap()
+                .snapshot()
+                .await
+                .unwrap();
+            let json = serde_json::to_value(snapshot).unwrap();
+            let counts = ["commits", "aborts", "fenced", "consecutive_aborts"]
+                .map(|name| json["processor"]["transactions"][name].as_u64());
+            assert_eq!(counts, [commits(&broker), 3, 3, 0].map(Some));
+            assert_eq!(service.stop().await.len(), 40);
+        });
+    }
+}
+
+#[test]
+fn t06_the_committed_offsets_decide_an_unknown_outcome() {
+    for (version, is_applied) in [(1, false), (1, true), (2, false), (2, true)] {
+        run(async {
+            let broker = versioned(version, 2, 10);
+            let service = start(pipeline(member(&broker)), succeed);
+            complete(&broker, 2, 10).await;
+            let fault = Fault::error(ResponseError::UnknownServerError).on(ApiKey::EndTxn);
+            let fault = if is_applied {
+                fault.after_applying()
+            } else {
+                fault
+            };
+            broker.inject(fault.times(1));
+            let lookup = broker.inject(Fault::close().on(ApiKey::OffsetFetch));
+            (0..2).for_each(|partition| extend(&broker, partition, 10..20));
+            // The lookup outlasts its own timeout, and nothing is retried meanwhile.
+            sleep(SECOND * 100).await;
+            assert!(broker.fault_hits(lookup) > 1);
+            broker.clear_faults();
+            complete(&broker, 2, 20).await;
+            assert_eq!(aborts(&service), u64::from(!is_applied));
+            assert_eq!(service.stop().await.len(), 40);
+        });
+    }
+}
+
+#[test]
+fn t10_rejected_metadata_is_shortened_by_withholding_outputs_but_never_below_what_is_stored() {
+    run(async {
+        let (broker, began) = (versioned(2, 1, 400), Instant::now());
+        let at = move |seconds| sleep_until(began + SECOND * seconds);
+        let reject_once = || {
+            let fault = Fault::error(ResponseError::OffsetMetadataTooLarge);
+            broker.inject(fault.on(ApiKey::TxnOffsetCommit).times(1));
+        };
+        let length = || broker.committed("g", "t", 0).unwrap().metadata.len();
+        reject_once();
+        // The first key is held up, so every seventh record separates two ranges.
+        let service = start(pipeline(member(&broker)), move |record| async move {
+            at(match record.offset() {
+                0 => 150,
+                KEYS => 200,
+                _ => 0,
+            })
+            .await;
+            Ok(())
+        });
+        let withheld = || service.handle.metrics().transactions.unwrap().uncommitted;
+        at(20).await;
+        let (short, visible_then) = (length(), visible(&broker).len());
+        assert!(withheld() > 0 && visible_then > 0);
+        at(140).await;
+        assert_eq!(withheld(), 0);
+        assert!(short <= length() / 2, "{short} of {}", length());
+        reject_once();
+        at(160).await;
+        assert_eq!((committed(&broker, 0), aborts(&service)), (KEYS, 2));
+        complete(&broker, 1, 400).await;
+    });
+}
+
+#[test]
+fn t11_a_partition_that_is_lost_and_returns_commits_only_the_results_of_new_calls() {
+    for (key, value) in PROTOCOLS {
+        println!("{key}={value}");
+        run(async {
+            let (broker, began) = (versioned(2, 1, KEYS), Instant::now());
+            let processor = pipeline(member(&broker).set(key, value));
+            let service = start(
+                processor.commit_interval(SECOND * 30),
+                move |_| async move {
+                    if began.elapsed() >= SECOND * 10 {
+                        sleep_until(began + SECOND * 100).await;
+                    }
+                    Ok(())
+                },
+            );
+            sleep(SECOND * 10).await;
+            let uncommitted = || service.handle.metrics().transactions.unwrap().uncommitted;
+            assert_eq!(uncommitted(), KEYS as usize);
+            let id = broker.group("g").unwrap().members[0].member_id.clone();
+            assert!(broker.expel_member("g", &id));
+            // The member is back and has run transactions, but its new calls have not returned.
+            sleep(SECOND * 85).await;
+            assert!(commits(&broker) > 0);
+            assert_eq!((visible(&broker).len(), uncommitted()), (0, 0));
+            complete(&broker, 1, KEYS).await;
+            assert_eq!(service.stop().await.len(), 2 * KEYS as usize);
+        });
+    }
+}
+
+#[test]
+fn t11_t15_a_member_that_is_removed_during_a_revocation_drops_its_results_and_rejoins() {
+    for (key, value) in PROTOCOLS {
+        println!("{key}={value}");
+        run(async {
+            let broker = versioned(2, 2, 50);
+            let join = || pipeline(member(&broker).set(key, value));
+            let members = || broker.group("g").unwrap().members;
+            let first = start(join().commit_interval(SECOND * 100), succeed);
+            until(|| first.journal.len() == 100).await;
+            let id = members()[0].member_id.clone();
+            let revocation = broker.inject(Fault::delay(SECOND).on(ApiKey::Produce).times(1));
+            let _second = start(join(), succeed);
+            until(|| broker.fault_hits(revocation) == 1).await;
+            assert!(broker.expel_member("g", &id));
+            // The final commit would otherwise be retried for 105 s.
+            sleep(SECOND * 20).await;
+            assert_eq!(members().len(), 2);
+            assert!(aborts(&first) > 0);
+            complete(&broker, 2, 50).await;
+            first.stop().await;
+        });
+    }
+}
+
+/// The coordinator cannot tell this request from a successor's. The guide states the limit.
+#[test]
+fn t19_a_static_members_own_late_first_init_producer_id_stops_it_and_repeats_no_output() {
+    for version in VERSIONS {
+        run(async {
+            let broker = versioned(version, 1, 10);
+            broker.inject(
+                Fault::delay(SECOND * 40)
+                    .on(ApiKey::InitProducerId)
+                    .times(1),
+            );
+            let instance = || {
+                start(
+                    pipeline(member(&broker).set("group.instance.id", "a")),
+                    succeed,
+                )
+            };
+            let first = instance();
+            complete(&broker, 1, 10).await;
+            extend(&broker, 0, 10..20);
+            let error = first.error().await.to_string();
+            assert!(error.contains("PRODUCER_FENCED"), "{error}");
+            let _second = instance();
+            complete(&broker, 1, 20).await;
+        });
+    }
+}
+
+#[test]
+fn staged_records_of_a_deleted_topic_are_not_committed_to_its_successor() {
+    run(async {
+        let broker = versioned(2, 1, 50);
+        let service = start(
+            pipeline(member(&broker)).commit_interval(SECOND * 20),
+            succeed,
+        );
+        until(|| service.journal.len() == 50).await;
+        broker.recreate_topic("t").unwrap();
+        extend(&broker, 0, 0..30);
+        complete(&broker, 1, 30).await;
+        assert_eq!(service.handle.metrics().held_bytes, 0);
+        assert_eq!(service.stop().await.len(), 80);
+    });
+}
+
+/// Under `latest` the position is kept, as for a standby cluster, and the metadata lists no record of the previous topic.
+#[test]
+fn t09_staged_records_from_before_a_change_of_the_topic_id_commit_only_in_order() {
+    run(async {
+        let broker = versioned(2, 1, 50);
+        broker.set_committed("g", "t", 0, 0).unwrap();
+        let latest = || member(&broker).auto_offset_reset(OffsetReset::Latest);
+        let (network, processor) = cuttable(&broker, latest());
+        let service = start(processor.commit_interval(SECOND * 20), |record| {
+            hang_if(record.offset() == 10)
+        });
+        sleep(SECOND * 5).await;
+        assert_eq!(service.journal.len(), 44);
+        broker.recreate_topic("t").unwrap();
+        extend(&broker, 0, 0..60);
+        sleep(SECOND * 60).await;
+        assert_outputs(&broker, 1, 0..10);
+        network.cut_all();
+        service.task.abort();
+        let _successor = start(pipeline(latest()), succeed);
+        complete(&broker, 1, 60).await;
+    });
+}
+
+/// TxnOffsetCommit names the topic without its id, and a full buffer sends no Fetch that would reveal the change.
+#[test]
+fn a_restart_skips_nothing_of_a_topic_recreated_behind_a_full_buffer() {
+    run(async {
+        let broker = versioned(2, 1, 0);
+        (0..50).for_each(|_| append(&broker, 0, [0; 100], 1000));
+        let new_records = Arc::new(Mutex::new(BTreeSet::new()));
+        let instance = || {
+            let new_records = Arc::clone(&new_records);
+            let processor = pipeline(member(&broker).set("buffer.memory", "2097152"));
+            start(processor, move |record| {
+                if record.value().unwrap().len() == 1 {
+                    new_records.lock().unwrap().insert(record.offset());
+                }
+                async {
+                    sleep(SECOND).await;
+                    Ok(())
+                }
+            })
+        };
+        let first = instance();
+        sleep(SECOND * 20).await;
+        broker.recreate_topic("t").unwrap();
+        append(&broker, 0, 1..201, 1);
+        sleep(SECOND * 10).await;
+        first.stop().await;
+        let _second = instance();
+        until(|| committed(&broker, 0) == 200).await;
+        assert_eq!(new_records.lock().unwrap().len(), 200);
+    });
+}
