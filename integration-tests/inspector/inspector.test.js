@@ -74,6 +74,7 @@ test("a processor shows its work, a stuck record, an open breaker and a pause", 
   await sees("#counts div", /^Dead letters1/);
   await sees("#counts div", /^Retrying[1-9]/);
   await sees("#counts div", /^Waiting[1-9]/);
+  assert.equal(await page.locator("#counts div", { hasText: "Transactions" }).count(), 0);
   await sees("#routes tr", /^payoutsBreaker open/);
   await sees("#routes tr", /^receiptsPaused/);
   await sees("#routes tr", /^paymentsRunning/);
@@ -100,6 +101,28 @@ test("a processor shows its work, a stuck record, an open breaker and a pause", 
   await page.locator("#blocking").waitFor({ state: "hidden" });
   assert.deepEqual(faults, []);
   assert.equal(await app.stop("SIGTERM"), 0);
+});
+
+test("an exactly-once processor shows its transactions, highlighted while they abort", async (t) => {
+  const app = await inspected(t, "quickstart", "--processor");
+  // No command runs transactions, so their counts are added to real snapshots.
+  const transactions = { commits: 12_345, aborts: 7, fenced: 2, consecutive_aborts: 0 };
+  const { page, faults, sees } = await open(t, `http://${app.address}/`, (page) =>
+    page.route("**/snapshot", async (route) => {
+      const response = await route.fetch();
+      const json = await response.json();
+      if (json.processor) json.processor.transactions = transactions;
+      await route.fulfill({ response, json });
+    }));
+  await sees("#counts div:not(.wait)", /^Transactions12,3457 aborted, 2 fenced$/);
+  Object.assign(transactions, { aborts: 1_010, consecutive_aborts: 3 });
+  await sees("#counts div.wait", /^Transactions12,3451,010 aborted, 2 fenced$/);
+  await screenshot(page, "transactions");
+  await page.setViewportSize({ width: 390, height: 800 });
+  assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 390);
+  await screenshot(page, "transactions-phone");
+  assert.deepEqual(faults, []);
+  await page.unrouteAll({ behavior: "ignoreErrors" });
 });
 
 test("10,000 partitions are paged, filtered, sorted and scraped, also in an outage", async (t) => {
