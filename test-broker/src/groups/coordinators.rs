@@ -99,9 +99,11 @@ impl Coordinators {
     }
 }
 
-/// The `__consumer_offsets` partition that stores a group.
+/// The `__consumer_offsets` partition that stores a group. Kafka's `Utils.abs` is the absolute value, or 0 for the lowest integer;
+/// the producer's partitioner clears the sign bit instead.
 pub(crate) fn partition_of(group: &str) -> usize {
-    (java_hash(group) & 0x7fff_ffff) as usize % PARTITIONS
+    let hash = java_hash(group).cast_signed();
+    hash.checked_abs().unwrap_or(0) as usize % PARTITIONS
 }
 
 /// `String.hashCode` of Java, by which Kafka spreads groups over partitions and orders its hash tables.
@@ -121,6 +123,13 @@ mod tests {
         assert_eq!(java_hash("orders") as i32, -1_008_770_331);
         assert_eq!(java_hash(""), 0);
         assert_eq!(java_hash("gr\u{f6}\u{df}e") as i32, 98_762_257);
+    }
+
+    #[test]
+    fn a_negative_hash_selects_the_partition_of_its_absolute_value() {
+        assert_eq!(partition_of("orders"), 31);
+        assert_eq!(java_hash("polygenelubricants") as i32, i32::MIN);
+        assert_eq!(partition_of("polygenelubricants"), 0);
     }
 
     #[test]
