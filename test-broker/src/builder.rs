@@ -63,6 +63,7 @@ impl Default for Builder {
                     heartbeat_interval: Duration::from_secs(5),
                     offsets_retention: None,
                     max_commit_bytes: 1_048_588,
+                    max_metadata_bytes: 4096,
                 },
                 transactions: TransactionSettings {
                     version: 2,
@@ -185,6 +186,16 @@ impl Builder {
     /// `max.message.bytes` of `__consumer_offsets`; 1,048,588 by default. A larger commit fails with UNKNOWN_SERVER_ERROR.
     pub fn max_commit_bytes(mut self, bytes: usize) -> Self {
         self.settings.groups.max_commit_bytes = bytes;
+        self
+    }
+
+    /// `offset.metadata.max.bytes`; 4,096 by default. A partition with longer commit metadata fails with OFFSET_METADATA_TOO_LARGE.
+    ///
+    /// ```
+    /// let strict = test_broker::TestBroker::builder().offset_metadata_max_bytes(64);
+    /// ```
+    pub fn offset_metadata_max_bytes(mut self, bytes: usize) -> Self {
+        self.settings.groups.max_metadata_bytes = bytes;
         self
     }
 

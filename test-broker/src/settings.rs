@@ -53,6 +53,8 @@ pub(crate) struct GroupSettings {
     pub(crate) offsets_retention: Option<Duration>,
     /// `max.message.bytes` of `__consumer_offsets`.
     pub(crate) max_commit_bytes: usize,
+    /// `offset.metadata.max.bytes`.
+    pub(crate) max_metadata_bytes: usize,
 }
 
 /// The settings of the transaction coordinators.

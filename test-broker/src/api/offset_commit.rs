@@ -15,8 +15,6 @@ use crate::groups::Committed;
 use crate::groups::classic::Caller;
 use crate::request::COMMIT_BY_TOPIC_ID;
 
-/// `offset.metadata.max.bytes`.
-pub(super) const MAX_METADATA: usize = 4096;
 /// The first version in which members of KIP-848 groups may commit.
 const MEMBER_EPOCHS: i16 = 9;
 /// The first version that reports an unknown group as GROUP_ID_NOT_FOUND.
@@ -97,7 +95,8 @@ fn check_size(
                 .as_ref()
                 .map_or(0, |metadata| metadata.len())
         });
-        let fitting = lengths.filter(|length| *length <= MAX_METADATA);
+        let fitting =
+            lengths.filter(|length| *length <= cluster.groups.settings.max_metadata_bytes);
         stored.extend(fitting.map(|length| name.len() + length));
     }
     check_batch_size(cluster, &request.group_id, stored.into_iter())
@@ -185,7 +184,7 @@ fn commit(
     accept_at(cluster, context, request, &partition)?;
     let metadata = requested.committed_metadata.as_ref();
     let metadata = metadata.map_or("", |metadata| metadata.as_str());
-    if metadata.len() > MAX_METADATA {
+    if metadata.len() > cluster.groups.settings.max_metadata_bytes {
         return Err(ResponseError::OffsetMetadataTooLarge);
     }
     let committed = Committed {

@@ -8,7 +8,7 @@ use kafka_protocol::messages::txn_offset_commit_response::{
 use kafka_protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 
 use super::RequestContext;
-use super::offset_commit::{MAX_METADATA, check_batch_size};
+use super::offset_commit::check_batch_size;
 use crate::cluster::{Cluster, PartitionId};
 use crate::groups::classic::Caller;
 use crate::groups::{Committed, partition_of};
@@ -47,7 +47,7 @@ pub(super) fn handle(
                 Some(forced) => Some(forced.error),
                 None => resolve(cluster, context, &topic.name, requested)
                     .and(stored)
-                    .and(metadata(requested))
+                    .and(metadata(cluster, requested))
                     .err(),
             };
             TxnOffsetCommitResponsePartition::default()
@@ -84,9 +84,14 @@ fn resolve<'a>(
     })
 }
 
-fn metadata(requested: &TxnOffsetCommitRequestPartition) -> Result<&str, ResponseError> {
+fn metadata<'a>(
+    cluster: &Cluster,
+    requested: &'a TxnOffsetCommitRequestPartition,
+) -> Result<&'a str, ResponseError> {
     match requested.committed_metadata.as_deref().unwrap_or_default() {
-        metadata if metadata.len() > MAX_METADATA => Err(ResponseError::OffsetMetadataTooLarge),
+        metadata if metadata.len() > cluster.groups.settings.max_metadata_bytes => {
+            Err(ResponseError::OffsetMetadataTooLarge)
+        }
         metadata => Ok(metadata),
     }
 }
@@ -121,7 +126,7 @@ fn store(
         error => error,
     })?;
     let fitting = entries.into_iter().filter_map(|entry| {
-        let metadata = metadata(entry.requested).ok()?;
+        let metadata = metadata(cluster, entry.requested).ok()?;
         Some((entry, metadata))
     });
     let fitting: Vec<_> = fitting.collect();
