@@ -25,6 +25,9 @@ use crate::machine::{Batches, Leaders, Metadata, Produced, ProducerId, Protocol}
 /// Version 4 introduced `allow_auto_topic_creation`.
 const METADATA_VERSIONS: VersionRange = versions(4, 13);
 
+/// The Produce version from which CORRUPT_MESSAGE means only damage in transit, which a retry cures (KIP-467).
+const INVALID_RECORD_SINCE: i16 = 8;
+
 const ACKS_ALL: i16 = -1;
 
 const fn versions(min: i16, max: i16) -> VersionRange {
@@ -180,11 +183,14 @@ pub(crate) async fn produce(
         .with_acks(ACKS_ALL)
         .with_timeout_ms(millis(timeout))
         .with_topic_data(topics.collect());
-    let api = (ApiKey::Produce, produce_versions(protocol));
-    call(client, api, request, timeout).await.map(produced)
+    let version = client
+        .versions()
+        .choose(ApiKey::Produce, produce_versions(protocol))?;
+    let response = client.call_version(version, &request, timeout).await?;
+    Ok(produced(response, version))
 }
 
-fn produced(response: ProduceResponse) -> Produced {
+fn produced(response: ProduceResponse, version: i16) -> Produced {
     let mut partitions = BTreeMap::new();
     for topic in &response.responses {
         let name: Arc<str> = topic.name.as_str().into();
@@ -196,6 +202,14 @@ fn produced(response: ProduceResponse) -> Produced {
             let reason = of_record.or(partition.error_message.as_deref());
             let result = match ErrorCode(partition.error_code) {
                 ErrorCode::NONE | ErrorCode::DUPLICATE_SEQUENCE_NUMBER => Ok(()),
+                ErrorCode::CORRUPT_MESSAGE if version < INVALID_RECORD_SINCE => {
+                    let reason = Some("this broker reports it as CORRUPT_MESSAGE");
+                    Err(ProduceError::from_code(
+                        &name,
+                        ErrorCode::INVALID_RECORD,
+                        reason,
+                    ))
+                }
                 code => Err(ProduceError::from_code(&name, code, reason)),
             };
             partitions.insert(

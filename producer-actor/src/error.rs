@@ -167,17 +167,14 @@ impl ProduceError {
     }
 
     /// Whether the record is the cause, so that other records can still be written: it is too large, has an invalid
-    /// timestamp, lacks the key that a compacted topic requires, or names a missing partition. Brokers before 2.4 report
-    /// invalid records as corrupt.
+    /// timestamp, lacks the key that a compacted topic requires, or names a missing partition.
     pub const fn is_caused_by_record(&self) -> bool {
         matches!(
             self,
             Self::TooLarge { .. }
                 | Self::UnknownPartition { .. }
                 | Self::Rejected {
-                    code: ErrorCode::INVALID_RECORD
-                        | ErrorCode::INVALID_TIMESTAMP
-                        | ErrorCode::CORRUPT_MESSAGE,
+                    code: ErrorCode::INVALID_RECORD | ErrorCode::INVALID_TIMESTAMP,
                     ..
                 }
         )

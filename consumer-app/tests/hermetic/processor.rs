@@ -27,6 +27,7 @@ mod share_group;
 mod simulated_faults;
 mod sink;
 mod transform;
+mod write_failures;
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
