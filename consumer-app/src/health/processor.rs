@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::HealthStatus::Degraded;
-use super::reports::HandlerReport;
+use super::HealthStatus::{Degraded, NotReady};
+use super::reports::{HandlerReport, TransactionWait};
 use super::snapshot::millis;
 use super::{Problem, ProblemKind};
 use crate::error::abridged;
@@ -17,6 +17,12 @@ const ROUTES_SHOWN: usize = 10;
 
 /// A rebalance can abort a few transactions in a row. With their backoff, this many take about 5 s.
 const LASTING_ABORTS: u64 = 10;
+
+/// A failing broker counts after as long.
+const LASTING_START: Duration = Duration::from_secs(5);
+
+/// A record counts as stuck after as long.
+const LASTING_TRANSACTION: Duration = Duration::from_secs(30);
 
 /// Whether a snapshot includes the handlers' errors, which may quote a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -177,5 +183,31 @@ pub(super) fn problems(handlers: &HandlerReport) -> impl Iterator<Item = Problem
             let message = format!("the last {count} transactions did not commit: {cause}");
             Problem::new(ProblemKind::TransactionsAborting, Degraded, message)
         });
-    breaker.into_iter().chain(pause).chain(aborts)
+    let stall = handlers.transaction_wait.and_then(stall);
+    breaker.into_iter().chain(pause).chain(aborts).chain(stall)
+}
+
+fn stall(wait: TransactionWait) -> Option<Problem> {
+    let (since, limit, severity, subject) = match wait {
+        TransactionWait::ProducerId(since) => (
+            since,
+            LASTING_START,
+            NotReady,
+            "InitProducerId has not succeeded",
+        ),
+        TransactionWait::Outcome(since) => (
+            since,
+            LASTING_TRANSACTION,
+            Degraded,
+            "a transaction has been neither committed nor aborted",
+        ),
+    };
+    let time = actor_kit::now().saturating_duration_since(since);
+    (time >= limit).then(|| {
+        let message = format!(
+            "{subject} for {} s; check the transaction coordinator and the replicas of __transaction_state",
+            time.as_secs()
+        );
+        Problem::new(ProblemKind::TransactionsStalled, severity, message)
+    })
 }

@@ -38,6 +38,14 @@ pub(crate) struct HandlerReport {
     pub(crate) is_stopping: bool,
     /// `None` without a processor. It holds the handlers' errors, which must not reach a problem's message.
     pub(crate) metrics: Option<ProcessorMetrics>,
+    pub(crate) transaction_wait: Option<TransactionWait>,
+}
+
+/// What an exactly-once processor is waiting for, and since when. The producer retries either without a limit.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum TransactionWait {
+    ProducerId(Instant),
+    Outcome(Instant),
 }
 
 /// The lowest unfinished record of a partition.

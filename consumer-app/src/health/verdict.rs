@@ -89,6 +89,8 @@ pub enum ProblemKind {
     BreakerOpen,
     /// An exactly-once processor's transactions keep being aborted.
     TransactionsAborting,
+    /// An exactly-once processor cannot obtain its producer id, or can neither commit nor abort a transaction.
+    TransactionsStalled,
 }
 
 impl Health {

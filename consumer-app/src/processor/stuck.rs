@@ -129,6 +129,7 @@ impl Handlers for StuckWatch {
             }),
             is_stopping: self.shared.stopping.initialized(),
             metrics: Some(metrics),
+            transaction_wait: self.shared.transactions.wait(),
         }
     }
 }

@@ -26,6 +26,7 @@ use super::settings::Guarantee;
 use super::shared::{Finish, Shared, State};
 use super::tracker::Checkpoint;
 use super::{Failure, Permanent, ProcessorError, fence};
+use crate::health::TransactionWait;
 use crate::{ErrorCode, GroupError, OffsetAndMetadata, TopicPartition};
 
 /// Unchanged offsets are committed again this often, so that they do not expire; see `commits`. Kafka keeps them for 7 days by default.
@@ -51,6 +52,21 @@ pub(super) struct Transactions {
     /// The next round should begin at once.
     pub(super) wanted: Notify,
     rounds: watch::Sender<Rounds>,
+    wait: watch::Sender<Option<TransactionWait>>,
+}
+
+impl Transactions {
+    pub(super) fn wait(&self) -> Option<TransactionWait> {
+        *self.wait.borrow()
+    }
+
+    /// Shows a call of the producer in the health while it lasts.
+    async fn wait_for<T>(&self, wait: TransactionWait, call: impl Future<Output = T>) -> T {
+        self.wait.send_replace(Some(wait));
+        let result = call.await;
+        self.wait.send_replace(None);
+        result
+    }
 }
 
 #[derive(Debug, Clone, Copy, Default)]
@@ -129,10 +145,15 @@ async fn commit_until_failure(shared: &Arc<Shared>) -> Result<Infallible, Proces
         turn,
         wanted,
         rounds,
+        ..
     } = &shared.transactions;
     let starting = turn.lock().await;
     let producer = shared.producer().await?;
-    producer.init_transactions().await.map_err(cannot_write)?;
+    let wait = TransactionWait::ProducerId(actor_kit::now());
+    let started = shared
+        .transactions
+        .wait_for(wait, producer.init_transactions());
+    started.await.map_err(cannot_write)?;
     drop(starting);
     let (mut began, mut refreshed, mut failures) = (Instant::now(), Instant::now(), 0_u32);
     let mut restrictions = Restrictions::default();
@@ -212,9 +233,9 @@ async fn round(
         member.group_instance_id,
     );
     let began = Instant::now();
-    let result = producer
-        .transact(Transaction::new(messages, member, offsets.collect()))
-        .await;
+    let call = producer.transact(Transaction::new(messages, member, offsets.collect()));
+    let wait = TransactionWait::Outcome(began.into_std());
+    let result = shared.transactions.wait_for(wait, call).await;
     let error = match result {
         Err(TransactionError::Unknown) if has_committed(shared, &parts).await => None,
         result => result.err(),

@@ -1,5 +1,6 @@
 //! Failed writes beyond the cells of the fault matrix: old brokers, and what an operator sees of a lasting failure.
 
+use consumer_app::health::{HealthStatus, ProblemKind};
 use test_broker::{ApiKey, Fault, ResponseError};
 
 use super::pipeline::{cluster, complete, start};
@@ -31,6 +32,33 @@ fn corrupt_message_fails_the_record_only_if_the_broker_has_no_other_code_for_it(
                 "{error}"
             );
             assert!(error.to_string().contains("CORRUPT_MESSAGE"), "{error}");
+        });
+    }
+}
+
+/// A cluster with fewer brokers than `transaction.state.log.replication.factor` never has a transaction coordinator.
+#[test]
+fn a_missing_transaction_coordinator_shows_in_the_health() {
+    for (api, status) in [
+        (ApiKey::InitProducerId, HealthStatus::NotReady),
+        (ApiKey::EndTxn, HealthStatus::Degraded),
+    ] {
+        run(async {
+            let broker = cluster(TestBroker::builder(), 1, 10);
+            let fault = broker.inject(Fault::error(ResponseError::CoordinatorNotAvailable).on(api));
+            let service = start(processor(&broker).exactly_once(), succeed);
+            let consumer = service.handle.consumer().await.unwrap();
+            sleep(SECOND * 60).await;
+            let health = consumer.health().await;
+            let mut kinds = health.problems.iter().map(|problem| problem.kind);
+            assert!(
+                kinds.any(|kind| kind == ProblemKind::TransactionsStalled),
+                "{health}"
+            );
+            assert_eq!(health.status, status, "{health}");
+            broker.remove_fault(fault);
+            complete(&broker, 1, 10).await;
+            assert_eq!(consumer.health().await.status, HealthStatus::Healthy);
         });
     }
 }
