@@ -236,6 +236,20 @@ impl Handler<Transact> for ProducerActor {
     }
 }
 
+/// Handle -> Producer: the member is about to release input partitions.
+#[derive(actix::Message)]
+#[rtype(result = "()")]
+pub(crate) struct Revoke;
+
+impl Handler<Revoke> for ProducerActor {
+    type Result = ();
+
+    fn handle(&mut self, _: Revoke, ctx: &mut Context<Self>) {
+        self.machine.revoke();
+        self.advance(ctx);
+    }
+}
+
 /// Handle -> Producer: the caller dropped its future.
 #[derive(actix::Message)]
 #[rtype(result = "()")]

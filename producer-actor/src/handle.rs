@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use actix::{Actor, Addr};
 use tokio::sync::oneshot;
 
-use crate::actor::{Cancel, Enqueue, InitTransactions, Transact};
+use crate::actor::{Cancel, Enqueue, InitTransactions, Revoke, Transact};
 use crate::machine::CallId;
 use crate::{
     FatalError, Message, ProduceError, ProducerActor, SendFailure, Transaction, TransactionError,
@@ -110,6 +110,14 @@ impl Producer {
             reply,
         });
         result.await.unwrap_or(CLOSED)
+    }
+
+    /// Aborts the pending [`transact`](Self::transact) calls with [`AbortCause::Revoked`](crate::AbortCause::Revoked). When this
+    /// returns, a transaction can commit only if the group coordinator has already accepted its offsets, which makes the next
+    /// owner of their partitions wait for it. It does not wait for a broker.
+    pub async fn revoke(&self) {
+        // An actor that has stopped commits nothing.
+        self.actor.send(Revoke).await.unwrap_or_default();
     }
 
     fn next_id(&self) -> CallId {

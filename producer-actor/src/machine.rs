@@ -164,6 +164,13 @@ impl ProducerMachine {
         }
     }
 
+    /// Aborts the transactions whose offsets the group coordinator has not yet accepted.
+    pub(crate) fn revoke(&mut self) {
+        if let Some(transactions) = &mut self.transactions {
+            transactions.revoke(&mut self.writer);
+        }
+    }
+
     pub(crate) fn coordinator_responded(
         &mut self,
         now: Instant,

@@ -130,6 +130,9 @@ pub enum AbortCause {
     /// The group coordinator rejected the offsets of these partitions.
     #[error("TxnOffsetCommit failed for {}", list(.0))]
     Offsets(BTreeMap<TopicPartition, ErrorCode>),
+    /// The caller has [revoked](crate::Producer::revoke) it.
+    #[error("input partitions were revoked before their offsets were accepted")]
+    Revoked,
     /// The same transaction may succeed later.
     #[error(transparent)]
     Transient(TransientCause),

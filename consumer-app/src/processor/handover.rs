@@ -92,6 +92,9 @@ async fn rebalance(shared: &Shared, event: &RebalanceEvent) {
         }
     }
     if let RebalanceEvent::Revoked(partitions) | RebalanceEvent::Lost(partitions) = event {
+        if !partitions.is_empty() {
+            transactions::revoke(shared).await;
+        }
         // The coordinator would remember these records, and take a later assignment's commit below them for a stale one.
         for partition in partitions {
             if let Some(state) = shared.consumer.ports.shared.owned(partition) {

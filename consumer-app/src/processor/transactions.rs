@@ -257,7 +257,9 @@ async fn round(
         None => {}
         Some(error @ TransactionError::Fatal(_)) => return Err(cannot_write(error)),
         // Every rebalance can cause this, and the next round has the new generation.
-        Some(error @ TransactionError::Aborted(AbortCause::Membership(_))) => {
+        Some(
+            error @ TransactionError::Aborted(AbortCause::Membership(_) | AbortCause::Revoked),
+        ) => {
             debug!(group = shared.group(), %error, "retrying the transaction")
         }
         Some(error) => {
@@ -442,6 +444,16 @@ fn end(
 /// Waits until the producer has started, and has settled any transaction that may hold offsets of an earlier assignment.
 pub(super) async fn settled(shared: &Shared) {
     drop(shared.transactions.turn.lock().await);
+}
+
+/// Keeps a transaction that has outlasted a revocation from committing. The broker would not always reject it: under KIP-848, a member
+/// that must revoke further partitions keeps its epoch, and the current epoch may commit any partition.
+pub(super) async fn revoke(shared: &Shared) {
+    if let Some(TransactionWait::Outcome(_)) = shared.transactions.wait()
+        && let Ok(producer) = shared.producer().await
+    {
+        producer.revoke().await;
+    }
 }
 
 /// Commits all that has been staged and can be listed. What remains is handled again by the partition's next owner.

@@ -139,6 +139,18 @@ impl Transactions {
         self.calls.retain(|(id, _)| *id != call);
     }
 
+    pub(super) fn revoke(&mut self, writer: &mut Writer) {
+        let error = TransactionError::Aborted(AbortCause::Revoked);
+        self.calls.retain(|(call, transaction)| {
+            let abort = |_| Effect::CompleteTransaction(*call, Err(error.clone()));
+            writer.effects.extend(transaction.as_ref().map(abort));
+            transaction.is_none()
+        });
+        if self.step <= Step::CommitOffsets {
+            self.fail(writer, error);
+        }
+    }
+
     pub(super) fn next_timeout(&self, writer: &Writer) -> Option<Instant> {
         let next = self.retry_at.into_iter().chain(self.deadline(writer)).min();
         next.filter(|_| self.in_flight.is_none())

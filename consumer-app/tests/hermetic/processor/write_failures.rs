@@ -1,9 +1,9 @@
-//! Failed writes beyond the cells of the fault matrix: old brokers, and what an operator sees of a lasting failure.
+//! Failed writes beyond the cells of the fault matrix: old brokers, rebalances, and what an operator sees of a lasting failure.
 
 use consumer_app::health::{HealthStatus, ProblemKind};
 use test_broker::{ApiKey, Fault, ResponseError};
 
-use super::pipeline::{cluster, complete, start};
+use super::pipeline::{cluster, complete, extend, start};
 use super::*;
 use crate::support::run;
 
@@ -59,6 +59,51 @@ fn a_missing_transaction_coordinator_shows_in_the_health() {
             broker.remove_fault(fault);
             complete(&broker, 1, 10).await;
             assert_eq!(consumer.health().await.status, HealthStatus::Healthy);
+        });
+    }
+}
+
+/// A member keeps its epoch from one revocation to the next (KIP-848), so the broker accepts its offsets of released partitions.
+#[test]
+fn t11_a_transaction_that_outlasts_a_revocation_does_not_commit() {
+    for version in [1, 2] {
+        run(async {
+            let builder = TestBroker::builder().transaction_version(version);
+            let broker = cluster(builder.group_consumer_heartbeat_interval(SECOND / 2), 4, 10);
+            let join = || {
+                // Each revocation waits for 11 s: the drain's timeout, and a quarter of the poll interval.
+                let builder = member(&broker)
+                    .set("group.protocol", "consumer")
+                    .set("max.poll.interval.ms", "40000")
+                    .set("transaction.timeout.ms", "60000");
+                start(
+                    builder
+                        .processor(["t"])
+                        .exactly_once()
+                        .drain_timeout(SECOND),
+                    succeed,
+                )
+            };
+            let first = join();
+            until(|| (0..4).all(|partition| committed(&broker, partition) == 10)).await;
+            broker.inject(
+                Fault::delay(SECOND * 20)
+                    .on(ApiKey::TxnOffsetCommit)
+                    .times(1),
+            );
+            (0..4).for_each(|partition| extend(&broker, partition, 10..20));
+            sleep(SECOND).await;
+            let _second = join();
+            sleep(SECOND * 2).await;
+            let _others = [join(), join()];
+            complete(&broker, 4, 20).await;
+            let cause = first.handle.metrics().transactions.unwrap().last_abort;
+            assert!(
+                cause
+                    .as_ref()
+                    .is_some_and(|cause| cause.contains("revoked")),
+                "{cause:?}"
+            );
         });
     }
 }
