@@ -1,17 +1,19 @@
-//! The fault matrix: every API that the consumer sends, with every way in which it can fail, once and permanently.
+//! The fault matrix: every API that a consumer or a pipeline sends, with every way in which it can fail, once and permanently.
 //!
-//! `table` generates the cells; `scenario` runs one and defines what must hold. `FAULT_MATRIX` selects the cells whose names
-//! contain all of its words, and prints their errors and requests:
+//! `table` generates the cells; `scenario` and `pipeline` run one and define what must hold. `FAULT_MATRIX` selects the cells whose
+//! names contain all of its words, and prints their errors and requests:
 //!
 //! ```text
 //! FAULT_MATRIX='Heartbeat Classic Once' cargo test -p consumer-app --test hermetic fault_matrix -- --nocapture
 //! ```
 
+mod pipeline;
 mod scenario;
 mod table;
 
 use std::panic::catch_unwind;
 
+use self::table::Mode;
 use crate::support::run;
 
 #[test]
@@ -22,14 +24,17 @@ fn every_fault_heals_or_reaches_the_caller() {
         let name = cell.to_string();
         filter
             .split_whitespace()
-            .all(|word| name.split(' ').any(|part| part == word))
+            .all(|word| name.split([' ', '(', ')']).any(|part| part == word))
     });
     assert!(!cells.is_empty(), "no cell matches FAULT_MATRIX={filter:?}");
     let verbose = !filter.is_empty();
     let failures: Vec<_> = cells
         .iter()
         .filter_map(|&cell| {
-            let outcome = catch_unwind(|| run(scenario::check(cell, verbose)));
+            let outcome = catch_unwind(|| match cell.mode {
+                Mode::Pipeline(writes) => run(pipeline::check(cell, writes, verbose)),
+                _ => run(scenario::check(cell, verbose)),
+            });
             let outcome = outcome.unwrap_or_else(|_| Err("panicked".to_owned()));
             outcome.err().map(|reason| format!("{cell}: {reason}"))
         })

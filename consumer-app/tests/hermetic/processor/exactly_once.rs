@@ -62,21 +62,6 @@ fn t01_t02_t03_t06_a_late_request_of_any_step_repeats_or_loses_no_output() {
     inject_into_each_step(&[Fault::delay(SECOND * 31)]);
 }
 
-#[test]
-#[ignore = "takes half a minute; `.ci/full simulation` runs it"]
-fn no_fault_of_any_step_repeats_or_loses_an_output() {
-    let faults = [
-        Fault::close(),
-        Fault::close().after_applying(),
-        Fault::silence(),
-        Fault::silence().after_applying(),
-        Fault::error(ResponseError::NotCoordinator),
-        Fault::error(ResponseError::ConcurrentTransactions),
-        Fault::error(ResponseError::UnknownServerError).after_applying(),
-    ];
-    inject_into_each_step(&faults);
-}
-
 fn inject_into_each_step(faults: &[Fault]) {
     for version in VERSIONS {
         for (api, (index, fault)) in STEPS

@@ -11,32 +11,42 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 use std::time::Duration;
 
-use consumer_app::{Consumer, Error, ErrorCode};
+use consumer_app::{Consumer, ConsumerBuilder, Error, ErrorCode};
 use test_broker::{ApiKey, Fault, FaultId, ResponseError, TestBroker};
 use tokio::time::{Instant, timeout};
 
-use super::table::{Activity, Cell, Failure, Frequency, Mode, Scope};
+use super::table::{Activity, Cell, Failure, Frequency, Mode, Scope, Writes};
 use crate::support::{builder, offsets, produce, tp};
 
-const LEADER: i32 = 1;
-const COORDINATOR: i32 = 2;
+pub(super) const LEADER: i32 = 1;
+pub(super) const COORDINATOR: i32 = 2;
 
 /// `default.api.timeout.ms`. The timeouts are shorter than their defaults because each simulated second costs requests.
 const API_TIMEOUT: Duration = Duration::from_secs(20);
 const SESSION_TIMEOUT: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
 /// The poll timeout, and therefore the resolution of all measurements.
 const TICK: Duration = Duration::from_secs(1);
-const DEADLINE: Duration = API_TIMEOUT.saturating_add(TICK);
-const RECORD_INTERVAL: Duration = Duration::from_secs(4);
+pub(super) const DEADLINE: Duration = API_TIMEOUT.saturating_add(TICK);
+pub(super) const RECORD_INTERVAL: Duration = Duration::from_secs(4);
 
 /// At most `burst + per_second * t` events in the first `t` seconds.
-struct Rate {
-    burst: u64,
-    per_second: u64,
+pub(super) struct Rate {
+    pub(super) burst: u64,
+    pub(super) per_second: u64,
+}
+
+impl Rate {
+    pub(super) fn check(&self, what: &str, count: u64, elapsed: Duration) -> Verdict {
+        let allowed = self.burst + self.per_second * elapsed.as_secs();
+        require(count <= allowed, || {
+            format!("{count} {what} in {elapsed:?}")
+        })
+    }
 }
 
 /// Each of four connections may retry once per second, with three setup requests and the request itself.
-const REQUESTS: Rate = Rate {
+pub(super) const REQUESTS: Rate = Rate {
     burst: 100,
     per_second: 16,
 };
@@ -51,9 +61,9 @@ const POLLS: Rate = Rate {
 };
 
 /// The first violated rule.
-type Verdict = Result<(), String>;
+pub(super) type Verdict = Result<(), String>;
 
-fn require(holds: bool, violation: impl FnOnce() -> String) -> Verdict {
+pub(super) fn require(holds: bool, violation: impl FnOnce() -> String) -> Verdict {
     if holds { Ok(()) } else { Err(violation()) }
 }
 
@@ -62,13 +72,7 @@ pub(super) async fn check(cell: Cell, verbose: bool) -> Verdict {
     let verdict = timeout(10 * API_TIMEOUT, service.run()).await;
     let verdict = verdict.unwrap_or_else(|_| Err("a call did not return".to_owned()));
     if verbose {
-        println!("{cell}");
-        for request in service.broker.requests() {
-            println!(
-                "  {:?} node {}: {:?}",
-                request.time, request.node, request.api_key
-            );
-        }
+        print_requests(cell, &service.broker);
         for (time, error) in &service.errors {
             println!("  {time:?} {error}");
         }
@@ -79,11 +83,25 @@ pub(super) async fn check(cell: Cell, verbose: bool) -> Verdict {
     })
 }
 
-fn start_broker() -> TestBroker {
-    let broker = TestBroker::builder()
+pub(super) fn print_requests(cell: Cell, broker: &TestBroker) {
+    println!("{cell}");
+    for request in broker.requests() {
+        println!(
+            "  {:?} node {}: {:?}",
+            request.time, request.node, request.api_key
+        );
+    }
+}
+
+pub(super) fn start_broker(builder: test_broker::Builder, cell: Cell) -> TestBroker {
+    let builder = if cell.uses_sasl() {
+        builder.sasl(["PLAIN"])
+    } else {
+        builder
+    };
+    let broker = builder
         .nodes(2)
         .topic("t", 1)
-        .sasl(["PLAIN"])
         .group_initial_rebalance_delay(Duration::ZERO)
         .group_consumer_session_timeout(SESSION_TIMEOUT)
         .group_consumer_heartbeat_interval(Duration::from_secs(3))
@@ -98,25 +116,28 @@ fn start_broker() -> TestBroker {
     broker
 }
 
-fn start_consumer(broker: &TestBroker, cell: Cell) -> Consumer {
+pub(super) fn configure(broker: &TestBroker, cell: Cell) -> ConsumerBuilder {
     let millis = |time: Duration| time.as_millis().to_string();
     let jaas = r#"org.apache.kafka.common.security.plain.PlainLoginModule required username="alice" password="secret";"#;
     // Under `latest`, an accidental reset skips records.
     let expects_reset = cell.api == ApiKey::ListOffsets
         || cell.failure == Failure::Code(ErrorCode::OFFSET_OUT_OF_RANGE);
     let mut builder = builder(broker)
-        .set("security.protocol", "SASL_PLAINTEXT")
-        .set("sasl.mechanism", "PLAIN")
-        .set("sasl.jaas.config", jaas)
         .set(
             "auto.offset.reset",
             if expects_reset { "earliest" } else { "latest" },
         )
         .set("default.api.timeout.ms", &millis(API_TIMEOUT))
-        .set("request.timeout.ms", "8000")
+        .set("request.timeout.ms", &millis(REQUEST_TIMEOUT))
         .set("fetch.max.wait.ms", "2000")
         .set("socket.connection.setup.timeout.ms", "4000")
         .set("socket.connection.setup.timeout.max.ms", "8000");
+    if cell.uses_sasl() {
+        builder = builder
+            .set("security.protocol", "SASL_PLAINTEXT")
+            .set("sasl.mechanism", "PLAIN")
+            .set("sasl.jaas.config", jaas);
+    }
     if cell.api == ApiKey::Metadata {
         builder = builder.set("metadata.max.age.ms", "5000");
     }
@@ -126,32 +147,39 @@ fn start_consumer(broker: &TestBroker, cell: Cell) -> Consumer {
     }
     let auto_commit = cell.activity == Activity::AutoCommit;
     let builder = builder.set("enable.auto.commit", &auto_commit.to_string());
-    let builder = match cell.mode {
+    match cell.mode {
         Mode::Assigned => builder,
-        Mode::Classic => builder
+        Mode::Classic | Mode::Pipeline(_) => builder
             .group_id("g")
             .set("session.timeout.ms", &millis(SESSION_TIMEOUT)),
         Mode::Consumer => builder.group_id("g").set("group.protocol", "consumer"),
-    };
-    builder.spawn_local().unwrap()
+    }
 }
 
 /// Injects the cell's fault. An authentication failure is injected only when the request has arrived, so its id is set later.
-fn inject(broker: &TestBroker, cell: Cell) -> Rc<OnceCell<FaultId>> {
+pub(super) fn inject(broker: &TestBroker, cell: Cell) -> Rc<OnceCell<FaultId>> {
     let limited = move |fault: Fault| match cell.frequency {
         Frequency::Once => fault.times(1),
         Frequency::Permanent => fault,
     };
+    let error = |code: ErrorCode| Fault::error(ResponseError::try_from_code(code.0).unwrap());
     let fault = match cell.failure {
-        Failure::Code(code) => Fault::error(ResponseError::try_from_code(code.0).unwrap()),
+        Failure::Code(code) => error(code),
         Failure::Disconnect | Failure::Authentication => Fault::close(),
         Failure::Delay => Fault::delay(Duration::from_millis(2500)),
         Failure::NoResponse => Fault::silence(),
+        Failure::CodeAfterApplying(code) => error(code).after_applying(),
+        Failure::DisconnectAfterApplying => Fault::close().after_applying(),
+        Failure::NoResponseAfterApplying => Fault::silence().after_applying(),
+        Failure::LateRequest => Fault::delay(REQUEST_TIMEOUT + TICK),
     };
     let fault = fault.on(cell.api);
     let (fault, mut node) = match cell.scope {
         Scope::Request => (fault, None),
         Scope::Topic => (fault.topic("t"), None),
+        Scope::Partition if matches!(cell.mode, Mode::Pipeline(_)) => {
+            (fault.partition("out", 0), None)
+        }
         Scope::Partition => (fault.partition("t", 0), None),
         Scope::LeaderNode => (fault.node(LEADER), Some(LEADER)),
         Scope::CoordinatorNode => (fault.node(COORDINATOR), Some(COORDINATOR)),
@@ -173,9 +201,10 @@ fn inject(broker: &TestBroker, cell: Cell) -> Rc<OnceCell<FaultId>> {
         arrived.await;
         let rejection =
             Fault::error(ResponseError::SaslAuthenticationFailed).on(ApiKey::SaslAuthenticate);
-        // Any node serves these two, so the retry need not return to the same one.
+        // Any node serves these, so the retry need not return to the same one.
         let rejection = match cell.api {
             ApiKey::Metadata | ApiKey::FindCoordinator => rejection,
+            ApiKey::InitProducerId if cell.mode == Mode::Pipeline(Writes::Idempotent) => rejection,
             _ => rejection.node(node.unwrap()),
         };
         injected.set(broker.inject(limited(rejection))).unwrap();
@@ -200,10 +229,10 @@ struct Service {
 
 impl Service {
     fn new(cell: Cell) -> Self {
-        let broker = start_broker();
+        let broker = start_broker(TestBroker::builder(), cell);
         Self {
             cell,
-            consumer: start_consumer(&broker, cell),
+            consumer: configure(&broker, cell).spawn_local().unwrap(),
             broker,
             started: Instant::now(),
             next_record: Instant::now(),
@@ -249,7 +278,7 @@ impl Service {
         let started = match (self.cell.mode, self.cell.api) {
             (Mode::Assigned, ApiKey::ListOffsets) => self.consumer.assign([tp(0)]).await,
             (Mode::Assigned, _) => self.consumer.assign_at([(tp(0), 0)]).await,
-            (Mode::Classic | Mode::Consumer, _) => self.consumer.subscribe(["t"]).await,
+            _ => self.consumer.subscribe(["t"]).await,
         };
         started.unwrap();
     }
@@ -269,7 +298,7 @@ impl Service {
                 }
                 self.start().await;
             }
-            Activity::Reading | Activity::ManualCommit | Activity::AutoCommit => {}
+            _ => {}
         }
     }
 
@@ -321,10 +350,7 @@ impl Service {
             ("errors", self.errors.len() as u64, ERRORS),
             ("polls", self.polls, POLLS),
         ] {
-            let allowed = rate.burst + rate.per_second * elapsed.as_secs();
-            require(count <= allowed, || {
-                format!("{count} {what} in {elapsed:?}")
-            })?;
+            rate.check(what, count, elapsed)?;
         }
         Ok(())
     }
