@@ -5,6 +5,7 @@ pub(crate) mod journal;
 pub(crate) mod log;
 pub(crate) mod order;
 mod owners;
+pub(crate) mod pipeline;
 pub(crate) mod processor;
 
 use self::journal::Journal;

@@ -40,14 +40,9 @@ pub(super) async fn direct(group: Group, net: Net) -> turmoil::Result {
     start_members(&group, &net, random.usize(2..=4)).await;
     churn(&group, &net, &mut random, Instant::now() + CHURN).await;
     producer.await?;
-    let all_read = async {
-        while !group.checker().is_complete() {
-            sleep(Duration::from_millis(50)).await;
-        }
-    };
-    let in_time = timeout(LIMIT, all_read).await;
+    let is_in_time = within_limit(|| group.checker().is_complete()).await;
     let mut checker = group.checker();
-    if in_time.is_err() {
+    if !is_in_time {
         let missing = checker.missing();
         checker.journal.violation(format_args!(
             "not read within {LIMIT:?} after the last fault: {missing}; {:?}",
@@ -95,6 +90,32 @@ pub(super) async fn start_members<C>(group: &Group<C>, net: &Net, count: usize) 
     }
 }
 
+/// Closes all members, and waits for their end.
+pub(super) async fn stop_members<C: Checker>(group: &Group<C>) -> turmoil::Result {
+    group.checker().journal().note("all members stop");
+    let have_stopped = || {
+        let mut members = group.members.borrow_mut();
+        for slot in members.are(State::Running) {
+            members.states[slot] = State::Leaving;
+        }
+        members.are(State::Free).len() == super::MEMBERS
+    };
+    if !within_limit(have_stopped).await {
+        return Err("the members have not stopped".into());
+    }
+    Ok(())
+}
+
+/// Waits for a condition, and returns whether it came to hold within the [`LIMIT`].
+pub(super) async fn within_limit(mut condition: impl FnMut() -> bool) -> bool {
+    let wait = async {
+        while !condition() {
+            sleep(Duration::from_millis(50)).await;
+        }
+    };
+    timeout(LIMIT, wait).await.is_ok()
+}
+
 /// Injects faults until `end`. When it returns, all links work and the group has a member.
 pub(super) async fn churn<C: Checker + 'static>(
     group: &Group<C>,
@@ -115,7 +136,11 @@ pub(super) async fn churn<C: Checker + 'static>(
         match chosen {
             0..=2 => add_member(group, net),
             3..=5 => leave(group, random),
-            6..=7 => crash(group, net, random).await,
+            6..=7 => {
+                if let Some(slot) = one_of_many(group, random) {
+                    crash(group, net, slot).await;
+                }
+            }
             8..=9 => cut_off(group, net, random, end),
             _ => stall(group, random, end),
         }
@@ -154,19 +179,17 @@ fn leave<C: Checker + 'static>(group: &Group<C>, random: &mut fastrand::Rng) {
     }
 }
 
-async fn crash<C: Checker + 'static>(group: &Group<C>, net: &Net, random: &mut fastrand::Rng) {
-    if let Some(slot) = one_of_many(group, random) {
-        let number = group.members.borrow().counts[slot];
-        net.crash(&host_of(slot));
-        group
-            .checker()
-            .journal()
-            .note(format_args!("{slot} crashes"));
-        // The host keeps running until the end of this tick.
-        sleep(group.setup.tick).await;
-        group.checker().ended(&format!("{slot}.{number}"), false);
-        group.members.borrow_mut().states[slot] = State::Free;
-    }
+pub(super) async fn crash<C: Checker + 'static>(group: &Group<C>, net: &Net, slot: usize) {
+    let number = group.members.borrow().counts[slot];
+    net.crash(&host_of(slot));
+    group
+        .checker()
+        .journal()
+        .note(format_args!("{slot} crashes"));
+    // The host keeps running until the end of this tick.
+    sleep(group.setup.tick).await;
+    group.checker().ended(&format!("{slot}.{number}"), false);
+    group.members.borrow_mut().states[slot] = State::Free;
 }
 
 /// Drops all traffic between a member and the brokers, for a time near its session timeout.

@@ -12,6 +12,8 @@ use super::{GROUP, Group, MEMBERS, NODES, Protocol, SESSION_TIMEOUT, TOPIC};
 use crate::checker::Checker;
 use crate::network::{Dial, PORT, host_of as node_of};
 
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
+
 /// Returns the host name of a slot. A slot runs one member at a time.
 pub(super) fn host_of(slot: usize) -> String {
     format!("member-{slot}")
@@ -39,6 +41,8 @@ pub(super) struct Members {
     pub(super) cut: [bool; MEMBERS],
     /// Whether each slot has been cut off since its member began to leave.
     pub(super) was_cut: [bool; MEMBERS],
+    /// The simulated time until which each slot's process is stopped. Only pipelines honour it.
+    pub(super) frozen_until: [Duration; MEMBERS],
     /// Set after the last fault, so that members skip their processing time.
     pub(super) hurry: bool,
 }
@@ -49,6 +53,7 @@ impl Members {
         (self.states[slot] == State::Wanted).then(|| {
             self.states[slot] = State::Running;
             self.counts[slot] += 1;
+            self.frozen_until[slot] = Duration::ZERO;
             format!("{slot}.{}", self.counts[slot])
         })
     }
@@ -192,7 +197,10 @@ pub(super) fn connected<C>(group: &Group<C>, slot: usize, name: &str) -> Consume
         .bootstrap_servers(&servers.join(","))
         .group_id(GROUP)
         .client_id(name)
-        .set("request.timeout.ms", "4000")
+        .set(
+            "request.timeout.ms",
+            &REQUEST_TIMEOUT.as_millis().to_string(),
+        )
         .set("default.api.timeout.ms", "8000")
         .set("socket.connection.setup.timeout.ms", "2000")
         .set("max.poll.interval.ms", "30000")

@@ -21,8 +21,9 @@ use consumer_app::processor::ProcessorHandle;
 
 use self::controls::Controls;
 pub(super) use self::controls::SITUATIONS;
+pub(super) use self::member::{RESTART_DELAY, is_caused_by_outage, shutdown_limit};
 use self::workload::Sizes;
-use super::Setup;
+use super::{Setup, millis};
 use crate::checker::log::Reset;
 use crate::checker::processor::ProcessorChecker;
 use crate::seeds::Outcome;
@@ -35,7 +36,7 @@ const TOPICS: [(&str, i32); 2] = [("t", 6), ("u", 2)];
 const DEAD_LETTERS: [&str; 2] = ["dead", "dead-u"];
 
 /// Most of a run's CPU time is spent per tick.
-const TICK: Duration = Duration::from_millis(10);
+pub(super) const TICK: Duration = Duration::from_millis(10);
 
 /// The level of faults in a run. Each level includes the previous ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -158,8 +159,4 @@ fn some_partitions() -> Vec<TopicPartition> {
     fastrand::shuffle(&mut partitions);
     partitions.truncate(fastrand::usize(1..=partitions.len()));
     partitions
-}
-
-fn millis(range: std::ops::Range<u64>) -> Duration {
-    Duration::from_millis(fastrand::u64(range))
 }

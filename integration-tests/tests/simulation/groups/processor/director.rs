@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use test_broker::{ApiKey, GroupDescription, GroupState, TestBroker};
 use tokio::task::spawn_local;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use super::broker::disturb;
 use super::letters::{self, LETTER_PARTITIONS};
@@ -23,7 +23,7 @@ use super::{
 };
 use crate::checker::journal::now;
 use crate::checker::log::Log;
-use crate::groups::churn::{churn, start_broker, start_members};
+use crate::groups::churn::{churn, start_broker, start_members, stop_members, within_limit};
 use crate::groups::member::{State, host_of};
 use crate::groups::{CHURN, GROUP, LIMIT, MEMBERS, NODES, lock};
 use crate::world::Net;
@@ -304,18 +304,7 @@ impl Director<'_> {
     }
 
     async fn stop(&self) -> turmoil::Result {
-        self.note("all members stop");
-        let have_stopped = || {
-            let mut members = self.group.members.borrow_mut();
-            for slot in members.are(State::Running) {
-                members.states[slot] = State::Leaving;
-            }
-            members.are(State::Free).len() == MEMBERS
-        };
-        if !within_limit(have_stopped).await {
-            return Err("the members have not stopped".into());
-        }
-        Ok(())
+        stop_members(self.group).await
     }
 
     /// Waits until the group is stable and has caught up with a plain consumer on every partition without an outage.
@@ -362,13 +351,4 @@ impl Director<'_> {
     fn note(&self, line: &str) {
         self.group.checker().journal.note(line);
     }
-}
-
-async fn within_limit(mut condition: impl FnMut() -> bool) -> bool {
-    let wait = async {
-        while !condition() {
-            sleep(Duration::from_millis(50)).await;
-        }
-    };
-    timeout(LIMIT, wait).await.is_ok()
 }

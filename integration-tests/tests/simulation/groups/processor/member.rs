@@ -28,7 +28,7 @@ const SHUTDOWN_MARGIN: Duration = Duration::from_secs(10);
 /// Each of the consecutive timers of a shutdown is rounded up to a millisecond.
 const TIMER_SLACK: Duration = Duration::from_millis(5);
 
-const RESTART_DELAY: Duration = Duration::from_millis(100);
+pub(in crate::groups) const RESTART_DELAY: Duration = Duration::from_millis(100);
 
 /// The state that one processor's handlers and listener share.
 pub(super) struct Member {
@@ -130,7 +130,7 @@ pub(super) async fn run(
                 .journal
                 .note(format_args!("{name} shuts down"));
             drop(stop);
-            sleep(drain_timeout + SHUTDOWN_MARGIN + TIMER_SLACK).await;
+            sleep(shutdown_limit(drain_timeout)).await;
         };
         let result = tokio::select! {
             biased;
@@ -159,6 +159,10 @@ pub(super) async fn run(
         }
     }
     Ok(())
+}
+
+pub(in crate::groups) fn shutdown_limit(drain_timeout: Duration) -> Duration {
+    drain_timeout + SHUTDOWN_MARGIN + TIMER_SLACK
 }
 
 fn configure(builder: ConsumerBuilder, member: &Arc<Member>, limits: &Limits) -> Processor {
@@ -240,7 +244,7 @@ async fn process(
 }
 
 /// Only a dead letter that times out, or the final commit of a leaving member, may fail.
-fn is_caused_by_outage(error: &ProcessorError, is_leaving: bool) -> bool {
+pub(in crate::groups) fn is_caused_by_outage(error: &ProcessorError, is_leaving: bool) -> bool {
     match error {
         ProcessorError::DeadLetterFailed { cause, .. } => {
             cause.to_string().contains("default.api.timeout.ms")
