@@ -54,6 +54,8 @@ pub(crate) struct Writer {
     throttled: BTreeMap<NodeId, Instant>,
     metadata_in_flight: bool,
     producer_id_in_flight: bool,
+    /// How often InitProducerId has failed without a stated cause since its last success.
+    producer_id_failures: u32,
 }
 
 impl Writer {
@@ -75,6 +77,7 @@ impl Writer {
             throttled: BTreeMap::new(),
             metadata_in_flight: false,
             producer_id_in_flight: false,
+            producer_id_failures: 0,
         }
     }
 
@@ -163,6 +166,12 @@ impl Writer {
         waiting
             .map(|(route, _)| route.topic_partition().filter(|_| self.cluster.has(route)))
             .collect()
+    }
+
+    /// Whether all waiting records are known to be for these partitions, which are sorted.
+    pub(super) fn is_confined_to(&self, partitions: &[TopicPartition]) -> bool {
+        let is_listed = |partition: &TopicPartition| partitions.binary_search(partition).is_ok();
+        (self.partitions()).is_some_and(|waiting| waiting.iter().all(is_listed))
     }
 
     /// Whether records wait for a missing topic. They fail at their deadline.

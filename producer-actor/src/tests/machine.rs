@@ -4,12 +4,15 @@ use std::collections::BTreeMap;
 use std::time::Instant;
 
 use bytes::Bytes;
-use kafka_types::{Address, ErrorCode, NodeId, TopicPartition};
+use kafka_types::{Address, ErrorCode, NodeId, Peer, TopicPartition};
 use record_batch::BatchHeader;
 
 use super::{SECOND, config, numbered};
-use crate::machine::{CallId, Effect, Metadata, Produced, ProducerId, ProducerMachine};
-use crate::{Message, ProduceError, SendFailure};
+use crate::machine::{
+    CallId, Effect, Metadata, Produced, ProducerId, ProducerMachine, Protocol, Request, Response,
+    Session,
+};
+use crate::{Member, Message, ProduceError, SendFailure, Transaction, TransactionConfig};
 
 const NODE: NodeId = NodeId(1);
 
@@ -67,8 +70,12 @@ impl Harness {
 
     /// Responds to a Metadata request.
     fn describe(&mut self, partitions: usize) {
+        self.describe_leaders(vec![Some(NODE); partitions]);
+    }
+
+    fn describe_leaders(&mut self, leaders: Vec<Option<NodeId>>) {
         let brokers = BTreeMap::from([(NODE, Address::new("node-1", 9092))]);
-        let topics = BTreeMap::from([("out".into(), Ok(vec![Some(NODE); partitions]))]);
+        let topics = BTreeMap::from([("out".into(), Ok(leaders))]);
         let metadata = Metadata { brokers, topics };
         self.machine
             .writer()
@@ -181,6 +188,81 @@ fn the_fallback_from_idempotence_warns_once() {
         test.respond(&request, ErrorCode::NONE);
     }
     assert_eq!(test.warnings, 1);
+}
+
+#[test]
+fn only_failures_of_init_producer_id_count_towards_the_fallback() {
+    let mut test = Harness::new();
+    test.send(0, numbered(0..1));
+    let (mut lookups, mut rejections) = (0, 0);
+    while test.warnings == 0 {
+        test.now += 2 * SECOND;
+        for effect in test.machine.advance(test.now, 0) {
+            match effect {
+                Effect::RequestMetadata(..) => {
+                    lookups += 1;
+                    test.describe_leaders(vec![(lookups > 20).then_some(NODE)]);
+                }
+                Effect::RequestProducerId(_) => {
+                    rejections += 1;
+                    let response = Ok(Err(ErrorCode::BROKER_NOT_AVAILABLE));
+                    (test.machine.writer()).producer_id_received(test.now, response);
+                }
+                Effect::IdempotenceUnavailable(_) => test.warnings += 1,
+                _ => {}
+            }
+        }
+    }
+    assert_eq!(rejections, 11);
+}
+
+#[test]
+fn records_that_are_rerouted_during_add_partitions_abort_the_transaction() {
+    let (mut test, mut config) = (Harness::new(), config());
+    config.transactions = Some(TransactionConfig::new("id".into(), 60 * SECOND));
+    test.machine = ProducerMachine::new(config, 1);
+    let message = Message::new("out".into(), 11, None, None, Vec::new());
+    let member = Member::new("group".into(), 1, "member".into(), None);
+    let transaction = Transaction::new(vec![message], member, BTreeMap::new());
+    test.machine.transact(CallId(0), Some(transaction));
+    let session = Session {
+        producer: test.producer_id.unwrap(),
+        protocol: Protocol::V1,
+    };
+    let mut announced = Vec::new();
+    for _ in 0..20 {
+        test.now += SECOND;
+        for effect in test.machine.advance(test.now, 0) {
+            let response = match effect {
+                Effect::RequestMetadata(..) if announced.is_empty() => {
+                    test.describe_leaders(vec![None; 12]);
+                    continue;
+                }
+                // The topic has been recreated, and only then does the response to AddPartitionsToTxn arrive.
+                Effect::RequestMetadata(..) => {
+                    test.describe(4);
+                    Response::Partitions(announced.drain(..).zip([ErrorCode::NONE]).collect())
+                }
+                Effect::Coordinate(call) => match call.request {
+                    Request::FindTransactionCoordinator => Response::Coordinator(Peer {
+                        node: Some(NODE.0),
+                        address: Address::new("node-1", 9092),
+                    }),
+                    Request::Init(..) => Response::Session(session),
+                    Request::AddPartitions(_, partitions) => {
+                        announced = partitions;
+                        continue;
+                    }
+                    Request::End { commit: false, .. } => return,
+                    request => panic!("{request:?}"),
+                },
+                Effect::Retrying(_) => continue,
+                effect => panic!("{effect:?}"),
+            };
+            test.machine.coordinator_responded(test.now, Ok(response));
+        }
+    }
+    panic!("the transaction was not aborted");
 }
 
 #[test]

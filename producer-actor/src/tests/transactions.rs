@@ -394,6 +394,26 @@ fn t08_offsets_that_need_several_requests_commit_together_or_not_at_all() {
 }
 
 #[test]
+fn an_unknown_topic_is_named_even_if_the_other_offsets_need_several_requests() {
+    for level in [V1, V2] {
+        run(async {
+            let test = Fixture::new(level, TestBroker::builder().max_commit_bytes(6000)).await;
+            let mut transaction = test.transaction(numbered([0]), 1);
+            (transaction.offsets.values_mut()).for_each(|input| input.metadata = "x".repeat(4000));
+            let gone = TopicPartition::new("gone", 0);
+            (transaction.offsets).insert(gone.clone(), InputOffset::new(1, None, String::new()));
+            let expected = BTreeMap::from([(gone, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)]);
+            let result = test.producer.transact(transaction).await;
+            assert!(
+                matches!(&result, Err(Aborted(AbortCause::Offsets(codes))) if *codes == expected),
+                "{result:?}"
+            );
+            test.assert_copied(&[]).await;
+        });
+    }
+}
+
+#[test]
 fn t10_oversized_metadata_aborts_and_names_its_partition() {
     in_both_versions(async |test| {
         let (mut transaction, partition) = (

@@ -8,7 +8,7 @@ use kafka_protocol::messages::ApiKey;
 use kafka_types::{ErrorCode, TopicPartition};
 use kafka_wire::WireError;
 
-use super::failure::{Failure, is_fenced, may_be_too_large};
+use super::failure::{Failure, is_fenced, may_be_too_large, transient};
 use super::{Active, Call, Request, Response, Step, Transactions};
 use crate::machine::writer::Writer;
 use crate::machine::{CONCURRENT_BACKOFF, Effect, Protocol, Session};
@@ -93,9 +93,10 @@ impl Transactions {
         let (Request::CommitOffsets(_, _, sent), Some(active)) = (request, &mut self.active) else {
             return false;
         };
+        // The size fails every partition that has no error of its own, such as an unknown topic.
         let is_too_large = sent.len() > 1
             && rejected.len() == sent.len()
-            && rejected.values().copied().all(may_be_too_large);
+            && rejected.values().copied().any(may_be_too_large);
         let Some(middle) = sent.keys().nth(sent.len() / 2).filter(|_| is_too_large) else {
             return false;
         };
@@ -155,6 +156,11 @@ impl Transactions {
             Step::Commit if is_v1 && active.evidence.lost_response => self.start_init(),
             Step::Commit => self.finish(writer),
             _ if active.error.is_some() => {}
+            // A Metadata response may have moved records meanwhile, and older brokers would accept them outside the transaction.
+            Step::AddPartitions if !writer.is_confined_to(&active.partitions) => {
+                let code = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
+                self.fail(writer, transient(ApiKey::Produce, code));
+            }
             Step::AddPartitions => {
                 self.start_writing(writer);
             }

@@ -153,15 +153,20 @@ impl Writer {
         let waiting = self.routes_where(|route, queue| {
             queue.state == State::Ready && self.lacks_producer_id(route)
         });
-        let is_transient = |code: ErrorCode| match code {
-            ErrorCode::UNKNOWN_SERVER_ERROR | ErrorCode::BROKER_NOT_AVAILABLE => {
-                (waiting.iter()).all(|route| self.queues[route].failures < PRODUCER_ID_RETRIES)
+        let is_transient = match response {
+            Ok(Err(ErrorCode::UNKNOWN_SERVER_ERROR | ErrorCode::BROKER_NOT_AVAILABLE)) => {
+                self.producer_id_failures += 1;
+                self.producer_id_failures <= PRODUCER_ID_RETRIES
             }
-            _ => code.is_retriable(),
+            Ok(Err(code)) => code.is_retriable(),
+            _ => false,
         };
         match response {
-            Ok(Ok(producer)) => self.sequences.mode = Mode::Idempotent(Some(producer)),
-            Ok(Err(code)) if is_transient(code) => {
+            Ok(Ok(producer)) => {
+                self.sequences.mode = Mode::Idempotent(Some(producer));
+                self.producer_id_failures = 0;
+            }
+            Ok(Err(code)) if is_transient => {
                 for route in waiting {
                     let error =
                         ProduceError::from_code(&route.topic, code, Some("InitProducerId failed"));
