@@ -1,69 +1,45 @@
-import com.sun.management.OperatingSystemMXBean;
 import io.confluent.parallelconsumer.ParallelConsumerOptions;
 import io.confluent.parallelconsumer.ParallelStreamProcessor;
-import java.lang.management.ManagementFactory;
-import java.time.Duration;
 import java.util.List;
 import java.util.Map;
 import java.util.UUID;
-import java.util.concurrent.atomic.AtomicLong;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.clients.producer.KafkaProducer;
+import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.serialization.ByteArrayDeserializer;
+import org.apache.kafka.common.serialization.ByteArraySerializer;
 import org.apache.kafka.common.serialization.StringDeserializer;
+import org.apache.kafka.common.serialization.StringSerializer;
 
-/** parallel-consumer's side of labs/processor-lab/timed.rs. The system properties are the fields of its Task. */
+/** parallel-consumer's side of labs/processor-lab. With an output topic, it copies each record in its transactional mode. */
 public final class ProcessorLab {
-    private static final AtomicLong handled = new AtomicLong();
-    private static final AtomicLong handlerNanos = new AtomicLong();
-    private static final AtomicLong oversleptNanos = new AtomicLong();
-    private static final long MS = 1_000_000;
-    private static final OperatingSystemMXBean system = ManagementFactory.getPlatformMXBean(OperatingSystemMXBean.class);
-
     public static void main(String[] arguments) throws InterruptedException {
-        Map<String, Object> properties = Map.of("bootstrap.servers", System.getProperty("servers"),
-            "group.id", UUID.randomUUID().toString(), "auto.offset.reset", "earliest", "enable.auto.commit", "false");
-        var processor = ParallelStreamProcessor.createEosStreamProcessor(ParallelConsumerOptions.<String, byte[]>builder()
+        String servers = System.getProperty("servers"), output = System.getProperty("output"), id = UUID.randomUUID().toString();
+        Map<String, Object> properties =
+            Map.of("bootstrap.servers", servers, "group.id", id, "auto.offset.reset", "earliest", "enable.auto.commit", "false");
+        var options = ParallelConsumerOptions.<String, byte[]>builder()
             .consumer(new KafkaConsumer<>(properties, new StringDeserializer(), new ByteArrayDeserializer()))
             .ordering(ParallelConsumerOptions.ProcessingOrder.KEY)
             .maxConcurrency(Integer.getInteger("concurrency"))
-            .messageBufferSize(Integer.getInteger("buffer"))
-            .build());
-        long millis = Long.getLong("handler_ms");
+            .messageBufferSize(Integer.getInteger("buffer"));
+        if (output != null) {
+            Map<String, Object> producer = Map.of("bootstrap.servers", servers, "transactional.id", id, "batch.size", Timed.BATCH_SIZE);
+            options.producer(new KafkaProducer<>(producer, new StringSerializer(), new ByteArraySerializer()))
+                .commitMode(ParallelConsumerOptions.CommitMode.PERIODIC_TRANSACTIONAL_PRODUCER)
+                .commitInterval(Timed.COMMIT_INTERVAL);
+        }
+        var processor = ParallelStreamProcessor.createEosStreamProcessor(options.build());
         processor.subscribe(List.of(System.getProperty("topic")));
-        processor.poll(context -> handle(millis));
-        sampleAt(1, Duration.ofMinutes(1).toMillis());
-        String start = sampleAt(Long.getLong("start_record"), Long.getLong("warmup_ms"));
-        String end = sampleAt(Long.getLong("end_record"), Long.getLong("window_ms"));
-        System.out.println("[" + start + "," + end + "]");
-        System.exit(processor.isClosedOrFailed() ? 1 : 0);
-    }
-
-    private static void handle(long millis) {
-        if (millis > 0) {
-            long start = System.nanoTime();
-            long requested = millis * MS - deduction(oversleptNanos.getAndUpdate(nanos -> nanos - deduction(nanos)));
-            try {
-                Thread.sleep(requested / MS);
-            } catch (InterruptedException interrupted) {
-                throw new IllegalStateException(interrupted);
-            }
-            long elapsed = System.nanoTime() - start;
-            oversleptNanos.updateAndGet(nanos -> Math.min(nanos + elapsed - requested, 32 * MS));
-            handlerNanos.addAndGet(elapsed);
+        if (output == null) {
+            processor.poll(context -> Timed.handle());
+        } else {
+            processor.pollAndProduce(context -> {
+                Timed.handle();
+                return new ProducerRecord<>(output, context.key(), context.value());
+            });
         }
-        handled.incrementAndGet();
-    }
-
-    private static long deduction(long overslept) {
-        return Math.min(overslept / MS, 2) * MS;
-    }
-
-    private static String sampleAt(long records, long limitMillis) throws InterruptedException {
-        long start = System.nanoTime();
-        while (handled.get() < records && System.nanoTime() - start < limitMillis * MS) {
-            Thread.sleep(5);
-        }
-        return "{\"records\":%s,\"handler\":%s,\"wall\":%s,\"cpu\":%s}"
-            .formatted(handled.get(), handlerNanos.get() / 1e9, System.nanoTime() / 1e9, system.getProcessCpuTime() / 1e9);
+        Timed.measure();
+        // A shutdown hook would wait for the backlog.
+        Runtime.getRuntime().halt(processor.isClosedOrFailed() ? 1 : 0);
     }
 }

@@ -27,21 +27,17 @@ pub(crate) fn report(lab: &mut Lab) -> Result<()> {
     }];
     lab.fill(TOPIC, records, keys, value)?;
     let task = Task {
-        servers: lab.kafka.bootstrap_servers().to_owned(),
-        topic: TOPIC.to_owned(),
-        concurrency: 16,
-        handler_ms: 0,
         // Java's compiler needs a longer start than the other parts allow.
         start_record: records / 2,
         warmup_ms: lab.arguments.warmup_ms,
-        end_record: records,
         window_ms: lab.arguments.window_ms,
+        ..Task::whole(lab.kafka.bootstrap_servers(), TOPIC.to_owned(), records)
     };
     let (jars, schema) = (Jars::fetch_avro()?, format!("-Dschema={SCHEMA}"));
     let (mut ours, mut java) = (Vec::new(), Vec::new());
     for _ in 0..3 {
         ours.push(Measured::between(Child::Avro(task.clone()).measure()?)?);
-        java.push(task.java(&jars, &schema, "AvroLab")?);
+        java.push(task.java(&jars, &[&schema], "AvroLab")?);
     }
     print_heading(
         &title,

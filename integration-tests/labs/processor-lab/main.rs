@@ -3,6 +3,7 @@
 
 #[cfg(feature = "avro-lab")]
 mod avro;
+mod pipeline;
 mod stuck;
 mod throughput;
 mod timed;
@@ -18,7 +19,7 @@ use integration_tests::lab::{exit_code, outcome_cell};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-/// Measures the processor's throughput, CPU time and memory, beside parallel-consumer 0.5.3.3.
+/// Measures the processor's throughput, CPU time and memory, beside parallel-consumer 0.5.3.3 and Kafka Streams 4.4.0.
 #[derive(Debug, Parser)]
 struct Arguments {
     /// The parts to run.
@@ -27,7 +28,7 @@ struct Arguments {
     /// The records in each topic with uniform keys.
     #[arg(long, default_value_t = 3_000_000)]
     records: u64,
-    /// The unmeasured start of a run; at most a fifth of the records, or half of the Avro orders.
+    /// The unmeasured start of a run; at most a fifth of the records, or half of them for Avro orders and copies.
     #[arg(long, default_value_t = 8_000)]
     warmup_ms: u64,
     /// The measured part of a run, unless the records end earlier.
@@ -59,6 +60,8 @@ enum Part {
     Keys,
     /// Resident memory with one stuck key.
     Stuck,
+    /// Exactly-once pipelines: throughput, CPU time, latency and memory.
+    Pipeline,
     /// Avro orders, beside the Java consumer with Java Avro.
     #[cfg(feature = "avro-lab")]
     Avro,
@@ -172,6 +175,7 @@ fn main() -> Result<ExitCode> {
             Part::Skewed => throughput::skewed(&mut lab)?,
             Part::Keys => throughput::keys(&mut lab)?,
             Part::Stuck => stuck::report(&mut lab)?,
+            Part::Pipeline => pipeline::report(&mut lab)?,
             #[cfg(feature = "avro-lab")]
             Part::Avro => avro::report(&mut lab)?,
         }

@@ -7,16 +7,21 @@ use integration_tests::lab::median_by;
 use crate::timed::{Measured, Task};
 use crate::{Lab, print_heading};
 
-const KEYS: u64 = 10_000;
+pub(crate) const KEYS: u64 = 10_000;
 const VALUE_BYTES: usize = 100;
-const HANDLER_MS: u64 = 10;
+pub(crate) const HANDLER_MS: u64 = 10;
 const CONCURRENCIES: [u16; 2] = [16, 1_000];
 const OURS: &str = "consumer-app";
 const PEER: &str = "parallel-consumer";
 const COLUMNS: &str =
     "concurrency | client | records/s | CPU µs per record | handler ms | of the ideal | target";
 
-fn uniform(lab: &mut Lab, distinct: u64, concurrency: u16, handler_ms: u64) -> Result<Task> {
+pub(crate) fn uniform(
+    lab: &mut Lab,
+    distinct: u64,
+    concurrency: u16,
+    handler_ms: u64,
+) -> Result<Task> {
     let (topic, records) = (format!("keys-{distinct}"), lab.arguments.records);
     lab.fill(
         &topic,
@@ -25,18 +30,16 @@ fn uniform(lab: &mut Lab, distinct: u64, concurrency: u16, handler_ms: u64) -> R
         vec![b'v'; VALUE_BYTES],
     )?;
     Ok(Task {
-        servers: lab.kafka.bootstrap_servers().to_owned(),
-        topic,
         concurrency,
         handler_ms,
         start_record: records / 5,
         warmup_ms: lab.arguments.warmup_ms,
-        end_record: records,
         window_ms: lab.arguments.window_ms,
+        ..Task::whole(lab.kafka.bootstrap_servers(), topic, records)
     })
 }
 
-fn cells(measured: &Measured) -> String {
+pub(crate) fn cells(measured: &Measured) -> String {
     format!("{:.0} | {:.2}", measured.rate, measured.cpu * 1e6)
 }
 
@@ -108,14 +111,9 @@ pub(crate) fn skewed(lab: &mut Lab) -> Result<()> {
     print_heading(&title, COLUMNS);
     for concurrency in CONCURRENCIES {
         let task = Task {
-            servers: lab.kafka.bootstrap_servers().to_owned(),
-            topic: "skewed".to_owned(),
             concurrency,
             handler_ms: HANDLER_MS,
-            start_record: 1,
-            warmup_ms: 0,
-            end_record: RECORDS,
-            window_ms: 120_000,
+            ..Task::whole(lab.kafka.bootstrap_servers(), "skewed".to_owned(), RECORDS)
         };
         let parallelism = (RECORDS as f64 / hottest as f64).min(concurrency.into());
         print_rows(

@@ -1,13 +1,14 @@
-//! One timed run of either client. `java/parallel-consumer/ProcessorLab.java` and `java/avro/AvroLab.java` measure in the same way.
+//! One timed run of any client. `java/timed/Timed.java` and `java/avro/AvroLab.java` measure in the same way.
 
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use consumer_app::processor::{Delivery, Order};
+use consumer_app::processor::{Delivery, Order, Output, Processor, ProcessorError};
 use integration_tests::kafka::Jars;
-use integration_tests::lab::cpu_time;
+use integration_tests::lab::{cpu_time, rss};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use tokio::time::{Instant, sleep};
@@ -29,6 +30,13 @@ pub(crate) struct Task {
     pub(crate) warmup_ms: u64,
     pub(crate) end_record: u64,
     pub(crate) window_ms: u64,
+    /// For how long the client keeps running after the measurement, so that it can commit.
+    pub(crate) linger_ms: u64,
+    /// The topic to which each record is copied exactly once.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) output: Option<String>,
+    /// The outputs of each record. The other clients always write one.
+    pub(crate) copies: usize,
 }
 
 /// Running totals; times are in seconds.
@@ -38,9 +46,14 @@ pub(crate) struct Sample {
     handler: f64,
     wall: f64,
     cpu: f64,
+    /// The peak resident memory, which only our client reports.
+    #[serde(default)]
+    pub(crate) peak_bytes: u64,
 }
 
 pub(crate) struct Measured {
+    /// The records until the end of the measurement, including those before its start.
+    pub(crate) handled: u64,
     /// Records per second.
     pub(crate) rate: f64,
     /// The mean seconds in a handler.
@@ -57,6 +70,7 @@ impl Measured {
         );
         let records = (end.records - start.records) as f64;
         Ok(Self {
+            handled: end.records,
             rate: records / (end.wall - start.wall),
             handler: (end.handler - start.handler) / records,
             cpu: (end.cpu - start.cpu) / records,
@@ -65,16 +79,33 @@ impl Measured {
 }
 
 impl Task {
+    /// An empty handler, measured from the first of a topic's records to the last.
+    pub(crate) fn whole(servers: &str, topic: String, records: u64) -> Self {
+        Self {
+            servers: servers.to_owned(),
+            topic,
+            concurrency: 16,
+            handler_ms: 0,
+            start_record: 1,
+            warmup_ms: 0,
+            end_record: records,
+            window_ms: 120_000,
+            linger_ms: 0,
+            output: None,
+            copies: 1,
+        }
+    }
+
     pub(crate) fn ours(&self) -> Result<Measured> {
         Measured::between(Child::Timed(self.clone()).measure()?)
     }
 
     pub(crate) fn peer(&self, buffer: u32) -> Result<Measured> {
         let jars = Jars::fetch_parallel_consumer()?;
-        self.java(&jars, &format!("-Dbuffer={buffer}"), "ProcessorLab")
+        self.java(&jars, &[&format!("-Dbuffer={buffer}")], "ProcessorLab")
     }
 
-    pub(crate) fn java(&self, jars: &Jars, option: &str, class: &str) -> Result<Measured> {
+    pub(crate) fn java(&self, jars: &Jars, options: &[&str], class: &str) -> Result<Measured> {
         let mut java = jars.java();
         java.args([
             "-XX:TieredStopAtLevel=4",
@@ -88,29 +119,40 @@ impl Task {
                 number => format!("-D{name}={number}"),
             });
         }
-        Measured::between(output(java.args([option, class]))?)
+        Measured::between(output(java.args(options).arg(class))?)
     }
 
     pub(crate) async fn run(self) -> Result<[Sample; 2]> {
-        let millis = self.handler_ms;
-        self.run_with(move |_| async move {
+        let (millis, copies) = (self.handler_ms, self.copies);
+        let work = move || async move {
             if millis > 0 {
                 wait(millis).await;
             }
             Ok(())
-        })
-        .await
+        };
+        let Some(topic) = self.output.as_deref().map(Arc::<str>::from) else {
+            return self.run_with(move |_| work()).await;
+        };
+        let copy = move |record: Delivery| {
+            let topic = Arc::clone(&topic);
+            async move {
+                work().await?;
+                HANDLED.fetch_add(1, Relaxed);
+                anyhow::Ok(std::iter::repeat_n(topic, copies).map(move |topic| {
+                    let [key, value] = [record.key(), record.value()]
+                        .map(|field| field.unwrap_or_default().to_vec());
+                    Output::to(topic).key(key).value(value)
+                }))
+            }
+        };
+        self.measure(self.processor().exactly_once().run_transform(copy))
+            .await
     }
 
     pub(crate) async fn run_with<F: Future<Output = Result<()>> + Send + 'static>(
         self,
         handle: impl Fn(Delivery) -> F + Send + Sync + 'static,
     ) -> Result<[Sample; 2]> {
-        let origin = Instant::now();
-        let processor = builder(&self.servers)
-            .processor([&self.topic])
-            .order(Order::Key)
-            .concurrency(self.concurrency.into());
         let handler = move |record: Delivery| {
             let handled = handle(record);
             async move {
@@ -119,15 +161,30 @@ impl Task {
                 anyhow::Ok(())
             }
         };
+        self.measure(self.processor().run(handler)).await
+    }
+
+    fn processor(&self) -> Processor {
+        builder(&self.servers)
+            .processor([&self.topic])
+            .order(Order::Key)
+            .concurrency(self.concurrency.into())
+    }
+
+    async fn measure(
+        &self,
+        processor: impl Future<Output = Result<(), ProcessorError>>,
+    ) -> Result<[Sample; 2]> {
+        let origin = Instant::now();
         let measurement = async {
             sample_at(origin, 1, 60_000).await?;
             let start = sample_at(origin, self.start_record, self.warmup_ms).await?;
-            Ok([
-                start,
-                sample_at(origin, self.end_record, self.window_ms).await?,
-            ])
+            let mut end = sample_at(origin, self.end_record, self.window_ms).await?;
+            sleep(Duration::from_millis(self.linger_ms)).await;
+            end.peak_bytes = rss("VmHWM")?;
+            Ok([start, end])
         };
-        observe(processor.run(handler), measurement).await
+        observe(processor, measurement).await
     }
 }
 
@@ -157,5 +214,6 @@ async fn sample_at(origin: Instant, records: u64, limit_ms: u64) -> Result<Sampl
         handler: HANDLER_NANOS.load(Relaxed) as f64 / 1e9,
         wall: origin.elapsed().as_secs_f64(),
         cpu: cpu_time()?.as_secs_f64(),
+        peak_bytes: rss("VmHWM")?,
     })
 }

@@ -53,8 +53,24 @@ impl Jars {
     /// As [`fetch`](Self::fetch).
     pub fn fetch_parallel_consumer() -> Result<Self> {
         let jars = dependencies("parallel-consumer/pom.xml", &[])?;
-        let source = Path::new(SOURCES).join("parallel-consumer/ProcessorLab.java");
-        Self::of(&compiled(&[source], &jars)?, jars)
+        Self::with_lab(
+            jars,
+            &["timed/Timed.java", "parallel-consumer/ProcessorLab.java"],
+        )
+    }
+
+    /// Kafka Streams 4.4.0, and the classes `StreamsLab` and `Visibility`.
+    ///
+    /// # Errors
+    ///
+    /// As [`fetch`](Self::fetch).
+    pub fn fetch_streams() -> Result<Self> {
+        let sources = [
+            "timed/Timed.java",
+            "streams/StreamsLab.java",
+            "streams/Visibility.java",
+        ];
+        Self::with_lab(dependencies("streams/pom.xml", &[])?, &sources)
     }
 
     /// The Java client 4.4.0 with Java Avro 1.12.0, and the class `AvroLab`.
@@ -63,9 +79,12 @@ impl Jars {
     ///
     /// As [`fetch`](Self::fetch).
     pub fn fetch_avro() -> Result<Self> {
-        let jars = dependencies("avro/pom.xml", &[])?;
-        let source = Path::new(SOURCES).join("avro/AvroLab.java");
-        Self::of(&compiled(&[source], &jars)?, jars)
+        Self::with_lab(dependencies("avro/pom.xml", &[])?, &["avro/AvroLab.java"])
+    }
+
+    fn with_lab(jars: PathBuf, sources: &[&str]) -> Result<Self> {
+        let sources = Vec::from_iter(sources.iter().map(|name| Path::new(SOURCES).join(name)));
+        Self::of(&compiled(&sources, &jars)?, jars)
     }
 
     pub(crate) fn fetch_broker(version: &str, scala: &str) -> Result<Self> {
