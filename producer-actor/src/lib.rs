@@ -20,6 +20,7 @@ mod error;
 mod handle;
 mod machine;
 mod message;
+mod packer;
 mod partitioner;
 #[cfg(test)]
 mod tests;
@@ -30,6 +31,7 @@ pub use config::{ProducerConfig, TransactionConfig};
 pub use error::{ProduceError, SendFailure};
 pub use handle::Producer;
 pub use message::Message;
+pub use packer::Packer;
 pub use record_batch::Compression;
 pub use transaction::{
     AbortCause, FatalError, InputOffset, Member, Resource, Transaction, TransactionError,
