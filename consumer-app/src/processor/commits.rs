@@ -56,8 +56,9 @@ impl CommitState {
 
     pub(super) fn shorten(&mut self, partition: &TopicPartition, rejected_length: usize) {
         let limit = self.metadata_limit(partition).min(rejected_length / 2);
+        // No metadata fits into one byte either, but doubling can raise that limit again.
         self.limits
-            .insert(partition.clone(), (limit, Instant::now()));
+            .insert(partition.clone(), (limit.max(1), Instant::now()));
     }
 }
 
