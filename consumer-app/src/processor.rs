@@ -54,6 +54,7 @@ mod shared;
 mod sink;
 mod sorted;
 mod span;
+mod spent;
 mod stream;
 mod stuck;
 #[cfg(test)]

@@ -4,10 +4,11 @@ mod failure;
 mod outputs;
 
 use std::future::poll_fn;
-use std::panic::AssertUnwindSafe;
-use std::pin::pin;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -25,6 +26,9 @@ use super::scheduler::{Outcome, Retry, RouteId, Work};
 use super::shared::{Finish, Shared};
 use super::time_slice::TimeSlice;
 use super::{BoxError, Delivery, Failure, ProcessorError, span};
+
+/// Tokio makes a task yield after 128 operations. Each yield can move the work to another thread, which costs as much as many solo calls.
+const SOLO_CALLS_PER_OPERATION: u32 = 8;
 
 /// Holds a slot. Dropping it returns the slot and leaves the records unfinished.
 pub(super) struct Attempt {
@@ -51,6 +55,16 @@ fn delivery(job: &Job<Arc<Received>>) -> Delivery {
         received: Arc::clone(&job.record),
         attempt: job.failures.saturating_add(1),
     }
+}
+
+fn poll_call<T, E: Into<BoxError>>(
+    call: Pin<&mut Option<impl Future<Output = Result<T, E>>>>,
+    task: &mut Context<'_>,
+) -> Poll<Result<T, Failure>> {
+    let poll = call
+        .as_pin_mut()
+        .map_or(Poll::Pending, |call| call.poll(task));
+    poll.map_err(|error| Failure::Error(error.into()))
 }
 
 impl Attempt {
@@ -111,19 +125,32 @@ impl Attempt {
     {
         let route = self.first.received.assignment.route;
         let timeout = self.shared.settings.policy_of(route).handler_timeout;
+        let is_transactional = self.shared.settings.is_transactional();
+        // A transaction keeps the record until its commit, and a share group until its acknowledgement.
+        let is_reused = !is_transactional && !self.shared.settings.is_share_group;
+        let (mut now, mut solo_calls) = (actor_kit::now(), 0_u32);
         loop {
-            let (mut has_waited, mut meter) = (false, self.meter.take());
-            let call = async {
-                let mut call = pin!(handler(&self));
-                let result = poll_fn(|task| {
-                    let poll = call.as_mut().poll(task);
-                    meter = None;
-                    has_waited |= poll.is_pending();
-                    poll.map_err(Into::into)
-                });
-                result.await
+            let is_solo = self.work.as_ref().is_some_and(Work::is_solo);
+            // Other workers may have delayed this one at the lock, which says nothing about the handler.
+            let entered = if is_solo { now } else { actor_kit::now() };
+            let mut has_waited = false;
+            let result = {
+                let (mut call, meter) = (pin!(None), self.meter.take());
+                let first =
+                    poll_fn(|task| Poll::Ready(self.enter(&handler, call.as_mut(), task))).await;
+                drop(meter);
+                match first {
+                    Poll::Ready(result) => result,
+                    Poll::Pending => {
+                        has_waited = true;
+                        if is_solo {
+                            self.shared.with(|state| state.scheduler.waited(route));
+                        }
+                        self.supervise_from(call, timeout, true).await
+                    }
+                }
             };
-            let mut outputs = match self.supervise(call, timeout).await {
+            let mut outputs = match result {
                 Some(Ok(outputs)) => outputs,
                 Some(Err(Failure::Error(error))) if error.is::<Unavailable>() => {
                     return self.shared.fail(ProcessorError::HandlerUnavailable(error));
@@ -131,7 +158,7 @@ impl Attempt {
                 Some(Err(failure)) => return self.fail(failure),
                 None => return self.interrupted(),
             };
-            if !outputs.is_empty() && !self.shared.settings.is_transactional() {
+            if !outputs.is_empty() && !is_transactional {
                 // Boxed, so that the workers of other entry points stay small.
                 let Some(written) =
                     Box::pin(self.write_outputs(std::mem::take(&mut outputs))).await
@@ -140,35 +167,85 @@ impl Attempt {
                 };
                 (self, has_waited) = (written, true);
             }
-            let now = actor_kit::now();
+            now = actor_kit::now();
             if has_waited {
                 slice.restart(now);
             }
             // A task that is about to yield takes no record, and `consume_budget` does not yield otherwise.
             let may_continue =
                 coop::has_budget_remaining() && !slice.is_over(now, &self.shared.signal);
-            let finished = self.work.take();
-            self.work = self.shared.with(|state| {
-                state.finish_with(finished?, Finish::Succeeded, outputs, now);
-                may_continue.then(|| state.scheduler.start(route, now))?
+            let unused = self.shared.with(|state| {
+                match has_waited {
+                    true => state.scheduler.waited(route),
+                    false => state.scheduler.returned_at_once(route, now - entered),
+                }
+                state.finish_with(self.work.take()?, Finish::Succeeded, &outputs, now);
+                self.work = may_continue.then(|| state.scheduler.start(route, now))?;
+                let next = delivery(&self.work.as_ref()?.first);
+                let finished = std::mem::replace(&mut self.first, next).received;
+                match is_reused {
+                    true => state.spent.offer(finished),
+                    false => Some(finished),
+                }
             });
-            let Some(work) = &self.work else { return };
-            self.first = delivery(&work.first);
+            drop((unused, outputs));
+            if self.work.is_none() {
+                return;
+            }
             self.prepare_call();
-            coop::consume_budget().await;
+            solo_calls = solo_calls.wrapping_add(is_solo.into());
+            if !is_solo || solo_calls.is_multiple_of(SOLO_CALLS_PER_OPERATION) {
+                coop::consume_budget().await;
+            }
         }
+    }
+
+    /// Calls the handler and polls it once, so that a call that completes at once pays for no supervision. A pending one is left in `call`.
+    fn enter<F, T, E>(
+        &self,
+        handler: impl Fn(&Self) -> F,
+        mut call: Pin<&mut Option<F>>,
+        task: &mut Context<'_>,
+    ) -> Poll<Option<Result<T, Failure>>>
+    where
+        F: Future<Output = Result<T, E>>,
+        E: Into<BoxError>,
+    {
+        if self.is_cancelled() {
+            return Poll::Ready(None);
+        }
+        let _span = self.span.enter();
+        let caught = catch_unwind(AssertUnwindSafe(|| {
+            call.set(Some(handler(self)));
+            let poll = poll_call(call.as_mut(), task);
+            if poll.is_ready() {
+                call.set(None);
+            }
+            poll
+        }));
+        caught
+            .unwrap_or_else(|payload| Poll::Ready(Err(Failure::panicked(&*payload))))
+            .map(Some)
     }
 
     /// Runs application code. Returns `None` if it was cancelled or interrupted. Either way it has been dropped before the key is released.
     async fn supervise<T>(
         &self,
         call: impl Future<Output = Result<T, BoxError>>,
-        timeout: Option<Duration>,
     ) -> Option<Result<T, Failure>> {
         if self.is_cancelled() {
             return None;
         }
-        // Built lazily, so a call that completes at once pays for neither the timer nor the cancellation.
+        self.supervise_from(pin!(Some(call)), None, false).await
+    }
+
+    /// `is_pending` says that this task has just polled the call. Another poll before its wake-up would defeat a `yield_now`.
+    async fn supervise_from<T, E: Into<BoxError>>(
+        &self,
+        mut call: Pin<&mut Option<impl Future<Output = Result<T, E>>>>,
+        timeout: Option<Duration>,
+        mut is_pending: bool,
+    ) -> Option<Result<T, Failure>> {
         let interrupted = pin!(async {
             let expired = async {
                 tokio::time::sleep(timeout?).await;
@@ -191,11 +268,18 @@ impl Attempt {
             }
         });
         let raced = pin!(async {
-            tokio::select! {
+            let returned = poll_fn(|task| match std::mem::take(&mut is_pending) {
+                true => Poll::Pending,
+                false => poll_call(call.as_mut(), task),
+            });
+            let result = tokio::select! {
                 biased;
-                result = call => Some(result.map_err(Failure::Error)),
+                result = returned => Some(result),
                 result = interrupted => result,
-            }
+            };
+            // Dropping it runs application code too.
+            call.set(None);
+            result
         });
         let caught = AssertUnwindSafe(raced.instrument(self.span.clone()))
             .catch_unwind()
@@ -247,7 +331,7 @@ impl Attempt {
     fn finish_with(mut self, how: Finish, outputs: Vec<Message>) {
         if let Some(work) = self.work.take() {
             self.shared
-                .with(|state| state.finish_with(work, how, outputs, actor_kit::now()));
+                .with(|state| state.finish_with(work, how, &outputs, actor_kit::now()));
         }
     }
 }

@@ -1,7 +1,8 @@
 //! Polls the consumer and copies records into the scheduler, as far as each partition has demand and room.
 
+use std::collections::VecDeque;
 use std::convert::Infallible;
-use std::hash::{BuildHasher, RandomState};
+use std::hash::{BuildHasher, Hasher, RandomState};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -32,6 +33,8 @@ const POLL_TIMEOUT: Duration = Duration::from_millis(500);
 pub(super) struct Intake<'a> {
     shared: &'a Shared,
     hasher: RandomState,
+    /// Finished records, oldest first, until the next review.
+    spent: VecDeque<Arc<Received>>,
     next_review: Instant,
     /// Whether a partition had a backlog at the last review or since.
     has_backlog: bool,
@@ -47,6 +50,7 @@ impl<'a> Intake<'a> {
         Self {
             shared,
             hasher: RandomState::new(),
+            spent: VecDeque::new(),
             next_review: actor_kit::now(),
             has_backlog: false,
             shortage: None,
@@ -95,6 +99,8 @@ impl<'a> Intake<'a> {
             return;
         }
         self.next_review = now + REVIEW_INTERVAL;
+        drop(self.shared.with(|state| state.spent.take()));
+        self.spent = VecDeque::new();
         let (ports, read_limit) = (&consumer.ports, read_limit(consumer.config()));
         let previous = self.shortage;
         self.shortage = ports.memory.shortage().map(|wait| {
@@ -121,33 +127,52 @@ impl<'a> Intake<'a> {
         origin.map(Box::new)
     }
 
-    fn copy(&mut self, record: Record<'_>, assignment: &Arc<Assignment>) -> Arrival<Arc<Received>> {
+    /// Overwrites `spent` if nothing else refers to it.
+    fn copy(
+        &mut self,
+        record: Record<'_>,
+        assignment: &Arc<Assignment>,
+        mut spent: Option<Arc<Received>>,
+    ) -> Arrival<Arc<Received>> {
         let settings = &self.shared.settings;
         let key = match settings
             .policy_of(assignment.route)
             .order
             .unwrap_or_default()
         {
-            Order::Key => Some(OrderKey(self.hasher.hash_one(record.key()))),
+            Order::Key => Some(OrderKey(record.key().map_or(0, |key| {
+                let mut hasher = self.hasher.build_hasher();
+                hasher.write(key);
+                hasher.finish()
+            }))),
             Order::Partition => Some(OrderKey(0)),
             Order::Unordered => None,
         };
-        let packed = PackedRecord::from(record);
-        Arrival {
-            offset: record.offset(),
-            leader_epoch: record.leader_epoch(),
-            key,
-            bytes: packed.size() as u64 + RECORD_OVERHEAD,
-            record: Arc::new(Received {
+        let origin = (settings.is_redrive).then(|| self.origin(record, &assignment.partition));
+        let (packed, origin) = (PackedRecord::from(record), origin.flatten());
+        let bytes = packed.size() as u64 + RECORD_OVERHEAD;
+        let received = match spent.as_mut().and_then(Arc::get_mut) {
+            Some(old) => {
+                if !Arc::ptr_eq(&old.assignment, assignment) {
+                    old.assignment = Arc::clone(assignment);
+                }
+                (old.record, old.lookups, old.origin) = (packed, 0.into(), origin);
+                spent.expect("it has just been overwritten")
+            }
+            None => Arc::new(Received {
                 assignment: Arc::clone(assignment),
                 record: packed,
                 lookups: 0.into(),
                 delivery_count: None,
-                origin: settings
-                    .is_redrive
-                    .then(|| self.origin(record, &assignment.partition))
-                    .flatten(),
+                origin,
             }),
+        };
+        Arrival {
+            record: received,
+            offset: record.offset(),
+            leader_epoch: record.leader_epoch(),
+            key,
+            bytes,
         }
     }
 }
@@ -167,15 +192,18 @@ impl Sink for Intake<'_> {
     }
 
     fn accept(&mut self, partition: &PartitionState, records: &Records) {
-        let Some(assignment) = self.shared.assignment(partition.name()) else {
-            return;
-        };
+        let assignment = self.shared.with(|state| {
+            if self.spent.len() < records.len() {
+                self.spent.extend(state.spent.take());
+            }
+            state.assignments.get(partition.name()).cloned()
+        });
+        let Some(assignment) = assignment else { return };
         let mut arrivals = Vec::with_capacity(records.len());
-        arrivals.extend(
-            records
-                .iter()
-                .map(|record| self.copy(record.inner, &assignment)),
-        );
+        for record in records {
+            let spent = self.spent.pop_front();
+            arrivals.push(self.copy(record.inner, &assignment, spent));
+        }
         let (next_offsets, now) = (records.next_offsets(), actor_kit::now());
         self.shared.with(|State { scheduler, .. }| {
             scheduler.admit(partition.name(), arrivals, now);
@@ -202,7 +230,7 @@ impl Sink for Intake<'_> {
         if verdict == Oversized::Overdraw
             && let Some(assignment) = self.shared.assignment(name)
         {
-            let arrival = self.copy(record, &assignment);
+            let arrival = self.copy(record, &assignment, None);
             self.shared
                 .with(|state| state.scheduler.admit_overdraft(name, arrival, now));
         }

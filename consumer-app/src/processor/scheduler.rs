@@ -6,6 +6,7 @@
 //! A route's free slot goes to its partition with the fewest running calls, and among those to the one that has used the least slot
 //! time. A partition with slow calls therefore gets no more of the handlers than one with fast calls. Within a partition the oldest
 //! ready record goes first, which advances the committed offset and keeps a busy key running. A sink's [writes] span partitions.
+//! Calls that return at once run [solo].
 
 mod admission;
 mod breaker;
@@ -17,7 +18,9 @@ mod rate;
 mod report;
 mod retries;
 mod route;
+mod solo;
 mod staging;
+mod turns;
 mod withdrawal;
 mod work;
 mod writes;
@@ -34,13 +37,14 @@ pub(super) use self::admission::{Arrival, Oversized};
 pub(super) use self::breaker::Blame;
 pub(super) use self::ends::Progress;
 use self::outage::Topic;
-use self::partition::{Partition, Turn};
+use self::partition::Partition;
 use self::rate::Limiter;
 pub(super) use self::rate::Rate;
 use self::retries::Backoffs;
 use self::route::Route;
 pub(super) use self::route::{Control, MAX_ROUTES, RouteId, RouteLimits};
 pub(super) use self::staging::Selection;
+use self::turns::Turn;
 pub(super) use self::withdrawal::Withdrawal;
 use self::work::{Call, Owner, Purpose, Stage};
 pub(super) use self::work::{Outcome, Retry, Work};
@@ -310,7 +314,9 @@ impl<T> Scheduler<T> {
         route.running += 1;
         route.first_attempts += usize::from(purpose != Purpose::Retry);
         route.last_call = self.calls;
+        let is_solo = self.collector.is_none() && route.solo.begin(self.calls, route.fresh, now);
         Call {
+            is_solo,
             route: id,
             number: self.calls,
             started: now,
@@ -345,7 +351,9 @@ impl<T> Scheduler<T> {
     fn end_handler(&mut self, call: &mut Call, now: Instant) {
         if call.stage == Stage::InHandler {
             call.stage = Stage::Returned;
-            self.routes[call.route.0].first_attempts -= usize::from(call.purpose != Purpose::Retry);
+            let route = &mut self.routes[call.route.0];
+            route.first_attempts -= usize::from(call.purpose != Purpose::Retry);
+            route.solo.end(call.number);
             self.handler_time
                 .add(now.saturating_duration_since(call.started));
         }
@@ -359,6 +367,8 @@ impl<T> Scheduler<T> {
             self.pace_writes(call, outcome, now);
             if outcome == Outcome::Succeeded {
                 self.call_succeeded(call, now);
+            } else {
+                self.waited(call.route);
             }
         }
     }
@@ -367,7 +377,9 @@ impl<T> Scheduler<T> {
         let mut call = work.call;
         let is_write = self.collector.is_some() && call.stage != Stage::WithoutSlot;
         self.end_call(&mut call, outcome, now);
-        for (owner, batch) in work.into_parts() {
+        let (first, rest) = (work.first, work.rest);
+        self.settle_part(work.owner, Batch { first, rest }, &call, outcome, now);
+        for (owner, batch) in work.others {
             self.settle_part(owner, batch, &call, outcome, now);
         }
         if is_write {
@@ -378,7 +390,7 @@ impl<T> Scheduler<T> {
     fn settle_part(
         &mut self,
         owner: Owner,
-        batch: Batch<T>,
+        mut batch: Batch<T>,
         call: &Call,
         outcome: Outcome,
         now: Instant,
@@ -386,16 +398,14 @@ impl<T> Scheduler<T> {
         let id = owner.partition;
         self.end_part(id, batch.len(), call, now);
         if self.partitions[id].revocations != owner.revocations {
-            for mut job in batch.into_jobs() {
-                self.remove(id, &mut job);
-            }
+            batch.jobs_mut().for_each(|job| self.remove(id, job));
         } else if outcome.is_finish() {
-            for mut job in batch.into_jobs() {
+            for job in batch.jobs_mut() {
                 if outcome == Outcome::Succeeded {
-                    self.key_succeeded(id, &job);
+                    self.key_succeeded(id, job);
                 }
                 self.partitions[id].finish(job.receipt, now);
-                self.remove(id, &mut job);
+                self.remove(id, job);
             }
             self.succeeded(id, call.purpose, call.started, now);
         } else if let Some(batch) = self.return_to_queue(id, batch, call, outcome) {
@@ -448,16 +458,15 @@ impl<T> Scheduler<T> {
             let earliest = route.slot_time.saturating_sub(HEAD_START);
             partition.slot_time = partition.slot_time.max(earliest);
         }
-        let turn = has_turn.then_some(Turn {
-            running: partition.running,
-            slot_time: partition.slot_time,
-            partition: id,
-        });
-        if turn != partition.turn {
-            if let Some(old) = std::mem::replace(&mut partition.turn, turn) {
-                route.turns.remove(&old);
-            }
-            route.turns.extend(turn);
+        if has_turn {
+            let turn = Turn {
+                running: partition.running,
+                slot_time: partition.slot_time,
+                partition: id,
+            };
+            route.turns.set(turn, &mut self.partitions);
+        } else {
+            route.turns.remove(id, &mut self.partitions);
         }
         self.collect(id);
     }

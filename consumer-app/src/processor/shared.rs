@@ -20,6 +20,7 @@ use super::outage_log::OutageLog;
 use super::scheduler::{Limits, Outcome, RouteId, Scheduler, Work, WriteLimits};
 use super::settings::{EntryPoint, RouteSettings, Settings};
 use super::share_group::LOCK_OVERHEAD;
+use super::spent::Spent;
 use super::time_slice::{Signal, TimeSlice};
 use super::transactions::Transactions;
 use super::{ProcessorError, ProcessorMetrics, TransactionMetrics};
@@ -65,7 +66,18 @@ pub(super) struct State {
     /// No further record may start, not even to complete a drain.
     pub(super) is_halted: bool,
     pub(super) error: Option<ProcessorError>,
+    pub(super) spent: Spent,
     is_transactional: bool,
+    /// As of the latest access.
+    signals: Signals,
+}
+
+/// What the driver's tasks are woken for.
+#[derive(Clone, Copy, Default)]
+struct Signals {
+    is_intake_due: bool,
+    is_commit_urgent: bool,
+    next_retry: Option<Instant>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -94,7 +106,7 @@ impl Finish {
 
 impl State {
     pub(super) fn finish(&mut self, work: Work<Arc<Received>>, how: Finish, now: Instant) {
-        self.finish_with(work, how, Vec::new(), now);
+        self.finish_with(work, how, &[], now);
     }
 
     /// `outputs` are for a transaction, and otherwise empty.
@@ -102,7 +114,7 @@ impl State {
         &mut self,
         work: Work<Arc<Received>>,
         how: Finish,
-        outputs: Vec<Message>,
+        outputs: &[Message],
         now: Instant,
     ) {
         if self.is_transactional {
@@ -175,7 +187,9 @@ impl Shared {
                 outage_log: OutageLog::default(),
                 is_halted: false,
                 error: None,
+                spent: Spent::new(limits.bytes),
                 is_transactional,
+                signals: Signals::default(),
             }),
         }
     }
@@ -196,33 +210,26 @@ impl Shared {
 
     /// Accesses the state, then wakes the tasks that a change concerns. A worker that takes a record thereby wakes the next one.
     pub(super) fn with<R>(&self, access: impl FnOnce(&mut State) -> R) -> R {
-        let signals = |State {
-                           scheduler,
-                           acknowledgements,
-                           ..
-                       }: &State| {
-            (
-                scheduler.is_intake_due() || !acknowledgements.is_empty(),
-                scheduler.next_retry(),
-                scheduler.is_commit_urgent(),
-            )
-        };
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        let (was_due, old_retry, was_urgent) = signals(&state);
         let result = access(&mut state);
-        let (is_due, retry, is_urgent) = signals(&state);
+        let new = Signals {
+            is_intake_due: state.scheduler.is_intake_due() || !state.acknowledgements.is_empty(),
+            is_commit_urgent: state.scheduler.is_commit_urgent(),
+            next_retry: state.scheduler.next_retry(),
+        };
+        let old = std::mem::replace(&mut state.signals, new);
         let startable = state.scheduler.startable();
         drop(state);
         for route in startable {
             self.work_ready[route.0].notify_one();
         }
-        if is_due && !was_due {
+        if new.is_intake_due && !old.is_intake_due {
             self.intake_changed.notify_one();
         }
-        if is_urgent && !was_urgent {
+        if new.is_commit_urgent && !old.is_commit_urgent {
             self.transactions.wanted.notify_one();
         }
-        if retry != old_retry {
+        if new.next_retry != old.next_retry {
             self.retry_changed.notify_one();
         }
         result

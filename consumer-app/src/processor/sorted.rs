@@ -5,9 +5,12 @@ use std::collections::{BTreeMap, VecDeque};
 /// Smaller queues are not worth shrinking.
 const MIN_CAPACITY: usize = 16;
 
+/// Within this distance from an end of the queue, moving its neighbours is cheaper than a tree.
+const NEAR: usize = 32;
+
 #[derive(Debug)]
 pub(super) struct SortedMap<K, V> {
-    /// The entries that were overtaken or arrived late. All precede those of `tail`.
+    /// The entries that were overtaken by many, or arrived very late. All precede those of `tail`.
     head: BTreeMap<K, V>,
     tail: VecDeque<(K, V)>,
 }
@@ -21,7 +24,7 @@ impl<K, V> Default for SortedMap<K, V> {
     }
 }
 
-impl<K: Ord + Copy, V> SortedMap<K, V> {
+impl<K: Ord + Copy + Into<i128>, V> SortedMap<K, V> {
     pub(super) fn len(&self) -> usize {
         self.head.len() + self.tail.len()
     }
@@ -34,6 +37,10 @@ impl<K: Ord + Copy, V> SortedMap<K, V> {
             .or_else(|| self.head.keys().next_back());
         if last.is_none_or(|last| *last < key) {
             self.tail.push_back((key, value));
+        } else if let Err(index @ 1..) = self.search(key)
+            && self.tail.len() - index <= NEAR
+        {
+            self.tail.insert(index, (key, value));
         } else {
             self.overtake(|other| other <= key);
             self.head.insert(key, value);
@@ -60,6 +67,16 @@ impl<K: Ord + Copy, V> SortedMap<K, V> {
             .map(|(_, value)| value)
     }
 
+    /// Removes the first `count` entries.
+    pub(super) fn take_first(&mut self, count: usize) -> Vec<V> {
+        let mut values = Vec::with_capacity(count);
+        values.extend(std::iter::from_fn(|| Some(self.head.pop_first()?.1)).take(count));
+        let from_tail = (count - values.len()).min(self.tail.len());
+        values.extend(self.tail.drain(..from_tail).map(|(_, value)| value));
+        self.shrink();
+        values
+    }
+
     /// Removes the entry with `index` lower keys. This takes linear time.
     pub(super) fn remove_nth(&mut self, index: usize) -> Option<V> {
         match index.checked_sub(self.head.len()) {
@@ -72,8 +89,17 @@ impl<K: Ord + Copy, V> SortedMap<K, V> {
     }
 
     pub(super) fn get(&self, key: K) -> Option<&V> {
-        let index = self.tail.binary_search_by_key(&key, |(key, _)| *key);
-        index.map_or_else(|_| self.head.get(&key), |index| Some(&self.tail[index].1))
+        (self.search(key)).map_or_else(|_| self.head.get(&key), |index| Some(&self.tail[index].1))
+    }
+
+    /// The key's index in `tail`, or where it belongs. Keys are mostly consecutive, which saves the binary search.
+    fn search(&self, key: K) -> Result<usize, usize> {
+        let guess = || {
+            let distance = usize::try_from(self.tail.back()?.0.into() - key.into()).ok()?;
+            let index = (self.tail.len() - 1).checked_sub(distance)?;
+            (self.tail[index].0 == key).then_some(index)
+        };
+        guess().map_or_else(|| self.tail.binary_search_by_key(&key, |(key, _)| *key), Ok)
     }
 
     pub(super) fn first(&self) -> Option<(&K, &V)> {
@@ -93,12 +119,16 @@ impl<K: Ord + Copy, V> SortedMap<K, V> {
         }
     }
 
-    /// Also returns unused capacity, which the budget does not count.
     fn pop_tail_if(&mut self, condition: impl Fn(K) -> bool) -> Option<(K, V)> {
+        self.shrink();
+        self.tail.pop_front_if(|(key, _)| condition(*key))
+    }
+
+    /// Returns unused capacity, which the budget does not count.
+    fn shrink(&mut self) {
         if self.tail.capacity() > MIN_CAPACITY.max(4 * self.tail.len()) {
             self.tail.shrink_to_fit();
         }
-        self.tail.pop_front_if(|(key, _)| condition(*key))
     }
 }
 
@@ -118,6 +148,11 @@ mod tests {
                     model.split_off(&key);
                 }
                 1..4 => assert_eq!(ours.pop_first(), model.pop_first().map(|(_, value)| value)),
+                10 => {
+                    let count = random.usize(..3);
+                    let first = std::iter::from_fn(|| Some(model.pop_first()?.1)).take(count);
+                    assert_eq!(ours.take_first(count), Vec::from_iter(first));
+                }
                 4..9 => assert_eq!(ours.remove(key), model.remove(&key)),
                 9 => {
                     let index = random.usize(..=model.len());

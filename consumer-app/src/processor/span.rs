@@ -8,34 +8,32 @@ use super::attempt::Attempt;
 
 pub(super) fn process(attempt: &Attempt) -> Span {
     let (record, shared) = (&attempt.first, &attempt.shared);
-    let single = Some(record).filter(|_| attempt.len() == 1);
+    // These are closures, so that a disabled span costs nothing.
+    let single = || Some(record).filter(|_| attempt.len() == 1);
     // A sink's write may span partitions and topics.
-    let partition = attempt
-        .other_assignments()
-        .next()
-        .is_none()
-        .then(|| record.partition());
-    let is_one_topic =
-        (attempt.other_assignments()).all(|other| other.partition.topic() == record.topic());
-    let topic = is_one_topic.then(|| record.topic());
+    let partition = || (attempt.other_assignments().next().is_none()).then(|| record.partition());
+    let topic = || {
+        let mut others = attempt.other_assignments();
+        (others.all(|other| other.partition.topic() == record.topic())).then(|| record.topic())
+    };
     let span = info_span!(
         target: "consumer_app::processor",
         parent: None,
         "process",
-        otel.name = topic.map_or_else(|| "process".to_owned(), |topic| format!("process {topic}")),
+        otel.name = topic().map_or_else(|| "process".to_owned(), |topic| format!("process {topic}")),
         otel.kind = "consumer",
         otel.status_code = Empty,
         "error.type" = Empty,
         messaging.system = "kafka",
         messaging.operation.name = "process",
         "messaging.operation.type" = "process",
-        messaging.destination.name = topic,
-        messaging.destination.partition.id = partition.map(display),
+        messaging.destination.name = topic(),
+        messaging.destination.partition.id = partition().map(display),
         messaging.consumer.group.name = shared.group(),
         messaging.client.id = shared.consumer.config().client_id(),
         messaging.batch.message_count = (shared.settings.batch_size > 1).then_some(attempt.len() as i64),
-        messaging.kafka.offset = single.map(|record| record.offset()),
-        messaging.kafka.message.tombstone = single.and_then(|record| record.value().is_none().then_some(true)),
+        messaging.kafka.offset = single().map(|record| record.offset()),
+        messaging.kafka.message.tombstone = single().and_then(|record| record.value().is_none().then_some(true)),
     );
     #[cfg(feature = "opentelemetry")]
     if !span.is_disabled() {

@@ -24,6 +24,7 @@ mod replays;
 mod routes;
 mod share_attempts;
 mod share_group;
+mod short_calls;
 mod simulated_faults;
 mod sink;
 mod transform;

@@ -281,7 +281,7 @@ impl Attempt {
             return true;
         }
         let write = destination.write(&self.shared, letter);
-        match self.supervise(write, None).await {
+        match self.supervise(write).await {
             Some(Ok(())) => {
                 self.finish(Finish::DeadLettered);
                 return true;

@@ -15,7 +15,7 @@ impl Attempt {
             state.scheduler.set_extra_bytes(work, 0, bytes);
         });
         let write = async { Ok(self.shared.producer().await?.send_all(outputs).await) };
-        let result = self.supervise(write, None).await;
+        let result = self.supervise(write).await;
         let work = self.work.as_mut()?;
         self.shared
             .with(|state| state.scheduler.set_extra_bytes(work, bytes, 0));

@@ -18,14 +18,6 @@ use crate::processor::tracker::{Receipt, Tracker};
 /// The least slot time of a call, so that partitions take turns even if the clock does not advance.
 const SHORTEST_CALL: Duration = Duration::from_nanos(100);
 
-/// A claim to a slot. The lowest is served first.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Turn {
-    pub(super) running: usize,
-    pub(super) slot_time: Duration,
-    pub(super) partition: usize,
-}
-
 /// Outlives its assignment while handlers are running, so that they keep their keys if the partition is assigned again.
 #[derive(Debug)]
 pub(super) struct Partition<T> {
@@ -72,7 +64,8 @@ pub(super) struct Partition<T> {
     /// Retries and first attempts alternate, so that neither starves the other.
     prefers_retry: bool,
     // The rest is derived by `Scheduler::refresh`.
-    pub(super) turn: Option<Turn>,
+    /// Its place in its route's [`Turns`](super::turns::Turns).
+    pub(super) turn: Option<usize>,
     pub(super) is_ready: bool,
     pub(super) waits_for_commit: bool,
     /// It has a turn or a running call.
@@ -189,11 +182,15 @@ impl<T> Partition<T> {
 
     pub(super) fn end_call(&mut self, duration: Duration) {
         let calls = u32::try_from(self.running).unwrap_or(u32::MAX);
-        self.slot_time += (duration / calls).max(SHORTEST_CALL);
-        self.call_time = Some(
-            self.call_time
-                .map_or(duration, |mean| (mean * 7 + duration) / 8),
-        );
+        let share = if calls == 1 {
+            duration
+        } else {
+            duration / calls
+        };
+        self.slot_time += share.max(SHORTEST_CALL);
+        let mean = self.call_time.unwrap_or(duration);
+        let nanos = (mean.as_nanos() * 7 + duration.as_nanos()) / 8;
+        self.call_time = Some(Duration::from_nanos(nanos as u64));
         self.running -= 1;
     }
 

@@ -113,6 +113,7 @@ impl<T> Scheduler<T> {
         self.begin_rounds(now);
         for route in 0..self.routes.len() {
             self.end_waits(RouteId(route), now);
+            self.routes[route].solo.check(now);
         }
     }
 }

@@ -1,6 +1,5 @@
 //! The partitions that share a handler, its slots and its limits. A processor without routes has one.
 
-use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use actor_kit::Backoff;
@@ -8,8 +7,9 @@ use kafka_types::TopicPartition;
 
 use super::Scheduler;
 use super::breaker::Breaker;
-use super::partition::Turn;
 use super::rate::{Limiter, Rate};
+use super::solo::Solo;
+use super::turns::Turns;
 
 /// A set of routes is one word.
 pub(in crate::processor) const MAX_ROUTES: usize = u64::BITS as usize;
@@ -67,7 +67,7 @@ pub(super) struct Route {
     /// No call starts before this time.
     pub(super) held_until: Option<Instant>,
     /// The partitions that claim a slot, in order.
-    pub(super) turns: BTreeSet<Turn>,
+    pub(super) turns: Turns,
     /// The highest slot time of a partition at one of its starts.
     pub(super) slot_time: Duration,
     pub(super) running: usize,
@@ -77,6 +77,7 @@ pub(super) struct Route {
     pub(super) fresh: usize,
     /// The number of its latest call.
     pub(super) last_call: u64,
+    pub(super) solo: Solo,
 }
 
 impl Route {
@@ -88,12 +89,13 @@ impl Route {
             breaker: limits.has_breaker.then(Breaker::default),
             is_paused: false,
             held_until: None,
-            turns: BTreeSet::new(),
+            turns: Turns::default(),
             slot_time: Duration::ZERO,
             running: 0,
             first_attempts: 0,
             fresh: 0,
             last_call: 0,
+            solo: Solo::default(),
         }
     }
 
@@ -180,7 +182,10 @@ impl<T> Scheduler<T> {
             }
             Some(collector) => collector.has_retry() || self.is_write_due(collector),
         };
-        route.running < route.concurrency && has_work() && self.allowed_calls(route) > 0
+        !route.solo.is_running()
+            && route.running < route.concurrency
+            && has_work()
+            && self.allowed_calls(route) > 0
     }
 
     /// Routes take turns under the processor's rate limit, or the one whose handlers wake first would use all of it.
@@ -236,6 +241,7 @@ impl<T> Scheduler<T> {
         let mut next = earlier(reopens_at(&self.limiter), write);
         for route in &self.routes {
             next = earlier(next, earlier(route.held_until, reopens_at(&route.limiter)));
+            next = earlier(next, route.solo.next_check());
         }
         next
     }

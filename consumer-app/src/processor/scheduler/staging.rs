@@ -4,10 +4,12 @@
 //! A transaction takes each partition's lowest staged records, as many as the commit metadata can list. The records of a key are staged
 //! in offset order, so its outputs keep that order. Staging survives an abort, so no handler has to run again.
 
+use std::collections::BTreeSet;
 use std::time::Instant;
 
 use kafka_types::TopicPartition;
-use producer_actor::Message;
+use producer_actor::{Message, Packer};
+use smallvec::SmallVec;
 
 use super::partition::Partition;
 use super::work::Owner;
@@ -24,7 +26,7 @@ const EARLY_COMMIT: u64 = 4;
 #[derive(Debug)]
 pub(in crate::processor) struct Staged<T> {
     job: Job<T>,
-    pub(in crate::processor) outputs: Vec<Message>,
+    pub(in crate::processor) outputs: SmallVec<[Message; 1]>,
     pub(in crate::processor) how: Finish,
 }
 
@@ -37,8 +39,10 @@ pub(super) struct Stage<T> {
     count: usize,
     /// The highest offset that was staged since `count` was last zero.
     highest: i64,
-    /// The broker has rejected this record's outputs. Later records wait until it has been given up.
-    rejected: Option<i64>,
+    /// The broker has rejected these records' outputs. Later records wait until they have been given up.
+    rejected: BTreeSet<i64>,
+    /// Each transaction starts a new one, so that its commit frees whole buffers.
+    packer: Packer,
 }
 
 impl<T> Default for Stage<T> {
@@ -47,7 +51,8 @@ impl<T> Default for Stage<T> {
             records: SortedMap::default(),
             count: 0,
             highest: i64::MIN,
-            rejected: None,
+            rejected: BTreeSet::new(),
+            packer: Packer::default(),
         }
     }
 }
@@ -98,7 +103,7 @@ impl<T> Scheduler<T> {
     pub(in crate::processor) fn stage(
         &mut self,
         mut work: Work<T>,
-        outputs: Vec<Message>,
+        outputs: &[Message],
         how: Finish,
         now: Instant,
     ) {
@@ -114,9 +119,8 @@ impl<T> Scheduler<T> {
         let overdraft = self
             .overdraft
             .filter(|record| record.sequence == work.first.sequence);
-        let bytes = work.first.bytes
-            + overdraft.map_or(0, |record| record.bytes)
-            + output::memory(&outputs);
+        let bytes =
+            work.first.bytes + overdraft.map_or(0, |record| record.bytes) + output::memory(outputs);
         self.end_call(&mut work.call, how.outcome(), now);
         let (call, mut job) = (work.call, work.first);
         self.end_part(id, 1, &call, now);
@@ -136,7 +140,11 @@ impl<T> Scheduler<T> {
             stage.highest.max(offset)
         };
         stage.count += 1;
-        stage.rejected.take_if(|rejected| *rejected == offset);
+        stage.rejected.remove(&offset);
+        let outputs = outputs
+            .iter()
+            .map(|output| stage.packer.copy(output))
+            .collect();
         stage.records.insert(offset, Staged { job, outputs, how });
         self.succeeded(id, call.purpose, call.started, now);
         self.end_outage_if_over(self.partitions[id].topic);
@@ -172,7 +180,7 @@ impl<T> Scheduler<T> {
         let id = *self.by_name.get(name)?;
         let partition = &mut self.partitions[id];
         let (tracker, stage) = (partition.tracker.as_ref()?, &mut partition.stage);
-        let end = stage.rejected.unwrap_or(i64::MAX);
+        let end = stage.rejected.first().copied().unwrap_or(i64::MAX);
         let (mut staged, mut bytes) = (Vec::with_capacity(stage.records.len()), 0);
         let mut candidates = stage
             .records
@@ -206,8 +214,8 @@ impl<T> Scheduler<T> {
             }
             best
         })?;
-        let mut records = Vec::with_capacity(count);
-        records.extend(std::iter::from_fn(|| stage.records.pop_first()).take(count));
+        let records = stage.records.take_first(count);
+        stage.packer = Packer::default();
         // The partition must outlive its selection, as it outlives a running call.
         partition.selections += 1;
         let owner = Owner {
@@ -279,7 +287,7 @@ impl<T> Scheduler<T> {
         let Staged { job, outputs, how } = selection.records.remove(index);
         let partition = &mut self.partitions[id];
         partition.stage.count -= 1;
-        partition.stage.rejected = Some(job.receipt.offset);
+        partition.stage.rejected.insert(job.receipt.offset);
         partition.jobs += 1;
         let mut work = self.dismissal(id, Batch::single(job), now);
         self.set_extra_bytes(&mut work, output::memory(&outputs), 0);
@@ -303,11 +311,9 @@ impl<T> Scheduler<T> {
         }
         let Partition { tracker, stage, .. } = &mut self.partitions[id];
         match tracker {
-            Some(tracker) => drop(
-                stage
-                    .rejected
-                    .take_if(|offset| tracker.received_at(*offset).is_none()),
-            ),
+            Some(tracker) => {
+                (stage.rejected).retain(|offset| tracker.received_at(*offset).is_some())
+            }
             None => *stage = Stage::default(),
         }
     }

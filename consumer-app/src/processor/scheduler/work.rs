@@ -33,6 +33,7 @@ pub(super) struct Call {
     pub(super) records: usize,
     pub(super) stage: Stage,
     pub(super) is_metered: bool,
+    pub(super) is_solo: bool,
     pub(super) retry: Retry,
 }
 
@@ -106,6 +107,11 @@ impl<T> Work<T> {
     /// Whether a rate limit waits for [`Scheduler::entered`](super::Scheduler::entered).
     pub(in crate::processor) const fn is_metered(&self) -> bool {
         self.call.is_metered
+    }
+
+    /// Whether it keeps the route's other calls from starting until [`Scheduler::waited`](super::Scheduler::waited).
+    pub(in crate::processor) const fn is_solo(&self) -> bool {
+        self.call.is_solo
     }
 
     pub(in crate::processor) const fn set_retry(&mut self, retry: Retry) {

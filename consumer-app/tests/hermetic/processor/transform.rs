@@ -1,6 +1,6 @@
 //! `run_transform`, in what both guarantees have in common.
 
-use consumer_app::processor::Output;
+use consumer_app::processor::{DeadLetter, DeadLetterSink, Output};
 use test_broker::{ApiKey, Fault, ResponseError};
 
 use super::pipeline::{assert_outputs, cluster, complete, outputs, start, start_with, visible};
@@ -168,6 +168,35 @@ fn t07_an_unwritable_output_fails_only_its_input() {
             });
         }
     }
+}
+
+#[test]
+fn a_rejected_output_is_not_overtaken_after_an_earlier_one_is_rejected_too() {
+    /// Never stores the letter of offset 10.
+    struct Stalling;
+
+    impl DeadLetterSink for Stalling {
+        fn write(&self, letter: DeadLetter) -> impl Future<Output = Handled> + Send {
+            hang_if(letter.record.offset() == 10)
+        }
+    }
+
+    run(async {
+        let broker = cluster(TestBroker::builder(), 1, 50);
+        let processor = processor(&broker).exactly_once().dead_letter_sink(Stalling);
+        let _service = start_with(processor, async |record| {
+            if record.offset() == 5 {
+                sleep(SECOND * 5).await;
+            }
+            match record.offset() {
+                5 | 10 => Ok(unwritable()[..1].to_vec()),
+                _ => Ok(outputs(&record)),
+            }
+        });
+        until(|| committed(&broker, 0) == 10).await;
+        sleep(SECOND * 5).await;
+        assert_outputs(&broker, 1, (0..10).filter(|offset| *offset != 5));
+    });
 }
 
 #[test]
