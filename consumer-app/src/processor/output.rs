@@ -19,6 +19,7 @@ const OUTPUT_OVERHEAD: u64 = 320;
 ///
 /// let invoice = Output::to("invoices").key("customer-7").value(r#"{"cents":1250}"#).header("type", "invoice");
 /// let tombstone = Output::to("open-orders").key("order-41");
+/// assert_eq!((tombstone.topic(), tombstone.value_bytes()), ("open-orders", None));
 /// ```
 #[derive(Clone, PartialEq, Eq)]
 #[must_use = "an output is written only if the handler returns it"]
@@ -57,7 +58,8 @@ impl Output {
         }
     }
 
-    /// The key, which selects the partition as Java's producer does. Outputs without one are spread over the partitions.
+    /// The key, whose murmur2 hash selects the partition as in Java's producer. Outputs without one that are written together go to
+    /// one partition, and the next batch to another.
     pub fn key(mut self, key: impl Into<Bytes>) -> Self {
         self.key = Some(key.into());
         self
@@ -75,6 +77,12 @@ impl Output {
         self
     }
 
+    /// Appends a header whose value is null, which Kafka distinguishes from an empty one.
+    pub fn null_header(mut self, name: impl Into<String>) -> Self {
+        self.headers.push((name.into().into(), None));
+        self
+    }
+
     /// Unix time in milliseconds. The default is the time of the write.
     pub const fn timestamp(mut self, timestamp: i64) -> Self {
         self.timestamp = Some(timestamp);
@@ -85,6 +93,38 @@ impl Output {
     pub const fn partition(mut self, partition: i32) -> Self {
         self.partition = Some(partition);
         self
+    }
+
+    /// The topic's name.
+    pub fn topic(&self) -> &str {
+        &self.topic
+    }
+
+    /// The [key](Self::key); `None` if it is null.
+    pub const fn key_bytes(&self) -> Option<&Bytes> {
+        self.key.as_ref()
+    }
+
+    /// The [value](Self::value); `None` for a tombstone.
+    pub const fn value_bytes(&self) -> Option<&Bytes> {
+        self.value.as_ref()
+    }
+
+    /// The name and the value of each header, in the order in which they were appended.
+    pub fn headers(&self) -> impl ExactSizeIterator<Item = (&str, Option<&Bytes>)> {
+        // Every name was a `String`.
+        (self.headers.iter())
+            .map(|(name, value)| (str::from_utf8(name).unwrap_or_default(), value.as_ref()))
+    }
+
+    /// The [timestamp](Self::timestamp), if one was set.
+    pub const fn explicit_timestamp(&self) -> Option<i64> {
+        self.timestamp
+    }
+
+    /// The [partition](Self::partition), if one was set.
+    pub const fn explicit_partition(&self) -> Option<i32> {
+        self.partition
     }
 
     pub(super) fn into_message(self) -> Result<Message, InvalidOutput> {

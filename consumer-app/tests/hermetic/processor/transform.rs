@@ -39,7 +39,8 @@ fn an_output_keeps_its_fields() {
                     .key("k")
                     .value("v")
                     .header("h", "1")
-                    .header("h", "2");
+                    .header("h", "")
+                    .null_header("n");
                 Ok(vec![
                     full.timestamp(1234).partition(2),
                     Output::to("out").partition(2),
@@ -54,16 +55,39 @@ fn an_output_keeps_its_fields() {
             let headers: Vec<_> = full
                 .headers()
                 .into_iter()
-                .map(|header| header.value().unwrap())
+                .map(|header| header.value())
                 .collect();
             assert_eq!(
                 (full.key(), full.value(), full.timestamp()),
                 (Some(&b"k"[..]), Some(&b"v"[..]), 1234)
             );
-            assert_eq!(headers, [b"1", b"2"]);
+            assert_eq!(headers, [Some(&b"1"[..]), Some(&b""[..]), None]);
             assert!(empty.key().is_none() && empty.value().is_none());
         });
     }
+}
+
+#[test]
+fn a_handlers_test_can_read_an_output() {
+    let empty = Output::to("out");
+    assert_eq!((empty.key_bytes(), empty.value_bytes()), (None, None));
+    assert_eq!(
+        (empty.explicit_partition(), empty.explicit_timestamp()),
+        (None, None)
+    );
+    let full = empty.key("k").value("v").header("h", "1").null_header("n");
+    let full = full.partition(2).timestamp(1234);
+    assert_eq!(full.topic(), "out");
+    assert_eq!(full.key_bytes().unwrap(), "k");
+    assert_eq!(full.value_bytes().unwrap(), "v");
+    assert_eq!(
+        Vec::from_iter(full.headers()),
+        [("h", Some(&"1".into())), ("n", None)]
+    );
+    assert_eq!(
+        (full.explicit_partition(), full.explicit_timestamp()),
+        (Some(2), Some(1234))
+    );
 }
 
 #[test]
