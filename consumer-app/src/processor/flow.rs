@@ -59,6 +59,9 @@ impl<S> Processor<S> {
     /// Shuts down with `Ok` once each assigned partition is finished and committed up to the end offset that it had when it was
     /// assigned. Later records are left for the next run. A member that is assigned nothing waits for 15 s. It needs a consumer group.
     ///
+    /// With `group.protocol=consumer`, a crashed member keeps its partitions until its session expires. While the group has unfinished
+    /// partitions, a member therefore stays until 75 s after it has joined.
+    ///
     /// ```
     /// # use consumer_app::processor::{BoxError, Delivery};
     /// # async fn export(_: Delivery) -> Result<(), BoxError> { Ok(()) }

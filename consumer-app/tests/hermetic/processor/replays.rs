@@ -5,6 +5,7 @@ use consumer_app::processor::Permanent;
 use test_broker::{ApiKey, BatchBuilder, Fault};
 
 use super::*;
+use crate::support::pipes::{CuttablePipe, Pipe};
 use crate::support::{broker_of, run};
 
 async fn complete(service: Service) -> Journal {
@@ -145,6 +146,51 @@ fn it_waits_for_failing_records_and_brokers_and_needs_no_partition() {
             0
         );
     });
+}
+
+/// A second crash leaves a member that is owed half of the partitions when the first one's session expires.
+#[test]
+fn a_job_that_is_restarted_after_crashes_finishes_the_partitions_of_its_predecessors() {
+    for (key, value) in PROTOCOLS {
+        for crashes in [1, 2] {
+            println!("{key}={value}, {crashes} crashes");
+            run(async {
+                let broker = keyed(2, 10, 10);
+                for _ in 0..crashes {
+                    let network = CuttablePipe::new(Pipe::new(&broker));
+                    let builder = member(&broker).set(key, value);
+                    let builder = builder.connector(Arc::<CuttablePipe>::clone(&network));
+                    let job =
+                        Service::start(builder.processor(["t"]).until_end(), |_| hang_if(true));
+                    sleep(SECOND * 14).await;
+                    network.cut_all();
+                    job.task.abort();
+                }
+                let job = member(&broker).set(key, value).processor(["t"]).until_end();
+                assert_eq!(complete(Service::start(job, succeed)).await.len(), 20);
+            });
+        }
+    }
+}
+
+#[test]
+fn a_member_waits_for_the_partitions_of_others_only_until_a_session_would_have_expired() {
+    for is_stuck in [false, true] {
+        run(async {
+            let broker = keyed(1, 10, 10);
+            let processor = || {
+                member(&broker)
+                    .set("group.protocol", "consumer")
+                    .processor(["t"])
+            };
+            let _owner = Service::start(processor(), move |_| hang_if(is_stuck));
+            sleep(SECOND * 10).await;
+            let job = Service::start(processor().until_end(), succeed);
+            sleep(SECOND * 30).await;
+            assert_eq!(job.task.is_finished(), !is_stuck);
+            assert_eq!(complete(job).await.len(), 0);
+        });
+    }
 }
 
 /// spring-kafka #1918 and #1994.
