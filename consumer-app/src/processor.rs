@@ -25,6 +25,7 @@
 
 mod assignment;
 mod attempt;
+mod awaited;
 mod budget;
 mod commits;
 mod control;

@@ -11,10 +11,12 @@ use kafka_types::Peer;
 use kafka_wire::WireError;
 use kafka_wire::control::{ControlClient, LinkOptions, Pool};
 use metadata_actor::messages::SnapshotChanged;
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 
 use crate::machine::{CallId, Effect, ProducerMachine};
-use crate::{Message, ProducerConfig, SendFailure, Transaction, TransactionError, codec};
+use crate::{
+    Message, ProducerConfig, RetriedError, SendFailure, Transaction, TransactionError, codec,
+};
 
 type Reply<E> = oneshot::Sender<Result<(), E>>;
 
@@ -23,6 +25,7 @@ pub struct ProducerActor {
     machine: ProducerMachine,
     sends: BTreeMap<CallId, Reply<SendFailure>>,
     transactions: BTreeMap<CallId, Reply<TransactionError>>,
+    pub(crate) retried_error: watch::Sender<Option<RetriedError>>,
     leaders: Pool,
     /// A broker serves a connection's requests one at a time, so a stalled Produce request would delay the abort.
     coordinators: Pool,
@@ -38,6 +41,7 @@ impl ProducerActor {
             machine: ProducerMachine::new(config, seed),
             sends: BTreeMap::new(),
             transactions: BTreeMap::new(),
+            retried_error: watch::Sender::default(),
             leaders: Pool::default(),
             coordinators: Pool::default(),
             link_options,
@@ -61,6 +65,7 @@ impl ProducerActor {
         {
             self.perform(effect, ctx);
         }
+        (self.retried_error).send_replace(self.machine.retried_error());
         let max_idle = self.machine.config().max_idle;
         let idle = [&mut self.leaders, &mut self.coordinators]
             .map(|pool| pool.close_idle(now(), max_idle));

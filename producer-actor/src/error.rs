@@ -111,7 +111,19 @@ impl SendFailure {
     }
 }
 
-fn suffix(separator: &str, detail: Option<impl std::fmt::Display>) -> String {
+/// A failure that the producer is retrying.
+#[derive(Debug, Clone, thiserror::Error)]
+#[non_exhaustive]
+pub enum RetriedError {
+    /// Records could not be written.
+    #[error(transparent)]
+    Produce(ProduceError),
+    /// A request to the transaction coordinator or the group coordinator failed.
+    #[error(transparent)]
+    Coordinator(WireError),
+}
+
+pub(crate) fn suffix(separator: &str, detail: Option<impl std::fmt::Display>) -> String {
     detail.map_or_else(String::new, |detail| format!("{separator}{detail}"))
 }
 

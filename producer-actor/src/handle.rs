@@ -4,12 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use actix::{Actor, Addr};
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 
 use crate::actor::{Cancel, Enqueue, InitTransactions, Revoke, Transact};
 use crate::machine::CallId;
 use crate::{
-    FatalError, Message, ProduceError, ProducerActor, SendFailure, Transaction, TransactionError,
+    FatalError, Message, ProduceError, ProducerActor, RetriedError, SendFailure, Transaction,
+    TransactionError,
 };
 
 /// A handle to a [`ProducerActor`]. Cheap to clone.
@@ -17,6 +18,7 @@ use crate::{
 pub struct Producer {
     actor: Addr<ProducerActor>,
     next_id: Arc<AtomicU64>,
+    retried_error: watch::Receiver<Option<RetriedError>>,
 }
 
 impl Producer {
@@ -26,6 +28,7 @@ impl Producer {
     /// Outside a `LocalSet` or an actix arbiter.
     pub fn start(actor: ProducerActor) -> Self {
         Self {
+            retried_error: actor.retried_error.subscribe(),
             actor: actor.start(),
             next_id: Arc::default(),
         }
@@ -118,6 +121,11 @@ impl Producer {
     pub async fn revoke(&self) {
         // An actor that has stopped commits nothing.
         self.actor.send(Revoke).await.unwrap_or_default();
+    }
+
+    /// The failure that holds up [`transact`](Self::transact) or [`init_transactions`](Self::init_transactions) at present.
+    pub fn retried_error(&self) -> Option<RetriedError> {
+        self.retried_error.borrow().clone()
     }
 
     fn next_id(&self) -> CallId {

@@ -28,7 +28,7 @@ mod transaction;
 
 pub use actor::ProducerActor;
 pub use config::{ProducerConfig, TransactionConfig};
-pub use error::{ProduceError, SendFailure};
+pub use error::{ProduceError, RetriedError, SendFailure};
 pub use handle::Producer;
 pub use message::Message;
 pub use packer::Packer;

@@ -43,7 +43,8 @@ use self::transactions::Transactions;
 pub(crate) use self::transactions::{Call, Request, Response};
 use self::writer::Writer;
 use crate::{
-    FatalError, Message, ProduceError, ProducerConfig, SendFailure, Transaction, TransactionError,
+    FatalError, Message, ProduceError, ProducerConfig, RetriedError, SendFailure, Transaction,
+    TransactionError,
 };
 
 /// The backoff after CONCURRENT_TRANSACTIONS. The previous transaction's markers take only milliseconds, and the usual
@@ -196,6 +197,11 @@ impl ProducerMachine {
         }
         writer.send_requests(now, timestamp);
         std::mem::take(&mut writer.effects)
+    }
+
+    /// What holds up the current transaction, or the acquisition of the transactional id.
+    pub(crate) fn retried_error(&self) -> Option<RetriedError> {
+        self.transactions.as_ref()?.retried_error(&self.writer)
     }
 
     pub(crate) fn next_timeout(&self) -> Option<Instant> {

@@ -9,7 +9,8 @@ use kafka_protocol::messages::ApiKey;
 use kafka_types::{ErrorCode, TopicPartition};
 use kafka_wire::WireError;
 
-use crate::{Message, ProduceError, SendFailure};
+use crate::error::suffix;
+use crate::{Message, ProduceError, RetriedError, SendFailure};
 
 /// Records and input offsets that commit together. See [`Producer::transact`](crate::Producer::transact).
 pub struct Transaction {
@@ -150,8 +151,18 @@ fn list(codes: &BTreeMap<TopicPartition, ErrorCode>) -> String {
 #[non_exhaustive]
 pub enum TransientCause {
     /// The transaction's timeout passed.
-    #[error("it did not finish within {} ms (transaction.timeout.ms)", .0.as_millis())]
-    TimedOut(Duration),
+    #[error(
+        "it did not finish within {} ms (transaction.timeout.ms){}",
+        after.as_millis(),
+        suffix("; last error: ", last.as_ref())
+    )]
+    #[non_exhaustive]
+    TimedOut {
+        /// The timeout.
+        after: Duration,
+        /// What was being retried by then.
+        last: Option<Box<RetriedError>>,
+    },
     /// A broker rejected a request, for example because the coordinator had already aborted the transaction.
     #[error("{api:?} failed: {code}")]
     #[non_exhaustive]

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
+use producer_actor::RetriedError;
 use serde::Serialize;
 
 use super::HealthStatus::{Degraded, NotReady};
@@ -183,11 +184,12 @@ pub(super) fn problems(handlers: &HandlerReport) -> impl Iterator<Item = Problem
             let message = format!("the last {count} transactions did not commit: {cause}");
             Problem::new(ProblemKind::TransactionsAborting, Degraded, message)
         });
-    let stall = handlers.transaction_wait.and_then(stall);
+    let stall =
+        (handlers.transaction_wait).and_then(|wait| stall(wait, handlers.retried_error.as_ref()));
     breaker.into_iter().chain(pause).chain(aborts).chain(stall)
 }
 
-fn stall(wait: TransactionWait) -> Option<Problem> {
+fn stall(wait: TransactionWait, error: Option<&RetriedError>) -> Option<Problem> {
     let (since, limit, severity, subject) = match wait {
         TransactionWait::ProducerId(since) => (
             since,
@@ -204,10 +206,14 @@ fn stall(wait: TransactionWait) -> Option<Problem> {
     };
     let time = actor_kit::now().saturating_duration_since(since);
     (time >= limit).then(|| {
-        let message = format!(
-            "{subject} for {} s; check the transaction coordinator and the replicas of __transaction_state",
-            time.as_secs()
-        );
+        const ADVICE: &str =
+            "check the transaction coordinator and the replicas of __transaction_state";
+        let detail = match error {
+            Some(RetriedError::Produce(error)) => format!("last error: {error}"),
+            Some(error) => format!("last error: {error}; {ADVICE}"),
+            None => ADVICE.to_owned(),
+        };
+        let message = format!("{subject} for {} s; {detail}", time.as_secs());
         Problem::new(ProblemKind::TransactionsStalled, severity, message)
     })
 }

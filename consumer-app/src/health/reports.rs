@@ -12,6 +12,7 @@ use futures_util::future::{OptionFuture, join_all, join4};
 use kafka_types::{NodeId, TopicPartition};
 use kafka_wire::WireError;
 use metadata_actor::MetadataReport;
+use producer_actor::RetriedError;
 use session_actor::{LaneReport, SessionActor};
 use share_actor::ShareReport;
 
@@ -39,6 +40,8 @@ pub(crate) struct HandlerReport {
     /// `None` without a processor. It holds the handlers' errors, which must not reach a problem's message.
     pub(crate) metrics: Option<ProcessorMetrics>,
     pub(crate) transaction_wait: Option<TransactionWait>,
+    /// The failure that prolongs that wait.
+    pub(crate) retried_error: Option<RetriedError>,
 }
 
 /// What an exactly-once processor is waiting for, and since when. The producer retries either without a limit.

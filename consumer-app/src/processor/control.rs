@@ -11,6 +11,7 @@ use super::dead_letter::Destination;
 use super::scheduler::{Control, Withdrawal};
 use super::settings::{CONCURRENCY_RULE, LastResort, RATE_RULE, is_concurrency, is_rate, rate};
 use super::shared::{Finish, Shared};
+use super::tracker::Receipt;
 use super::{Failure, ProcessorHandle};
 use crate::TopicPartition;
 
@@ -60,7 +61,8 @@ pub enum ControlError {
         "the processor has no dead_letter_topic or dead_letter_sink for this record; skip it instead"
     )]
     NoDeadLetters,
-    /// The write failed, which stops the processor, or a revocation cancelled it. The record is still unfinished.
+    /// The write failed, which stops the processor, or a revocation or a shutdown came first. The record is delivered again, unless
+    /// its transaction was already committing.
     #[error("the dead letter was not written; see the processor's result and its log")]
     NotWritten,
 }
@@ -218,13 +220,17 @@ impl ProcessorHandle {
     /// [`ControlError::NotUnfinished`], [`ControlError::StillRunning`] or [`ControlError::Stopped`].
     pub async fn skip(&self, partition: &TopicPartition, offset: i64) -> Result<(), ControlError> {
         let shared = self.running(partition, offset)?;
-        let (attempt, _) = withdraw(&shared, partition, offset).await?;
+        let (attempt, ..) = withdraw(&shared, partition, offset).await?;
         warn!(%partition, offset, "skipping a record at the application's request");
         attempt.finish(Finish::Skipped);
         Ok(())
     }
 
     /// Like [`skip`](Self::skip), but the record is finished by writing it as a dead letter. Returns after the write.
+    ///
+    /// With [`exactly_once`](super::Processor::exactly_once) and a dead-letter topic, it returns when the letter's transaction has
+    /// committed. With [`exactly_once_in_order`](super::Processor::exactly_once_in_order), that waits for all earlier records of the
+    /// partition. Dropping the future does not withdraw the letter.
     ///
     /// # Errors
     /// As [`skip`](Self::skip); [`ControlError::NoDeadLetters`] or [`ControlError::NotWritten`].
@@ -235,19 +241,27 @@ impl ProcessorHandle {
     ) -> Result<(), ControlError> {
         let shared = self.running(partition, offset)?;
         let destination = destination(&shared, partition, offset)?;
-        let (attempt, last_error) = withdraw(&shared, partition, offset).await?;
+        let (attempt, receipt, last_error) = withdraw(&shared, partition, offset).await?;
         warn!(%partition, offset, "writing a dead letter at the application's request");
         let cause = last_error.map_or_else(String::new, |error| format!("; last error: {error}"));
         let failure =
             Failure::Error(format!("given up through the processor's handle{cause}").into());
+        let is_staged =
+            shared.settings.is_transactional() && matches!(destination, Destination::Topic(_));
+        let assignment = Arc::clone(&attempt.first.received.assignment);
+        let awaited = is_staged.then(|| shared.transactions.awaited.add(assignment, receipt));
         // A task, so that dropping this future does not abandon the write.
         let write = shared
             .runtime
             .spawn(attempt.write_dead_letter(destination, failure));
-        match write.await {
-            Ok(true) => Ok(()),
-            Ok(false) | Err(_) => Err(ControlError::NotWritten),
-        }
+        let is_written = match (write.await, awaited) {
+            (Ok(true), Some(record)) => {
+                shared.transactions.wanted.notify_one();
+                record.committed(&shared).await
+            }
+            (result, _) => result.unwrap_or(false),
+        };
+        is_written.then_some(()).ok_or(ControlError::NotWritten)
     }
 
     fn running(
@@ -282,12 +296,12 @@ fn destination(
     }
 }
 
-/// Takes the record out of the schedule. Returns its last error too, if that is known.
+/// Takes the record out of the schedule. Returns its receipt too, and its last error if that is known.
 async fn withdraw(
     shared: &Arc<Shared>,
     partition: &TopicPartition,
     offset: i64,
-) -> Result<(Attempt, Option<String>), ControlError> {
+) -> Result<(Attempt, Receipt, Option<String>), ControlError> {
     let assignment = shared
         .assignment(partition)
         .ok_or_else(|| not_unfinished(partition, offset))?;
@@ -312,7 +326,8 @@ async fn withdraw(
         });
         match withdrawal {
             Withdrawal::Taken(work) => {
-                return Ok((Attempt::without_call(shared, *work), last_error));
+                let receipt = work.first.receipt;
+                return Ok((Attempt::without_call(shared, *work), receipt, last_error));
             }
             Withdrawal::NotUnfinished => return Err(not_unfinished(partition, offset)),
             Withdrawal::Busy if Instant::now() < deadline => {}

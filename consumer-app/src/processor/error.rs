@@ -51,7 +51,7 @@ pub enum ProcessorError {
         cause: Failure,
     },
     /// Outputs or transactions cannot be written until an operator acts: a topic or an ACL is missing, the brokers are too old, or
-    /// another instance has the transactional id.
+    /// another instance has the transactional id. It also reports failures that outlast the final transaction of a shutdown.
     #[error("cannot write the outputs: {0}")]
     CannotWrite(BoxError),
     /// An exactly-once processor cannot read which records the previous owner has written.

@@ -130,6 +130,7 @@ impl Handlers for StuckWatch {
             is_stopping: self.shared.stopping.initialized(),
             metrics: Some(metrics),
             transaction_wait: self.shared.transactions.wait(),
+            retried_error: self.shared.transactions.retried_error(),
         }
     }
 }

@@ -5,20 +5,21 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use actor_kit::Backoff;
 use metadata_actor::messages::LeaderUnknown;
 use producer_actor::{
-    AbortCause, InputOffset, Member, Producer, SendFailure, Transaction, TransactionError,
-    TransientCause,
+    AbortCause, InputOffset, Member, Producer, RetriedError, SendFailure, Transaction,
+    TransactionError, TransientCause,
 };
 use tokio::sync::{Mutex, Notify, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use tracing::{debug, warn};
 
 use super::attempt::Attempt;
+use super::awaited::AwaitedRecords;
 use super::delivery::Received;
 use super::intake::synchronise;
 use super::scheduler::Selection;
@@ -35,8 +36,8 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(6 * 3600);
 /// For how long transactions omit a partition whose topic the coordinator does not know, so that the others can commit.
 const UNKNOWN_TOPIC_BACKOFF: Duration = Duration::from_secs(5);
 
-/// TxnOffsetCommit has no topic ids, and a full buffer sends no Fetch. While transactions commit, the metadata is therefore refreshed
-/// this often, so that the position in a recreated topic soon replaces any offset of the deleted one.
+/// TxnOffsetCommit has no topic ids, and a full buffer sends no Fetch. The metadata is therefore refreshed at most this long after each
+/// transaction, so that the position in a recreated topic soon replaces any offset of the deleted one.
 const TOPIC_ID_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 const BACKOFF: Backoff = Backoff {
@@ -53,11 +54,18 @@ pub(super) struct Transactions {
     pub(super) wanted: Notify,
     rounds: watch::Sender<Rounds>,
     wait: watch::Sender<Option<TransactionWait>>,
+    producer: OnceLock<Producer>,
+    pub(super) awaited: AwaitedRecords,
 }
 
 impl Transactions {
     pub(super) fn wait(&self) -> Option<TransactionWait> {
         *self.wait.borrow()
+    }
+
+    /// The failure that prolongs the [`wait`](Self::wait).
+    pub(super) fn retried_error(&self) -> Option<RetriedError> {
+        self.producer.get()?.retried_error()
     }
 
     /// Shows a call of the producer in the health while it lasts.
@@ -83,7 +91,26 @@ struct Restrictions {
     /// The most bytes of a transaction, after one has taken longer than this timeout.
     cap: Option<(u64, Duration)>,
     omitted_until: BTreeMap<TopicPartition, Instant>,
-    next_topic_id_check: Option<Instant>,
+}
+
+/// Paces the metadata refreshes that follow transactions.
+#[derive(Default)]
+struct TopicIdCheck {
+    not_before: Option<Instant>,
+    /// A transaction has run since the last refresh.
+    is_wanted: bool,
+}
+
+impl TopicIdCheck {
+    fn is_due(&mut self, begins_transaction: bool, now: Instant) -> bool {
+        self.is_wanted |= begins_transaction;
+        let is_due = self.is_wanted && self.not_before <= Some(now);
+        if is_due {
+            self.not_before = Some(now + TOPIC_ID_CHECK_INTERVAL);
+            self.is_wanted = begins_transaction;
+        }
+        is_due
+    }
 }
 
 impl Restrictions {
@@ -97,10 +124,11 @@ impl Restrictions {
                     *cap = cap.saturating_mul(2);
                 }
             }
-            Some(TransactionError::Aborted(AbortCause::Transient(TransientCause::TimedOut(
-                timeout,
-            )))) => {
-                self.cap = Some((bytes / 2 + 1, *timeout));
+            Some(TransactionError::Aborted(AbortCause::Transient(TransientCause::TimedOut {
+                after,
+                ..
+            }))) => {
+                self.cap = Some((bytes / 2 + 1, *after));
             }
             Some(TransactionError::Aborted(AbortCause::Offsets(codes))) => {
                 let gone = codes.iter().filter(|(_, code)| {
@@ -149,6 +177,7 @@ async fn commit_until_failure(shared: &Arc<Shared>) -> Result<Infallible, Proces
     } = &shared.transactions;
     let starting = turn.lock().await;
     let producer = shared.producer().await?;
+    (shared.transactions.producer).get_or_init(|| producer.clone());
     let wait = TransactionWait::ProducerId(actor_kit::now());
     let started = shared
         .transactions
@@ -156,7 +185,7 @@ async fn commit_until_failure(shared: &Arc<Shared>) -> Result<Infallible, Proces
     started.await.map_err(cannot_write)?;
     drop(starting);
     let (mut began, mut refreshed, mut failures) = (Instant::now(), Instant::now(), 0_u32);
-    let mut restrictions = Restrictions::default();
+    let (mut restrictions, mut check) = (Restrictions::default(), TopicIdCheck::default());
     loop {
         match failures.checked_sub(1) {
             Some(attempt) => sleep(BACKOFF.delay(attempt, fastrand::u64(..))).await,
@@ -168,7 +197,7 @@ async fn commit_until_failure(shared: &Arc<Shared>) -> Result<Infallible, Proces
         began = Instant::now();
         rounds.send_modify(|rounds| rounds.begun += 1);
         let is_refresh = began >= refreshed + REFRESH_INTERVAL;
-        match round(shared, producer, &mut restrictions, is_refresh).await? {
+        match round(shared, producer, &mut restrictions, &mut check, is_refresh).await? {
             Round::Complete => {
                 rounds.send_modify(|rounds| rounds.complete = rounds.begun);
                 failures = 0;
@@ -200,18 +229,18 @@ async fn round(
     shared: &Arc<Shared>,
     producer: &Producer,
     restrictions: &mut Restrictions,
+    check: &mut TopicIdCheck,
     is_refresh: bool,
 ) -> Result<Round, ProcessorError> {
     // The identity is read before the selection. A newer generation could otherwise commit a partition that was lost in between,
     // since the broker checks only the generation.
     let member = shared.consumer.group_metadata().await?;
     let mut parts = select(shared, restrictions, is_refresh);
+    if check.is_due(!parts.is_empty(), Instant::now()) {
+        shared.consumer.ports.metadata.do_send(LeaderUnknown);
+    }
     if parts.is_empty() {
         return Ok(Round::Complete);
-    }
-    if restrictions.next_topic_id_check <= Some(Instant::now()) {
-        restrictions.next_topic_id_check = Some(Instant::now() + TOPIC_ID_CHECK_INTERVAL);
-        shared.consumer.ports.metadata.do_send(LeaderUnknown);
     }
     let records = parts.iter().flat_map(|part| &part.selection.records);
     let mut messages = Vec::with_capacity(records.clone().map(|record| record.outputs.len()).sum());
@@ -252,7 +281,8 @@ async fn round(
         Some(_) if is_corrected => Round::Unfinished,
         Some(_) => Round::Aborted,
     };
-    drop(shared.with(|state| end(state, parts, error.as_ref())));
+    let awaited = &shared.transactions.awaited;
+    drop(shared.with(|state| awaited.observe(state, |state| end(state, parts, error.as_ref()))));
     match error {
         None => {}
         Some(error @ TransactionError::Fatal(_)) => return Err(cannot_write(error)),
@@ -456,7 +486,8 @@ pub(super) async fn revoke(shared: &Shared) {
     }
 }
 
-/// Commits all that has been staged and can be listed. What remains is handled again by the partition's next owner.
+/// Commits all that has been staged and can be listed. What remains is handled again by the partition's next owner. At a shutdown, a
+/// timeout with a known cause becomes the processor's result instead of this function's.
 pub(super) async fn commit_finally(
     shared: &Shared,
     partitions: &[TopicPartition],
@@ -482,5 +513,25 @@ pub(super) async fn commit_finally(
         () = fence::removal(shared) => GroupError::CommitFailed { group, error: ErrorCode::UNKNOWN_MEMBER_ID },
         () = sleep_until(deadline) => GroupError::TimedOut { group, last: None },
     };
+    let is_shutdown = shared.stopping.initialized() && !shared.consumer.ports.status.is_closed();
+    if matches!(error, GroupError::TimedOut { .. })
+        && is_shutdown
+        && let Some(cause) = last_failure(shared)
+    {
+        let error = format!(
+            "the final transaction timed out, and uncommitted records will be redelivered; last error: {cause}"
+        );
+        shared.fail(ProcessorError::CannotWrite(error.into()));
+        return Ok(());
+    }
     Err(error.in_final_commit(partitions.to_vec()).into())
+}
+
+/// Why no transaction has committed lately.
+fn last_failure(shared: &Shared) -> Option<String> {
+    let retried = shared.transactions.retried_error();
+    retried.map(|error| error.to_string()).or_else(|| {
+        let totals = shared.with(|state| state.totals.transactions.clone())?;
+        totals.last_abort.filter(|_| totals.consecutive_aborts > 0)
+    })
 }

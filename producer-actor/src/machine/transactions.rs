@@ -21,13 +21,14 @@ use std::time::{Duration, Instant};
 
 use kafka_protocol::messages::ApiKey;
 use kafka_types::{ErrorCode, Peer, TopicPartition};
+use kafka_wire::WireError;
 
 pub(crate) use self::requests::{Call, Request, Response};
 use super::writer::Writer;
 use super::{CallId, Effect, Protocol, Session};
 use crate::{
-    AbortCause, FatalError, InputOffset, Member, Transaction, TransactionConfig, TransactionError,
-    TransientCause,
+    AbortCause, FatalError, InputOffset, Member, RetriedError, Transaction, TransactionConfig,
+    TransactionError, TransientCause,
 };
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -110,6 +111,7 @@ pub(super) struct Transactions {
     retry_at: Option<Instant>,
     /// Consecutive failures of the current step.
     failures: u32,
+    last_error: Option<WireError>,
 }
 
 impl Transactions {
@@ -128,6 +130,7 @@ impl Transactions {
             in_flight: None,
             retry_at: None,
             failures: 0,
+            last_error: None,
         }
     }
 
@@ -178,7 +181,7 @@ impl Transactions {
                 .deadline(writer)
                 .is_some_and(|deadline| deadline <= now)
             {
-                let cause = AbortCause::Transient(self.timeout_cause());
+                let cause = AbortCause::Transient(self.timeout_cause(writer));
                 self.fail(writer, TransactionError::Aborted(cause));
             }
             if !self.take_step(now, writer) {
@@ -187,8 +190,13 @@ impl Transactions {
         }
     }
 
+    pub(super) fn retried_error(&self, writer: &Writer) -> Option<RetriedError> {
+        let own = self.last_error.clone().map(RetriedError::Coordinator);
+        own.or_else(|| writer.last_error().cloned().map(RetriedError::Produce))
+    }
+
     /// A transaction that only waited for its predecessor's markers is not too large, as a caller may conclude from a timeout.
-    fn timeout_cause(&self) -> TransientCause {
+    fn timeout_cause(&self, writer: &Writer) -> TransientCause {
         match self.active.as_ref().map(|active| &active.evidence) {
             Some(&Evidence {
                 blocked: Some(api),
@@ -198,7 +206,10 @@ impl Transactions {
                 api,
                 code: ErrorCode::CONCURRENT_TRANSACTIONS,
             },
-            _ => TransientCause::TimedOut(self.config.timeout),
+            _ => TransientCause::TimedOut {
+                after: self.config.timeout,
+                last: self.retried_error(writer).map(Box::new),
+            },
         }
     }
 
@@ -349,8 +360,8 @@ impl Transactions {
     }
 
     /// Returns `true`, for [`take_step`](Self::take_step).
-    const fn enter(&mut self, step: Step) -> bool {
-        (self.step, self.failures, self.retry_at) = (step, 0, None);
+    fn enter(&mut self, step: Step) -> bool {
+        (self.step, self.failures, self.retry_at, self.last_error) = (step, 0, None, None);
         true
     }
 

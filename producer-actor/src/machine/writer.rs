@@ -174,6 +174,11 @@ impl Writer {
         (self.partitions()).is_some_and(|waiting| waiting.iter().all(is_listed))
     }
 
+    /// The latest failure of a partition whose records are being retried.
+    pub(super) fn last_error(&self) -> Option<&ProduceError> {
+        (self.queues.values()).find_map(|queue| queue.last_error.as_ref())
+    }
+
     /// Whether records wait for a missing topic. They fail at their deadline.
     pub(super) fn awaits_topic(&self) -> bool {
         self.queues

@@ -5,6 +5,7 @@ use test_broker::{ApiKey, Fault, ResponseError};
 
 use super::pipeline::{cluster, complete, extend, start};
 use super::*;
+use crate::support::log::logged;
 use crate::support::run;
 
 /// Produce version 8 (Kafka 2.4) introduced INVALID_RECORD.
@@ -61,6 +62,65 @@ fn a_missing_transaction_coordinator_shows_in_the_health() {
             assert_eq!(consumer.health().await.status, HealthStatus::Healthy);
         });
     }
+}
+
+#[test]
+fn a_transaction_that_times_out_names_the_failure_that_it_retried() {
+    for (api, code, name) in [
+        (
+            ApiKey::Produce,
+            ResponseError::NotEnoughReplicas,
+            "NOT_ENOUGH_REPLICAS",
+        ),
+        (
+            ApiKey::TxnOffsetCommit,
+            ResponseError::CoordinatorLoadInProgress,
+            "COORDINATOR_LOAD_IN_PROGRESS",
+        ),
+    ] {
+        run(async {
+            let broker = cluster(TestBroker::builder(), 1, 10);
+            broker.inject(Fault::error(code).on(api));
+            let service = start(processor(&broker).exactly_once(), succeed);
+            let last_abort = || service.handle.metrics().transactions?.last_abort;
+            until(|| last_abort().is_some()).await;
+            let cause = last_abort().unwrap();
+            assert!(
+                cause.contains("transaction.timeout.ms") && cause.contains(name),
+                "{cause}"
+            );
+            drop(service.stop);
+            let error = service.task.await.unwrap().unwrap_err();
+            assert!(
+                matches!(error, ProcessorError::CannotWrite(_)) && error.to_string().contains(name),
+                "{error}"
+            );
+        });
+    }
+}
+
+#[test]
+fn a_missing_output_topic_is_named_before_it_stops_the_processor() {
+    const CAUSE: &str = "Produce to out failed: UNKNOWN_TOPIC_OR_PARTITION";
+    let (log, ()) = logged(|| {
+        run(async {
+            let broker = cluster(TestBroker::builder(), 1, 10);
+            broker.delete_topic("out").unwrap();
+            let builder = member(&broker).set("allow.auto.create.topics", "false");
+            let processor = builder.processor(["t"]).exactly_once();
+            let service = start(processor.drain_timeout(SECOND), succeed);
+            let consumer = service.handle.consumer().await.unwrap();
+            sleep(SECOND * 40).await;
+            let health = consumer.health().await;
+            let mut messages = health.problems.iter().map(|problem| &problem.message);
+            assert!(messages.any(|message| message.contains(CAUSE)), "{health}");
+            drop(service.stop);
+            let error = service.task.await.unwrap().unwrap_err().to_string();
+            assert!(error.contains(CAUSE), "{error}");
+        });
+    });
+    let is_warning = |line: &str| line.contains("retrying") && line.contains(CAUSE);
+    assert!(log.lines().any(is_warning), "{log}");
 }
 
 /// A member keeps its epoch from one revocation to the next (KIP-848), so the broker accepts its offsets of released partitions.

@@ -175,7 +175,7 @@ impl Transactions {
         }
     }
 
-    const fn start_init(&mut self) {
+    fn start_init(&mut self) {
         self.needs_init = true;
         self.enter(Step::Init);
     }
@@ -242,6 +242,7 @@ impl Transactions {
     }
 
     fn back_off(&mut self, now: Instant, writer: &mut Writer, call: &Call, error: WireError) {
+        self.last_error = Some(error.clone());
         let backoff = match error {
             WireError::Rejected {
                 code: ErrorCode::CONCURRENT_TRANSACTIONS,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use consumer_app::processor::ControlError;
 use tokio::time::sleep_until;
 
 use super::*;
@@ -227,31 +228,80 @@ fn t09_staged_records_from_before_a_change_of_the_topic_id_commit_only_in_order(
 /// TxnOffsetCommit names the topic without its id, and a full buffer sends no Fetch that would reveal the change.
 #[test]
 fn a_restart_skips_nothing_of_a_topic_recreated_behind_a_full_buffer() {
+    for is_paused in [false, true] {
+        run(async {
+            let broker = versioned(2, 1, 0);
+            (0..50).for_each(|_| append(&broker, 0, [0; 100], 1000));
+            let new_records = Arc::new(Mutex::new(BTreeSet::new()));
+            let instance = || {
+                let new_records = Arc::clone(&new_records);
+                let processor = pipeline(member(&broker).set("buffer.memory", "2097152"));
+                start(processor, move |record| {
+                    if record.value().unwrap().len() == 1 {
+                        new_records.lock().unwrap().insert(record.offset());
+                    }
+                    async {
+                        sleep(SECOND).await;
+                        Ok(())
+                    }
+                })
+            };
+            let first = instance();
+            sleep(SECOND * 20).await;
+            broker.recreate_topic("t").unwrap();
+            append(&broker, 0, 1..201, 1);
+            if is_paused {
+                // The running call still commits its offset, and no transaction follows.
+                first.handle.pause().unwrap();
+            }
+            sleep(SECOND * 10).await;
+            first.stop().await;
+            let _second = instance();
+            until(|| committed(&broker, 0) == 200).await;
+            assert_eq!(new_records.lock().unwrap().len(), 200);
+        });
+    }
+}
+
+#[test]
+fn the_metadata_refreshes_end_after_the_last_transaction() {
     run(async {
-        let broker = versioned(2, 1, 0);
-        (0..50).for_each(|_| append(&broker, 0, [0; 100], 1000));
-        let new_records = Arc::new(Mutex::new(BTreeSet::new()));
-        let instance = || {
-            let new_records = Arc::clone(&new_records);
-            let processor = pipeline(member(&broker).set("buffer.memory", "2097152"));
-            start(processor, move |record| {
-                if record.value().unwrap().len() == 1 {
-                    new_records.lock().unwrap().insert(record.offset());
-                }
-                async {
-                    sleep(SECOND).await;
-                    Ok(())
-                }
-            })
-        };
-        let first = instance();
-        sleep(SECOND * 20).await;
-        broker.recreate_topic("t").unwrap();
-        append(&broker, 0, 1..201, 1);
+        let broker = versioned(2, 1, 1);
+        let _service = start(pipeline(member(&broker)), succeed);
+        until(|| committed(&broker, 0) == 1).await;
         sleep(SECOND * 10).await;
-        first.stop().await;
-        let _second = instance();
-        until(|| committed(&broker, 0) == 200).await;
-        assert_eq!(new_records.lock().unwrap().len(), 200);
+        broker.clear_requests();
+        sleep(SECOND * 100).await;
+        assert_eq!(broker.requests_of(ApiKey::Metadata).len(), 0);
     });
+}
+
+#[test]
+fn a_dead_letter_through_the_handle_returns_when_it_is_committed_or_dropped() {
+    for is_committed in [true, false] {
+        run(async {
+            let broker = versioned(2, 1, 2);
+            let processor = member(&broker).processor(["t"]).exactly_once_in_order();
+            let service = start(processor.dead_letter_topic("dead"), |_| hang_if(true));
+            let handle = service.handle.clone();
+            until(|| handle.metrics().in_flight == 2).await;
+            let partition = crate::support::tp(0);
+            let mut letter = Box::pin(handle.dead_letter(&partition, 1));
+            // The first record holds it back.
+            timeout(SECOND * 20, &mut letter).await.unwrap_err();
+            if is_committed {
+                handle.skip(&partition, 0).await.unwrap();
+                assert_eq!(letter.await, Ok(()));
+                assert_eq!(handle.metrics().dead_letters, 1);
+            } else {
+                service.stop().await;
+                assert_eq!(letter.await, Err(ControlError::NotWritten));
+            }
+            sleep(SECOND).await;
+            assert_eq!(
+                broker.records("dead").unwrap().len(),
+                usize::from(is_committed)
+            );
+        });
+    }
 }

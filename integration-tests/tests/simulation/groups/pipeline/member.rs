@@ -165,5 +165,10 @@ fn is_excused(group: &Group, plan: Plan, error: &ProcessorError, is_leaving: boo
     let is_fenced = plan.is_static
         && group.checker().may_be_fenced
         && error.to_string().contains("PRODUCER_FENCED");
-    !group.setup.is_graceful && (is_id_taken || is_fenced || is_caused_by_outage(error, is_leaving))
+    let is_late = is_leaving
+        && error
+            .to_string()
+            .contains("the final transaction timed out");
+    !group.setup.is_graceful
+        && (is_id_taken || is_fenced || is_late || is_caused_by_outage(error, is_leaving))
 }
