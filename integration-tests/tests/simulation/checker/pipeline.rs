@@ -168,8 +168,11 @@ pub(crate) struct PipelineChecker {
     calls: usize,
     /// No handler is slow.
     pub(crate) is_fast: bool,
-    /// An InitProducerId request has been delayed, or an id has expired. A static member cannot always tell either from a successor.
+    /// An InitProducerId request has been delayed, an id has expired or an abort has been rejected. A static member cannot always tell
+    /// these from a successor.
     pub(crate) may_be_fenced: bool,
+    /// A new group coordinator knows only the last completed rebalance, in which a static member's predecessor may hold its id.
+    pub(crate) has_new_coordinator: bool,
 }
 
 impl Checker for PipelineChecker {
@@ -192,6 +195,7 @@ impl PipelineChecker {
             calls: 0,
             is_fast: false,
             may_be_fenced: false,
+            has_new_coordinator: false,
         }
     }
 

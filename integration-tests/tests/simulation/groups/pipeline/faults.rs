@@ -43,6 +43,7 @@ impl Faults<'_> {
                 }
                 4 => {
                     self.note(format_args!("the group's coordinator moves to {node}"));
+                    self.group.checker().has_new_coordinator = true;
                     self.broker.move_coordinator(GROUP, node)?;
                 }
                 5 => self.kill(node).await?,
@@ -117,7 +118,11 @@ impl Faults<'_> {
             _ => one_of([ConcurrentTransactions, TransactionAbortable]),
         };
         let fault = match fastrand::u8(..6) {
-            0 => return Fault::error(rejection).on(api),
+            0 => {
+                self.group.checker().may_be_fenced |=
+                    (api, rejection) == (ApiKey::EndTxn, TransactionAbortable);
+                return Fault::error(rejection).on(api);
+            }
             1..3 => Fault::error(ambiguous),
             3 => Fault::close(),
             4 => Fault::silence(),
@@ -154,6 +159,7 @@ impl Faults<'_> {
 
     async fn kill(&self, node: i32) -> Result<(), test_broker::Error> {
         self.note(format_args!("node {node} is killed"));
+        self.group.checker().has_new_coordinator |= self.broker.coordinator(GROUP) == Some(node);
         self.net.endpoints.close(node);
         self.broker.kill_node(node).await?;
         sleep(millis(50..1_500)).await;

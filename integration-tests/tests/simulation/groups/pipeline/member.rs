@@ -158,17 +158,14 @@ fn observe(group: &Group, metrics: &ProcessorMetrics, memory: u64) {
 }
 
 fn is_excused(group: &Group, plan: Plan, error: &ProcessorError, is_leaving: bool) -> bool {
-    // In the consumer protocol, a crashed member keeps its instance id until its session expires.
-    let is_id_taken = plan.is_static
-        && group.setup.protocol == Protocol::Consumer
-        && error.to_string().contains("UNRELEASED_INSTANCE_ID");
-    let is_fenced = plan.is_static
-        && group.checker().may_be_fenced
-        && error.to_string().contains("PRODUCER_FENCED");
-    let is_late = is_leaving
-        && error
-            .to_string()
-            .contains("the final transaction timed out");
-    !group.setup.is_graceful
-        && (is_id_taken || is_fenced || is_late || is_caused_by_outage(error, is_leaving))
+    let (checker, text) = (group.checker(), error.to_string());
+    let is_id_taken = match group.setup.protocol {
+        // A crashed member keeps its instance id until its session expires.
+        Protocol::Consumer => text.contains("UNRELEASED_INSTANCE_ID"),
+        _ => checker.has_new_coordinator && text.contains("FENCED_INSTANCE_ID"),
+    };
+    let is_fenced = checker.may_be_fenced && text.contains("PRODUCER_FENCED");
+    let is_replaced = plan.is_static && (is_id_taken || is_fenced);
+    let is_late = is_leaving && text.contains("the final transaction timed out");
+    !group.setup.is_graceful && (is_replaced || is_late || is_caused_by_outage(error, is_leaving))
 }
