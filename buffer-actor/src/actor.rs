@@ -62,7 +62,7 @@ pub struct BufferActor {
     abandoned: Option<Recipient<Abandoned>>,
     /// The shared state of each assigned partition, at the index that [`PartitionId::slot`] returns for it.
     states: Vec<Option<(PartitionId, Arc<PartitionState>)>>,
-    waiting: BTreeMap<TakeId, oneshot::Sender<Vec<LeasedItem>>>,
+    waiting: BTreeMap<TakeId, WaitingTake>,
     sessions: BTreeMap<TicketId, Recipient<MemoryDecision>>,
     /// For each partition whose position is being looked up, the channels of the callers that wait for that position.
     awaited: BTreeMap<TopicPartition, Vec<oneshot::Sender<i64>>>,
@@ -79,6 +79,12 @@ pub struct BufferActor {
     memory_limit: u64,
     budget_depleted: Depletion,
     credit_depleted: Depletion,
+}
+
+/// A take to which the machine has not responded yet.
+struct WaitingTake {
+    reply: oneshot::Sender<Vec<LeasedItem>>,
+    until: Option<Instant>,
 }
 
 impl BufferActor {
@@ -193,7 +199,8 @@ impl BufferActor {
     fn admit(&mut self, take: Take) -> TakeRequest<FetchedRecords> {
         self.takes += 1;
         let id = TakeId(self.takes);
-        self.waiting.insert(id, take.reply);
+        let (reply, until) = (take.reply, take.request.until);
+        self.waiting.insert(id, WaitingTake { reply, until });
         TakeRequest { id, ..take.request }
     }
 
@@ -367,12 +374,12 @@ impl BufferActor {
     }
 
     fn answer(&mut self, now: Instant, id: TakeId, items: Vec<Item<FetchedRecords>>) {
-        if !items.is_empty() {
-            self.expected_reader.answered(now);
-        }
-        let Some(reply) = self.waiting.remove(&id) else {
+        let Some(WaitingTake { reply, until }) = self.waiting.remove(&id) else {
             return;
         };
+        if !items.is_empty() {
+            self.expected_reader.answered(now, until);
+        }
         let leased = items
             .into_iter()
             .filter_map(|item| match item {

@@ -10,9 +10,7 @@ use std::time::{Duration, Instant};
 
 use crate::messages::Take;
 
-/// After it has received records, the reader may for this long store its next take in the shared `TakeSlot` instead of
-/// waking the buffer actor. A timer makes the buffer check the slot at the end of this period, so that a stored take
-/// cannot miss its deadline.
+/// How long the slot stays open after a lease whose take had no deadline left, such as that of a poll with a zero timeout.
 const OPEN_PERIOD: Duration = Duration::from_millis(20);
 
 /// A shared cell in which the reader stores a take that the buffer actor collects at its next event, which saves waking
@@ -62,16 +60,20 @@ impl TakeSlot {
     }
 }
 
-/// The end of the short period after a lease in which the buffer expects the reader's next take. Until then, the reader
-/// may store that take in the shared `TakeSlot` instead of waking the buffer actor.
+/// The end of the period after a lease in which the buffer expects the reader's next take. Until then, the reader may
+/// store that take in the shared `TakeSlot` instead of waking the buffer actor.
 #[derive(Debug, Default)]
 pub(crate) struct ExpectedReader(Option<Instant>);
 
 impl ExpectedReader {
-    /// Records that the reader was leased records. This starts a short period, unless one is running, in which the
-    /// reader may store its next take in the shared `TakeSlot` instead of waking the buffer actor.
-    pub(crate) fn answered(&mut self, now: Instant) {
-        self.0.get_or_insert(now + OPEN_PERIOD);
+    /// Records that the reader was leased records by a take with the deadline `until`.
+    ///
+    /// The period ends at that deadline, unless an earlier end is already set. A next poll with the same timeout has a
+    /// later deadline, so its take may use the slot, and the buffer's timer fires once per poll timeout at most.
+    pub(crate) fn answered(&mut self, now: Instant, until: Option<Instant>) {
+        let end = until.filter(|&until| until > now);
+        let end = end.unwrap_or(now + OPEN_PERIOD);
+        self.0 = Some(self.0.map_or(end, |earlier| earlier.min(end)));
     }
 
     /// When the buffer must check whether the reader has stored a take in the shared `TakeSlot` instead of sending it.
@@ -143,15 +145,27 @@ mod tests {
     }
 
     #[test]
-    fn take_slot_stays_open_for_a_fixed_time_after_a_lease_even_if_more_leases_follow() {
+    fn take_slot_stays_open_until_the_earliest_deadline_of_the_takes_that_got_records() {
         let (mut expected, begin) = (ExpectedReader::default(), now());
+        let at = |millis| begin + Duration::from_millis(millis);
         assert_eq!(expected.poll_timeout(), None);
-        expected.answered(begin);
-        expected.answered(begin + OPEN_PERIOD / 2);
-        assert_eq!(expected.poll_timeout(), Some(begin + OPEN_PERIOD));
-        expected.timeout(begin + OPEN_PERIOD / 2);
-        assert_eq!(expected.poll_timeout(), Some(begin + OPEN_PERIOD));
-        expected.timeout(begin + OPEN_PERIOD);
+        // Columns: the time of the lease, the take's deadline, the end of the period.
+        for (now, until, end) in [(0, 1000, 1000), (1, 1001, 1000), (2, 102, 102)] {
+            expected.answered(at(now), Some(at(until)));
+            expected.timeout(at(now));
+            assert_eq!(expected.poll_timeout(), Some(at(end)));
+        }
+        expected.timeout(at(102));
         assert_eq!(expected.poll_timeout(), None);
+    }
+
+    #[test]
+    fn take_slot_opens_briefly_after_a_take_without_time_left() {
+        let begin = now();
+        for until in [None, Some(begin)] {
+            let mut expected = ExpectedReader::default();
+            expected.answered(begin, until);
+            assert_eq!(expected.poll_timeout(), Some(begin + OPEN_PERIOD));
+        }
     }
 }
