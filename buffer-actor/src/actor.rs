@@ -161,14 +161,37 @@ impl BufferActor {
             &mut Vec<Effect<FetchedRecords>>,
         ) -> R,
     ) -> R {
-        let now = actor_kit::now();
+        let mut now = actor_kit::now();
+        let stored = self.shared.takes().begin_event();
+        let mut effects = self.prepare(now, stored);
+        let result = event(&mut self.machine, now, &mut effects);
+        // The reader may store a take during the event. One that cannot wait for the next event is handled now.
+        while let Some(take) = self.conclude(now, effects, ctx) {
+            now = actor_kit::now();
+            effects = self.prepare(now, Some(take));
+        }
+        result
+    }
+
+    /// Passes the memory accounts and a stored take to the machine, and returns the effects so far.
+    fn prepare(&mut self, now: Instant, stored: Option<Take>) -> Vec<Effect<FetchedRecords>> {
         let mut effects = mem::take(&mut self.effects);
         self.account(&mut effects);
-        if let Some(take) = self.shared.takes().collect() {
+        if let Some(take) = stored {
             let request = self.admit(take);
             self.machine.take(now, request, &mut effects);
         }
-        let result = event(&mut self.machine, now, &mut effects);
+        effects
+    }
+
+    /// Performs an event's effects, sets the timer, and opens or closes the take slot. Returns a take that the reader has
+    /// stored meanwhile and that must be handled now.
+    fn conclude(
+        &mut self,
+        now: Instant,
+        mut effects: Vec<Effect<FetchedRecords>>,
+        ctx: &mut Context<Self>,
+    ) -> Option<Take> {
         let mut is_short = self.machine.waits_for_memory();
         while self.memory.want(is_short) {
             self.account(&mut effects);
@@ -191,8 +214,7 @@ impl BufferActor {
         self.alarm
             .set(next.into_iter().flatten().min(), ctx, Self::ring);
         let may_wait = self.machine.take_would_wait();
-        self.shared.takes().open(expected.filter(|_| may_wait));
-        result
+        self.shared.takes().end_event(expected.filter(|_| may_wait))
     }
 
     /// Assigns an id to the reader's take, and stores the channel through which its result will be sent.
@@ -424,7 +446,7 @@ impl Drop for BufferActor {
     fn drop(&mut self) {
         // The reader may have stored a take in the shared `TakeSlot` for this actor to collect. Dropping that take
         // closes its result channel, so that the reader does not wait for an actor that has ended.
-        self.shared.takes().collect();
+        self.shared.takes().end_event(None);
         self.vital.dropped(&self.machine);
     }
 }

@@ -20,10 +20,30 @@ pub struct TakeSlot(Arc<Mutex<Slot>>);
 
 #[derive(Debug, Default)]
 struct Slot {
-    /// The latest time at which the buffer checks the slot. With `None`, the slot is closed and a take must be sent as
-    /// a message.
-    checked_by: Option<Instant>,
+    check: Check,
     left: Option<Take>,
+}
+
+/// When the buffer checks the slot next.
+#[derive(Debug, Clone, Copy, Default)]
+enum Check {
+    /// The slot is closed, so a take must be sent as a message.
+    #[default]
+    Never,
+    /// The buffer is handling an event, and checks the slot when it has finished.
+    AfterEvent,
+    /// The buffer checks the slot at its next event, and no later than this.
+    By(Instant),
+}
+
+impl Check {
+    fn is_in_time_for(self, take: &Take) -> bool {
+        match self {
+            Self::Never => false,
+            Self::AfterEvent => true,
+            Self::By(by) => take.request.until.is_some_and(|until| by <= until),
+        }
+    }
 }
 
 impl TakeSlot {
@@ -32,27 +52,34 @@ impl TakeSlot {
     /// is closed or would be checked only after the take's deadline.
     pub fn leave(&self, take: Take) -> Option<Take> {
         let mut slot = self.lock();
-        let deadlines = slot.checked_by.zip(take.request.until);
-        if deadlines.is_none_or(|(by, until)| until < by) {
+        if slot.left.is_some() || !slot.check.is_in_time_for(&take) {
             return Some(take);
         }
-        slot.checked_by = None;
         slot.left = Some(take);
         None
     }
 
-    /// Removes and returns the take that the reader has stored, if any. The slot then accepts no take until
-    /// [`open`](Self::open) is called. The buffer calls this before each event.
-    pub(crate) fn collect(&self) -> Option<Take> {
-        let mut slot = self.lock();
-        slot.checked_by = None;
-        slot.left.take()
+    /// Begins an event of the buffer, and returns the take that the reader has stored, if any.
+    ///
+    /// The slot accepts any take until [`end_event`](Self::end_event). The event may wake the reader, whose next take
+    /// often arrives before the buffer has finished.
+    pub(crate) fn begin_event(&self) -> Option<Take> {
+        self.set(Check::AfterEvent).left.take()
     }
 
-    /// Lets the reader store a take in the slot, or prevents that if `checked_by` is `None`. The buffer opens the slot
-    /// when it has nothing to deliver, and guarantees to check it by `checked_by`.
-    pub(crate) fn open(&self, checked_by: Option<Instant>) {
-        self.lock().checked_by = checked_by;
+    /// Ends an event of the buffer. The slot stays open if the buffer has nothing to deliver and guarantees to check
+    /// the slot by `checked_by`. Returns a take that was stored during the event and cannot wait for that check, which
+    /// the buffer must handle now.
+    pub(crate) fn end_event(&self, checked_by: Option<Instant>) -> Option<Take> {
+        let check = checked_by.map_or(Check::Never, Check::By);
+        let mut slot = self.set(check);
+        slot.left.take_if(|take| !check.is_in_time_for(take))
+    }
+
+    fn set(&self, check: Check) -> MutexGuard<'_, Slot> {
+        let mut slot = self.lock();
+        slot.check = check;
+        slot
     }
 
     fn lock(&self) -> MutexGuard<'_, Slot> {
@@ -127,21 +154,24 @@ mod tests {
             (Some(by), None, false),
         ];
         for (checked_by, until, is_left) in table {
-            slot.open(checked_by);
+            assert!(slot.end_event(checked_by).is_none());
             assert_eq!(slot.leave(take(until)).is_none(), is_left);
-            assert_eq!(slot.collect().is_some(), is_left);
+            assert_eq!(slot.begin_event().is_some(), is_left);
+            // A take that arrives during an event is always accepted. If it cannot wait, the buffer gets it at once.
+            assert!(slot.leave(take(until)).is_none());
+            assert_eq!(slot.end_event(checked_by).is_none(), is_left);
+            assert_eq!(slot.begin_event().is_some(), is_left);
         }
     }
 
     #[test]
-    fn take_slot_rejects_a_second_take_until_the_buffer_reopens_the_slot() {
+    fn take_slot_holds_one_take() {
         let (slot, by) = (TakeSlot::default(), now());
-        slot.open(Some(by));
+        slot.end_event(Some(by));
         assert!(slot.leave(take(Some(by))).is_none());
         assert!(slot.leave(take(Some(by))).is_some());
-        assert!(slot.collect().is_some());
-        assert!(slot.leave(take(Some(by))).is_some());
-        assert!(slot.collect().is_none());
+        assert!(slot.begin_event().is_some());
+        assert!(slot.end_event(None).is_none());
     }
 
     #[test]
