@@ -204,9 +204,8 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     fn detect_other_protocol(&self, first: [u8; HEAD]) -> Option<WireError> {
         /// A TLS record begins with its type, here alert or handshake, and the major version.
         const TLS: [[u8; 2]; 2] = [[0x15, 0x03], [0x16, 0x03]];
-        let peer = self.peer.clone();
+        let peer = self.is_first_frame.then(|| self.peer.clone())?;
         match first {
-            _ if !self.is_first_frame => None,
             first if first == *b"HTTP" => Some(WireError::HttpServer { peer }),
             [kind, major, ..] if TLS.contains(&[kind, major]) => {
                 Some(WireError::TlsServer { peer })

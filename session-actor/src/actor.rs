@@ -5,6 +5,7 @@
 
 mod authentication;
 mod link;
+mod reading;
 pub(crate) mod report;
 
 use std::sync::Arc;
@@ -14,7 +15,6 @@ use actix::{Actor, ActorContext, AsyncContext, Context, Handler, Recipient};
 use actor_kit::Alarm;
 use buffer_actor::messages::{FetchDone, MemoryDecision, NeedMemory, Throttled};
 use buffer_actor::{FetchedRecords, Lane, Memory, Outcome, Ticket};
-use bytes::Bytes;
 use kafka_types::{NodeId, Peer};
 use kafka_wire::WireError;
 use kafka_wire::connect::Connect;
@@ -97,10 +97,6 @@ pub struct SessionActor {
     ticket: Option<Ticket>,
     link: Option<Link>,
     effects: Vec<Effect<FetchedRecords>>,
-    /// A response body that was read together with its length prefix and has not been decoded yet. It is stored until
-    /// the state machine's current effects have been performed, because passing it on at once would re-enter the
-    /// machine.
-    ready_body: Option<Bytes>,
     alarm: Alarm,
     /// The connection error that the state machine is currently handling. The machine receives only a reason text, so
     /// the actor keeps the error for the log and for its report to the metadata actor.
@@ -172,7 +168,6 @@ impl SessionActor {
             ticket: None,
             link: None,
             effects: Vec::new(),
-            ready_body: None,
             alarm: Alarm::default(),
             error: None,
             warned: false,
@@ -257,9 +252,6 @@ impl SessionActor {
             .and_then(|(stalls, _)| stalls.poll_timeout());
         let next = self.machine.poll_timeout().into_iter().chain(stall).min();
         self.alarm.set(next, ctx, Self::on_alarm);
-        if let Some(body) = self.ready_body.take() {
-            self.handle_response(body, ctx);
-        }
     }
 
     fn on_alarm(&mut self, ctx: &mut Context<Self>) {

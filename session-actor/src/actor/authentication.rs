@@ -5,6 +5,7 @@ use actix::{AsyncContext, Context};
 use tokio::time::Instant;
 
 use super::SessionActor;
+use super::reading::Read;
 
 impl SessionActor {
     /// Begins a re-authentication by sending the first SASL request. The lane always has a read pending on the socket,
@@ -46,15 +47,16 @@ impl SessionActor {
         };
         let handle = ctx.spawn(wrap_future::<_, Self>(finishing).map(
             |(reader, writer, finished), actor, ctx| {
-                actor.restore_reader(reader);
                 if let Some(link) = &mut actor.link {
+                    link.reader = Some(reader);
+                    link.reading = None;
                     link.writer = Some(writer);
                     link.authenticating = false;
                 }
                 match finished {
                     Ok(until) => {
                         let until = until.map(Instant::into_std);
-                        actor.read_length(ctx);
+                        actor.read(Read::Length, ctx);
                         actor.run(ctx, |machine, now, effects| {
                             machine.authenticated(now, until, effects);
                         });

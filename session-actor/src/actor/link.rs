@@ -1,4 +1,4 @@
-//! The socket side of a lane: the actor's futures that connect, read and write.
+//! A lane's connection: opening it, writing requests, and passing responses to the machine.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -19,17 +19,14 @@ use metadata_actor::messages::NodeReached;
 use tracing::{debug, info, warn};
 
 use super::SessionActor;
+use super::reading::Read;
 use crate::decode::decode;
 use crate::fetch_session::Plan;
 use crate::machine::{Opened, Request};
 use crate::stats::ResponseFacts;
 
-/// The most bytes that are allocated for a response body before any of it has arrived. A larger body's allocation grows
-/// with the bytes that arrive, so that a false length prefix cannot cause a huge allocation.
-const FIRST_CAPACITY: usize = 64 << 20;
-
-/// An open connection to the broker. The `reader` or `writer` half of the socket is `None` while a pending read or
-/// write owns it.
+/// An open connection to the broker. The `reader` or `writer` half of the socket is `None` while a re-authentication
+/// or a pending write owns it.
 pub(super) struct Link {
     pub(super) reader: Option<Reader>,
     pub(super) writer: Option<Writer>,
@@ -41,6 +38,11 @@ pub(super) struct Link {
     pub(super) sent_at: Instant,
     pub(super) next_correlation_id: i32,
     pub(super) awaits_response: bool,
+    /// The read in progress. It is `None` while the machine decides on a response's body, and during a re-authentication.
+    pub(super) read: Option<Read>,
+    /// The length of the response body that is being read.
+    pub(super) length: usize,
+    /// The future that uses the `reader`.
     pub(super) reading: Option<SpawnHandle>,
     pub(super) writing: Option<SpawnHandle>,
     /// The SASL authenticator, if the connection uses SASL.
@@ -63,7 +65,7 @@ impl SessionActor {
         ctx.spawn(wrap_future::<_, Self>(opening).map(|opened, actor, ctx| {
             match opened.and_then(|opened| actor.adopt(opened)) {
                 Ok(open) => {
-                    actor.read_length(ctx);
+                    actor.read(Read::Length, ctx);
                     actor.run(ctx, |machine, now, effects| {
                         machine.connected(now, open, effects);
                     });
@@ -95,6 +97,8 @@ impl SessionActor {
             sent_at: actor_kit::now(),
             next_correlation_id: opened.next_correlation_id,
             awaits_response: false,
+            read: None,
+            length: 0,
             reading: None,
             writing: None,
             authenticator: opened.authenticator.map(Arc::new),
@@ -217,76 +221,6 @@ impl SessionActor {
         }
     }
 
-    pub(super) fn read_length(&mut self, ctx: &mut Context<Self>) {
-        let Some(link) = &mut self.link else {
-            return;
-        };
-        let Some(mut reader) = link.reader.take() else {
-            return;
-        };
-        let reading = async move {
-            let length = reader.read_len().await;
-            (reader, length)
-        };
-        let handle = ctx.spawn(wrap_future::<_, Self>(reading).map(
-            |(reader, length), actor, ctx| {
-                actor.restore_reader(reader);
-                match length {
-                    Ok(_) if actor.closing.is_some() => actor.read_while_closing(ctx),
-                    Err(_) if actor.closing.is_some() => actor.finish(ctx),
-                    Ok(_) if actor.is_authenticating() => actor.finish_authentication(ctx),
-                    Ok(length) => actor.run(ctx, |machine, now, effects| {
-                        machine.length(now, length as u64, effects);
-                    }),
-                    Err(error) => actor.failed(error, "connection lost", ctx),
-                }
-            },
-        ));
-        link.reading = Some(handle);
-    }
-
-    pub(super) fn restore_reader(&mut self, reader: Reader) {
-        if let Some(link) = &mut self.link {
-            link.reader = Some(reader);
-            link.reading = None;
-        }
-    }
-
-    /// Reads the body of the response whose length has arrived. If the whole body is already in the connection's read
-    /// buffer, no future is spawned, and the body is stored in [`ready_body`](SessionActor::ready_body).
-    pub(super) fn read_body(&mut self, ctx: &mut Context<Self>) {
-        let memory = self.options.memory.clone();
-        let Some(link) = &mut self.link else {
-            return;
-        };
-        let buffered = link.reader.as_mut().and_then(Reader::take_body_at_hand);
-        if let Some(body) = buffered {
-            let mut buffer = memory.reply(body.len());
-            buffer.extend_from_slice(body);
-            self.ready_body = Some(buffer.seal());
-            return;
-        }
-        let Some(mut reader) = link.reader.take() else {
-            return;
-        };
-        let reading = async move {
-            let length = reader.read_len().await?;
-            let mut body = memory.reply(length.min(FIRST_CAPACITY));
-            reader.read_body_into(&mut *body).await?;
-            Ok((reader, body.seal()))
-        };
-        let handle = ctx.spawn(wrap_future::<_, Self>(reading).map(
-            |read, actor, ctx| match read {
-                Ok((reader, body)) => {
-                    actor.restore_reader(reader);
-                    actor.handle_response(body, ctx);
-                }
-                Err(error) => actor.failed(error, "connection lost", ctx),
-            },
-        ));
-        link.reading = Some(handle);
-    }
-
     pub(super) fn handle_response(&mut self, mut body: Bytes, ctx: &mut Context<Self>) {
         let received = body.len() as u64;
         let Some(link) = &mut self.link else {
@@ -342,7 +276,7 @@ impl SessionActor {
                     let cause = WireError::Rejected { peer, api, code };
                     self.detect_stall(|stalls, now| stalls.failed(now, cause));
                 }
-                self.read_length(ctx);
+                self.read(Read::Length, ctx);
                 self.run(ctx, |machine, now, effects| {
                     machine.answer(now, response, received, effects);
                 });
@@ -356,59 +290,5 @@ impl SessionActor {
                 self.failed(error, "malformed response", ctx);
             }
         }
-    }
-
-    pub(super) fn skip_body(&mut self, ctx: &mut Context<Self>) {
-        let Some(link) = &mut self.link else {
-            return;
-        };
-        let Some(mut reader) = link.reader.take() else {
-            return;
-        };
-        link.next_correlation_id = link.next_correlation_id.wrapping_add(1);
-        link.awaits_response = false;
-        let reading = async move {
-            let skipped = reader.discard_body().await;
-            (reader, skipped)
-        };
-        let handle = ctx.spawn(wrap_future::<_, Self>(reading).map(
-            |(reader, skipped), actor, ctx| {
-                actor.restore_reader(reader);
-                match skipped {
-                    Ok(()) => {
-                        actor.read_length(ctx);
-                        actor.run(ctx, |machine, now, effects| machine.skipped(now, effects));
-                    }
-                    Err(error) => actor.failed(error, "connection lost", ctx),
-                }
-            },
-        ));
-        link.reading = Some(handle);
-    }
-
-    /// Reads and discards a response that arrives while the lane is closing.
-    fn read_while_closing(&mut self, ctx: &mut Context<Self>) {
-        let Some(mut reader) = self.link.as_mut().and_then(|link| link.reader.take()) else {
-            self.finish(ctx);
-            return;
-        };
-        let reading = async move {
-            let skipped = reader.discard_body().await;
-            (reader, skipped)
-        };
-        ctx.spawn(
-            wrap_future::<_, Self>(reading).map(|(reader, skipped), actor, ctx| {
-                actor.restore_reader(reader);
-                let Some(closing) = &mut actor.closing else {
-                    return;
-                };
-                closing.responses -= 1;
-                if closing.responses == 0 || skipped.is_err() {
-                    actor.finish(ctx);
-                } else {
-                    actor.read_length(ctx);
-                }
-            }),
-        );
     }
 }
