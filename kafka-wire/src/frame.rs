@@ -279,8 +279,10 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
 
     async fn write_queue(&mut self) -> io::Result<()> {
         while self.queue.has_remaining() {
-            if self.io.write_buf(&mut self.queue).await? == 0 {
-                return Err(io::ErrorKind::WriteZero.into());
+            // `write_buf` would call `writev`, which takes a longer path through the kernel than `send`.
+            match self.io.write(&self.queue).await? {
+                0 => return Err(io::ErrorKind::WriteZero.into()),
+                count => self.queue.advance(count),
             }
         }
         self.io.flush().await?;
