@@ -1,8 +1,12 @@
 //! An actor's single timer, which fires no later than the next deadline of its state machine.
 
+use std::pin::{Pin, pin};
+use std::task::{Context as TaskContext, Poll, Waker};
 use std::time::Instant;
 
-use actix::{Actor, AsyncContext, Context, SpawnHandle};
+use actix::{Actor, ActorFuture, AsyncContext, Context, SpawnHandle};
+use tokio::task::unconstrained;
+use tokio::time::{Sleep, sleep};
 
 /// An actor's timer, which is armed only once there is a deadline.
 ///
@@ -31,8 +35,11 @@ impl Alarm {
             }
             ctx.cancel_future(handle);
         }
-        let now = crate::now();
-        let handle = ctx.run_later(deadline.saturating_duration_since(now), ring);
+        let handle = ctx.spawn(Timer {
+            sleep: Box::pin(sleep(deadline.saturating_duration_since(crate::now()))),
+            registered: None,
+            ring,
+        });
         self.0 = Some((deadline, handle));
     }
 
@@ -40,5 +47,38 @@ impl Alarm {
     #[doc(alias = "fired")]
     pub const fn rang(&mut self) {
         self.0 = None;
+    }
+}
+
+/// Calls `ring` when `sleep` ends. Actix polls all of an actor's futures after every message, so unlike the future of
+/// `run_later`, this one registers with Tokio's timer only once.
+struct Timer<A: Actor> {
+    sleep: Pin<Box<Sleep>>,
+    /// The waker that `sleep` holds.
+    registered: Option<Waker>,
+    ring: fn(&mut A, &mut A::Context),
+}
+
+impl<A: Actor> ActorFuture<A> for Timer<A> {
+    type Output = ();
+
+    fn poll(
+        mut self: Pin<&mut Self>,
+        actor: &mut A,
+        ctx: &mut A::Context,
+        task: &mut TaskContext<'_>,
+    ) -> Poll<()> {
+        let registered = self.registered.as_ref();
+        if registered.is_some_and(|waker| waker.will_wake(task.waker())) && !self.sleep.is_elapsed()
+        {
+            return Poll::Pending;
+        }
+        // A task that has used up its cooperative budget would get `Pending` without a registration.
+        if pin!(unconstrained(&mut self.sleep)).poll(task).is_pending() {
+            self.registered = Some(task.waker().clone());
+            return Poll::Pending;
+        }
+        (self.ring)(actor, ctx);
+        Poll::Ready(())
     }
 }
