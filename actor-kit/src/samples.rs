@@ -16,6 +16,8 @@ pub struct Samples {
 #[derive(Debug, Clone, Copy)]
 struct Window {
     start: Instant,
+    /// `start + WINDOW`, stored because comparing instants is cheaper than subtracting them.
+    end: Instant,
     count: u64,
     sum: f64,
     min: f64,
@@ -66,7 +68,7 @@ impl Samples {
     /// Adds a value.
     pub fn record(&mut self, now: Instant, value: f64) {
         match &mut self.windows[0] {
-            Some(window) if now.saturating_duration_since(window.start) < WINDOW => {
+            Some(window) if now < window.end => {
                 window.count += 1;
                 window.sum += value;
                 window.min = window.min.min(value);
@@ -75,6 +77,7 @@ impl Samples {
             newest => {
                 let former = newest.replace(Window {
                     start: now,
+                    end: now + WINDOW,
                     count: 1,
                     sum: value,
                     min: value,

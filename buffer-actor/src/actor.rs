@@ -59,7 +59,7 @@ pub struct BufferActor {
     neighbours: Neighbours,
     /// The latest cluster metadata, from which the partitions get their topic ids.
     cluster: Arc<ClusterSnapshot>,
-    abandoned: Option<Recipient<Abandoned>>,
+    abandoned: Option<Arc<Recipient<Abandoned>>>,
     /// The shared state of each assigned partition, at the index that [`PartitionId::slot`] returns for it.
     states: Vec<Option<(PartitionId, Arc<PartitionState>)>>,
     waiting: BTreeMap<TakeId, WaitingTake>,
@@ -251,10 +251,10 @@ impl BufferActor {
                     // The planner must receive messages in the order in which the machine produced them. So the read
                     // replica changes collected so far are sent before this grant.
                     self.redirect(std::mem::take(&mut redirected));
-                    let Some(abandoned) = self.abandoned.clone() else {
+                    let Some(abandoned) = &self.abandoned else {
                         continue;
                     };
-                    let ticket = Ticket::new(grant.ticket, abandoned);
+                    let ticket = Ticket::sharing(grant.ticket, abandoned);
                     self.neighbours.granted.do_send(Granted { grant, ticket });
                 }
                 Effect::Assignment { added, removed } => {
@@ -437,7 +437,7 @@ impl Actor for BufferActor {
 
     fn started(&mut self, ctx: &mut Context<Self>) {
         let address = ctx.address();
-        self.abandoned = Some(address.clone().recipient());
+        self.abandoned = Some(Arc::new(address.clone().recipient()));
         self.memory.set_wake(address.recipient());
     }
 }

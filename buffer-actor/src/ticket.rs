@@ -1,5 +1,7 @@
 //! The ticket: a guard for a lane's exclusive right to fetch the partitions of one granted request.
 
+use std::sync::Arc;
+
 use actix::Recipient;
 
 use crate::ids::TicketId;
@@ -10,16 +12,31 @@ use crate::messages::Abandoned;
 #[derive(Debug)]
 pub struct Ticket {
     id: TicketId,
-    buffer: Option<Recipient<Abandoned>>,
+    buffer: Option<Buffer>,
+}
+
+/// The address to which a dropped ticket reports.
+#[derive(Debug)]
+enum Buffer {
+    Own(Recipient<Abandoned>),
+    /// The buffer's tickets share one address, because cloning a `Recipient` takes three allocations.
+    Shared(Arc<Recipient<Abandoned>>),
 }
 
 impl Ticket {
-    /// Creates a ticket that reports to `buffer` when it is dropped. Only the buffer and the tests of its neighbours
-    /// need this.
+    /// Creates a ticket that reports to `buffer` when it is dropped. Only the tests of the buffer's neighbours need
+    /// this.
     pub const fn new(id: TicketId, buffer: Recipient<Abandoned>) -> Self {
         Self {
             id,
-            buffer: Some(buffer),
+            buffer: Some(Buffer::Own(buffer)),
+        }
+    }
+
+    pub(crate) fn sharing(id: TicketId, buffer: &Arc<Recipient<Abandoned>>) -> Self {
+        Self {
+            id,
+            buffer: Some(Buffer::Shared(Arc::clone(buffer))),
         }
     }
 
@@ -38,8 +55,10 @@ impl Ticket {
 
 impl Drop for Ticket {
     fn drop(&mut self) {
-        if let Some(buffer) = self.buffer.take() {
-            buffer.do_send(Abandoned(self.id));
+        match &self.buffer {
+            Some(Buffer::Own(buffer)) => buffer.do_send(Abandoned(self.id)),
+            Some(Buffer::Shared(buffer)) => buffer.do_send(Abandoned(self.id)),
+            None => {}
         }
     }
 }

@@ -198,7 +198,9 @@ impl Reader {
         mut gather: impl FnMut(&mut Self, Instant) -> Option<Result<T>>,
     ) -> Result<Option<T>> {
         // Earlier commands apply to this poll, even if their futures were dropped.
-        self.shared.commands().done().await;
+        if !self.shared.commands().is_idle() {
+            self.shared.commands().done().await;
+        }
         let mut now = actor_kit::now();
         let deadline = now
             .checked_add(timeout)
@@ -214,7 +216,9 @@ impl Reader {
         loop {
             // The listener or another task may have sent more commands. A commit among them must not cover this poll's
             // records.
-            self.shared.commands().done().await;
+            if !self.shared.commands().is_idle() {
+                self.shared.commands().done().await;
+            }
             if self.status.is_closed() {
                 self.finish().await;
                 return Err(Error::Closed);

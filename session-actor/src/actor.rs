@@ -238,12 +238,20 @@ impl SessionActor {
         ctx: &mut Context<Self>,
         event: impl FnOnce(&mut SessionMachine, Instant, &mut Vec<Effect<FetchedRecords>>),
     ) {
-        let now = actor_kit::now();
+        self.run_at(actor_kit::now(), ctx, event);
+    }
+
+    fn run_at(
+        &mut self,
+        now: Instant,
+        ctx: &mut Context<Self>,
+        event: impl FnOnce(&mut SessionMachine, Instant, &mut Vec<Effect<FetchedRecords>>),
+    ) {
         let mut effects = std::mem::take(&mut self.effects);
         event(&mut self.machine, now, &mut effects);
         for effect in effects.drain(..) {
             self.track(now, &effect);
-            self.perform(effect, ctx);
+            self.perform(now, effect, ctx);
         }
         self.effects = effects;
         let stall = self
@@ -260,11 +268,11 @@ impl SessionActor {
         self.run(ctx, |machine, now, effects| machine.timeout(now, effects));
     }
 
-    fn perform(&mut self, effect: Effect<FetchedRecords>, ctx: &mut Context<Self>) {
+    fn perform(&mut self, now: Instant, effect: Effect<FetchedRecords>, ctx: &mut Context<Self>) {
         match effect {
             Effect::Connect => self.connect(ctx),
             Effect::Authenticate => self.authenticate(ctx),
-            Effect::Send(request) => self.send(&request, ctx),
+            Effect::Send(request) => self.send(now, &request, ctx),
             Effect::Read => self.read_body(ctx),
             Effect::Skip => self.skip_body(ctx),
             Effect::Disconnect => self.disconnect(ctx),

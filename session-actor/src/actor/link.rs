@@ -118,7 +118,10 @@ impl SessionActor {
         }
     }
 
-    pub(super) fn send(&mut self, request: &Request, ctx: &mut Context<Self>) {
+    pub(super) fn send(&mut self, now: Instant, request: &Request, ctx: &mut Context<Self>) {
+        if let Some(link) = &mut self.link {
+            link.sent_at = now;
+        }
         self.options.stats.request(self.ticket.is_none());
         match self.encode(&request.plan, request.max_wait, request.max_bytes) {
             Ok(()) => self.flush(ctx),
@@ -139,7 +142,6 @@ impl SessionActor {
             return Ok(());
         };
         link.awaits_response = true;
-        link.sent_at = actor_kit::now();
         link.version = if plan.topic_ids {
             link.newest
         } else {
@@ -277,7 +279,7 @@ impl SessionActor {
                     self.detect_stall(|stalls, now| stalls.failed(now, cause));
                 }
                 self.read(Read::Length, ctx);
-                self.run(ctx, |machine, now, effects| {
+                self.run_at(now, ctx, |machine, now, effects| {
                     machine.answer(now, response, received, effects);
                 });
             }
