@@ -257,6 +257,8 @@ struct Inner {
     /// Offsets that this consumer committed before their topic was deleted and recreated. If a later lookup returns
     /// such an offset, it is ignored.
     stale_commits: DashMap<TopicPartition, i64>,
+    /// Whether `stale_commits` has ever had an entry. Until then, a commit saves a lookup for each partition.
+    has_had_stale_commits: AtomicBool,
     consumed: Mutex<ConsumedByTopic>,
     changes: AtomicU64,
     notices: notices::Notices,
@@ -310,7 +312,10 @@ impl SharedState {
         }
         match (progress.offsets.given, progress.committed) {
             (Some(_), _) => progress.has_foreign_epochs = true,
-            (None, Some(offset)) => drop(self.0.stale_commits.insert(state.name.clone(), offset)),
+            (None, Some(offset)) => {
+                self.0.has_had_stale_commits.store(true, Ordering::Release);
+                self.0.stale_commits.insert(state.name.clone(), offset);
+            }
             (None, None) => {}
         }
     }
@@ -322,7 +327,9 @@ impl SharedState {
     /// Records a successful commit for the partition. It overwrote any offset committed for a deleted topic of the same
     /// name, so committed offsets can be trusted again.
     pub fn committed(&self, name: &TopicPartition) {
-        self.0.stale_commits.remove(name);
+        if self.0.has_had_stale_commits.load(Ordering::Acquire) {
+            self.0.stale_commits.remove(name);
+        }
     }
 
     /// Ends the ownership of a revoked partition.

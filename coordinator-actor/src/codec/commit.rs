@@ -48,7 +48,7 @@ pub(super) async fn send(
     let version = client.version::<OffsetCommitRequest>()?;
     let mut topics = by_topic(offsets, version);
     let is_by_id = client.can_commit_by_topic_id() && topics.keys().all(|(_, id)| id.is_some());
-    let mut codes = BTreeMap::new();
+    let mut codes = Vec::new();
     if !is_by_id {
         for (topic, code) in mismatches(client, topics.keys(), limit).await? {
             let partitions = topics.remove(&topic).into_iter().flatten();
@@ -62,7 +62,7 @@ pub(super) async fn send(
     }
     drop(turn);
     if topics.is_empty() {
-        return Ok(Response::OffsetCommit(codes));
+        return Ok(Response::OffsetCommit(BTreeMap::from_iter(codes)));
     }
     let names: BTreeMap<Uuid, Arc<str>> = topics
         .keys()
@@ -94,12 +94,12 @@ pub(super) async fn send(
         let name = names
             .get(&topic.topic_id)
             .map_or_else(|| topic.name.as_str().into(), Arc::clone);
-        for partition in topic.partitions {
+        codes.extend(topic.partitions.iter().map(|partition| {
             let partition_name = TopicPartition::new(Arc::clone(&name), partition.partition_index);
-            codes.insert(partition_name, ErrorCode(partition.error_code));
-        }
+            (partition_name, ErrorCode(partition.error_code))
+        }));
     }
-    Ok(Response::OffsetCommit(codes))
+    Ok(Response::OffsetCommit(BTreeMap::from_iter(codes)))
 }
 
 fn by_topic(

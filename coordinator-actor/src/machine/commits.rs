@@ -159,7 +159,11 @@ impl Commits {
             deadline,
             outcome: CommitOutcome::default(),
         });
-        self.queued.offsets.extend(offsets);
+        if self.queued.offsets.is_empty() {
+            self.queued.offsets = offsets;
+        } else {
+            self.queued.offsets.extend(offsets);
+        }
     }
 
     /// Makes the newest commit also wait for earlier, unfinished commits of these revoked partitions. The newest commit
@@ -211,16 +215,13 @@ impl Commits {
         let split = self
             .size
             .split(&context.config.group_id, &self.queued.offsets, context.now);
-        let offsets = self
-            .queued
-            .offsets
-            .iter()
-            .filter(|(name, _)| !split.deferred.contains(*name));
+        let mut offsets = self.queued.offsets.clone();
+        for name in &split.deferred {
+            offsets.remove(name);
+        }
         let request = Request::OffsetCommit {
             identity: identity.clone(),
-            offsets: offsets
-                .map(|(name, offset)| (name.clone(), offset.clone()))
-                .collect(),
+            offsets,
         };
         if let Some(id) = context.send(request) {
             self.in_flight = Some(InFlight {
@@ -339,6 +340,7 @@ impl Commits {
         ended: &mut Vec<Ended>,
         context: &Context<'_>,
     ) {
+        let queued = self.queued.waiters.len();
         let in_flight = self.in_flight.as_mut().map(|sent| &mut sent.batch.waiters);
         for waiters in in_flight.into_iter().chain([&mut self.queued.waiters]) {
             for waiter in waiters.extract_if(.., |waiter| waiter.deadline <= context.now) {
@@ -347,7 +349,9 @@ impl Commits {
                 ended.push(waiter.abort(GroupError::TimedOut { group, last }));
             }
         }
-        self.drop_unawaited_offsets();
+        if self.queued.waiters.len() < queued {
+            self.drop_unawaited_offsets();
+        }
     }
 
     pub(super) fn due(&self, now: Instant) -> Option<Instant> {

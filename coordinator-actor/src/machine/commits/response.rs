@@ -10,7 +10,6 @@ use super::codes::{
     may_be_too_large, severity,
 };
 use super::{Commits, Ended, Requester, Waiter, topics};
-use crate::commit::BoundOffsets;
 use crate::error::GroupError;
 use crate::machine::context::Context;
 use crate::model::{Effect, Identity, Response};
@@ -53,16 +52,14 @@ impl Commits {
         };
         let epoch_moved = identity != sent.identity.as_ref();
         let (mut worst, mut backs_off, mut stale) = (ErrorCode::NONE, false, None);
-        let (mut acknowledged, mut fates) = (BoundOffsets::new(), BTreeMap::new());
+        let (mut acknowledged, mut fates) = (sent.batch.offsets, BTreeMap::new());
+        let unstored = acknowledged.extract_if(.., |name, _| {
+            sent.split.deferred.contains(name) || !code_of(name).is_ok()
+        });
         self.missing.expire(context.now);
-        for (name, offset) in sent.batch.offsets {
+        for (name, offset) in unstored {
             let fate = match (code_of(&name), sent.split.reducible_bytes) {
                 _ if sent.split.deferred.contains(&name) => Fate::Deferred,
-                (ErrorCode::NONE, _) => {
-                    self.missing.found(&name);
-                    acknowledged.insert(name, offset);
-                    continue;
-                }
                 (code, Some(bytes)) if may_be_too_large(code) => {
                     self.size.lower(bytes, context.now);
                     Fate::Deferred
@@ -131,6 +128,9 @@ impl Commits {
                 }
             };
             fates.insert(name, fate);
+        }
+        for name in acknowledged.keys() {
+            self.missing.found(name);
         }
         context.push(Effect::Acknowledged(acknowledged));
         context.effects.extend(stale.map(Effect::RefreshMetadata));
