@@ -32,6 +32,9 @@ use tokio::time::Instant;
 /// with three replicas takes 42 MB.
 pub const MAX_RESPONSE_BYTES: usize = 100 * 1024 * 1024;
 
+/// The initial capacity of a request's buffer. A commit of some twenty partitions fits without growing it.
+const USUAL_REQUEST_BYTES: usize = 512;
+
 /// Sends requests to one broker. Cheap to clone; the connection closes when the last clone is dropped.
 ///
 /// Requests are sent in call order, and responses arrive in the same order. If a call's future is dropped, its request
@@ -174,7 +177,7 @@ impl ControlClient {
             correlation_id,
             client_id: &self.shared.client_id,
         };
-        let mut frame = BytesMut::new();
+        let mut frame = BytesMut::with_capacity(USUAL_REQUEST_BYTES);
         header::append_body::<R>(self.peer(), api, version, header, &mut frame, write)?;
         let (sender, response) = oneshot::channel();
         let peer = self.peer().clone();

@@ -5,6 +5,7 @@ use crate::header;
 use crate::sasl::Authenticator;
 use bytes::{Bytes, BytesMut};
 use std::collections::VecDeque;
+use std::pin::pin;
 use std::time::Duration;
 use tokio::io::AsyncRead;
 use tokio::sync::{mpsc, watch};
@@ -80,11 +81,20 @@ impl ConnectionTask {
     /// Serves calls until the last client is dropped. Every `select!` branch keeps its progress outside its future, so
     /// cancelling a branch loses nothing.
     async fn serve(&mut self, calls: &mut mpsc::UnboundedReceiver<Call>) -> Result<(), WireError> {
+        // The timer is not moved for each call. It fires no later than the next deadline, and is then set again.
+        let mut timer = pin!(sleep_until(Instant::now()));
+        let mut is_armed = false;
         loop {
             if self.held.is_some() && self.waiting.is_empty() {
                 self.authenticate().await?;
             }
             let next_deadline = self.pending().map(|call| call.deadline).min();
+            if let Some(deadline) = next_deadline
+                && (!is_armed || deadline < timer.deadline())
+            {
+                timer.as_mut().reset(deadline);
+                is_armed = true;
+            }
             tokio::select! {
                 // Reading has priority, so a response that has arrived never times out.
                 biased;
@@ -99,7 +109,12 @@ impl ConnectionTask {
                     None => return Ok(()),
                 },
                 flushed = self.writer.flush(), if !self.writer.is_flushed() => flushed?,
-                () = wait_until(next_deadline) => return Err(self.timeout_error()),
+                () = &mut timer, if is_armed => {
+                    if next_deadline.is_some_and(|deadline| deadline <= timer.deadline()) {
+                        return Err(self.timeout_error());
+                    }
+                    is_armed = false;
+                }
             }
         }
     }
@@ -192,11 +207,4 @@ async fn read_response<R: AsyncRead + Unpin>(
         response.reserve_exact(len.min(MAX_PREALLOCATION));
     }
     reader.read_body_into(response).await
-}
-
-async fn wait_until(deadline: Option<Instant>) {
-    match deadline {
-        Some(deadline) => sleep_until(deadline).await,
-        None => std::future::pending().await,
-    }
 }

@@ -381,6 +381,28 @@ async fn the_connection_closes_with_the_last_client() {
     .await;
 }
 
+/// The connection's timer is still set for the first call when the second one begins.
+#[tokio::test(start_paused = true)]
+async fn a_call_times_out_at_its_own_deadline_whatever_the_limit_of_the_previous_call() {
+    for previous_limit in [LIMIT / 2, LIMIT, LIMIT * 2] {
+        with_client(1 << 16, |client, mut broker| async move {
+            let request = MetadataRequest::default();
+            let script = async {
+                let received = broker.receive().await;
+                tokio::time::sleep(Duration::from_secs(1)).await;
+                broker.respond(received.correlation_id, &metadata(1)).await;
+            };
+            let (first, ()) = tokio::join!(client.call(&request, previous_limit), script);
+            first.expect("a response");
+            let began = Instant::now();
+            let error = client.call(&request, LIMIT).await.expect_err("a timeout");
+            assert!(matches!(error, WireError::Timeout { .. }), "{error}");
+            assert_eq!(began.elapsed(), LIMIT, "{previous_limit:?}");
+        })
+        .await;
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_runtime_shutdown_fails_calls_with_shut_down() {
     let (pipe, mut broker) = ScriptedBroker::new(1 << 16);
