@@ -1,16 +1,22 @@
-//! The number of actor messages in the steady state: a few per Fetch response, and none per poll.
+//! The cost of the steady state in actor messages, socket calls and wake-ups: a few per Fetch response, and none per poll.
 
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 
 use consumer_app::{Consumer, Metrics};
 use record_batch::Compression;
-use test_broker::ApiKey;
+use test_broker::{ApiKey, TestBroker};
 
 use crate::support::delivered::Delivered;
+use crate::support::pipes::{Calls, CountingPipe, Pipe};
 use crate::support::traffic::wait_for_fetch_at;
 use crate::support::{
-    broker, broker_of, broker_with, fill_each, partitions, poll, produce, reader_of, run, settle,
-    tp,
+    broker, broker_of, broker_with, builder, fill_each, partitions, poll, produce, reader_of, run,
+    settle, tp,
 };
 
 async fn metrics(consumer: &Consumer) -> Metrics {
@@ -44,6 +50,111 @@ fn a_response_with_data_costs_5_messages() {
             .filter_map(|p| consumer.position(p))
             .sum();
         assert_eq!(held, delivered);
+    });
+}
+
+/// Awaits `future`, and adds to `wake_ups` how often it was woken. On another thread, each wake-up is a context switch.
+async fn counting_wake_ups<F: Future>(wake_ups: &Arc<AtomicU64>, future: F) -> F::Output {
+    struct Counting(Arc<AtomicU64>, Waker);
+    impl Wake for Counting {
+        fn wake(self: Arc<Self>) {
+            self.0.fetch_add(1, Ordering::Relaxed);
+            self.1.wake_by_ref();
+        }
+    }
+    let mut future = pin!(future);
+    poll_fn(|task| {
+        let waker = Arc::new(Counting(Arc::clone(wake_ups), task.waker().clone())).into();
+        future.as_mut().poll(&mut Context::from_waker(&waker))
+    })
+    .await
+}
+
+/// Returns a consumer that has read one record and waits at the log end, and the counter of its socket calls.
+async fn caught_up(broker: &TestBroker) -> (Consumer, Arc<Mutex<Calls>>) {
+    let calls = Arc::default();
+    let pipe = CountingPipe {
+        pipe: Pipe::new(broker),
+        calls: Arc::clone(&calls),
+    };
+    let mut consumer = builder(broker)
+        .connector(Arc::new(pipe))
+        .group_id("g")
+        .set("enable.auto.commit", "false")
+        .set("lag.refresh.interval.ms", "-1")
+        .spawn_local()
+        .unwrap();
+    consumer.assign(partitions(4)).await.unwrap();
+    // The session lane takes over all partitions during this poll.
+    assert!(poll(&mut consumer).await.is_empty());
+    produce(broker, 0, 1);
+    assert_eq!(poll(&mut consumer).await.len(), 1);
+    settle().await;
+    (consumer, calls)
+}
+
+/// Gates the table "What a fetch costs" in `docs/decisions/fetching.md`.
+#[test]
+fn a_record_at_the_log_end_costs_one_write_one_read_and_one_wake_up_of_each_thread() {
+    const RECORDS: u64 = 200;
+    const TIMEOUT_MS: u64 = 1000;
+    for interval_ms in [1, 10, 100] {
+        run(async {
+            let broker = broker(4);
+            let (mut consumer, calls) = caught_up(&broker).await;
+            let before = metrics(&consumer).await;
+            *calls.lock().unwrap() = Calls::default();
+            let wake_ups = Arc::default();
+            for round in 0..RECORDS {
+                let producing = async {
+                    tokio::time::sleep(Duration::from_millis(interval_ms)).await;
+                    produce(&broker, (round % 4) as i32, 1);
+                };
+                let polling = consumer.poll(Duration::from_millis(TIMEOUT_MS));
+                let (records, ()) = tokio::join!(counting_wake_ups(&wake_ups, polling), producing);
+                assert_eq!(records.unwrap().len(), 1);
+            }
+            let after = metrics(&consumer).await;
+            let expected = Calls {
+                writes: RECORDS,
+                reads: RECORDS,
+                full_reads: 0,
+            };
+            assert_eq!(*calls.lock().unwrap(), expected, "{interval_ms} ms");
+            assert_eq!(
+                wake_ups.load(Ordering::Relaxed),
+                RECORDS,
+                "{interval_ms} ms"
+            );
+            // The read causes five messages. Any other one is a take from the application or an expired timer, and
+            // wakes the actors' thread again. There may be two of those per poll timeout.
+            let others = after.messages - before.messages - 5 * RECORDS;
+            let timeouts = (RECORDS * interval_ms).div_ceil(TIMEOUT_MS);
+            assert!(others <= 2 * timeouts, "{interval_ms} ms: {others}");
+        });
+    }
+}
+
+#[test]
+fn a_commit_costs_one_write_one_read_and_one_wake_up_of_the_application() {
+    const COMMITS: u64 = 100;
+    run(async {
+        let broker = broker(4);
+        let (consumer, calls) = caught_up(&broker).await;
+        consumer.commit().await.unwrap();
+        *calls.lock().unwrap() = Calls::default();
+        let wake_ups = Arc::default();
+        for _ in 0..COMMITS {
+            let committing = counting_wake_ups(&wake_ups, consumer.commit());
+            committing.await.unwrap();
+        }
+        let expected = Calls {
+            writes: COMMITS,
+            reads: COMMITS,
+            full_reads: 0,
+        };
+        assert_eq!(*calls.lock().unwrap(), expected);
+        assert_eq!(wake_ups.load(Ordering::Relaxed), COMMITS);
     });
 }
 

@@ -1,10 +1,10 @@
-//! In-memory connectors to the test broker that add latency, reset connections or drop their traffic.
+//! In-memory connectors to the test broker that add latency, reset connections, or drop or count their traffic.
 
 use std::collections::VecDeque;
 use std::io;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -238,6 +238,71 @@ impl AsyncWrite for CuttableStream {
             return Poll::Ready(Ok(buf.len()));
         }
         Pin::new(&mut self.inner).poll_write(cx, buf)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.inner).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.inner).poll_shutdown(cx)
+    }
+}
+
+/// The calls that moved bytes on a connector's streams. On TCP, each would be a system call.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Calls {
+    pub(crate) writes: u64,
+    pub(crate) reads: u64,
+    /// The reads that filled their buffer. After such a read, Tokio needs another one, which fails with EAGAIN, to learn
+    /// that the socket is empty.
+    pub(crate) full_reads: u64,
+}
+
+/// A connector that counts the [`Calls`] of all its streams.
+pub(crate) struct CountingPipe {
+    pub(crate) pipe: Pipe,
+    pub(crate) calls: Arc<Mutex<Calls>>,
+}
+
+impl Connect for CountingPipe {
+    fn connect<'a>(&'a self, host: &'a str, port: u16) -> ConnectFuture<'a> {
+        Box::pin(async move {
+            let inner = self.pipe.connect(host, port).await?;
+            let calls = Arc::clone(&self.calls);
+            Ok(Box::new(CountingStream { inner, calls }) as Stream)
+        })
+    }
+}
+
+struct CountingStream {
+    inner: Stream,
+    calls: Arc<Mutex<Calls>>,
+}
+
+impl AsyncRead for CountingStream {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.inner).poll_read(cx, buf).map_ok(|()| {
+            let mut calls = self.calls.lock().unwrap();
+            calls.reads += 1;
+            calls.full_reads += u64::from(buf.remaining() == 0);
+        })
+    }
+}
+
+impl AsyncWrite for CountingStream {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let written = Pin::new(&mut self.inner).poll_write(cx, buf);
+        self.calls.lock().unwrap().writes += u64::from(written.is_ready());
+        written
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
