@@ -364,7 +364,8 @@ impl ConsumerBuilder {
     }
 
     /// Like [`build`](Self::build), but runs the actors in the current tokio `LocalSet`. Use it for paused-clock tests, or
-    /// to save a thread wake-up per response. Code that blocks the thread then delays fetches and heartbeats.
+    /// to save a thread wake-up per response. Code that blocks the thread then delays fetches and heartbeats. Polling in a
+    /// task of the `LocalSet`, rather than in the future of `run_until`, saves another system call per response.
     ///
     /// ```
     /// # use std::time::Duration;
