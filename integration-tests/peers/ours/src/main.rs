@@ -18,7 +18,13 @@ const AWAY: Duration = Duration::from_millis(10);
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
-    LocalSet::new().run_until(run(Arguments::parse())).await
+    let arguments = Arguments::parse();
+    if arguments.mode != "local" {
+        return run(arguments).await;
+    }
+    // The loop is a task beside the actors. Tokio checks for I/O once more before it resumes the future of `run_until`.
+    let local = LocalSet::new();
+    local.run_until(local.spawn_local(run(arguments))).await?
 }
 
 async fn run(arguments: Arguments) -> Result<()> {
