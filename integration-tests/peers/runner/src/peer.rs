@@ -57,7 +57,7 @@ pub(crate) const BACKLOG: &str = "ours-backlog";
 pub(crate) const JAVA: &str = "java-classic";
 pub(crate) const LIBRDKAFKA: &str = "librdkafka-poll";
 const LIBRDKAFKA_BATCH: &str = "librdkafka-batch";
-const LOCAL: &str = "ours-local";
+pub(crate) const LOCAL: &str = "ours-local";
 const FRANZ_POOLS: &str = "franz-pools";
 const KRAFKA: &str = "krafka";
 

@@ -87,7 +87,7 @@ pub(crate) const TOPICS: [Topic; 18] = [
     Topic::unbatched("unbatched-gzip", Codec::Gzip, 200_000, 0.65),
     Topic {
         workload: Workload::Tls,
-        target: Some(0.55),
+        target: Some(0.5),
         ..Topic::large("tls", 1024, Codec::None, 400_000, 20_000)
     },
     Topic {
@@ -104,12 +104,13 @@ pub(crate) const TOPICS: [Topic; 18] = [
     Topic {
         partitions: 12,
         workload: Workload::Commits,
+        target: Some(0.5),
         ..Topic::large("commits", 200, Codec::Lz4, 400_000, 20_000)
     },
     Topic {
         partitions: 12,
         workload: Workload::LogEnd,
-        ..Topic::unbatched("log-end", Codec::None, 3_000, 0.7)
+        ..Topic::unbatched(LOG_END, Codec::None, 3_000, 0.85)
     },
     Topic {
         batch_size: 0,
@@ -118,6 +119,7 @@ pub(crate) const TOPICS: [Topic; 18] = [
         ..Topic::large(SINGLE, 100, Codec::None, 5_000, 1_000)
     },
 ];
+pub(crate) const LOG_END: &str = "log-end";
 pub(crate) const SINGLE: &str = "single";
 
 /// A topic whose records have been produced.

@@ -1,8 +1,8 @@
 //! Checks our consumer's targets, which are relative to the other clients in the same run.
 
 use crate::figures::{Figures, Results};
-use crate::peer::{BACKLOG, FLOOR, JAVA, LIBRDKAFKA, OURS, OURS_8_MIB, Program};
-use crate::topic::{SINGLE, Topic, Workload};
+use crate::peer::{BACKLOG, FLOOR, JAVA, LIBRDKAFKA, LOCAL, OURS, OURS_8_MIB, Program};
+use crate::topic::{LOG_END, SINGLE, Topic, Workload};
 
 /// Per topic, the maximum CPU time per record, relative to the baseline and to the best other client.
 const CPU: [(&str, f64, Option<f64>); 6] = [
@@ -20,6 +20,8 @@ const SMALL_FETCHES: [(&str, f64); 2] = [(OURS, 3.0), (BACKLOG, 1.8)];
 /// A production workload passes if its CPU time is within this multiple of the baseline's, regardless of the other
 /// clients.
 const NEAR_FLOOR: f64 = 1.25;
+/// The maximum CPU time per record at the log end with `spawn_local`, relative to the best other client.
+const LOCAL_AT_LOG_END: f64 = 0.65;
 /// The maximum bytes received per byte of the log. It exceeds 1 because the broker truncates a response's last batch,
 /// which is then fetched again.
 const AMPLIFICATION: f64 = 1.03;
@@ -88,8 +90,22 @@ pub(crate) fn verdicts(results: &Results<'_>) -> Vec<Verdict> {
             memory(results, topic.name, ours, &mut verdicts);
         }
     }
+    verdicts.extend(local_at_log_end(results));
     small_fetches(results, &mut verdicts);
     verdicts
+}
+
+fn local_at_log_end(results: &Results<'_>) -> Option<Verdict> {
+    let cpu = |figures: &Figures| figures.cpu_ns.median;
+    let ns = cpu(results.get(LOG_END, LOCAL)?);
+    let (name, best) = results.best_other(LOG_END, cpu)?;
+    Some(Verdict::at_most(
+        format!(
+            "{LOG_END}, CPU per record, {LOCAL} ({ns:.0} ns) of the best other, {name} ({best:.0} ns)"
+        ),
+        ns / best,
+        LOCAL_AT_LOG_END,
+    ))
 }
 
 fn cpu(results: &Results<'_>, topic: &str, ours: &Figures, verdicts: &mut Vec<Verdict>) {
@@ -251,6 +267,19 @@ mod tests {
             assert!(
                 matches!(&verdicts[..], [only] if only.reached == reached),
                 "{floor} {other}"
+            );
+        }
+    }
+
+    #[test]
+    fn spawn_local_has_its_own_target_at_the_log_end() {
+        for (ns, reached) in [(64.0, true), (66.0, false)] {
+            let runs = [(LOCAL, ns), (LIBRDKAFKA, 100.0), (JAVA, 400.0)]
+                .map(|(peer, ns)| sample::run(1, LOG_END, peer, ns, 1.0));
+            let verdicts = verdicts(&Results::of(&runs));
+            assert!(
+                matches!(&verdicts[..], [only] if only.reached == reached),
+                "{ns}"
             );
         }
     }
