@@ -8,13 +8,13 @@ mod tls;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
+use actix::System;
 use actix_rt::ArbiterHandle;
 use buffer_actor::Policy;
 use consumer_config::internal::{ConfigExt, add_validation_errors, secured};
 use coordinator_actor::assign::Assignor;
 use kafka_wire::connect::{Connect, TcpConnect, TcpOptions};
 use kafka_wire::sasl::TokenSource;
-use tokio::runtime::LocalOptions;
 use tokio::sync::{oneshot, watch};
 use tracing::warn;
 
@@ -314,10 +314,9 @@ impl ConsumerBuilder {
         std::thread::Builder::new()
             .name("kafka-consumer".to_owned())
             .spawn(move || {
-                // A local runtime schedules the actors directly, which saves the second scheduler of a `LocalSet`.
                 let mut runtime = tokio::runtime::Builder::new_current_thread();
-                let runtime = match runtime.enable_all().build_local(LocalOptions::default()) {
-                    Ok(runtime) => runtime,
+                let runtime = match runtime.enable_all().build() {
+                    Ok(runtime) => Arc::new(runtime),
                     Err(error) => {
                         // The send fails only if the caller has dropped the `build` future.
                         let _ = started_sender.send(Err(Error::Start(error.to_string())));
@@ -325,10 +324,13 @@ impl ConsumerBuilder {
                     }
                 };
                 let (end, ending) = watch::channel(());
-                runtime.block_on(plan.run(started_sender, ending));
-                // A DNS lookup may still be blocking, and must not delay the end of the thread.
-                runtime.shutdown_background();
+                System::with_tokio_rt(|| Arc::clone(&runtime))
+                    .block_on(plan.run(started_sender, ending));
                 drop(end);
+                // A DNS lookup may still be blocking, and must not delay the end of the thread.
+                if let Some(runtime) = Arc::into_inner(runtime) {
+                    runtime.shutdown_background();
+                }
             })
             .map_err(|error| Error::Start(error.to_string()))?;
         started.await.map_err(|_| Error::Failed)?

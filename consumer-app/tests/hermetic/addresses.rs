@@ -229,3 +229,28 @@ fn b121_a_removed_broker_is_forgotten_and_its_address_can_be_reused() {
         assert_eq!(counting.attempts("nowhere", 9092), 0);
     });
 }
+
+/// Released programs may use `System::current` and `Arbiter::current` in a connector, a token source or an assignor.
+#[tokio::test]
+async fn a_connector_runs_in_an_actix_system() {
+    struct Reporting(tokio::sync::mpsc::UnboundedSender<bool>);
+
+    impl Connect for Reporting {
+        fn connect<'a>(&'a self, _: &'a str, _: u16) -> ConnectFuture<'a> {
+            let _ = self.0.send(actix::System::is_registered());
+            Box::pin(std::future::pending())
+        }
+    }
+
+    let (sender, mut reports) = tokio::sync::mpsc::unbounded_channel();
+    let builder = consumer_app::Consumer::builder().bootstrap_servers("broker:9092");
+    let consumer = builder
+        .connector(Arc::new(Reporting(sender)))
+        .build()
+        .await
+        .unwrap();
+    tokio::select! {
+        is_registered = reports.recv() => assert_eq!(is_registered, Some(true)),
+        result = consumer.partitions_for("t") => panic!("no connection was opened: {result:?}"),
+    }
+}
