@@ -93,7 +93,7 @@ pub enum FetchStalled {
 }
 
 /// The planner sends this to the metadata actor when an assigned partition has no leader, or the leader's address is
-/// unknown.
+/// unknown. A share consumer does the same, and a transactional processor sends it to detect a recreated topic.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct LeaderUnknown;
