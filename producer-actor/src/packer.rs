@@ -70,7 +70,7 @@ mod tests {
 
     #[test]
     fn copies_keep_every_field_across_buffers_and_topics() {
-        let field = |n: usize| (n % 7 > 0).then(|| Bytes::from(vec![n as u8; n % 300]));
+        let field = |n: usize| (!n.is_multiple_of(7)).then(|| Bytes::from(vec![n as u8; n % 300]));
         let originals = Vec::from_iter((0..1_000).map(|n| {
             let headers = vec![(Bytes::from(n.to_string()), field(n + 2)); n % 3];
             Message::keyed(
