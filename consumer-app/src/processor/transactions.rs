@@ -27,6 +27,7 @@ use super::settings::Guarantee;
 use super::shared::{Finish, Shared, State};
 use super::tracker::Checkpoint;
 use super::{Failure, Permanent, ProcessorError, fence};
+use crate::config::GroupProtocol;
 use crate::health::TransactionWait;
 use crate::{ErrorCode, GroupError, OffsetAndMetadata, TopicPartition};
 
@@ -39,6 +40,8 @@ const UNKNOWN_TOPIC_BACKOFF: Duration = Duration::from_secs(5);
 /// TxnOffsetCommit has no topic ids, and a full buffer sends no Fetch. The metadata is therefore refreshed at most this long after each
 /// transaction, so that the position in a recreated topic soon replaces any offset of the deleted one.
 const TOPIC_ID_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
+const JOIN_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 const BACKOFF: Backoff = Backoff {
     base: Duration::from_millis(20),
@@ -176,6 +179,7 @@ async fn commit_until_failure(shared: &Arc<Shared>) -> Result<Infallible, Proces
         ..
     } = &shared.transactions;
     let starting = turn.lock().await;
+    until_admitted(shared).await?;
     let producer = shared.producer().await?;
     (shared.transactions.producer).get_or_init(|| producer.clone());
     let wait = TransactionWait::ProducerId(actor_kit::now());
@@ -212,6 +216,17 @@ async fn commit_until_failure(shared: &Arc<Shared>) -> Result<Infallible, Proces
             Round::Aborted => failures = failures.saturating_add(1),
         }
     }
+}
+
+/// Under KIP-848 the group rejects a second instance with a static id, which must not have fenced the member's producer by then.
+async fn until_admitted(shared: &Shared) -> crate::Result<()> {
+    let config = shared.consumer.config();
+    if config.group_protocol() != GroupProtocol::Classic && config.group_instance_id().is_some() {
+        while shared.consumer.group_metadata().await?.generation_id <= 0 {
+            sleep(JOIN_CHECK_INTERVAL).await;
+        }
+    }
+    Ok(())
 }
 
 fn cannot_write(error: TransactionError) -> ProcessorError {

@@ -305,3 +305,21 @@ fn a_dead_letter_through_the_handle_returns_when_it_is_committed_or_dropped() {
         });
     }
 }
+
+#[test]
+fn t19_a_duplicate_that_the_group_rejects_does_not_fence_the_member() {
+    run(async {
+        let broker = versioned(2, 1, 10);
+        let instance = || {
+            let builder = member(&broker).set("group.protocol", "consumer");
+            start(pipeline(builder.set("group.instance.id", "a")), succeed)
+        };
+        let first = instance();
+        complete(&broker, 1, 10).await;
+        let error = instance().error().await.to_string();
+        assert!(error.contains("UNRELEASED_INSTANCE_ID"), "{error}");
+        extend(&broker, 0, 10..20);
+        complete(&broker, 1, 20).await;
+        first.stop().await;
+    });
+}
