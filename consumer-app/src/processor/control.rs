@@ -229,8 +229,8 @@ impl ProcessorHandle {
     /// Like [`skip`](Self::skip), but the record is finished by writing it as a dead letter. Returns after the write.
     ///
     /// With [`exactly_once`](super::Processor::exactly_once) and a dead-letter topic, it returns when the letter's transaction has
-    /// committed. With [`exactly_once_in_order`](super::Processor::exactly_once_in_order), that waits for all earlier records of the
-    /// partition. Dropping the future does not withdraw the letter.
+    /// committed. With [`exactly_once_in_order`](super::Processor::exactly_once_in_order), or if the commit metadata is full, that waits
+    /// for earlier records of the partition. Dropping the future does not withdraw the letter.
     ///
     /// # Errors
     /// As [`skip`](Self::skip); [`ControlError::NoDeadLetters`] or [`ControlError::NotWritten`].
