@@ -90,9 +90,11 @@ pub(crate) fn empty(lab: &mut Lab) -> Result<()> {
         cells(&ours),
         cells(&peer)
     );
-    let [rate, cpu] = [ours.rate / peer.rate, peer.cpu / ours.cpu]
-        .map(|ratio| lab.verdict(&format!("{ratio:.1} ×"), ratio >= 10.0));
-    println!("| advantage (target 10 ×) | {rate} | {cpu} |");
+    let [rate, cpu] =
+        [(ours.rate / peer.rate, 15.0), (peer.cpu / ours.cpu, 10.0)].map(|(ratio, target)| {
+            lab.verdict(&format!("{ratio:.1} × of {target} ×"), ratio >= target)
+        });
+    println!("| advantage | {rate} | {cpu} |");
     Ok(())
 }
 
