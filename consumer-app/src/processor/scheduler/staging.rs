@@ -23,6 +23,9 @@ use crate::processor::tracker::{Checkpoint, Tracker};
 /// A transaction begins early when staged records take this fraction of the budget, so that handlers can fill the rest meanwhile.
 const EARLY_COMMIT: u64 = 4;
 
+/// A staged record has room for one output even if it has none, in a queue that may be half empty.
+const INLINE_OUTPUT: u64 = 2 * size_of::<Message>() as u64;
+
 #[derive(Debug)]
 pub(in crate::processor) struct Staged<T> {
     job: Job<T>,
@@ -120,7 +123,7 @@ impl<T> Scheduler<T> {
             .overdraft
             .filter(|record| record.sequence == work.first.sequence);
         let bytes =
-            work.first.bytes + overdraft.map_or(0, |record| record.bytes) + output::memory(outputs);
+            work.first.bytes + overdraft.map_or(0, |record| record.bytes) + output::memory(outputs).max(INLINE_OUTPUT);
         self.end_call(&mut work.call, how.outcome(), now);
         let (call, mut job) = (work.call, work.first);
         self.end_part(id, 1, &call, now);
