@@ -43,6 +43,8 @@ enum Step {
     Flush,
     Commit,
     Abort,
+    /// Repeats a commit that the rejection of the abort has revealed, because its response has the producer's new epoch.
+    Confirm,
     /// Repeats the abort with the next epoch, to find out who fenced the producer.
     Probe,
     Init,
@@ -281,7 +283,7 @@ impl Transactions {
             },
             // The broker would commit without the missing records.
             Step::Flush => return active.is_flushed && self.enter(Step::Commit),
-            Step::Commit => Request::End {
+            Step::Commit | Step::Confirm => Request::End {
                 session,
                 commit: true,
             },

@@ -122,8 +122,9 @@ impl<T> Scheduler<T> {
         let overdraft = self
             .overdraft
             .filter(|record| record.sequence == work.first.sequence);
-        let bytes =
-            work.first.bytes + overdraft.map_or(0, |record| record.bytes) + output::memory(outputs).max(INLINE_OUTPUT);
+        let bytes = work.first.bytes
+            + overdraft.map_or(0, |record| record.bytes)
+            + output::memory(outputs).max(INLINE_OUTPUT);
         self.end_call(&mut work.call, how.outcome(), now);
         let (call, mut job) = (work.call, work.first);
         self.end_part(id, 1, &call, now);

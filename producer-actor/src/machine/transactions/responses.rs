@@ -56,6 +56,11 @@ impl Transactions {
             Ok(Response::Error(code)) if is_fenced(code) && self.step > Step::Commit => {
                 return self.fenced(now, writer);
             }
+            // A coordinator that has taken over does not know the epoch before the commit, so InitProducerId would be fenced.
+            Ok(Response::Error(ErrorCode::INVALID_TXN_STATE)) if self.has_missed_commit() => {
+                self.enter(Step::Confirm);
+                return;
+            }
             Ok(Response::Error(code)) => Some(Failure::of_code(&call, code)),
             Err(source) => {
                 writer.cluster.avoid(&call.peer);
@@ -73,7 +78,7 @@ impl Transactions {
             Some(Failure::Retry(error)) => self.back_off(now, writer, &call, error),
             Some(Failure::End(error)) => match self.step {
                 // There may be nothing to abort. InitProducerId shows whether the failure lasts.
-                Step::Abort => self.start_init(),
+                Step::Abort | Step::Confirm => self.start_init(),
                 Step::Probe if matches!(error, TransactionError::Aborted(_)) => {
                     self.fenced(now, writer)
                 }
@@ -147,7 +152,7 @@ impl Transactions {
         };
         active.evidence.opened |= self.step.is_running();
         match self.step {
-            Step::Abort => self.start_init(),
+            Step::Abort | Step::Confirm => self.start_init(),
             Step::Probe => {
                 self.session = self.session.map(Session::with_next_epoch);
                 self.start_init();
@@ -173,6 +178,14 @@ impl Transactions {
             }
             Step::Idle | Step::Route | Step::Flush | Step::Init => {}
         }
+    }
+
+    /// Whether an abort may come after a commit that has bumped the epoch.
+    fn has_missed_commit(&self) -> bool {
+        let evidence = self.active.as_ref().map(|active| &active.evidence);
+        self.step == Step::Abort
+            && !self.is_v1()
+            && evidence.is_some_and(|evidence| evidence.may_have_committed)
     }
 
     fn start_init(&mut self) {
