@@ -2,6 +2,7 @@
 
 mod acknowledging;
 mod acquiring;
+mod alignment;
 mod failures;
 pub(crate) mod quotas;
 mod reading;
