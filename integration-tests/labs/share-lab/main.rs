@@ -14,6 +14,7 @@ use integration_tests::lab::{exit_code, median, outcome_cell};
 use clients::{Client, Clients, Pass};
 
 const TOPIC: &str = "jobs";
+/// Our default, then that of Java and franz-go.
 const MODES: [&str; 2] = ["record_limit", "batch_optimized"];
 
 /// Measures the share consumer's CPU time, throughput and memory, beside Java and franz-go.
@@ -25,6 +26,9 @@ struct Arguments {
     /// The 100-byte records in the topic.
     #[arg(long, default_value_t = 1_000_000)]
     records: u64,
+    /// The producer's batch.size. With the default, each batch has more records than a poll may return.
+    #[arg(long, default_value_t = 65_536)]
+    batch_size: u32,
     /// max.poll.records of every client.
     #[arg(long, default_value_t = 500)]
     max_records: u32,
@@ -63,8 +67,11 @@ impl Summary {
     }
 }
 
+/// The results of one mode, in the order of [`Client::ALL`].
+type Summaries = [Summary; Client::ALL.len()];
+
 /// Returns whether all targets are met.
-fn report(mode: &str, summaries: &[Summary; Client::ALL.len()], rss_limit_mb: f64) -> bool {
+fn report(mode: &str, summaries: &Summaries, rss_limit_mb: f64) -> bool {
     println!("\n| `{mode}` | CPU ns per record | records/s | peak RSS, MB |\n|---|---|---|---|");
     for (client, summary) in Client::ALL.iter().zip(summaries) {
         let Summary {
@@ -94,6 +101,24 @@ fn report(mode: &str, summaries: &[Summary; Client::ALL.len()], rss_limit_mb: f6
     !met.contains(&false)
 }
 
+/// Compares our default mode with the fastest other client in its default mode. Returns whether the target is met.
+fn report_defaults([record_limit, batch_optimized]: &[Summaries; MODES.len()]) -> bool {
+    let ([ours, ..], [_, others @ ..]) = (record_limit, batch_optimized);
+    let ours = ours.records_per_s;
+    let best = others
+        .iter()
+        .map(|other| other.records_per_s)
+        .fold(0.0, f64::max);
+    let rate = ours / best;
+    let is_met = rate >= 1.0;
+    println!("\n| records/s | ours | best other client | target |\n|---|---|---|---|");
+    println!(
+        "| each client's defaults | {ours:.0} | {best:.0} | {rate:.2} of the best, at least 1: {} |",
+        outcome_cell(is_met)
+    );
+    is_met
+}
+
 fn main() -> Result<ExitCode> {
     let arguments = Arguments::parse();
     let records = arguments.records;
@@ -114,7 +139,7 @@ fn main() -> Result<ExitCode> {
             size: 10,
         }],
         partitioning: Partitioning::RoundRobin,
-        batch_size: 65_536,
+        batch_size: arguments.batch_size,
         linger_ms: 50,
         ..ProduceSpec::new(TOPIC, records)
     })?;
@@ -139,18 +164,18 @@ fn main() -> Result<ExitCode> {
         read(Client::Java, mode)?;
     }
     let mut is_met = true;
-    for mode in MODES {
+    let mut measure = |mode| -> Result<Summaries> {
         let mut passes = Client::ALL.map(|_| Vec::new());
         for _ in 0..arguments.rounds {
             for (client, passes) in Client::ALL.into_iter().zip(&mut passes) {
                 passes.push(read(client, mode)?);
             }
         }
-        is_met &= report(
-            mode,
-            &passes.map(|passes| Summary::of(&passes, records)),
-            rss_limit_mb,
-        );
-    }
+        let summaries = passes.map(|passes| Summary::of(&passes, records));
+        is_met &= report(mode, &summaries, rss_limit_mb);
+        Ok(summaries)
+    };
+    let summaries = [measure(MODES[0])?, measure(MODES[1])?];
+    is_met &= report_defaults(&summaries);
     Ok(exit_code(is_met))
 }
