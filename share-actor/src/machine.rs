@@ -25,7 +25,6 @@
 //!   commit or a close.
 //! - Read [`ShareMachine::next_timeout`] after each input, and pass [`Input::Timer`] at that time.
 
-mod alignment;
 mod context;
 mod ledger;
 mod membership;

@@ -2,7 +2,6 @@
 
 mod acknowledging;
 mod acquiring;
-mod alignment;
 mod failures;
 pub(crate) mod quotas;
 mod reading;

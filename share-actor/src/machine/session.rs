@@ -11,7 +11,6 @@ use kafka_wire::share::{
     FetchLimits, PartitionKey, PartitionResponse, RENEWAL_SINCE, ShareRequest, ShareResponse,
 };
 
-use super::alignment::Alignment;
 use super::context::{Context, Effect, count};
 use super::ledger::Ledger;
 use super::quota::Quota;
@@ -60,7 +59,6 @@ pub(super) struct Session {
     lock_timeout: Duration,
     throttled_until: Instant,
     quota: Quota,
-    alignment: Alignment,
     pub(super) pace: Pace,
     pub(super) retry: Retry,
     /// The last failure was a request's, so a new connection does not prove a recovery.
@@ -82,7 +80,6 @@ impl Session {
             lock_timeout: DEFAULT_LOCK_TIMEOUT,
             throttled_until: now,
             quota: Quota::default(),
-            alignment: Alignment::default(),
             pace: Pace::default(),
             retry: Retry::default(),
             has_request_failed: false,
@@ -212,7 +209,6 @@ impl Session {
             .saturating_mul(self.partitions.len() as u64);
         limits.max_bytes = limits.max_bytes.min(partition_bytes).max(1);
         self.quota.restrict(&mut limits, cx.now);
-        self.alignment.restrict(&mut limits, &self.partitions);
         limits.min_bytes = limits.min_bytes.min(limits.max_bytes);
         let added = self
             .partitions
@@ -395,7 +391,6 @@ impl Session {
                 count(&mut cx.metrics.redelivered, &range.offsets);
             }
         }
-        self.alignment.observe(key, &records, &ranges);
         let bytes = records.len() as u64;
         // The locks began between request and response. The second term covers a long poll that exceeds their duration.
         let deliver_by = (self.started + self.lock_timeout).max(cx.now + self.lock_timeout / 2);
