@@ -2,7 +2,9 @@
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
+use std::future::poll_fn;
 use std::hash::{BuildHasher, Hasher, RandomState};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -65,7 +67,8 @@ impl<'a> Intake<'a> {
         loop {
             self.review(consumer);
             // These calls apply before the next poll. They fail only for a partition that has just been revoked.
-            for (partition, is_paused) in shared.with(|state| state.scheduler.take_pauses()) {
+            for (partition, is_paused) in shared.with_quietly(|state| state.scheduler.take_pauses())
+            {
                 if is_paused {
                     drop(consumer.pause([&partition]));
                 } else {
@@ -77,11 +80,14 @@ impl<'a> Intake<'a> {
             } else {
                 POLL_TIMEOUT
             };
-            let polled = tokio::select! {
-                biased;
-                polled = consumer.poll_into(&mut self, timeout) => polled,
-                () = shared.intake_changed.notified() => Ok(()),
+            let polling = async {
+                tokio::select! {
+                    biased;
+                    polled = consumer.poll_into(&mut self, timeout) => polled,
+                    () = shared.intake_changed.notified() => Ok(()),
+                }
             };
+            let polled = yielding(polling).await;
             match polled {
                 Ok(()) => {}
                 Err(error) if !error.needs_operator() => shared.tolerate(error),
@@ -89,7 +95,6 @@ impl<'a> Intake<'a> {
                 Err(_) if shared.with(|state| state.is_halted) => sleep(REVIEW_INTERVAL).await,
                 Err(error) => shared.fail(error.into()),
             }
-            tokio::task::yield_now().await;
         }
     }
 
@@ -185,14 +190,14 @@ impl Sink for Intake<'_> {
             return None;
         }
         self.has_backlog = true;
-        self.shared.with(|state| {
+        self.shared.with_quietly(|state| {
             follow_jump(state, partition);
             state.scheduler.quota(partition.name(), batch_bytes)
         })
     }
 
     fn accept(&mut self, partition: &PartitionState, records: &Records) {
-        let assignment = self.shared.with(|state| {
+        let assignment = self.shared.with_quietly(|state| {
             if self.spent.len() < records.len() {
                 self.spent.extend(state.spent.take());
             }
@@ -239,12 +244,28 @@ impl Sink for Intake<'_> {
 
     fn exhausted(&mut self, partition: &PartitionState) {
         self.shared
-            .with(|state| state.scheduler.exhausted(partition.name()));
+            .with_quietly(|state| state.scheduler.exhausted(partition.name()));
     }
 
     fn end_round(&mut self) {
-        self.shared.with(|state| state.scheduler.end_round());
+        self.shared
+            .with_quietly(|state| state.scheduler.end_round());
     }
+}
+
+/// Awaits `future`, and then yields unless it has waited. A needless yield costs a system call.
+async fn yielding<F: Future>(future: F) -> F::Output {
+    let (mut future, mut has_waited) = (pin!(future), false);
+    let output = poll_fn(|context| {
+        let polled = future.as_mut().poll(context);
+        has_waited |= polled.is_pending();
+        polled
+    })
+    .await;
+    if !has_waited {
+        tokio::task::yield_now().await;
+    }
+    output
 }
 
 /// Passes a jump of the consumer's position to the tracker. Returns false while the new position is being looked up.

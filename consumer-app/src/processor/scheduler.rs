@@ -42,7 +42,7 @@ use self::rate::Limiter;
 pub(super) use self::rate::Rate;
 use self::retries::Backoffs;
 use self::route::Route;
-pub(super) use self::route::{Control, MAX_ROUTES, RouteId, RouteLimits};
+pub(super) use self::route::{Control, MAX_ROUTES, RouteId, RouteLimits, RouteSet};
 pub(super) use self::staging::Selection;
 use self::turns::Turn;
 pub(super) use self::withdrawal::Withdrawal;

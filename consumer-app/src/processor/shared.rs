@@ -17,7 +17,7 @@ use super::delivery::Received;
 use super::intake::RECORD_OVERHEAD;
 use super::log::ErrorLog;
 use super::outage_log::OutageLog;
-use super::scheduler::{Limits, Outcome, RouteId, Scheduler, Work, WriteLimits};
+use super::scheduler::{Limits, Outcome, RouteId, RouteSet, Scheduler, Work, WriteLimits};
 use super::settings::{EntryPoint, RouteSettings, Settings};
 use super::share_group::LOCK_OVERHEAD;
 use super::spent::Spent;
@@ -72,12 +72,20 @@ pub(super) struct State {
     signals: Signals,
 }
 
-/// What the driver's tasks are woken for.
+/// What tasks are woken for.
 #[derive(Clone, Copy, Default)]
 struct Signals {
     is_intake_due: bool,
     is_commit_urgent: bool,
     next_retry: Option<Instant>,
+    startable: RouteSet,
+}
+
+/// The routes of which an access to the state wakes a worker.
+#[derive(Clone, Copy)]
+enum Wake {
+    Startable,
+    NewlyStartable,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -210,17 +218,31 @@ impl Shared {
 
     /// Accesses the state, then wakes the tasks that a change concerns. A worker that takes a record thereby wakes the next one.
     pub(super) fn with<R>(&self, access: impl FnOnce(&mut State) -> R) -> R {
+        self.access(Wake::Startable, access)
+    }
+
+    /// Like [`with`](Self::with), for an access that neither adds records nor starts a call. It wakes no second worker for work that
+    /// could already start.
+    pub(super) fn with_quietly<R>(&self, access: impl FnOnce(&mut State) -> R) -> R {
+        self.access(Wake::NewlyStartable, access)
+    }
+
+    fn access<R>(&self, wake: Wake, access: impl FnOnce(&mut State) -> R) -> R {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let result = access(&mut state);
         let new = Signals {
             is_intake_due: state.scheduler.is_intake_due() || !state.acknowledgements.is_empty(),
             is_commit_urgent: state.scheduler.is_commit_urgent(),
             next_retry: state.scheduler.next_retry(),
+            startable: state.scheduler.startable(),
         };
         let old = std::mem::replace(&mut state.signals, new);
-        let startable = state.scheduler.startable();
         drop(state);
-        for route in startable {
+        let routes = match wake {
+            Wake::Startable => new.startable,
+            Wake::NewlyStartable => new.startable.without(old.startable),
+        };
+        for route in routes {
             self.work_ready[route.0].notify_one();
         }
         if new.is_intake_due && !old.is_intake_due {

@@ -27,8 +27,14 @@ impl RouteId {
 }
 
 /// Yields each of its routes.
-#[derive(Debug)]
+#[derive(Debug, Clone, Copy, Default)]
 pub(in crate::processor) struct RouteSet(u64);
+
+impl RouteSet {
+    pub(in crate::processor) const fn without(self, other: Self) -> Self {
+        Self(self.0 & !other.0)
+    }
+}
 
 impl Iterator for RouteSet {
     type Item = RouteId;
