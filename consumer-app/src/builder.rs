@@ -2,13 +2,13 @@
 
 mod sasl;
 mod share;
+mod thread;
 #[cfg(feature = "tls-core")]
 mod tls;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-use actix::System;
 use actix_rt::ArbiterHandle;
 use buffer_actor::Policy;
 use consumer_config::internal::{ConfigExt, add_validation_errors, secured};
@@ -18,6 +18,7 @@ use kafka_wire::sasl::TokenSource;
 use tokio::sync::{oneshot, watch};
 use tracing::warn;
 
+pub(crate) use self::thread::ActorThread;
 use crate::config::{ConfigErrors, ConfigWarning, ConsumerConfig, OffsetReset};
 use crate::consumer::Consumer;
 use crate::error::{Error, Result};
@@ -309,31 +310,7 @@ impl ConsumerBuilder {
     /// # Errors
     /// [`Error::Config`] with every problem found; [`Error::Start`].
     pub async fn build(self) -> Result<Consumer> {
-        let plan = self.check()?;
-        let (started_sender, started) = oneshot::channel();
-        std::thread::Builder::new()
-            .name("kafka-consumer".to_owned())
-            .spawn(move || {
-                let mut runtime = tokio::runtime::Builder::new_current_thread();
-                let runtime = match runtime.enable_all().build() {
-                    Ok(runtime) => Arc::new(runtime),
-                    Err(error) => {
-                        // The send fails only if the caller has dropped the `build` future.
-                        let _ = started_sender.send(Err(Error::Start(error.to_string())));
-                        return;
-                    }
-                };
-                let (end, ending) = watch::channel(());
-                System::with_tokio_rt(|| Arc::clone(&runtime))
-                    .block_on(plan.run(started_sender, ending));
-                drop(end);
-                // A DNS lookup may still be blocking, and must not delay the end of the thread.
-                if let Some(runtime) = Arc::into_inner(runtime) {
-                    runtime.shutdown_background();
-                }
-            })
-            .map_err(|error| Error::Start(error.to_string()))?;
-        started.await.map_err(|_| Error::Failed)?
+        Ok(self.build_with_thread().await?.0)
     }
 
     /// Like [`build`](Self::build), but runs the actors in an actix service's arbiter.
@@ -402,6 +379,10 @@ impl ConsumerBuilder {
             )
         })?;
         plan.start(ended, ending)
+    }
+
+    pub(crate) const fn has_listener(&self) -> bool {
+        self.membership.listener.is_some()
     }
 
     /// Leaves the commits and half of `buffer.memory` to a processor, whose listener wraps the application's.

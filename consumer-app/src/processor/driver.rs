@@ -1,4 +1,4 @@
-//! The task that owns the consumer. It has its own thread, so that even handlers that block the application's runtime cannot delay a
+//! The task that owns the consumer. It does not run on the application's runtime, so that even handlers that block cannot delay a
 //! poll or a commit.
 
 use std::convert::Infallible;
@@ -22,7 +22,8 @@ use super::{
     Processor, ProcessorError, commits, control, dead_letter, fence, log, share_group, topics,
     transactions, until_end,
 };
-use crate::producer::keys;
+use crate::builder::ActorThread;
+use crate::producer::{Writes, keys};
 use crate::{Consumer, Error, ShareConsumer};
 
 /// The limit for the final commit after a full drain, and again for leaving the group.
@@ -66,7 +67,10 @@ impl<S> Processor<S> {
             return Err(ProcessorError::InvalidSetting(rule));
         }
         let runtime = Handle::try_current().map_err(cannot_start)?;
-        let (processor, is_local) = (self.handle(), self.settings.is_local);
+        let processor = self.handle();
+        // The application's listener may block, which must not delay heartbeats. Outputs keep the actors' thread busy enough.
+        let needs_thread =
+            self.builder.has_listener() || !matches!(self.settings.writes(), Writes::DeadLetters);
         let (builder, share_events) = if self.settings.is_share_group {
             let (builder, events) = self.builder.for_share_processor();
             (builder, Some(events))
@@ -85,10 +89,13 @@ impl<S> Processor<S> {
                 None,
             )
         };
-        let consumer = if is_local {
-            builder.spawn_local()?
+        let (consumer, host) = if self.settings.is_local {
+            (builder.spawn_local()?, Host::Local)
+        } else if needs_thread {
+            (builder.build().await?, Host::OwnThread)
         } else {
-            builder.build().await?
+            let (consumer, thread) = builder.build_with_thread().await?;
+            (consumer, Host::Actors(thread))
         };
         let handle = consumer.handle();
         if let Some(rule) = keys::violation(handle.config(), self.settings.writes()) {
@@ -119,23 +126,48 @@ impl<S> Processor<S> {
             shared: Arc::clone(&shared),
             ended,
         };
-        if is_local {
-            tokio::task::spawn_local(async move {
-                drive(&shared, member).await;
-                drop(end);
-            });
-        } else {
-            let thread = std::thread::Builder::new().name("kafka-processor".to_owned());
-            let spawned = thread.spawn(move || {
-                match Builder::new_current_thread().enable_all().build() {
-                    Ok(runtime) => runtime.block_on(drive(&shared, member)),
-                    Err(error) => shared.fail(cannot_start(error)),
-                }
-                drop(end);
-            });
-            spawned.map_err(cannot_start)?;
-        }
+        host.spawn(shared, member, end)?;
         Ok((running, self.shutdown, self.workers))
+    }
+}
+
+/// Where the driver runs.
+enum Host {
+    /// The caller's `LocalSet`.
+    Local,
+    /// The actors' thread, which saves a wake-up for each response.
+    Actors(ActorThread),
+    OwnThread,
+}
+
+impl Host {
+    /// Drops `end` when the driver has ended.
+    fn spawn(
+        self,
+        shared: Arc<Shared>,
+        member: Member,
+        end: oneshot::Sender<Infallible>,
+    ) -> Result<(), ProcessorError> {
+        let task = |shared: Arc<Shared>| async move {
+            drive(&shared, member).await;
+            drop(end);
+        };
+        match self {
+            Self::Local => drop(tokio::task::spawn_local(task(shared))),
+            Self::Actors(thread) => thread.spawn(|| task(shared))?,
+            Self::OwnThread => {
+                let thread = std::thread::Builder::new().name("kafka-processor".to_owned());
+                let spawned =
+                    thread.spawn(
+                        || match Builder::new_current_thread().enable_all().build() {
+                            Ok(runtime) => runtime.block_on(task(shared)),
+                            Err(error) => shared.fail(cannot_start(error)),
+                        },
+                    );
+                spawned.map_err(cannot_start)?;
+            }
+        }
+        Ok(())
     }
 }
 

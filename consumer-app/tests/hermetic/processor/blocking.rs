@@ -1,8 +1,12 @@
-//! Handlers that use their thread without waiting.
+//! Handlers and listeners that use their thread without waiting.
 
-use consumer_app::{Consumer, OffsetReset};
+use std::sync::mpsc;
+
+use consumer_app::{Consumer, OffsetReset, RebalanceContext, RebalanceListener, TopicPartition};
 use futures_util::StreamExt;
+use test_broker::ApiKey;
 use tokio::runtime::Builder;
+use tokio::sync::Notify;
 
 use super::*;
 
@@ -74,4 +78,44 @@ fn p11_no_call_starts_after_the_shutdown_signal() {
         let late = calls_after_the_signal(entry, concurrency);
         assert_eq!(late, 0, "{entry:?} with {concurrency}");
     }
+}
+
+/// Blocks in `assigned` until the sender of `release` is dropped.
+struct BlockingListener {
+    entered: Arc<Notify>,
+    release: Mutex<mpsc::Receiver<()>>,
+}
+
+impl RebalanceListener for BlockingListener {
+    async fn assigned(&self, _: &RebalanceContext, _: &[TopicPartition]) {
+        self.entered.notify_one();
+        let _ = self.release.lock().unwrap().recv();
+    }
+}
+
+#[tokio::test]
+async fn heartbeats_continue_while_the_listener_blocks() {
+    let broker = TestBroker::builder().topic("t", 1).start().await.unwrap();
+    let (entered, (release, released)) = (Arc::new(Notify::new()), mpsc::channel());
+    let observed = async {
+        entered.notified().await;
+        broker.clear_requests();
+        while broker.requests_of(ApiKey::Heartbeat).len() < 3 {
+            sleep(SECOND / 100).await;
+        }
+        drop(release);
+    };
+    let processor = Consumer::builder()
+        .bootstrap_servers(&broker.bootstrap_servers())
+        .group_id("g")
+        .set("group.protocol", "classic")
+        .set("heartbeat.interval.ms", "20")
+        .rebalance_listener(BlockingListener {
+            entered: Arc::clone(&entered),
+            release: Mutex::new(released),
+        })
+        .processor(["t"])
+        .shutdown_on(observed)
+        .run(|_| async { Handled::Ok(()) });
+    timeout(60 * SECOND, processor).await.unwrap().unwrap();
 }
