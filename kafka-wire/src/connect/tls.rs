@@ -6,6 +6,7 @@ mod client_keys;
 mod explain;
 mod provider;
 mod rejection;
+mod session;
 mod stream;
 mod suites;
 #[cfg(test)]
@@ -18,7 +19,6 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use rustls::SupportedProtocolVersion;
-use tokio_rustls::TlsConnector;
 
 pub use rustls::ClientConfig;
 pub use rustls::crypto::CryptoProvider;
@@ -26,10 +26,10 @@ pub use rustls::pki_types::{
     CertificateDer, CertificateRevocationListDer, PrivateKeyDer, ServerName, pem,
 };
 
-use self::ciphertext::Ciphertext;
-use self::client_keys::{ClientKeys, Withheld};
+use self::client_keys::ClientKeys;
 #[doc(hidden)]
 pub use self::provider::SuppliedProvider;
+use self::session::Session;
 use self::stream::TlsStream;
 use self::trust::Trust;
 use self::verifier::BrokerVerifier;
@@ -135,7 +135,7 @@ pub enum TlsOptionsError {
 /// certificate's addresses and is not sent as SNI (RFC 6066, section 3).
 pub struct TlsConnect {
     below: Arc<dyn Connect>,
-    connector: TlsConnector,
+    config: Arc<ClientConfig>,
 }
 
 impl TlsConnect {
@@ -165,14 +165,9 @@ impl TlsConnect {
         } else {
             self.below.connect(host, port)
         };
-        let below = Ciphertext::new(below.await?);
-        let (connected, withheld) = Withheld::capture(self.connector.connect(name, below)).await;
-        let inner = connected.map_err(|error| explain::handshake(error, withheld.as_ref()))?;
-        Ok(Box::new(TlsStream {
-            inner,
-            withheld,
-            framed,
-        }))
+        let below = below.await?;
+        let session = Session::new(Arc::clone(&self.config), name)?;
+        Ok(Box::new(TlsStream::open(below, session, framed).await?))
     }
 }
 
@@ -245,8 +240,8 @@ impl TlsConnectBuilder {
     /// # Errors
     /// The settings are invalid.
     pub fn build(self, below: Arc<dyn Connect>) -> Result<TlsConnect, TlsOptionsError> {
-        let connector = Arc::new(self.client_config()?).into();
-        Ok(TlsConnect { below, connector })
+        let config = Arc::new(self.client_config()?);
+        Ok(TlsConnect { below, config })
     }
 
     /// The same settings for another rustls client, such as that of an OAuth token endpoint.

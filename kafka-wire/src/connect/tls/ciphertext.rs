@@ -1,93 +1,65 @@
-//! The read buffer between the socket and rustls, which by itself makes a system call per 4 KiB.
+//! The bytes from the socket, which rustls decrypts in place.
 
-use std::io::{self, IoSlice};
+use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, ReadBuf};
 
 use crate::connect::Stream;
 use crate::frame::READ_AHEAD;
 
 /// The buffer grows to this size on a connection that receives large responses.
-const MAX_READ: usize = 256 << 10;
+const MAX_SIZE: usize = 256 << 10;
 
-/// Reads more than [`READ_AHEAD`] only if it is certain to arrive, because a framed stream may wait until a large read is filled.
+/// The most bytes of an incomplete message. A handshake message has at most 64 KiB, but its records may be arbitrarily small.
+const MAX_INCOMPLETE: usize = 128 << 10;
+
+#[derive(Default)]
 pub(super) struct Ciphertext {
-    stream: Stream,
     buffer: Vec<u8>,
-    /// `buffer[start..end]` is unread.
+    /// `buffer[start..end]` is unprocessed.
     start: usize,
     end: usize,
-    /// Bytes that are certain to arrive if the buffer runs empty now.
-    pub(super) expected: usize,
 }
 
 impl Ciphertext {
-    pub(super) const fn new(stream: Stream) -> Self {
-        Self {
-            stream,
-            buffer: Vec::new(),
-            start: 0,
-            end: 0,
-            expected: 0,
-        }
+    pub(super) fn unprocessed(&mut self) -> &mut [u8] {
+        &mut self.buffer[self.start..self.end]
     }
 
-    fn poll_refill(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let size = self.expected.clamp(READ_AHEAD, MAX_READ);
-        if self.buffer.len() < size {
-            self.buffer = vec![0; size.next_power_of_two()];
-        }
-        let mut room = ReadBuf::new(&mut self.buffer[..size]);
-        ready!(Pin::new(&mut self.stream).poll_read(context, &mut room))?;
-        (self.start, self.end) = (0, room.filled().len());
-        Poll::Ready(Ok(()))
-    }
-}
-
-impl AsyncRead for Ciphertext {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        buf: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        if self.start == self.end {
-            ready!(self.poll_refill(context))?;
-        }
-        let count = buf.remaining().min(self.end - self.start);
-        buf.put_slice(&self.buffer[self.start..][..count]);
+    pub(super) const fn discard(&mut self, count: usize) {
         self.start += count;
-        Poll::Ready(Ok(()))
     }
-}
 
-impl AsyncWrite for Ciphertext {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
+    /// Reads more bytes, once all complete messages have been processed. Returns their number, which is 0 at the end of the stream.
+    ///
+    /// `expected` bytes of plaintext are certain to arrive. Only these make a read exceed [`READ_AHEAD`], because a framed stream may
+    /// wait until a large read is filled.
+    pub(super) fn poll_refill(
+        &mut self,
         context: &mut Context<'_>,
-        buf: &[u8],
+        socket: &mut Stream,
+        expected: usize,
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(context, buf)
-    }
-
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        bufs: &[IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write_vectored(context, bufs)
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        self.stream.is_write_vectored()
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(context)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(context)
+        let held = self.end - self.start;
+        if held > MAX_INCOMPLETE {
+            let text =
+                format!("TLS: the broker sent a message of more than {MAX_INCOMPLETE} bytes");
+            return Poll::Ready(Err(io::Error::new(io::ErrorKind::InvalidData, text)));
+        }
+        if self.start > 0 {
+            self.buffer.copy_within(self.start..self.end, 0);
+            (self.start, self.end) = (0, held);
+        }
+        // Encryption never shortens the plaintext, so its ciphertext has at least `expected` bytes, including those held.
+        let limit = expected.clamp(held + READ_AHEAD, MAX_SIZE);
+        if self.buffer.len() < limit {
+            self.buffer.resize(limit.next_power_of_two(), 0);
+        }
+        let mut room = ReadBuf::new(&mut self.buffer[held..limit]);
+        ready!(Pin::new(socket).poll_read(context, &mut room))?;
+        self.end += room.filled().len();
+        Poll::Ready(Ok(self.end - held))
     }
 }

@@ -1,4 +1,5 @@
 mod reads;
+mod records;
 
 use std::sync::Mutex;
 use std::time::Duration;

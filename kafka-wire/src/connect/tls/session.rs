@@ -1,0 +1,227 @@
+//! A TLS connection without its socket, on rustls's unbuffered interface.
+//!
+//! The caller refills [`Session::received`] and sends [`Session::unsent`]. Every method first processes what has been received. The
+//! first error is final: later calls return it again, and `unsent` holds the alert for the broker.
+
+use std::io;
+use std::sync::Arc;
+
+use bytes::{Buf, BytesMut};
+use rustls::client::{ClientConnectionData, UnbufferedClientConnection};
+use rustls::pki_types::ServerName;
+use rustls::unbuffered::{
+    ConnectionState, EncodeError, EncodeTlsData, EncryptError, InsufficientSizeError, ReadTraffic,
+    UnbufferedStatus, WriteTraffic,
+};
+use rustls::{ClientConfig, Error};
+use tokio::io::ReadBuf;
+
+use super::ciphertext::Ciphertext;
+
+/// Room for the headers and tags of one write. rustls requests more if it needs it.
+const WRITE_OVERHEAD: usize = 256;
+
+pub(super) struct Session {
+    connection: UnbufferedClientConnection,
+    pub(super) received: Ciphertext,
+    pub(super) unsent: BytesMut,
+    /// Decrypted bytes for which the reader had no room.
+    unread: BytesMut,
+    is_peer_closed: bool,
+    error: Option<Error>,
+}
+
+/// What a caller needs from the connection.
+enum Goal<'a, 'b> {
+    Handshake,
+    Read(&'a mut ReadBuf<'b>),
+    Write(&'a [u8]),
+    Close,
+}
+
+impl Session {
+    pub(super) fn new(config: Arc<ClientConfig>, name: ServerName<'static>) -> io::Result<Self> {
+        Ok(Self {
+            connection: UnbufferedClientConnection::new(config, name).map_err(io::Error::other)?,
+            received: Ciphertext::default(),
+            unsent: BytesMut::new(),
+            unread: BytesMut::new(),
+            is_peer_closed: false,
+            error: None,
+        })
+    }
+
+    /// Whether the broker has sent `close_notify`.
+    pub(super) const fn is_peer_closed(&self) -> bool {
+        self.is_peer_closed
+    }
+
+    /// Returns whether the handshake is complete.
+    pub(super) fn handshake(&mut self) -> io::Result<bool> {
+        self.advance(Goal::Handshake)?;
+        Ok(!self.connection.is_handshaking())
+    }
+
+    /// Adds the available plaintext to `buf`, and returns its length. An error waits until the bytes before it have been read.
+    pub(super) fn read(&mut self, buf: &mut ReadBuf<'_>) -> io::Result<usize> {
+        let room = buf.remaining();
+        let ready = self.unread.len().min(room);
+        buf.put_slice(&self.unread[..ready]);
+        self.unread.advance(ready);
+        let result = match buf.remaining() {
+            0 => Ok(()),
+            _ => self.advance(Goal::Read(buf)),
+        };
+        match room - buf.remaining() {
+            0 => result.map(|()| 0),
+            count => Ok(count),
+        }
+    }
+
+    pub(super) fn write(&mut self, plaintext: &[u8]) -> io::Result<()> {
+        self.advance(Goal::Write(plaintext))
+    }
+
+    /// Queues `close_notify`, once.
+    pub(super) fn close(&mut self) -> io::Result<()> {
+        self.advance(Goal::Close)
+    }
+
+    fn advance(&mut self, goal: Goal<'_, '_>) -> io::Result<()> {
+        if self.error.is_none()
+            && let Err(error) = self.process(goal)
+        {
+            self.error = Some(error);
+            self.queue_alert();
+        }
+        let error = self.error.clone();
+        error.map_or(Ok(()), |error| {
+            Err(io::Error::new(io::ErrorKind::InvalidData, error))
+        })
+    }
+
+    /// Processes messages until the goal is reached or no complete one remains.
+    fn process(&mut self, mut goal: Goal<'_, '_>) -> Result<(), Error> {
+        loop {
+            let UnbufferedStatus { mut discard, state } =
+                (self.connection).process_tls_records(self.received.unprocessed());
+            let is_done = match state? {
+                ConnectionState::ReadTraffic(records) => {
+                    discard += deliver(records, &mut goal, &mut self.unread)?;
+                    matches!(&goal, Goal::Read(buf) if buf.remaining() == 0)
+                }
+                ConnectionState::EncodeTlsData(message) => {
+                    encode(message, &mut self.unsent)?;
+                    false
+                }
+                // The caller sends `unsent` in order, so later records cannot overtake these.
+                ConnectionState::TransmitTlsData(messages) => {
+                    messages.done();
+                    false
+                }
+                ConnectionState::PeerClosed => {
+                    self.is_peer_closed = true;
+                    false
+                }
+                ConnectionState::WriteTraffic(traffic) => {
+                    encrypt(traffic, &goal, &mut self.unsent)?;
+                    true
+                }
+                ConnectionState::BlockedHandshake | ConnectionState::Closed
+                    if !matches!(goal, Goal::Write(_)) =>
+                {
+                    true
+                }
+                state => return Err(Error::General(format!("unexpected state {state:?}"))),
+            };
+            self.received.discard(discard);
+            if is_done {
+                return Ok(());
+            }
+        }
+    }
+
+    /// rustls returns its queued messages before it looks at the invalid input again.
+    fn queue_alert(&mut self) {
+        while self.connection.wants_write() {
+            let status = (self.connection).process_tls_records(self.received.unprocessed());
+            let Ok(ConnectionState::EncodeTlsData(message)) = status.state else {
+                return;
+            };
+            if encode(message, &mut self.unsent).is_err() {
+                return;
+            }
+        }
+    }
+}
+
+/// Copies plaintext to the reader, and to `unread` what does not fit. Returns the further bytes of ciphertext to discard.
+fn deliver(
+    mut records: ReadTraffic<'_, '_, ClientConnectionData>,
+    goal: &mut Goal<'_, '_>,
+    unread: &mut BytesMut,
+) -> Result<usize, Error> {
+    let mut discard = 0;
+    while let Some(record) = records.next_record().transpose()? {
+        let mut plaintext = record.payload;
+        if let Goal::Read(buf) = goal {
+            let fitting;
+            (fitting, plaintext) = plaintext.split_at(plaintext.len().min(buf.remaining()));
+            buf.put_slice(fitting);
+        }
+        unread.extend_from_slice(plaintext);
+        discard += record.discard;
+    }
+    Ok(discard)
+}
+
+fn encode(
+    mut message: EncodeTlsData<'_, ClientConnectionData>,
+    unsent: &mut BytesMut,
+) -> Result<(), Error> {
+    append(unsent, 0, |room| match message.encode(room) {
+        Ok(written) => Ok(Ok(written)),
+        Err(EncodeError::InsufficientSize(size)) => Ok(Err(size)),
+        Err(error) => Err(Error::General(error.to_string())),
+    })
+}
+
+fn encrypt(
+    mut traffic: WriteTraffic<'_, ClientConnectionData>,
+    goal: &Goal<'_, '_>,
+    unsent: &mut BytesMut,
+) -> Result<(), Error> {
+    let classify = |result| match result {
+        Ok(written) => Ok(Ok(written)),
+        Err(EncryptError::InsufficientSize(size)) => Ok(Err(size)),
+        Err(EncryptError::EncryptExhausted) => Err(Error::EncryptError),
+    };
+    match goal {
+        Goal::Handshake | Goal::Read(_) => Ok(()),
+        Goal::Write(plaintext) => append(unsent, plaintext.len() + WRITE_OVERHEAD, |room| {
+            classify(traffic.encrypt(plaintext, room))
+        }),
+        Goal::Close => append(unsent, WRITE_OVERHEAD, |room| {
+            classify(traffic.queue_close_notify(room))
+        }),
+    }
+}
+
+/// Lets `write` append to `unsent`: in `room` bytes, or else in as many as it requests.
+fn append(
+    unsent: &mut BytesMut,
+    mut room: usize,
+    mut write: impl FnMut(&mut [u8]) -> Result<Result<usize, InsufficientSizeError>, Error>,
+) -> Result<(), Error> {
+    let start = unsent.len();
+    let written = loop {
+        unsent.resize(start + room, 0);
+        match write(&mut unsent[start..]) {
+            Ok(Ok(written)) => break Ok(written),
+            Ok(Err(size)) => room = size.required_size,
+            Err(error) => break Err(error),
+        }
+    };
+    unsent.truncate(start + written.as_ref().unwrap_or(&0));
+    written.map(drop)
+}
