@@ -19,6 +19,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use rustls::SupportedProtocolVersion;
+use rustls::client::{ClientSessionMemoryCache, ClientSessionStore, Resumption};
 
 pub use rustls::ClientConfig;
 pub use rustls::crypto::CryptoProvider;
@@ -35,6 +36,9 @@ use self::trust::Trust;
 use self::verifier::BrokerVerifier;
 use super::{Connect, ConnectFuture, SetupHistory, Stream};
 use crate::sasl::{Credentials, Provider};
+
+/// The sessions that are kept for resumption, as by default in rustls.
+const RESUMABLE_SESSIONS: usize = 256;
 
 const LOG_TARGET: &str = "session_actor::wire::connect::tls";
 
@@ -136,6 +140,7 @@ pub enum TlsOptionsError {
 pub struct TlsConnect {
     below: Arc<dyn Connect>,
     config: Arc<ClientConfig>,
+    resumable: Arc<ClientSessionMemoryCache>,
 }
 
 impl TlsConnect {
@@ -166,8 +171,11 @@ impl TlsConnect {
             self.below.connect(host, port)
         };
         let below = below.await?;
-        let session = Session::new(Arc::clone(&self.config), name)?;
-        Ok(Box::new(TlsStream::open(below, session, framed).await?))
+        let session = Session::new(Arc::clone(&self.config), name.clone())?;
+        let opened = TlsStream::open(below, session, framed).await;
+        // The unbuffered interface would offer a TLS 1.2 session again that the broker cannot continue.
+        let stream = opened.inspect_err(|_| self.resumable.remove_tls12_session(&name))?;
+        Ok(Box::new(stream))
     }
 }
 
@@ -240,8 +248,14 @@ impl TlsConnectBuilder {
     /// # Errors
     /// The settings are invalid.
     pub fn build(self, below: Arc<dyn Connect>) -> Result<TlsConnect, TlsOptionsError> {
-        let config = Arc::new(self.client_config()?);
-        Ok(TlsConnect { below, config })
+        let mut config = self.client_config()?;
+        let resumable = Arc::new(ClientSessionMemoryCache::new(RESUMABLE_SESSIONS));
+        config.resumption = Resumption::store(Arc::<ClientSessionMemoryCache>::clone(&resumable));
+        Ok(TlsConnect {
+            below,
+            config: Arc::new(config),
+            resumable,
+        })
     }
 
     /// The same settings for another rustls client, such as that of an OAuth token endpoint.

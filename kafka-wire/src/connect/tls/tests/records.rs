@@ -1,6 +1,6 @@
 //! The record layer, against tokio-rustls as the server.
 
-use rustls::AlertDescription;
+use rustls::{AlertDescription, HandshakeKind};
 use tokio_rustls::{TlsAcceptor, server};
 
 use super::*;
@@ -87,8 +87,10 @@ async fn traffic_continues_after_key_updates() {
     for round in 0..100 {
         server.get_mut().1.refresh_traffic_keys().unwrap();
         server.write_u8(round).await.unwrap();
+        server.flush().await.unwrap();
         assert_eq!(client.read_u8().await.unwrap(), round);
         client.write_u8(round).await.unwrap();
+        client.flush().await.unwrap();
         assert_eq!(server.read_u8().await.unwrap(), round);
     }
 }
@@ -148,4 +150,33 @@ async fn a_handshake_message_in_tiny_records_cannot_exceed_the_buffer() {
     let error = opened.err().unwrap().to_string();
     assert!(error.contains("more than 131072 bytes"), "{error}");
     assert!(sent.is_err());
+}
+
+#[tokio::test]
+async fn a_tls_1_2_session_is_resumed_until_a_handshake_fails() {
+    let authority = authority();
+    let certificate = authority.issue(&["b"], Validity::Now).unwrap();
+    let acceptor = TlsAcceptor::from(certificate.server().unwrap());
+    let options = TlsOptions {
+        versions: vec![TlsVersion::Tls12],
+        ..trusting(&authority.pem())
+    };
+    let below = Arc::new(Once(Mutex::new(None)));
+    let connect = TlsConnect::new(Arc::<Once>::clone(&below), options).unwrap();
+    let pipe = || {
+        let (ours, theirs) = duplex(1 << 16);
+        *below.0.lock().unwrap() = Some(Box::new(ours));
+        theirs
+    };
+    let handshake = async || {
+        let accept = acceptor.accept(pipe());
+        let (client, server) = tokio::join!(connect.connect("b", 1), accept);
+        assert!(client.is_ok());
+        server.unwrap().get_ref().1.handshake_kind().unwrap()
+    };
+    assert_eq!(handshake().await, HandshakeKind::Full);
+    assert_eq!(handshake().await, HandshakeKind::Resumed);
+    drop(pipe());
+    assert!(connect.connect("b", 1).await.is_err());
+    assert_eq!(handshake().await, HandshakeKind::Full);
 }
