@@ -1,5 +1,6 @@
 //! The thread on which [`ConsumerBuilder::build`] runs the actors.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 
 use actix::System;
@@ -10,7 +11,8 @@ use super::ConsumerBuilder;
 use crate::consumer::Consumer;
 use crate::error::{Error, Result};
 
-type Task = Box<dyn FnOnce() -> LocalBoxFuture<'static, ()> + Send>;
+/// A task returns a sender, which is dropped after everything else on the thread.
+type Task = Box<dyn FnOnce() -> LocalBoxFuture<'static, oneshot::Sender<Infallible>> + Send>;
 
 /// Can start one task beside a consumer's actors.
 pub(crate) struct ActorThread(oneshot::Sender<Task>);
@@ -19,7 +21,7 @@ impl ActorThread {
     /// Runs the future that `task` returns. The thread lasts until that has completed, so the task may close the consumer.
     pub(crate) fn spawn<F>(self, task: impl FnOnce() -> F + Send + 'static) -> Result<()>
     where
-        F: Future<Output = ()> + 'static,
+        F: Future<Output = oneshot::Sender<Infallible>> + 'static,
     {
         let task: Task = Box::new(|| Box::pin(task()));
         self.0.send(task).or(Err(Error::Failed))
@@ -45,20 +47,16 @@ impl ConsumerBuilder {
                 };
                 let (end, ending) = watch::channel(());
                 let mut end = Some(end);
-                System::with_tokio_rt(|| Arc::clone(&runtime)).block_on(async {
-                    let task = actix_rt::spawn(async {
-                        if let Ok(task) = task.await {
-                            task().await;
-                        }
-                    });
+                let task_end = System::with_tokio_rt(|| Arc::clone(&runtime)).block_on(async {
+                    let task = actix_rt::spawn(async { Some(task.await.ok()?().await) });
                     plan.run(started_sender, ending).await;
                     if !task.is_finished() {
                         // The task may be waiting for the consumer's end.
                         end = None;
-                        let _ = task.await;
                     }
+                    task.await
                 });
-                drop(end);
+                drop((end, task_end));
                 // A DNS lookup may still be blocking, and must not delay the end of the thread.
                 if let Some(runtime) = Arc::into_inner(runtime) {
                     runtime.shutdown_background();

@@ -150,7 +150,7 @@ impl Host {
     ) -> Result<(), ProcessorError> {
         let task = |shared: Arc<Shared>| async move {
             drive(&shared, member).await;
-            drop(end);
+            end
         };
         match self {
             Self::Local => drop(tokio::task::spawn_local(task(shared))),
@@ -160,7 +160,7 @@ impl Host {
                 let spawned =
                     thread.spawn(
                         || match Builder::new_current_thread().enable_all().build() {
-                            Ok(runtime) => runtime.block_on(task(shared)),
+                            Ok(runtime) => drop(runtime.block_on(task(shared))),
                             Err(error) => shared.fail(cannot_start(error)),
                         },
                     );
