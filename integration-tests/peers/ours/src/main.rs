@@ -1,15 +1,18 @@
 //! Our consumer, with its defaults: CRC on, `max.poll.records` 500, the actors on a thread of their own.
 //!
 //! The modes are `poll` (borrowed records), `local` (the same, with the actors on the application's thread), `batches`
-//! (`poll_batches`, decoded on the polling thread) and `backlog` (polls without waiting, and sleeps when nothing is
-//! buffered).
+//! (`poll_batches`, decoded on the polling thread), `backlog` (polls without waiting, and sleeps when nothing is
+//! buffered) and `processor` (one pass through a handler, in a group).
 
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use clap::Parser;
-use consumer_app::{Consumer, OffsetReset, Record, TopicPartition};
+use consumer_app::processor::Delivery;
+use consumer_app::{Consumer, ConsumerBuilder, OffsetReset, Record, TopicPartition};
 use contract::{Arguments, Meter, Tally, crate_version};
+use tokio::sync::Notify;
 use tokio::task::LocalSet;
 
 const WAIT: Duration = Duration::from_secs(1);
@@ -28,6 +31,9 @@ async fn main() -> Result<()> {
 }
 
 async fn run(arguments: Arguments) -> Result<()> {
+    if arguments.mode == "processor" {
+        return process(&arguments).await;
+    }
     if arguments.group.is_some() {
         for index in 0..arguments.passes {
             let mut consumer = open(&arguments, arguments.group_of(index)).await?;
@@ -44,7 +50,7 @@ async fn run(arguments: Arguments) -> Result<()> {
     Ok(consumer.close(WAIT).await?)
 }
 
-async fn open(arguments: &Arguments, group: Option<String>) -> Result<Consumer> {
+fn builder(arguments: &Arguments, group: Option<String>) -> ConsumerBuilder {
     let mut builder = Consumer::builder()
         .bootstrap_servers(&arguments.bootstrap_server)
         .auto_offset_reset(OffsetReset::Earliest);
@@ -62,11 +68,45 @@ async fn open(arguments: &Arguments, group: Option<String>) -> Result<Consumer> 
     for (key, value) in &arguments.set {
         builder = builder.set(key, value);
     }
+    builder
+}
+
+async fn open(arguments: &Arguments, group: Option<String>) -> Result<Consumer> {
+    let builder = builder(arguments, group);
     Ok(if arguments.mode == "local" {
         builder.spawn_local()?
     } else {
         builder.build().await?
     })
+}
+
+/// Runs the processor with its default settings, in a group that is named after the topic.
+async fn process(arguments: &Arguments) -> Result<()> {
+    ensure!(arguments.passes == 1, "the mode processor makes one pass");
+    let meter = Meter::begin(arguments)?;
+    let shared = Arc::new((Mutex::new(Tally::default()), Notify::new()));
+    let (records, counting) = (arguments.records, Arc::clone(&shared));
+    let limit = Duration::from_secs(arguments.limit);
+    builder(arguments, Some(arguments.topic.clone()))
+        .processor([&arguments.topic])
+        .shutdown_on(tokio::time::timeout(limit, shared.1.notified()))
+        .run(move |record: Delivery| {
+            let (tally, all_counted) = &*counting;
+            let mut tally = tally.lock().unwrap_or_else(PoisonError::into_inner);
+            tally.add(
+                record.offset(),
+                length(record.key()),
+                length(record.value()),
+            );
+            if tally.records() == records {
+                all_counted.notify_one();
+            }
+            async { anyhow::Ok(()) }
+        })
+        .await?;
+    let tally = shared.0.lock().unwrap_or_else(PoisonError::into_inner);
+    meter.check(&tally)?;
+    meter.end(&crate_version("consumer-app")?, &tally)
 }
 
 async fn pass(consumer: &mut Consumer, arguments: &Arguments) -> Result<()> {
@@ -115,14 +155,18 @@ async fn read(consumer: &mut Consumer, mode: &str, tally: &mut Tally) -> Result<
                 add(tally, record);
             }
         }
-        other => bail!("no mode {other:?}: there are poll, local, batches and backlog"),
+        other => bail!("no mode {other:?}: there are poll, local, batches, backlog and processor"),
     }
     Ok(())
 }
 
 #[inline]
+fn length(bytes: Option<&[u8]>) -> usize {
+    bytes.map_or(0, <[u8]>::len)
+}
+
+#[inline]
 fn add(tally: &mut Tally, record: Record<'_>) {
-    let length = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
     tally.add(
         record.offset(),
         length(record.key()),

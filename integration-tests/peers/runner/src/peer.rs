@@ -58,6 +58,7 @@ pub(crate) const JAVA: &str = "java-classic";
 pub(crate) const LIBRDKAFKA: &str = "librdkafka-poll";
 const LIBRDKAFKA_BATCH: &str = "librdkafka-batch";
 pub(crate) const LOCAL: &str = "ours-local";
+pub(crate) const PROCESSOR: &str = "ours-processor";
 const FRANZ_POOLS: &str = "franz-pools";
 const KRAFKA: &str = "krafka";
 
@@ -65,7 +66,7 @@ const KRAFKA: &str = "krafka";
 const ONE_BATCH: (&str, &str) = ("max.partition.fetch.bytes", "1");
 const CRC: (&str, &str) = ("check.crcs", "true");
 
-pub(crate) static PEERS: [Peer; 13] = [
+pub(crate) static PEERS: [Peer; 14] = [
     Peer {
         name: FLOOR,
         what: "a bare reader: no groups, errors, sessions or API",
@@ -89,6 +90,14 @@ pub(crate) static PEERS: [Peer; 13] = [
         mode: "local",
         large: None,
         single: Some(&[ONE_BATCH]),
+    },
+    Peer {
+        name: PROCESSOR,
+        what: "the processor with an empty handler, in a group",
+        program: Program::Ours,
+        mode: "processor",
+        large: None,
+        single: None,
     },
     Peer {
         name: "ours-batches",
@@ -182,7 +191,7 @@ impl Peer {
             // The batch API waits until its batch is full, so it neither follows the log end nor polls 500 records.
             (LIBRDKAFKA_BATCH, Workload::Backlog | Workload::Tls) => true,
             (LIBRDKAFKA, Workload::LogEnd | Workload::Commits) => true,
-            (LOCAL, Workload::LogEnd) => true,
+            (LOCAL | PROCESSOR, Workload::LogEnd) => true,
             _ => false,
         };
         takes_part.then(|| self.large.unwrap_or_default())

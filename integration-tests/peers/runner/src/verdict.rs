@@ -1,7 +1,7 @@
 //! Checks our consumer's targets, which are relative to the other clients in the same run.
 
 use crate::figures::{Figures, Results};
-use crate::peer::{BACKLOG, FLOOR, JAVA, LIBRDKAFKA, LOCAL, OURS, OURS_8_MIB, Program};
+use crate::peer::{BACKLOG, FLOOR, JAVA, LIBRDKAFKA, LOCAL, OURS, OURS_8_MIB, PROCESSOR, Program};
 use crate::topic::{LOG_END, SINGLE, Topic, Workload};
 
 /// Per topic, the maximum CPU time per record, relative to the baseline and to the best other client.
@@ -22,6 +22,8 @@ const SMALL_FETCHES: [(&str, f64); 2] = [(OURS, 3.0), (BACKLOG, 1.8)];
 const NEAR_FLOOR: f64 = 1.25;
 /// The maximum CPU time per record at the log end with `spawn_local`, relative to the best other client.
 const LOCAL_AT_LOG_END: f64 = 0.65;
+/// The maximum CPU time per record of the processor at the log end, relative to our own poll loop.
+const PROCESSOR_AT_LOG_END: f64 = 1.3;
 /// The maximum bytes received per byte of the log. It exceeds 1 because the broker truncates a response's last batch,
 /// which is then fetched again.
 const AMPLIFICATION: f64 = 1.03;
@@ -91,6 +93,7 @@ pub(crate) fn verdicts(results: &Results<'_>) -> Vec<Verdict> {
         }
     }
     verdicts.extend(local_at_log_end(results));
+    verdicts.extend(processor_at_log_end(results));
     small_fetches(results, &mut verdicts);
     verdicts
 }
@@ -105,6 +108,16 @@ fn local_at_log_end(results: &Results<'_>) -> Option<Verdict> {
         ),
         ns / best,
         LOCAL_AT_LOG_END,
+    ))
+}
+
+fn processor_at_log_end(results: &Results<'_>) -> Option<Verdict> {
+    let cpu = |peer| Some(results.get(LOG_END, peer)?.cpu_ns.median);
+    let (ns, polling) = (cpu(PROCESSOR)?, cpu(OURS)?);
+    Some(Verdict::at_most(
+        format!("{LOG_END}, CPU per record, {PROCESSOR} ({ns:.0} ns) of {OURS} ({polling:.0} ns)"),
+        ns / polling,
+        PROCESSOR_AT_LOG_END,
     ))
 }
 
@@ -275,6 +288,19 @@ mod tests {
     fn spawn_local_has_its_own_target_at_the_log_end() {
         for (ns, reached) in [(64.0, true), (66.0, false)] {
             let runs = [(LOCAL, ns), (LIBRDKAFKA, 100.0), (JAVA, 400.0)]
+                .map(|(peer, ns)| sample::run(1, LOG_END, peer, ns, 1.0));
+            let verdicts = verdicts(&Results::of(&runs));
+            assert!(
+                matches!(&verdicts[..], [only] if only.reached == reached),
+                "{ns}"
+            );
+        }
+    }
+
+    #[test]
+    fn the_processor_is_compared_with_our_poll_loop_at_the_log_end() {
+        for (ns, reached) in [(129.0, true), (131.0, false)] {
+            let runs = [(PROCESSOR, ns), (OURS, 100.0)]
                 .map(|(peer, ns)| sample::run(1, LOG_END, peer, ns, 1.0));
             let verdicts = verdicts(&Results::of(&runs));
             assert!(
