@@ -64,24 +64,25 @@ fn links_anchors_and_source_paths_resolve() {
     assert!(broken.is_empty(), "not found: {broken:#?}");
 }
 
-/// Each row of the README's performance table links to the section of the benchmarks that must contain its figures.
+/// Each row of a table of headlines links to the section of the benchmarks that must contain its figures.
 #[test]
-fn readme_figures_appear_in_the_linked_benchmark_sections() {
+fn headline_figures_appear_in_the_linked_benchmark_sections() {
+    check_headlines("README.md", "Performance");
+    check_headlines("docs/benchmarks.md", "Summary");
+}
+
+fn check_headlines(page: &str, heading: &str) {
     let read = |page: &str| fs::read_to_string(workspace().join(page)).expect("the page");
-    let (readme, benchmarks) = (read("README.md"), read("docs/benchmarks.md"));
-    let performance = readme
-        .split("\n## ")
-        .find(|text| text.starts_with("Performance"));
-    let table = performance
+    let (text, benchmarks) = (read(page), read("docs/benchmarks.md"));
+    let headlines = text.split("\n## ").find(|text| text.starts_with(heading));
+    let table = headlines
         .expect("the section")
         .lines()
         .filter(|line| line.starts_with('|'));
     let rows: Vec<_> = table.skip(2).collect();
-    assert!(!rows.is_empty(), "the README has no performance table");
+    assert!(!rows.is_empty(), "{page} has no table under {heading}");
     for row in rows {
-        let (_, link) = row
-            .split_once("benchmarks.md#")
-            .expect("a link in each row");
+        let (_, link) = row.split_once('#').expect("a link in each row");
         let (fragment, cells) = link
             .split_once(") | ")
             .expect("the link ends the first cell");
@@ -104,7 +105,7 @@ fn readme_figures_appear_in_the_linked_benchmark_sections() {
                 .replace(',', "");
             assert!(
                 section.contains(&format!("| {figure} |")),
-                "`{entry}` is not in a table under #{fragment}"
+                "{page}: `{entry}` is not in a table under #{fragment}"
             );
         }
     }

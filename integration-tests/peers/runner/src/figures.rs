@@ -60,6 +60,8 @@ impl fmt::Display for Spread {
 pub(crate) struct Figures {
     /// The client process's CPU time per record, in ns.
     pub(crate) cpu_ns: Spread,
+    /// The same for the first pass, which is otherwise a warm-up.
+    pub(crate) first_cpu_ns: f64,
     /// The client process's CPU time per fetch request, in µs.
     pub(crate) cpu_us_per_fetch: Spread,
     /// The throughput of keys and values, in 10⁶ bytes per second.
@@ -81,6 +83,7 @@ impl Figures {
         let spread = |figure: fn(&Run) -> f64| Spread::of(runs, figure);
         Self {
             cpu_ns: spread(Run::cpu_ns),
+            first_cpu_ns: spread(Run::first_cpu_ns).median,
             cpu_us_per_fetch: spread(Run::cpu_us_per_fetch),
             mb_per_s: spread(Run::mb_per_s),
             max_rss: spread(Run::max_rss).median,

@@ -16,6 +16,8 @@ use crate::{chart, table};
 const PEERS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 /// The page that shows the summary, relative to [`PEERS`].
 const PAGE: &str = "../../docs/benchmarks.md";
+/// The chart of both suites, relative to [`PEERS`].
+const OVERVIEW: &str = "results/overview.svg";
 
 /// Topics that are measured and published together.
 #[derive(Clone, Copy, Debug)]
@@ -112,8 +114,17 @@ impl Measured {
             &path,
             between(&text, suite, &self.summary(suite)).context(PAGE)?,
         )?;
+        fs::write(Path::new(PEERS).join(OVERVIEW), overview()?)?;
         Ok(())
     }
+}
+
+/// Draws the published results of both suites.
+fn overview() -> Result<String> {
+    let bulk = Measured::load(&Suite::Bulk.folder())?;
+    let production = Measured::load(&Suite::Production.folder())?;
+    let suites = [Results::of(&bulk.runs), Results::of(&production.runs)];
+    Ok(chart::overview(&suites))
 }
 
 /// Returns the document with `words` replacing the text between the suite's two markers.
@@ -154,6 +165,8 @@ mod tests {
                 "{suite:?}: run with --render"
             );
         }
+        let chart = fs::read_to_string(Path::new(PEERS).join(OVERVIEW))?;
+        assert!(chart == overview()?, "{OVERVIEW}: run with --render");
         Ok(())
     }
 }

@@ -259,6 +259,12 @@ impl Run {
         self.median(|pass| pass.cpu_s * 1e9 / pass.records as f64)
     }
 
+    /// The same for the first pass, which includes connecting.
+    pub(crate) fn first_cpu_ns(&self) -> f64 {
+        let first = self.passes.first();
+        first.map_or(f64::NAN, |pass| pass.cpu_s * 1e9 / pass.records as f64)
+    }
+
     /// Megabytes of keys and values per second.
     pub(crate) fn mb_per_s(&self) -> f64 {
         self.median(|pass| pass.bytes as f64 / 1e6 / pass.wall_s)

@@ -88,7 +88,7 @@ pub(crate) const TOPICS: [Topic; 18] = [
     Topic {
         workload: Workload::Tls,
         target: Some(0.5),
-        ..Topic::large("tls", 1024, Codec::None, 400_000, 20_000)
+        ..Topic::large(TLS, 1024, Codec::None, 600_000, 20_000)
     },
     Topic {
         partitions: 200,
@@ -119,6 +119,7 @@ pub(crate) const TOPICS: [Topic; 18] = [
         ..Topic::large(SINGLE, 100, Codec::None, 5_000, 1_000)
     },
 ];
+pub(crate) const TLS: &str = "tls";
 pub(crate) const LOG_END: &str = "log-end";
 pub(crate) const SINGLE: &str = "single";
 

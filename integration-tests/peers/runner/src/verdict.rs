@@ -2,7 +2,7 @@
 
 use crate::figures::{Figures, Results};
 use crate::peer::{BACKLOG, FLOOR, JAVA, LIBRDKAFKA, LOCAL, OURS, OURS_8_MIB, PROCESSOR, Program};
-use crate::topic::{LOG_END, SINGLE, Topic, Workload};
+use crate::topic::{LOG_END, SINGLE, TLS, Topic, Workload};
 
 /// Per topic, the maximum CPU time per record, relative to the baseline and to the best other client.
 const CPU: [(&str, f64, Option<f64>); 6] = [
@@ -24,6 +24,8 @@ const NEAR_FLOOR: f64 = 1.25;
 const LOCAL_AT_LOG_END: f64 = 0.65;
 /// The maximum CPU time per record of the processor at the log end, relative to our own poll loop.
 const PROCESSOR_AT_LOG_END: f64 = 1.3;
+/// The maximum CPU time per record of our first pass over TLS, relative to Java after its warm-up.
+const FIRST_TLS_PASS: f64 = 0.5;
 /// The maximum bytes received per byte of the log. It exceeds 1 because the broker truncates a response's last batch,
 /// which is then fetched again.
 const AMPLIFICATION: f64 = 1.03;
@@ -92,10 +94,23 @@ pub(crate) fn verdicts(results: &Results<'_>) -> Vec<Verdict> {
             memory(results, topic.name, ours, &mut verdicts);
         }
     }
+    verdicts.extend(first_tls_pass(results));
     verdicts.extend(local_at_log_end(results));
     verdicts.extend(processor_at_log_end(results));
     small_fetches(results, &mut verdicts);
     verdicts
+}
+
+fn first_tls_pass(results: &Results<'_>) -> Option<Verdict> {
+    let ns = results.get(TLS, OURS)?.first_cpu_ns;
+    let java = results.get(TLS, JAVA)?.cpu_ns.median;
+    Some(Verdict::at_most(
+        format!(
+            "{TLS}, CPU per record, our first pass ({ns:.0} ns) of {JAVA} after its warm-up ({java:.0} ns)"
+        ),
+        ns / java,
+        FIRST_TLS_PASS,
+    ))
 }
 
 fn local_at_log_end(results: &Results<'_>) -> Option<Verdict> {
@@ -306,6 +321,23 @@ mod tests {
             assert!(
                 matches!(&verdicts[..], [only] if only.reached == reached),
                 "{ns}"
+            );
+        }
+    }
+
+    #[test]
+    fn our_first_tls_pass_is_compared_with_java_after_its_warm_up() {
+        for (first, reached) in [(49.0, true), (51.0, false)] {
+            let runs = [(OURS, first, 10.0), (JAVA, 900.0, 100.0)].map(|(peer, first, later)| {
+                let mut run = sample::run(1, TLS, peer, later, 1.0);
+                let warm_up = sample::run(1, TLS, peer, first, 1.0).passes.pop();
+                run.passes.splice(..0, warm_up);
+                run
+            });
+            let verdicts = verdicts(&Results::of(&runs));
+            assert!(
+                matches!(&verdicts[..], [only] if only.reached == reached),
+                "{first}"
             );
         }
     }
