@@ -2,6 +2,8 @@ import com.fasterxml.jackson.databind.JsonNode;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.util.ArrayList;
+import java.util.Arrays;
+import java.util.Collections;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
@@ -15,6 +17,8 @@ import org.apache.kafka.common.TopicPartition;
 /** Reads a topic with the Java consumer, from the log start to the end offsets at the time of the command. */
 final class Consuming {
     private static final int MOST_RECORDS = 100_000;
+    /** The offsets per partition in a page of {@link #texts}. */
+    private static final long PAGE = 10_000;
 
     private final Clients clients;
 
@@ -39,12 +43,16 @@ final class Consuming {
         return offsets;
     }
 
-    /** The partition, offset, key and value of each record. Unlike {@link #records}, this is compact enough for large topics. */
+    /**
+     * The partition, offset, key and value of each record in one page of offsets, and the first offset of the next page, if there is one. Pages keep a
+     * large topic from filling the heap.
+     */
     Object texts(JsonNode arguments, Deadline deadline) throws Exception {
         List<Object> texts = new ArrayList<>();
-        readAll(arguments, deadline, partition -> { }, record -> texts.add(List.of(record.partition(), record.offset(),
+        long start = arguments.get("start").asLong();
+        long end = read(arguments, deadline, start, start + PAGE, partition -> { }, record -> texts.add(List.of(record.partition(), record.offset(),
             new String(record.key(), StandardCharsets.UTF_8), new String(record.value(), StandardCharsets.UTF_8))));
-        return texts;
+        return Arrays.asList(texts, end > start + PAGE ? start + PAGE : null);
     }
 
     /** The records with all their fields. */
@@ -77,6 +85,12 @@ final class Consuming {
 
     private void readAll(JsonNode arguments, Deadline deadline, Consumer<Integer> eachPartition,
             Consumer<ConsumerRecord<byte[], byte[]>> eachRecord) throws Exception {
+        read(arguments, deadline, 0, Long.MAX_VALUE, eachPartition, eachRecord);
+    }
+
+    /** Reads the offsets from {@code start} to before {@code limit} in each partition, and returns the greatest end offset of the topic. */
+    private long read(JsonNode arguments, Deadline deadline, long start, long limit, Consumer<Integer> eachPartition,
+            Consumer<ConsumerRecord<byte[], byte[]>> eachRecord) throws Exception {
         String topic = arguments.get("topic").asText();
         Properties properties = new Properties();
         properties.put("isolation.level", arguments.get("isolation").asText());
@@ -88,9 +102,11 @@ final class Consuming {
             List<TopicPartition> partitions = new ArrayList<>();
             consumer.partitionsFor(topic).forEach(info -> partitions.add(new TopicPartition(topic, info.partition())));
             partitions.forEach(partition -> eachPartition.accept(partition.partition()));
-            Map<TopicPartition, Long> ends = consumer.endOffsets(partitions);
+            Map<TopicPartition, Long> ends = new HashMap<>(consumer.endOffsets(partitions));
+            long greatest = Collections.max(ends.values());
+            ends.replaceAll((partition, end) -> Math.min(end, limit));
             consumer.assign(partitions);
-            consumer.beginningOffsets(partitions).forEach(consumer::seek);
+            consumer.beginningOffsets(partitions).forEach((partition, first) -> consumer.seek(partition, Math.max(first, start)));
             for (;;) {
                 List<TopicPartition> unread = new ArrayList<>();
                 StringBuilder state = new StringBuilder();
@@ -99,10 +115,12 @@ final class Consuming {
                     if (position < ends.get(partition)) {
                         unread.add(partition);
                         state.append(partition).append(" at ").append(position).append(" of ").append(ends.get(partition)).append(' ');
+                    } else {
+                        consumer.pause(List.of(partition));
                     }
                 }
                 if (unread.isEmpty()) {
-                    return;
+                    return greatest;
                 }
                 deadline.check("reading " + topic + " with the Java consumer", state.toString());
                 consumer.poll(Duration.ofMillis(200)).forEach(record -> {

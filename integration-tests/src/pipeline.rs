@@ -1,4 +1,10 @@
-//! The results that the pipeline of the `member` program derives from each input, and that its tests expect.
+//! An exactly-once pipeline for tests: the results that it derives from each input, and that its tests expect.
+
+#[cfg(feature = "real-kafka")]
+mod handler;
+
+#[cfg(feature = "real-kafka")]
+pub use handler::{processor, transform};
 
 /// The two output topics.
 pub const OUTPUTS: [&str; 2] = ["invoices", "receipts"];

@@ -1,130 +1,224 @@
-//! Runs the cluster, the producer and the members, and schedules the samples and disruptions.
+//! Runs the producer and the members, schedules the samples and the churn, and collects the results.
 
 #![expect(
     clippy::disallowed_methods,
     reason = "waits for processes, by the wall clock"
 )]
 
-use std::io::{BufRead, BufReader, Write};
-use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::thread;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
+use std::{fs, panic, thread};
 
-use anyhow::{Context, Result, bail, ensure};
-use integration_tests::kafka::{Cluster, Partitioning, ProduceSpec, Production, Value};
+use anyhow::{Result, ensure};
+use integration_tests::kafka::{Cluster, Key, ProduceSpec, Production, Value};
+use integration_tests::lab::Target;
 
-use crate::member::{REJOIN, SAMPLE, TOPIC};
+use crate::member::{Command, Group, Protocol, TOPIC};
+use crate::process::{Launcher, Member};
 use crate::sample::Sample;
+use crate::{brokers, journal, pipeline_outputs, verdict};
 
-const PARTITIONS: i32 = 12;
-const NODES: i32 = 3;
-/// The interval at which the members take turns leaving and rejoining the group.
+/// The interval at which one of the groups gains or loses a member.
+const CHURN: Duration = Duration::from_secs(8);
+/// The interval at which the lasting consumers take turns leaving and rejoining their group.
 const REJOINS: Duration = Duration::from_secs(45);
-/// The timeout for a member to close at the end of the run.
-const CLOSE: Duration = Duration::from_secs(20);
+/// The time in which each group must commit the whole topic after the last fault.
+const CATCH_UP: Duration = Duration::from_secs(180);
 
 pub(crate) struct Plan {
     pub(crate) length: Duration,
     pub(crate) interval: Duration,
     pub(crate) restart: Duration,
-    pub(crate) protocol: String,
+    pub(crate) protocol: Protocol,
 }
 
-/// Runs the soak test and returns each member's samples.
-pub(crate) fn run(plan: &Plan) -> Result<Vec<(&'static str, Vec<Sample>)>> {
-    let kafka = start()?;
-    let production = Production::start(Arc::clone(&kafka), records(), Duration::from_millis(200));
-    let mut members = [
-        Member::start("threads", &kafka, plan, &[])?,
-        Member::start("local", &kafka, plan, &["--one-thread"])?,
-    ];
-    println!("{}", Sample::HEADER);
-    let begin = Instant::now();
-    let mut samples = Every::new(plan.interval, begin);
-    let mut restarts = Every::new(plan.restart, begin);
-    let mut rejoins = Every::new(REJOINS, begin);
-    thread::scope(|scope| {
-        let mut restarting: Option<thread::ScopedJoinHandle<'_, Result<()>>> = None;
-        while begin.elapsed() < plan.length {
-            thread::sleep(Duration::from_millis(100));
-            let at = begin.elapsed().as_secs_f64();
-            if samples.next().is_some() {
-                for member in &mut members {
-                    let name = member.name;
-                    println!("{at:7.0} {name:7} {}", member.sample(at)?);
-                }
-            }
-            if let Some(count) = rejoins.next() {
-                let chosen = count % members.len();
-                members[chosen].send(REJOIN)?;
-                println!("{at:7.0} {} leaves and joins", members[chosen].name);
-            }
-            if let Some(ended) = restarting.take_if(|thread| thread.is_finished()) {
-                joined(ended)?;
-            }
-            if restarting.is_none()
-                && let Some(count) = restarts.next()
-            {
-                let kafka = &kafka;
-                restarting = Some(scope.spawn(move || restart(kafka, count, at)));
-            }
-        }
-        restarting.map_or(Ok(()), joined)
+/// Runs the soak test, and returns the targets by subject.
+pub(crate) fn run(plan: &Plan) -> Result<Vec<(&'static str, Vec<Target>)>> {
+    let folder = std::env::temp_dir().join(format!("soak-{}", std::process::id()));
+    fs::create_dir(&folder)?;
+    println!("The members' logs are in {}.", folder.display());
+    let kafka = Arc::new(brokers::start(&folder)?);
+    let production = Production::start(Arc::clone(&kafka), records(), Duration::from_millis(700));
+    let mut members = Members::start(Launcher {
+        servers: brokers::tls_servers(&kafka)?,
+        protocol: plan.protocol,
+        folder: folder.clone(),
     })?;
-    production.end()?;
-    members
-        .into_iter()
-        .map(|member| Ok((member.name, member.end()?)))
-        .collect()
-}
+    let (begin, is_over) = (Instant::now(), AtomicBool::new(false));
+    let faults = thread::scope(|scope| {
+        let faults = scope.spawn(|| brokers::disturb(&kafka, plan.restart, begin, &is_over));
+        // The thread ends early only if a broker does not start again.
+        let outcome = members.run(plan, begin, || faults.is_finished());
+        is_over.store(true, Ordering::Relaxed);
+        let faults = faults
+            .join()
+            .unwrap_or_else(|panic| panic::resume_unwind(panic));
+        outcome.and(faults)
+    })?;
+    let acknowledged = production.end()?;
+    let mut results = vec![("faults", vec![faults.target(), members.churn()])];
+    results.extend(members.finish(&kafka)?);
 
-fn joined(thread: thread::ScopedJoinHandle<'_, Result<()>>) -> Result<()> {
-    match thread.join() {
-        Ok(ended) => ended,
-        Err(panic) => std::panic::resume_unwind(panic),
+    let inputs = kafka.java_texts(TOPIC)?;
+    let acknowledged: u64 = acknowledged
+        .values()
+        .map(|partition| partition.all.records)
+        .sum();
+    let mut records = vec![Target {
+        is_met: inputs.len() as u64 == acknowledged,
+        description: format!(
+            "Java reads {} of {acknowledged} acknowledged inputs",
+            inputs.len()
+        ),
+    }];
+    for group in [Group::Consumers, Group::Processor] {
+        records.push(journal::judge(
+            group,
+            &journal::read(&folder, group)?,
+            &inputs,
+        ));
     }
-}
-
-/// Restarts nodes 2 and 3 in turn, after a graceful stop or a kill. Node 1, the controller, keeps running.
-fn restart(kafka: &Cluster, count: usize, at: f64) -> Result<()> {
-    let node = if count.is_multiple_of(2) { 2 } else { 3 };
-    let is_crash = count % 4 >= 2;
-    println!(
-        "{at:7.0} node {node} is {}",
-        if is_crash { "killed" } else { "stopped" }
-    );
-    if is_crash {
-        kafka.kill(node)?;
-    } else {
-        kafka.stop(node)?;
-    }
-    thread::sleep(Duration::from_secs(2));
-    Ok(kafka.start_node(node)?)
-}
-
-fn start() -> Result<Arc<Cluster>> {
-    let kafka = Cluster::builder()
-        .nodes(3)
-        .property("broker.session.timeout.ms", "3000")
-        .property("broker.heartbeat.interval.ms", "300")
-        .property("log.retention.check.interval.ms", "10000")
-        .start()?;
-    let configs = [
-        ("min.insync.replicas", "2"),
-        // Short retention limits the disk use of a long run.
-        ("retention.ms", "60000"),
-        ("segment.bytes", "8388608"),
-    ];
-    kafka.create_topic(TOPIC, PARTITIONS, i16::try_from(NODES)?, &configs)?;
-    Ok(Arc::new(kafka))
+    drop(inputs);
+    let outputs = pipeline_outputs::check(&kafka, TOPIC);
+    records.push(Target {
+        is_met: outputs.is_ok(),
+        description: match outputs {
+            Ok(()) => "pipeline: each output and dead letter once, in key order".into(),
+            Err(error) => format!("pipeline: {error:#}"),
+        },
+    });
+    results.push(("records", records));
+    Ok(results)
 }
 
 fn records() -> ProduceSpec {
     ProduceSpec {
-        values: vec![Value::Text(500)],
-        partitioning: Partitioning::RoundRobin,
-        ..ProduceSpec::new(TOPIC, 1_000)
+        keys: vec![Key::Numbered {
+            distinct: 100,
+            size: 7,
+        }],
+        values: vec![Value::Text(100)],
+        linger_ms: 20,
+        ..ProduceSpec::new(TOPIC, 250)
+    }
+}
+
+/// The members of all groups.
+struct Members {
+    launcher: Launcher,
+    /// The members that run from start to end, with their samples. The first two are the consumers.
+    lasting: Vec<(Member, Vec<Sample>)>,
+    guests: BTreeMap<Group, Member>,
+    closed: usize,
+    killed: usize,
+}
+
+impl Members {
+    fn start(launcher: Launcher) -> Result<Self> {
+        let lasting = [
+            launcher.start("threads", Group::Consumers, &[])?,
+            launcher.start("local", Group::Consumers, &["--one-thread"])?,
+            launcher.start("processor", Group::Processor, &[])?,
+            launcher.start("pipeline", Group::Pipeline, &[])?,
+        ];
+        Ok(Self {
+            launcher,
+            lasting: lasting.map(|member| (member, Vec::new())).into(),
+            guests: BTreeMap::new(),
+            closed: 0,
+            killed: 0,
+        })
+    }
+
+    fn run(&mut self, plan: &Plan, begin: Instant, has_failed: impl Fn() -> bool) -> Result<()> {
+        println!("{}", Sample::HEADER);
+        let mut samples = Every::new(plan.interval, begin);
+        let mut churn = Every::new(CHURN, begin);
+        let mut rejoins = Every::new(REJOINS, begin);
+        while begin.elapsed() < plan.length && !has_failed() {
+            thread::sleep(Duration::from_millis(fastrand::u64(50..150)));
+            let at = begin.elapsed().as_secs_f64();
+            if samples.next().is_some() {
+                for (member, samples) in &mut self.lasting {
+                    let sample = member.sample(at)?;
+                    println!("{at:7.0} {:9} {sample}", member.name());
+                    samples.push(sample);
+                }
+            }
+            if let Some(count) = churn.next() {
+                let group = Group::ALL[count % Group::ALL.len()];
+                println!("{at:7.0} a guest of {group} {}", self.change_guest(group)?);
+            }
+            if let Some(count) = rejoins.next() {
+                let (member, _) = &mut self.lasting[count % 2];
+                member.send(Command::Rejoin)?;
+                println!("{at:7.0} {} leaves and joins", member.name());
+            }
+        }
+        Ok(())
+    }
+
+    /// Starts a guest, or closes or kills the one that the group has. Returns what happened to it.
+    fn change_guest(&mut self, group: Group) -> Result<&'static str> {
+        match self.guests.remove(&group) {
+            None => {
+                self.guests
+                    .insert(group, self.launcher.start("guest", group, &[])?);
+                Ok("joins")
+            }
+            Some(guest) if fastrand::bool() => {
+                self.closed += 1;
+                guest.close().map(|()| "has left")
+            }
+            Some(guest) => {
+                self.killed += 1;
+                guest.kill().map(|()| "was killed")
+            }
+        }
+    }
+
+    fn churn(&self) -> Target {
+        Target {
+            is_met: self.closed > 0 && self.killed > 0,
+            description: format!(
+                "{} guests left and {} were killed",
+                self.closed, self.killed
+            ),
+        }
+    }
+
+    /// Lets the groups commit the whole topic, closes the members, and judges their samples.
+    fn finish(mut self, kafka: &Cluster) -> Result<Vec<(&'static str, Vec<Target>)>> {
+        self.guests.into_values().try_for_each(Member::close)?;
+        for (consumer, _) in &mut self.lasting[..2] {
+            consumer.send(Command::Settle)?;
+        }
+        for group in Group::ALL {
+            await_commits(kafka, group)?;
+        }
+        let judged = self.lasting.into_iter().map(|(member, samples)| {
+            let name = member.name();
+            member.close().map(|()| (name, verdict::judge(&samples)))
+        });
+        judged.collect()
+    }
+}
+
+fn await_commits(kafka: &Cluster, group: Group) -> Result<()> {
+    let (begin, ends) = (Instant::now(), kafka.end_offsets(TOPIC)?);
+    loop {
+        let committed = kafka.committed(&group.to_string())?.into_iter();
+        let committed: BTreeMap<_, _> = committed.map(|one| (one.partition, one.offset)).collect();
+        if committed == ends {
+            return Ok(());
+        }
+        ensure!(
+            begin.elapsed() < CATCH_UP,
+            "{group} has committed {committed:?} of {ends:?}"
+        );
+        thread::sleep(Duration::from_millis(500));
     }
 }
 
@@ -152,65 +246,5 @@ impl Every {
         self.next += self.interval;
         self.count += 1;
         Some(self.count - 1)
-    }
-}
-
-/// A member's process and its samples so far. The process exits when its stdin closes, so it outlives neither this
-/// value nor the lab.
-struct Member {
-    name: &'static str,
-    process: Child,
-    commands: ChildStdin,
-    responses: BufReader<ChildStdout>,
-    samples: Vec<Sample>,
-}
-
-impl Member {
-    fn start(name: &'static str, kafka: &Cluster, plan: &Plan, more: &[&str]) -> Result<Self> {
-        let mut process = Command::new(std::env::current_exe()?)
-            .args(["member", kafka.bootstrap_servers(), &plan.protocol])
-            .args(more)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()
-            .context("start a member")?;
-        let (commands, responses) = (process.stdin.take(), process.stdout.take());
-        Ok(Self {
-            name,
-            commands: commands.context("stdin")?,
-            responses: BufReader::new(responses.context("stdout")?),
-            process,
-            samples: Vec::new(),
-        })
-    }
-
-    fn send(&mut self, command: &str) -> Result<()> {
-        writeln!(self.commands, "{command}").with_context(|| format!("{} has ended", self.name))
-    }
-
-    fn sample(&mut self, at: f64) -> Result<&Sample> {
-        self.send(SAMPLE)?;
-        let mut line = String::new();
-        self.responses.read_line(&mut line)?;
-        ensure!(!line.is_empty(), "{} has ended by itself", self.name);
-        let mut sample: Sample = serde_json::from_str(&line)?;
-        sample.at = at;
-        self.samples.push(sample);
-        self.samples.last().context("it was just added")
-    }
-
-    /// Closes the member and returns its samples.
-    fn end(mut self) -> Result<Vec<Sample>> {
-        drop(self.commands);
-        let begin = Instant::now();
-        while begin.elapsed() < CLOSE {
-            match self.process.try_wait()? {
-                Some(status) if status.success() => return Ok(self.samples),
-                Some(status) => bail!("{} ended with {status}", self.name),
-                None => thread::sleep(Duration::from_millis(50)),
-            }
-        }
-        self.process.kill()?;
-        bail!("{} does not close within {CLOSE:?}", self.name)
     }
 }

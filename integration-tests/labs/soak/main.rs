@@ -1,18 +1,24 @@
-//! Checks a long-running consumer for growth in memory, file descriptors, threads, tasks and actor mailboxes.
+//! Checks that long-running members lose no record, repeat no exactly-once output, and do not grow.
 //!
-//! Two group members, each in its own process, read a steady stream from three Apache Kafka brokers. They seek, pause,
-//! leave and rejoin, and a broker restarts every few minutes. Each member is sampled at intervals, and the program
-//! fails if any metric grows.
+//! Three groups read one steady stream from three Apache Kafka brokers over TLS: consumers that seek and pause, a
+//! processor, and an exactly-once pipeline. Brokers restart, leaders and coordinators move, and guests join each group
+//! and then leave or are killed. The lasting members are sampled at intervals. At the end, the groups' results are
+//! compared with the topic as the Java consumer reads it.
 
 use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Result;
 use clap::{Parser, Subcommand};
-use integration_tests::lab::exit_code;
+use integration_tests::lab::{exit_code, print_targets};
 
+mod brokers;
+mod journal;
 mod lab;
 mod member;
+#[path = "../../tests/chaos/pipeline_outputs.rs"]
+mod pipeline_outputs;
+mod process;
 mod sample;
 mod verdict;
 
@@ -20,12 +26,12 @@ mod verdict;
 #[global_allocator]
 static ALLOCATOR: &stats_alloc::StatsAlloc<std::alloc::System> = &stats_alloc::INSTRUMENTED_SYSTEM;
 
-/// Runs a group of two members on Apache Kafka, and checks that their resource use does not grow.
+/// Runs consumers, a processor and a pipeline on Apache Kafka under faults, and checks their results and resource use.
 #[derive(Debug, Parser)]
 #[command(args_conflicts_with_subcommands = true)]
 struct Arguments {
     /// The length of the run.
-    #[arg(long, default_value_t = 30)]
+    #[arg(long, default_value_t = 120)]
     minutes: u64,
     /// Seconds between two samples.
     #[arg(long, default_value_t = 10)]
@@ -33,9 +39,9 @@ struct Arguments {
     /// Seconds between two restarts of a broker.
     #[arg(long, default_value_t = 180)]
     restart: u64,
-    /// `group.protocol`: classic or consumer.
+    /// `group.protocol` of the consumers and the pipeline. The processor uses the other one.
     #[arg(long, default_value = "consumer")]
-    protocol: String,
+    protocol: member::Protocol,
     #[command(subcommand)]
     role: Option<Role>,
 }
@@ -59,19 +65,11 @@ fn main() -> Result<ExitCode> {
         restart: Duration::from_secs(arguments.restart),
         protocol: arguments.protocol,
     };
-    let series = lab::run(&plan)?;
-    let mut is_flat = true;
-    for (member, samples) in series {
-        println!("\n{member}");
-        for target in verdict::judge(&samples) {
-            println!("- {}: {}", outcome(target.is_met), target.description);
-            is_flat &= target.is_met;
-        }
+    let mut has_passed = true;
+    for (subject, targets) in lab::run(&plan)? {
+        println!("\n{subject}");
+        has_passed &= print_targets(&targets);
     }
-    println!("\n{}", outcome(is_flat));
-    Ok(exit_code(is_flat))
-}
-
-fn outcome(is_flat: bool) -> &'static str {
-    if is_flat { "flat" } else { "NOT FLAT" }
+    println!("\n{}", if has_passed { "passed" } else { "FAILED" });
+    Ok(exit_code(has_passed))
 }

@@ -1,42 +1,102 @@
-//! A member in its own process. It polls, seeks and pauses at random, and rejoins the group or prints a sample when
-//! stdin requests it.
+//! A member in its own process: a consumer that seeks and pauses at random, a processor or a pipeline. It takes commands
+//! from stdin, and closes when stdin does.
 
 use std::io::{self, BufRead, Write};
-use std::thread;
+use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
+use std::{fmt, thread};
 
-use anyhow::{Context, Result};
-use clap::Args;
-use consumer_app::{Consumer, OffsetReset, TopicPartition};
+use anyhow::{Context, Result, bail, ensure};
+use clap::{Args, ValueEnum};
+use consumer_app::processor::{Delivery, ProcessorHandle};
+use consumer_app::{Consumer, ConsumerBuilder, ConsumerHandle, OffsetReset, TopicPartition};
 use fastrand::Rng;
+use integration_tests::pipeline;
+use serde::{Deserialize, Serialize};
 use tokio::runtime::{Builder, LocalOptions};
-use tokio::sync::mpsc;
-use tokio::time::Instant;
+use tokio::sync::mpsc::{self, UnboundedReceiver};
+use tokio::time::{Instant, sleep};
 use tracing_subscriber::EnvFilter;
 
+use crate::brokers::CA_FILE;
+use crate::journal::Journal;
 use crate::sample::Sample;
 
-/// The command to leave the group and join it again.
-pub(crate) const REJOIN: &str = "rejoin";
-/// The command to print a [`Sample`] as JSON.
-pub(crate) const SAMPLE: &str = "sample";
-pub(crate) const GROUP: &str = "soak";
-pub(crate) const TOPIC: &str = "soak";
+pub(crate) const TOPIC: &str = "orders";
 
 const POLL: Duration = Duration::from_millis(200);
-/// How long the member stays out of the group when it rejoins.
+/// How long a consumer stays out of the group when it rejoins.
 const AWAY: Duration = Duration::from_secs(1);
-const CLOSE: Duration = Duration::from_secs(10);
+const CLOSE: Duration = Duration::from_secs(30);
 /// The mean interval between random seeks, pauses and resumes.
 const ACTION_INTERVAL: Duration = Duration::from_secs(5);
 /// How far back a seek goes, in records.
 const BACK: i64 = 500;
 
+/// A group, and the way in which its members consume.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+pub(crate) enum Group {
+    Consumers,
+    Processor,
+    Pipeline,
+}
+
+impl Group {
+    pub(crate) const ALL: [Self; 3] = [Self::Consumers, Self::Processor, Self::Pipeline];
+}
+
+impl fmt::Display for Group {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Consumers => "consumers",
+            Self::Processor => "processor",
+            Self::Pipeline => "pipeline",
+        })
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Protocol {
+    Classic,
+    Consumer,
+}
+
+impl Protocol {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Classic => "classic",
+            Self::Consumer => "consumer",
+        }
+    }
+
+    pub(crate) fn other(self) -> Self {
+        match self {
+            Self::Classic => Self::Consumer,
+            Self::Consumer => Self::Classic,
+        }
+    }
+}
+
+/// A line on a member's stdin.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Command {
+    /// Print a [`Sample`] as JSON.
+    Sample,
+    /// Leave the group and join it again. Only for consumers.
+    Rejoin,
+    /// Resume all partitions, and stop seeking and pausing. Only for consumers.
+    Settle,
+}
+
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
     servers: String,
-    protocol: String,
-    /// Runs the actors in the application's runtime, so that their tasks are counted.
+    group: Group,
+    protocol: Protocol,
+    /// The directory of the CA certificate and the journals.
+    folder: PathBuf,
+    /// Runs a consumer's actors in the application's runtime, so that their tasks are counted.
     #[arg(long)]
     one_thread: bool,
 }
@@ -44,75 +104,142 @@ pub(crate) struct Arguments {
 /// Runs the member until stdin closes.
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     tracing_subscriber::fmt()
-        .with_env_filter(EnvFilter::try_from_default_env().or_else(|_| EnvFilter::try_new("warn"))?)
+        .with_env_filter(EnvFilter::try_from_default_env().or_else(|_| EnvFilter::try_new("info"))?)
         .with_writer(io::stderr)
         .with_ansi(false)
         .init();
     let (sender, commands) = mpsc::unbounded_channel();
     thread::spawn(move || {
-        for line in io::stdin().lock().lines().map_while(Result::ok) {
+        let lines = io::stdin().lock().lines().map_while(Result::ok);
+        for command in lines.map_while(|line| serde_json::from_str(&line).ok()) {
             // The send fails only if the member has already stopped.
-            let _ = sender.send(line);
+            let _ = sender.send(command);
         }
     });
     let runtime = Builder::new_current_thread()
         .enable_all()
         .build_local(LocalOptions::default())?;
-    runtime.block_on(soak(arguments, commands))
+    runtime.block_on(async {
+        match arguments.group {
+            Group::Consumers => consume(arguments, commands).await,
+            Group::Processor => process(arguments, commands).await,
+            Group::Pipeline => transform(arguments, commands).await,
+        }
+    })
 }
 
-async fn soak(arguments: &Arguments, mut commands: mpsc::UnboundedReceiver<String>) -> Result<()> {
+fn builder(arguments: &Arguments) -> ConsumerBuilder {
     let builder = Consumer::builder()
         .bootstrap_servers(&arguments.servers)
-        .group_id(GROUP)
+        .group_id(&arguments.group.to_string())
         .auto_offset_reset(OffsetReset::Earliest)
-        .set("group.protocol", &arguments.protocol)
+        .set("security.protocol", "SSL")
+        .set(
+            "ssl.ca.location",
+            &arguments.folder.join(CA_FILE).to_string_lossy(),
+        )
+        .set("group.protocol", arguments.protocol.name())
         .set("buffer.memory", "8388608")
         .set("request.timeout.ms", "5000");
+    match arguments.protocol {
+        Protocol::Classic => builder
+            .set("session.timeout.ms", "10000")
+            .set("heartbeat.interval.ms", "1000"),
+        Protocol::Consumer => builder,
+    }
+}
+
+async fn process(arguments: &Arguments, commands: UnboundedReceiver<Command>) -> Result<()> {
+    let journal = Arc::new(Journal::open(&arguments.folder, arguments.group)?);
+    let processor = builder(arguments)
+        .processor([TOPIC])
+        .concurrency(64)
+        .retry_backoff(Duration::from_millis(100), Duration::from_secs(1));
+    let closed = serve_samples(processor.handle(), commands);
+    let handler = move |record| handle(Arc::clone(&journal), record);
+    Ok(processor.shutdown_on(closed).run(handler).await?)
+}
+
+async fn handle(journal: Arc<Journal>, record: Delivery) -> Result<()> {
+    sleep(Duration::from_millis(fastrand::u64(..10))).await;
+    match fastrand::u16(..500) {
+        0 if record.attempt() == 1 => bail!("a transient failure"),
+        // Later records finish first, so that commits list finished ranges.
+        1 => sleep(Duration::from_millis(500)).await,
+        _ => {}
+    }
+    Ok(journal.append([(record.partition(), record.offset())])?)
+}
+
+async fn transform(arguments: &Arguments, commands: UnboundedReceiver<Command>) -> Result<()> {
+    let builder = builder(arguments).set("transaction.timeout.ms", "10000");
+    let processor = pipeline::processor(builder, TOPIC);
+    let closed = serve_samples(processor.handle(), commands);
+    Ok(processor
+        .shutdown_on(closed)
+        .run_transform(pipeline::transform)
+        .await?)
+}
+
+/// Returns when stdin closes, or when a command fails. The lab then finds that the member has stopped.
+async fn serve_samples(processor: ProcessorHandle, mut commands: UnboundedReceiver<Command>) {
+    let served = async {
+        while let Some(command) = commands.recv().await {
+            ensure!(command == Command::Sample, "{command:?} is for consumers");
+            print_sample(&processor.consumer().await.context("not started")?).await?;
+        }
+        Ok(())
+    };
+    if let Err(error) = served.await {
+        tracing::error!("{error:#}");
+    }
+}
+
+async fn consume(arguments: &Arguments, mut commands: UnboundedReceiver<Command>) -> Result<()> {
+    let journal = Journal::open(&arguments.folder, arguments.group)?;
     let mut consumer = if arguments.one_thread {
-        builder.spawn_local()?
+        builder(arguments).spawn_local()?
     } else {
-        builder.build().await?
+        builder(arguments).build().await?
     };
     consumer.subscribe([TOPIC]).await?;
     let mut random = Rng::new();
-    let mut next_action = Instant::now() + ACTION_INTERVAL;
+    let mut next_action = Some(Instant::now() + ACTION_INTERVAL);
     loop {
-        let command = tokio::select! {
+        tokio::select! {
             biased;
-            command = commands.recv() => Some(command),
-            polled = consumer.poll(POLL) => {
-                match polled {
-                    Ok(records) => drop(records),
-                    Err(error) => tracing::warn!("poll: {error}"),
+            command = commands.recv() => match command {
+                None => break,
+                Some(Command::Sample) => print_sample(&consumer.handle()).await?,
+                Some(Command::Rejoin) => {
+                    consumer.unsubscribe().await?;
+                    sleep(AWAY).await;
+                    consumer.subscribe([TOPIC]).await?;
                 }
-                None
-            }
-        };
-        match command.as_ref().map(Option::as_deref) {
-            None => {}
-            Some(None) => break,
-            Some(Some(SAMPLE)) => print_sample(&consumer).await?,
-            Some(Some(REJOIN)) => {
-                consumer.unsubscribe().await?;
-                tokio::time::sleep(AWAY).await;
-                consumer.subscribe([TOPIC]).await?;
-            }
-            Some(Some(other)) => anyhow::bail!("unknown command {other}"),
+                Some(Command::Settle) => {
+                    next_action = None;
+                    consumer.resume(&consumer.assignment()).await?;
+                }
+            },
+            polled = consumer.poll(POLL) => match polled {
+                Ok(records) => {
+                    journal.append(records.iter().map(|record| (record.partition(), record.offset())))?;
+                }
+                Err(error) => tracing::warn!("poll: {error}"),
+            },
         }
-        if Instant::now() >= next_action {
+        if next_action.is_some_and(|next| Instant::now() >= next) {
             random_action(&consumer, &mut random).await;
-            next_action = Instant::now() + ACTION_INTERVAL.mul_f64(2.0 * random.f64());
+            next_action = Some(Instant::now() + ACTION_INTERVAL.mul_f64(2.0 * random.f64()));
         }
     }
     consumer.close(CLOSE).await?;
     Ok(())
 }
 
-async fn print_sample(consumer: &Consumer) -> Result<()> {
+async fn print_sample(consumer: &ConsumerHandle) -> Result<()> {
     let requested = Instant::now();
-    let metrics = consumer.handle().metrics();
-    let metrics = metrics.await?;
+    let metrics = consumer.metrics().await?;
     let echo = requested.elapsed().as_micros();
     let sample = Sample::read(&metrics, u64::try_from(echo)?)?;
     let mut out = io::stdout().lock();

@@ -73,7 +73,7 @@ impl Sample {
         })
     }
 
-    pub(crate) const HEADER: &str = "      s member   rss KiB  heap KiB  pieces   fd  threads  tasks  echo us  buffered KiB     lag  partitions   records  rebalances";
+    pub(crate) const HEADER: &str = "      s member      rss KiB  heap KiB  pieces   fd  threads  tasks  echo us  buffered KiB     lag  partitions   records  rebalances";
 }
 
 impl fmt::Display for Sample {

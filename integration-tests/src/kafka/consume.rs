@@ -140,7 +140,16 @@ impl Cluster {
     /// As [`java_consume`](Self::java_consume); also if a key or value is null.
     pub fn java_texts(&self, what: impl Into<ConsumeSpec>) -> Result<Vec<JavaText>> {
         let spec = what.into();
-        self.helper.call("texts", &spec.topic, json!(spec), LONG)
+        let (mut arguments, mut texts, mut next) = (json!(spec), Vec::new(), Some(0_i64));
+        while let Some(start) = next {
+            arguments["start"] = json!(start);
+            let page: Vec<JavaText>;
+            (page, next) = self
+                .helper
+                .call("texts", &spec.topic, arguments.clone(), LONG)?;
+            texts.extend(page);
+        }
+        Ok(texts)
     }
 
     /// Reads a whole topic of at most 100,000 records with the Java consumer, per partition in order.
