@@ -44,6 +44,8 @@ const MEMBERS_LEAVE: i16 = 3;
 const BATCHED_FETCH: i16 = 8;
 /// The first version of OffsetFetch that carries the member id and epoch (KIP-848).
 const MEMBER_FETCHES: i16 = 9;
+/// The first version of ConsumerGroupHeartbeat that carries a pattern (KIP-848).
+const PATTERN_HEARTBEAT: i16 = 1;
 
 /// A lock that keeps other requests to the coordinator from overtaking a commit. A commit may first have to check its
 /// topic ids with a Metadata request. If a JoinGroup request were sent during that check, it would block the
@@ -251,7 +253,10 @@ async fn consumer_heartbeat(
     if heartbeat.is_full {
         request.rack_id = config.rack.as_deref().map(text);
     }
-    request.subscribed_topic_regex = heartbeat.regex.as_deref().map(text);
+    // An older version has no pattern to remove. A pattern that is not empty stays, so that encoding fails.
+    let regex = heartbeat.regex.as_deref();
+    let regex = regex.filter(|regex| version >= PATTERN_HEARTBEAT || !regex.is_empty());
+    request.subscribed_topic_regex = regex.map(text);
     let response = client.call_version(version, &request, limit).await?;
     let result = match checked(response.error_code) {
         Ok(()) => Ok(ConsumerHeartbeatResponse {

@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use consumer_app::{Error, GroupError, LeaveOption, Subscription, testing};
-use test_broker::{ApiKey, Fault};
+use test_broker::{ApiKey, Fault, RequestSummary};
 use tokio::sync::Semaphore;
 
 use super::support::{
     Listener, Protocol, automatic, committed, each, each_of, group_error, joined, joins, leaves,
     manual, member_id, members, owns, read, request_count,
 };
-use crate::support::{broker, broker_with, consumer, produce, run, settle, tp};
+use crate::support::{broker, broker_with, consumer, older_broker, produce, run, settle, tp};
 
 const STEP: Duration = Duration::from_millis(100);
 
@@ -527,4 +527,55 @@ fn an_illegal_topic_name_is_rejected_and_keeps_the_subscription() {
         let error = share.subscribe(["^ev-.*"]).await.unwrap_err();
         assert!(error.to_string().contains("invalid topic name"), "{error}");
     });
+}
+
+/// The coordinator keeps a member's pattern until a heartbeat carries an empty one.
+#[test]
+fn a_replaced_pattern_is_removed_even_if_a_heartbeat_is_lost() {
+    run(async {
+        let broker = broker(1);
+        broker.create_topic("orders", 2).unwrap();
+        let mut consumer = manual(&broker, Protocol::Consumer).spawn_local().unwrap();
+        consumer.subscribe_pattern("ord.*").await.unwrap();
+        owns(&mut consumer, 2).await;
+        settle().await;
+        let lost = broker.inject(Fault::close().on(ApiKey::ConsumerGroupHeartbeat).times(1));
+        consumer.subscribe(["t"]).await.unwrap();
+        for _ in 0..200 {
+            consumer.poll(STEP).await.unwrap();
+        }
+        assert_eq!(broker.fault_hits(lost), 1);
+        assert_eq!(consumer.assignment(), [tp(0)]);
+    });
+}
+
+/// librdkafka's mock cluster aborts its process at a heartbeat that has only one of the two. Version 0 has no pattern.
+#[test]
+fn a_heartbeat_carries_the_topics_and_the_pattern_together() {
+    for (version, no_pattern) in [(0, None), (1, Some(""))] {
+        run(async {
+            let broker = older_broker(1, ApiKey::ConsumerGroupHeartbeat, 0..=version);
+            broker.create_topic("u", 2).unwrap();
+            let mut consumer = joined(manual(&broker, Protocol::Consumer), 1).await;
+            consumer.subscribe(["u"]).await.unwrap();
+            owns(&mut consumer, 2).await;
+            let mut expected = vec![(Some(1), no_pattern); 2];
+            if version == 1 {
+                for (pattern, partitions) in [("t", 1), ("t|u", 3)] {
+                    consumer.subscribe_pattern(pattern).await.unwrap();
+                    owns(&mut consumer, partitions).await;
+                    expected.push((Some(0), Some(pattern)));
+                }
+            }
+            let requests = broker.requests_of(ApiKey::ConsumerGroupHeartbeat);
+            let sent = requests.iter().map(|request| match &request.summary {
+                RequestSummary::ConsumerGroupHeartbeat { topics, regex, .. } => {
+                    (topics.as_ref().map(Vec::len), regex.as_deref())
+                }
+                other => panic!("{other:?}"),
+            });
+            let sent: Vec<_> = sent.filter(|fields| *fields != (None, None)).collect();
+            assert_eq!(sent, expected, "v{version}");
+        });
+    }
 }

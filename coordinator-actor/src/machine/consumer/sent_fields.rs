@@ -63,15 +63,16 @@ impl SentFields {
         let repeats_owned = std::mem::take(&mut self.repeats_owned);
         let before = self.fields.as_ref().filter(|_| epoch != JOIN);
         let is_full = before.is_none();
-        // An empty `SubscribedTopicRegex` makes the coordinator remove the member's pattern. It is therefore sent only
-        // if the previous heartbeat had a pattern, and not in a heartbeat that resends all fields.
-        let regex_changed = before.map_or(!now.regex.is_empty(), |sent| sent.regex != now.regex);
+        // The topics and the pattern are sent together, as in librdkafka, whose mock cluster requires it. The empty one
+        // removes what the coordinator may still have from an earlier subscription.
+        let resubscribes =
+            before.is_none_or(|sent| sent.topics != now.topics || sent.regex != now.regex);
         let heartbeat = ConsumerHeartbeat {
             member_id: Arc::clone(member_id),
             epoch,
             rebalance_timeout: changed(before, &now, |sent| &sent.rebalance_timeout),
-            topics: changed(before, &now, |sent| &sent.topics),
-            regex: regex_changed.then(|| Arc::clone(&now.regex)),
+            topics: resubscribes.then(|| now.topics.clone()),
+            regex: resubscribes.then(|| Arc::clone(&now.regex)),
             assignor: changed(before, &now, |sent| &sent.assignor).flatten(),
             owned: if repeats_owned {
                 Some(now.owned.clone())

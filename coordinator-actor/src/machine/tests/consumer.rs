@@ -24,7 +24,7 @@ fn b156_the_first_heartbeat_carries_all_fields_and_the_next_omits_the_unchanged_
         epoch: 0,
         rebalance_timeout: Some(MAX_POLL),
         topics: Some(vec!["t".into()]),
-        regex: None,
+        regex: Some("".into()),
         assignor: None,
         owned: Some(Vec::new()),
         is_full: true,
