@@ -46,6 +46,8 @@ const BATCHED_FETCH: i16 = 8;
 const MEMBER_FETCHES: i16 = 9;
 /// The first version of ConsumerGroupHeartbeat that carries a pattern (KIP-848).
 const PATTERN_HEARTBEAT: i16 = 1;
+/// How long a group leader delays its SyncGroup request to librdkafka's mock cluster.
+const FOLLOWERS_HEAD_START: Duration = Duration::from_millis(200);
 
 /// A lock that keeps other requests to the coordinator from overtaking a commit. A commit may first have to check its
 /// topic ids with a Metadata request. If a JoinGroup request were sent during that check, it would block the
@@ -174,8 +176,17 @@ async fn sync_group(
         request.protocol_type = Some(StrBytes::from_static_str(PROTOCOL_TYPE));
         request.protocol_name = Some(text(&sync.protocol));
     }
+    // librdkafka's mock cluster ends the rebalance at the leader's SyncGroup, and rejects a follower's that arrives later with
+    // INVALID_REQUEST. That follower must rejoin, as in librdkafka, and the next rebalance would be the same race.
+    let is_mock = client.versions().is_librdkafka_mock();
+    if is_mock && request.assignments.len() > 1 {
+        tokio::time::sleep(FOLLOWERS_HEAD_START).await;
+    }
     let response = client.call_version(version, &request, limit).await?;
-    let assignment = checked(response.error_code).map(|()| response.assignment);
+    let assignment = match checked(response.error_code) {
+        Err(ErrorCode::INVALID_REQUEST) if is_mock => Err(ErrorCode::REBALANCE_IN_PROGRESS),
+        result => result.map(|()| response.assignment),
+    };
     Ok(Response::SyncGroup(assignment))
 }
 

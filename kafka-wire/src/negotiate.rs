@@ -1,5 +1,6 @@
 //! API version negotiation (KIP-35, KIP-511).
 
+mod librdkafka_mock;
 #[cfg(test)]
 mod tests;
 
@@ -21,7 +22,8 @@ const SOFTWARE_NAME: &str = "consumer-app";
 /// The version that is sent with [`SOFTWARE_NAME`].
 const SOFTWARE_VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// The API versions that a broker reported when the connection was opened.
+/// The API versions that a broker reported when the connection was opened. For librdkafka's mock cluster, those that it
+/// cannot parse are left out.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ApiVersionsMap {
     peer: Peer,
@@ -40,6 +42,9 @@ impl ApiVersionsMap {
             .map(|api| (api.api_key, range(api.min_version, api.max_version)))
             .collect();
         ranges.sort_by_key(|(key, _)| *key);
+        if librdkafka_mock::matches(&ranges) {
+            librdkafka_mock::remove_broken_versions(&mut ranges);
+        }
         let features = response
             .finalized_features
             .iter()
@@ -83,6 +88,11 @@ impl ApiVersionsMap {
     pub fn finalized_feature(&self, name: &str) -> Option<i16> {
         let mut features = self.features.iter();
         features.find_map(|(known, level)| (**known == *name).then_some(*level))
+    }
+
+    /// Whether the broker is the mock cluster of librdkafka 2.1 or later, which lists a combination of versions that no Kafka has.
+    pub fn is_librdkafka_mock(&self) -> bool {
+        librdkafka_mock::matches(&self.ranges)
     }
 
     /// The throttle time of the ApiVersions response (KIP-219).

@@ -292,3 +292,34 @@ async fn f077_a_connect_error_names_the_broker() {
     );
     assert!(error.is_retriable());
 }
+
+/// The newest usable versions of OffsetCommit, JoinGroup, LeaveGroup and SyncGroup, from a broker that lists these maxima.
+async fn group_versions(listed: [i16; 4], heartbeat: i16, api_versions: i16) -> [i16; 4] {
+    use ApiKey::{ApiVersions, Heartbeat, JoinGroup, LeaveGroup, OffsetCommit, SyncGroup};
+    let apis = [OffsetCommit, JoinGroup, LeaveGroup, SyncGroup];
+    let others = [(Heartbeat, heartbeat), (ApiVersions, api_versions)];
+    let list = apis.into_iter().zip(listed).chain(others);
+    let list: Vec<_> = list.map(|(api, max)| (api as i16, 0, max)).collect();
+    let versions = negotiated(|mut broker| async move {
+        broker.accept_api_versions(&list).await;
+        broker
+    });
+    let versions = versions.await.expect("agreement");
+    apis.map(|api| versions.choose(api, range(0, 9)).expect("common"))
+}
+
+#[tokio::test(start_paused = true)]
+async fn versions_that_librdkafkas_mock_cannot_parse_are_avoided() {
+    // The lists of librdkafka 2.3 and 2.16.
+    assert_eq!(group_versions([8, 6, 4, 4], 5, 2).await, [7, 5, 2, 3]);
+    assert_eq!(group_versions([9, 6, 4, 4], 5, 2).await, [9, 5, 2, 3]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn other_brokers_are_trusted_with_the_same_versions() {
+    // Kafka 2.4, a proxy in front of it that limits ApiVersions, and a broker that adds a Heartbeat v5.
+    for (heartbeat, api_versions) in [(4, 3), (4, 2), (5, 4)] {
+        let chosen = group_versions([8, 6, 4, 4], heartbeat, api_versions).await;
+        assert_eq!(chosen, [8, 6, 4, 4]);
+    }
+}
