@@ -102,6 +102,8 @@ pub(crate) struct ShareMachine {
     /// When the application last subscribed, polled or acknowledged; `None` after `max.poll.interval.ms`.
     active_at: Option<Instant>,
     closes_at: Option<Instant>,
+    /// When a closing member stops waiting for its acknowledgements, so that half of the timeout remains for leaving.
+    leaves_at: Option<Instant>,
 }
 
 impl ShareMachine {
@@ -116,6 +118,7 @@ impl ShareMachine {
             poll: None,
             active_at: None,
             closes_at: None,
+            leaves_at: None,
         }
     }
 
@@ -148,9 +151,11 @@ impl ShareMachine {
         );
         self.apply(input);
         let assigned = self.member.assignment.len();
-        let should_be_member = self.should_be_member();
-        self.member
-            .advance(should_be_member, &self.cluster, &mut self.cx);
+        if !self.defers_leaving() {
+            let should_be_member = self.should_be_member();
+            self.member
+                .advance(should_be_member, &self.cluster, &mut self.cx);
+        }
         if reroutes || assigned != self.member.assignment.len() {
             self.reroute();
         }
@@ -187,7 +192,11 @@ impl ShareMachine {
                 .poll
                 .iter_mut()
                 .for_each(|poll| poll.is_interrupted = true),
-            Input::Close(timeout) => self.closes_at = Some(cx.now + timeout.min(LONGEST_CLOSE)),
+            Input::Close(timeout) => {
+                let timeout = timeout.min(LONGEST_CLOSE);
+                self.closes_at = Some(cx.now + timeout);
+                self.leaves_at = Some(cx.now + timeout / 2);
+            }
             Input::Unreadable(error) => self.routes.unreadable(error, cx),
             Input::Metadata(cluster) => self.cluster = cluster,
             Input::Group(response) => self.member.responded(response, cx),
@@ -223,6 +232,12 @@ impl ShareMachine {
         self.cx.complete(&not_held, &Err(AcknowledgeError::NotHeld));
         self.cx
             .complete(&unsupported, &Err(AcknowledgeError::RenewalUnsupported));
+    }
+
+    /// A closing member acknowledges before it leaves, as in Java, because a broker may end the sessions of a member that has left.
+    fn defers_leaving(&mut self) -> bool {
+        self.leaves_at
+            .is_some_and(|at| !self.is_settled() && !self.cx.is_due(at))
     }
 
     /// A member that has stopped polling leaves, because it may be the only one assigned to a partition.

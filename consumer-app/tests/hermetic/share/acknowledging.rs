@@ -6,7 +6,7 @@ use consumer_app::share::AcknowledgeType::{Accept, Reject, Release, Renew};
 use consumer_app::share::ShareError;
 use consumer_app::{Error, ErrorCode};
 use test_broker::ShareRecordState::{Accepted, Acquired, Rejected};
-use test_broker::{Fault, ResponseError};
+use test_broker::{ApiKey, Fault, RequestSummary, ResponseError};
 use tokio::time::sleep;
 
 use super::*;
@@ -203,6 +203,32 @@ fn dropping_sends_explicit_acknowledgements_and_close_reports_unconfirmed_ones()
         assert!(matches!(closed, Err(Error::Unconfirmed(_))), "{closed:?}");
         consumer.close(SECOND).await.unwrap();
     });
+}
+
+#[test]
+fn close_leaves_after_the_acknowledgements_or_half_of_its_timeout() {
+    for (delay, leaves_after) in [(2, 2), (60, 5)] {
+        run(async {
+            let broker = broker_with(&[1]);
+            let mut consumer = member(&broker, &[EXPLICIT]).await;
+            let records = poll(&mut consumer).await;
+            broker.clear_requests();
+            let slow = Fault::delay(SECOND * delay).on(ApiKey::ShareAcknowledge);
+            broker.inject(slow.after_applying().times(1));
+            acknowledge(&mut consumer, &records, Accept);
+            let closed = consumer.close(SECOND * 10).await;
+            assert_eq!(closed.is_ok(), delay < 10, "{closed:?}");
+            let sent = broker.requests_of(ApiKey::ShareAcknowledge)[0].time;
+            let leave = broker.requests_of(ApiKey::ShareGroupHeartbeat).pop();
+            let leave = leave.unwrap();
+            assert!(matches!(
+                leave.summary,
+                RequestSummary::ShareGroupHeartbeat { epoch: -1, .. }
+            ));
+            // The clock is simulated.
+            assert_eq!((leave.time - sent).as_secs(), leaves_after);
+        });
+    }
 }
 
 #[test]
