@@ -38,7 +38,9 @@ mod groups;
 mod helper;
 mod identity;
 mod jars;
+mod kfake;
 mod metrics;
+mod mock;
 mod node;
 mod older;
 mod ports;
@@ -58,6 +60,7 @@ pub use error::{Error, Result};
 pub use groups::{GroupDescription, GroupMember};
 pub use identity::IdentityProvider;
 pub use jars::Jars;
+pub use mock::{MockCluster, MockRecord};
 pub use older::OlderRelease;
 pub use process::Process;
 pub use produce::{

@@ -19,3 +19,8 @@ mod data_path {
     pub(crate) mod shared;
     pub(crate) mod transactions;
 }
+
+/// The brokers for the modules that the `other_brokers` suite runs too.
+fn cluster() -> integration_tests::kafka::Builder {
+    integration_tests::kafka::Cluster::builder()
+}

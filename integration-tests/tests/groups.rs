@@ -32,4 +32,10 @@ mod groups {
     pub(crate) mod shared;
     pub(crate) mod slow_polls;
     pub(crate) mod static_members;
+    pub(crate) mod takeover;
+}
+
+/// The brokers for the modules that the `other_brokers` suite runs too.
+fn cluster() -> integration_tests::kafka::Builder {
+    integration_tests::kafka::Cluster::builder()
 }

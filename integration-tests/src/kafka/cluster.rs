@@ -12,6 +12,7 @@ use super::cache::RunFolder;
 use super::error::{Context, Error, Result, tail};
 use super::helper::{Helper, QUICK};
 use super::jars::Jars;
+use super::kfake::Kfake;
 use super::node::{Node, START_STOP};
 use super::older::{OlderRelease, start_zookeeper};
 use super::ports::Port;
@@ -27,6 +28,8 @@ const CLUSTER_ID: &str = "AAAAAAAAQACAAAAAAAAAAQ";
 pub struct Builder {
     nodes: usize,
     older: Option<OlderRelease>,
+    /// The flags of kfake, if it replaces Apache Kafka.
+    kfake: Option<Vec<String>>,
     properties: Vec<(Option<i32>, String, String)>,
     listeners: Vec<Listener>,
     advertised: Vec<(i32, String, String)>,
@@ -44,6 +47,14 @@ impl Builder {
     /// Runs the brokers of an older release instead of 4.4.
     pub fn older(mut self, release: OlderRelease) -> Self {
         self.older = Some(release);
+        self
+    }
+
+    /// Runs franz-go's kfake instead of Apache Kafka, with these flags of `brokers/kfake/main.go`. Its brokers 0 to 2 share
+    /// one process, so the cluster has no node to stop or inspect. Of the other settings, only
+    /// [`property`](Self::property) applies.
+    pub fn kfake(mut self, flags: &[&str]) -> Self {
+        self.kfake = Some(flags.iter().map(|&flag| flag.into()).collect());
         self
     }
 
@@ -103,11 +114,18 @@ impl Builder {
         let jars = Jars::fetch()?;
         let run = RunFolder::create()?;
         let controller_port = Port::take()?;
-        let ids = 1..=i32::try_from(self.nodes).unwrap_or(i32::MAX);
-        let nodes = ids
-            .map(|id| self.prepare(id, &run, &controller_port))
-            .collect::<Result<Vec<Node>>>()?;
-        let bootstrap_servers = bootstrap_servers(&nodes);
+        let (nodes, kfake, bootstrap_servers);
+        if let Some(flags) = &self.kfake {
+            let properties = self.properties.iter();
+            let properties = properties.map(|(_, key, value)| (key.as_str(), value.as_str()));
+            let (started, servers) = Kfake::start(flags, properties, run.path())?;
+            (nodes, kfake, bootstrap_servers) = (Vec::new(), Some(started), servers);
+        } else {
+            nodes = (1..=i32::try_from(self.nodes).unwrap_or(i32::MAX))
+                .map(|id| self.prepare(id, &run, &controller_port))
+                .collect::<Result<Vec<Node>>>()?;
+            (kfake, bootstrap_servers) = (None, addresses(&nodes));
+        }
         let helper = Helper::start(&jars, &bootstrap_servers, &run.path().join("helper.log"))?;
         let broker_jars = self.older.map_or_else(Jars::fetch, OlderRelease::jars)?;
         let zookeeper = self
@@ -118,6 +136,7 @@ impl Builder {
         let cluster = Cluster {
             nodes,
             zookeeper,
+            kfake,
             broker_jars,
             helper,
             jars,
@@ -214,6 +233,7 @@ pub struct Cluster {
     // Fields are dropped in this order, so the processes are killed before their files are removed.
     nodes: Vec<Node>,
     zookeeper: Option<Process>,
+    kfake: Option<Kfake>,
     pub(crate) broker_jars: Jars,
     pub(crate) helper: Helper,
     pub(crate) jars: Jars,
@@ -231,6 +251,7 @@ impl Cluster {
         Builder {
             nodes: 1,
             older: None,
+            kfake: None,
             properties: Vec::new(),
             listeners: Vec::new(),
             advertised: Vec::new(),
@@ -280,6 +301,11 @@ impl Cluster {
         Ok(&self.node(node)?.log)
     }
 
+    /// The log file of kfake; `None` if the cluster is Apache Kafka.
+    pub fn kfake_log(&self) -> Option<&Path> {
+        self.kfake.as_ref().map(|kfake| kfake.log.as_path())
+    }
+
     /// The folder with a node's partitions (`log.dirs`), for tools that read segments.
     ///
     /// # Errors
@@ -295,6 +321,7 @@ impl Cluster {
             .iter()
             .filter_map(Node::pid)
             .chain(self.zookeeper.as_ref().map(Process::pid))
+            .chain(self.kfake.as_ref().map(|kfake| kfake.process.pid()))
             .chain([self.helper.pid()])
             .collect()
     }
@@ -360,6 +387,9 @@ impl Cluster {
 impl Drop for Cluster {
     fn drop(&mut self) {
         if thread::panicking() {
+            if let Some(log) = self.kfake_log() {
+                eprintln!("the test failed; the end of kfake's log:\n{}\n", tail(log));
+            }
             for node in &self.nodes {
                 eprintln!(
                     "the test failed; the end of the log of node {}:\n{}\n",
@@ -371,7 +401,7 @@ impl Drop for Cluster {
     }
 }
 
-fn bootstrap_servers(nodes: &[Node]) -> String {
+fn addresses(nodes: &[Node]) -> String {
     let addresses: Vec<String> = nodes
         .iter()
         .map(|node| node.plain_address().to_string())

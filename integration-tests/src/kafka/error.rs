@@ -146,10 +146,10 @@ pub enum Error {
         /// The deserialization error.
         source: serde_json::Error,
     },
-    /// A tool of Apache Kafka failed.
+    /// A tool of Apache Kafka, or another program, failed.
     #[error("{tool} failed ({status}):\n{stderr}")]
     Tool {
-        /// The tool's class and arguments.
+        /// The tool's class or name, and its arguments.
         tool: String,
         /// The exit status.
         status: ExitStatus,

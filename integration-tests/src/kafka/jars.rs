@@ -127,6 +127,23 @@ fn run(
         .map_err(|source| not_started(source, tool, install))
 }
 
+/// Like [`run`], and requires success. Returns the program's stdout.
+pub(crate) fn output_of(
+    command: &mut Command,
+    tool: &'static str,
+    install: &'static str,
+) -> Result<Vec<u8>> {
+    let output = run(command, tool, install)?;
+    if output.status.success() {
+        return Ok(output.stdout);
+    }
+    Err(Error::Tool {
+        tool: format!("{command:?}"),
+        status: output.status,
+        stderr: last_lines(&output.stderr),
+    })
+}
+
 /// The error for a program that cannot be started.
 pub(crate) fn not_started(source: io::Error, tool: &'static str, install: &'static str) -> Error {
     if source.kind() == io::ErrorKind::NotFound {
@@ -222,7 +239,7 @@ fn compile(sources: &[PathBuf], jars: &Path, classes: &Path) -> Result<()> {
 }
 
 /// Hashes the files' names and contents, so that any change results in a new cache entry.
-fn digest(files: &[PathBuf]) -> Result<String> {
+pub(crate) fn digest(files: &[PathBuf]) -> Result<String> {
     let mut hasher = DefaultHasher::new();
     for file in files {
         file.file_name().hash(&mut hasher);

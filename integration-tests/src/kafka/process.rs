@@ -1,6 +1,6 @@
 //! A process that cannot outlive the test process.
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Write};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
@@ -138,6 +138,22 @@ impl Process {
         }
     }
 
+    /// Waits until the program has written a line to `out`, and returns that line.
+    pub(crate) fn first_line(&mut self, out: &Path, limit: Duration) -> io::Result<String> {
+        let end = Instant::now() + limit;
+        loop {
+            if let Some((line, _)) = fs::read_to_string(out)?.split_once('\n') {
+                return Ok(line.to_owned());
+            }
+            if let Some(status) = self.wait(Duration::from_millis(20))? {
+                return Err(io::Error::other(status.to_string()));
+            }
+            if Instant::now() >= end {
+                return Err(io::ErrorKind::TimedOut.into());
+            }
+        }
+    }
+
     /// Reads the shell's next line, which is empty if the shell has exited.
     fn read_line(&mut self) -> io::Result<String> {
         let mut line = String::new();
@@ -160,7 +176,6 @@ impl Drop for Process {
 mod tests {
     use super::super::cache::RunFolder;
     use super::*;
-    use std::fs;
 
     /// Whether a process exists and is not a zombie.
     fn lives(pid: u32) -> bool {

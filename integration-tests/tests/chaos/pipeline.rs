@@ -1,4 +1,4 @@
-//! Runs an exactly-once pipeline in member processes while inputs keep arriving. The `older_brokers` suite uses it too.
+//! Runs an exactly-once pipeline in member processes while inputs keep arriving. The suites `older_brokers` and `other_brokers` use it too.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -272,7 +272,12 @@ impl Members<'_> {
         }
         // The transaction of a killed member stays open until its timeout.
         let begin = Instant::now();
-        for topic in [OUTPUTS[0], OUTPUTS[1], DEAD_LETTERS, "__consumer_offsets"] {
+        let mut topics = vec![OUTPUTS[0], OUTPUTS[1], DEAD_LETTERS];
+        // kfake keeps committed offsets outside any topic.
+        if pipeline.kafka.kfake_log().is_none() {
+            topics.push("__consumer_offsets");
+        }
+        for topic in topics {
             while let open @ [_, ..] = pipeline.open_transactions(topic)?.as_slice() {
                 if begin.elapsed() > LIMIT {
                     bail!("transactions stay open in {topic}: {open:?}");

@@ -7,7 +7,7 @@ use integration_tests::kafka::Cluster;
 
 /// The cluster starts on first use and ends with the process.
 pub(crate) static KAFKA: LazyLock<Cluster> = LazyLock::new(|| {
-    Cluster::builder()
+    crate::cluster()
         .property("log.cleaner.backoff.ms", "500")
         .start()
         .unwrap_or_else(|error| panic!("{error}"))

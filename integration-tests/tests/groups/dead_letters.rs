@@ -1,4 +1,4 @@
-//! Dead letters as the Java consumer reads them. The `older_brokers` suite runs this check too.
+//! Dead letters as the Java consumer reads them. The suites `older_brokers` and `other_brokers` run this check too.
 
 use std::time::{Duration, UNIX_EPOCH};
 

@@ -30,7 +30,7 @@ async fn start(kafka: &Cluster, group: &str, protocol: &str) -> Result<Consumer>
 #[tokio::test]
 async fn the_remaining_member_takes_over_after_a_graceful_leave() -> Result<()> {
     let kafka = Arc::new(
-        Cluster::builder()
+        crate::cluster()
             .property("group.initial.rebalance.delay.ms", "0")
             .property("group.consumer.min.heartbeat.interval.ms", "1000")
             .property("group.consumer.heartbeat.interval.ms", "1000")

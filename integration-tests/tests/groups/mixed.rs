@@ -113,7 +113,7 @@ async fn share(
 
 #[tokio::test]
 async fn our_member_and_a_java_member_share_a_classic_group() -> Result<()> {
-    let kafka = Cluster::builder().start()?;
+    let kafka = crate::cluster().start()?;
     for (ours, java) in [
         ("range", "RangeAssignor"),
         ("roundrobin", "RoundRobinAssignor"),
@@ -129,7 +129,7 @@ async fn our_member_and_a_java_member_share_a_classic_group() -> Result<()> {
 
 #[tokio::test]
 async fn our_member_and_a_java_member_share_a_consumer_protocol_group() -> Result<()> {
-    let kafka = Cluster::builder().start()?;
+    let kafka = crate::cluster().start()?;
     for assignor in ["uniform", "range"] {
         let settings = [
             ("group.protocol", "consumer"),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use integration_tests::kafka::{Cluster, ProduceSpec};
+use integration_tests::kafka::ProduceSpec;
 
 use super::member::{PROTOCOLS, builder, poll_until};
 
@@ -12,7 +12,7 @@ const RECORDS: u64 = 100_000;
 
 #[tokio::test]
 async fn the_next_member_resumes_at_the_committed_offsets() -> Result<()> {
-    let kafka = Cluster::builder().start()?;
+    let kafka = crate::cluster().start()?;
     kafka.create_topic("t", 6, 1, &[])?;
     kafka.produce(ProduceSpec::new("t", RECORDS))?;
     for protocol in PROTOCOLS {
@@ -25,7 +25,8 @@ async fn the_next_member_resumes_at_the_committed_offsets() -> Result<()> {
                 .await?;
             consumer.subscribe(["t"]).await?;
             let mut read = 0;
-            while read < usize::try_from(RECORDS)? / 2 {
+            // The last poll of the first half may reach into the second.
+            while times.len() < part * usize::try_from(RECORDS)? / 2 {
                 let records = consumer.poll(Duration::from_secs(10)).await?;
                 ensure!(
                     !records.is_empty() || read == 0,
@@ -64,7 +65,7 @@ async fn the_next_member_resumes_at_the_committed_offsets() -> Result<()> {
 
 #[tokio::test]
 async fn auto_commit_covers_only_processed_records() -> Result<()> {
-    let kafka = Cluster::builder().start()?;
+    let kafka = crate::cluster().start()?;
     kafka.create_topic("t", 1, 1, &[])?;
     kafka.produce(ProduceSpec::new("t", 100))?;
     for protocol in PROTOCOLS {

@@ -9,7 +9,7 @@ use integration_tests::kafka::Cluster;
 
 /// A cluster with frequent heartbeats and the default session timeouts. Each test uses its own group and topic.
 pub(crate) static KAFKA: LazyLock<Cluster> = LazyLock::new(|| {
-    Cluster::builder()
+    crate::cluster()
         .property("group.consumer.min.heartbeat.interval.ms", "300")
         .property("group.consumer.heartbeat.interval.ms", "300")
         .property("group.consumer.migration.policy", "bidirectional")

@@ -42,7 +42,7 @@ fn owned(consumer: &Consumer) -> BTreeSet<TopicPartition> {
 
 #[tokio::test]
 async fn b152_restarting_a_static_member_causes_no_rebalance() -> Result<()> {
-    let kafka = Cluster::builder()
+    let kafka = crate::cluster()
         .property("group.initial.rebalance.delay.ms", "0")
         .start()?;
     kafka.create_topic("t", 6, 1, &[])?;
@@ -74,7 +74,7 @@ async fn b152_restarting_a_static_member_causes_no_rebalance() -> Result<()> {
 
 #[tokio::test]
 async fn f023_b152_a_duplicate_instance_id_is_reported_to_one_of_the_members() -> Result<()> {
-    let kafka = Cluster::builder()
+    let kafka = crate::cluster()
         .property("group.initial.rebalance.delay.ms", "0")
         .start()?;
     kafka.create_topic("t", 6, 1, &[])?;
