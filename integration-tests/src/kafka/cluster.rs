@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::cache::RunFolder;
 use super::error::{Context, Error, Result, tail};
-use super::helper::{Helper, QUICK};
+use super::helper::Helper;
 use super::jars::Jars;
 use super::kfake::Kfake;
 use super::node::{Node, START_STOP};
@@ -27,6 +27,7 @@ const CLUSTER_ID: &str = "AAAAAAAAQACAAAAAAAAAAQ";
 #[must_use = "call `start` to run the cluster"]
 pub struct Builder {
     nodes: usize,
+    isolates_controller: bool,
     older: Option<OlderRelease>,
     /// The flags of kfake, if it replaces Apache Kafka.
     kfake: Option<Vec<String>>,
@@ -41,6 +42,12 @@ impl Builder {
     /// kill node 2 to lose a broker, or node 1 to lose the controller too. Internal topics have min(nodes, 3) replicas.
     pub fn nodes(mut self, nodes: usize) -> Self {
         self.nodes = nodes;
+        self
+    }
+
+    /// Makes node 1 only a controller, so that any broker can fail without it. The brokers are the nodes from 2 on.
+    pub fn isolated_controller(mut self) -> Self {
+        self.isolates_controller = true;
         self
     }
 
@@ -107,7 +114,7 @@ impl Builder {
     ///
     /// # Errors
     ///
-    /// A missing `java` or `mvn` is [`Error::MissingTool`]. If a node exits or is not ready within 90 s, the error
+    /// A missing `java` or `mvn` is [`Error::MissingTool`]. If a node exits or is not ready within 5 minutes, the error
     /// includes the tail of its log.
     pub fn start(self) -> Result<Cluster> {
         self.check()?;
@@ -124,7 +131,8 @@ impl Builder {
             nodes = (1..=i32::try_from(self.nodes).unwrap_or(i32::MAX))
                 .map(|id| self.prepare(id, &run, &controller_port))
                 .collect::<Result<Vec<Node>>>()?;
-            (kfake, bootstrap_servers) = (None, addresses(&nodes));
+            let brokers = &nodes[usize::from(self.isolates_controller)..];
+            (kfake, bootstrap_servers) = (None, addresses(brokers));
         }
         let helper = Helper::start(&jars, &bootstrap_servers, &run.path().join("helper.log"))?;
         let broker_jars = self.older.map_or_else(Jars::fetch, OlderRelease::jars)?;
@@ -135,6 +143,7 @@ impl Builder {
             .transpose()?;
         let cluster = Cluster {
             nodes,
+            isolates_controller: self.isolates_controller,
             zookeeper,
             kfake,
             broker_jars,
@@ -205,6 +214,7 @@ impl Builder {
         let properties = NodeProperties {
             id,
             nodes: self.nodes,
+            isolates_controller: self.isolates_controller,
             data: &node.data,
             controller_port: controller_port.number(),
             zookeeper: self.older.is_some_and(OlderRelease::needs_zookeeper),
@@ -232,6 +242,7 @@ impl Builder {
 pub struct Cluster {
     // Fields are dropped in this order, so the processes are killed before their files are removed.
     nodes: Vec<Node>,
+    isolates_controller: bool,
     zookeeper: Option<Process>,
     kfake: Option<Kfake>,
     pub(crate) broker_jars: Jars,
@@ -250,6 +261,7 @@ impl Cluster {
     pub fn builder() -> Builder {
         Builder {
             nodes: 1,
+            isolates_controller: false,
             older: None,
             kfake: None,
             properties: Vec::new(),
@@ -259,7 +271,7 @@ impl Cluster {
         }
     }
 
-    /// The `PLAINTEXT` listeners of all nodes, as a value for `bootstrap.servers`.
+    /// The `PLAINTEXT` listeners of all brokers, as a value for `bootstrap.servers`.
     pub fn bootstrap_servers(&self) -> &str {
         &self.bootstrap_servers
     }
@@ -358,18 +370,27 @@ impl Cluster {
             // The metadata log starts with node 1 as its only voter (KIP-853).
             "standalone": node.id == 1,
         });
-        self.helper
-            .call::<String>("format", &format!("node {}", node.id), arguments, QUICK)?;
+        // The first command also waits for the helper's JVM to start.
+        self.helper.call::<String>(
+            "format",
+            &format!("node {}", node.id),
+            arguments,
+            START_STOP,
+        )?;
         Ok(())
     }
 
     /// Waits until a node responds to requests and appears in the cluster's broker list.
     pub(crate) fn await_ready(&self, node: &Node) -> Result<()> {
+        if self.isolates_controller && node.id == 1 {
+            // It has no broker listener. The registration of the brokers shows that it is ready.
+            return node.check_alive();
+        }
         node.await_ready()?;
         let end = Instant::now() + START_STOP;
         loop {
             node.check_alive()?;
-            let brokers: Vec<i32> = self.helper.call("brokers", "", json!({}), QUICK)?;
+            let brokers: Vec<i32> = self.helper.call("brokers", "", json!({}), START_STOP)?;
             if brokers.contains(&node.id) {
                 return Ok(());
             }

@@ -15,6 +15,8 @@ pub(crate) struct Listener {
 pub(crate) struct NodeProperties<'a> {
     pub(crate) id: i32,
     pub(crate) nodes: usize,
+    /// Node 1 is not a broker.
+    pub(crate) isolates_controller: bool,
     pub(crate) data: &'a Path,
     /// The port of the controller, which runs in node 1.
     pub(crate) controller_port: u16,
@@ -57,7 +59,7 @@ impl NodeProperties<'_> {
             .map(|(name, port)| format!("{name}://127.0.0.1:{port}"))
             .collect();
         let override_of = |name| self.advertised.iter().rev().find(|(of, _)| *of == name);
-        let advertised: Vec<String> = ports()
+        let mut advertised: Vec<String> = ports()
             .map(|(name, port)| match override_of(name) {
                 Some((_, host)) if !host.contains(':') => format!("{name}://{host}:{port}"),
                 Some((_, address)) => format!("{name}://{address}"),
@@ -74,12 +76,17 @@ impl NodeProperties<'_> {
         if self.is_controller() {
             listeners.push(format!("{CONTROLLER}://{controller}"));
         }
-        let replication = self.nodes.min(3).to_string();
+        let brokers = self.nodes - usize::from(self.isolates_controller);
+        let replication = brokers.min(3).to_string();
         let id = self.id.to_string();
-        let roles = if self.is_controller() {
-            "broker,controller"
-        } else {
+        let roles = if !self.is_controller() {
             "broker"
+        } else if self.isolates_controller {
+            listeners = vec![format!("{CONTROLLER}://{controller}")];
+            advertised.clone_from(&listeners);
+            "controller"
+        } else {
+            "broker,controller"
         };
         let quorum: &[(&str, &str)] = if self.zookeeper {
             &[
@@ -124,7 +131,7 @@ impl NodeProperties<'_> {
         .collect()
     }
 
-    /// Node 1 is broker and controller, the others are brokers.
+    /// Node 1 is the controller, unless ZooKeeper runs.
     pub(crate) fn is_controller(&self) -> bool {
         self.id == 1 && !self.zookeeper
     }
@@ -142,6 +149,7 @@ mod tests {
         NodeProperties {
             id,
             nodes: 2,
+            isolates_controller: false,
             data: Path::new("/data"),
             controller_port: 9093,
             zookeeper: false,
