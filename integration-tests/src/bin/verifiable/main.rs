@@ -1,0 +1,58 @@
+//! This client behind the command lines and JSON events of Apache Kafka's `VerifiableConsumer` and
+//! `VerifiableShareConsumer`, which Kafka's system tests drive.
+//!
+//! It prints one event per line on stdout. SIGTERM or SIGINT closes the consumer. `RUST_LOG` controls the log on stderr.
+
+mod consumer;
+mod events;
+mod faults;
+mod group_config;
+mod options;
+mod share;
+
+use std::io;
+use std::time::Duration;
+
+use anyhow::Result;
+use clap::Parser;
+use tokio::signal::unix::{SignalKind, signal};
+use tracing_subscriber::EnvFilter;
+
+use crate::events::Event;
+use crate::options::Tool;
+
+const POLL: Duration = Duration::from_secs(1);
+
+#[tokio::main(flavor = "current_thread")]
+async fn main() -> Result<()> {
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let shutdown = async {
+        tokio::select! {
+            _ = terminate.recv() => {}
+            _ = interrupt.recv() => {}
+        }
+        Event::ShutdownRequested.print();
+    };
+    let filter = EnvFilter::try_from_default_env().or_else(|_| EnvFilter::try_new("info"))?;
+    tracing_subscriber::fmt()
+        .with_env_filter(filter)
+        .with_writer(io::stderr)
+        .with_ansi(false)
+        .init();
+    match Tool::parse() {
+        Tool::Consumer(options) => consumer::run(&options, shutdown).await,
+        Tool::ShareConsumer(options) => share::run(&options, shutdown).await,
+    }
+}
+
+/// Returns the result of a poll, or `None` after an error that the Java client would retry without reporting it.
+fn unless_transient<T>(polled: consumer_app::Result<T>) -> Result<Option<T>> {
+    match polled {
+        Err(error) if !error.needs_operator() => {
+            tracing::warn!("retrying: {error}");
+            Ok(None)
+        }
+        polled => Ok(Some(polled?)),
+    }
+}
