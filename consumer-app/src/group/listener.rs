@@ -5,8 +5,9 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use buffer_actor::PartitionState;
-use coordinator_actor::{OffsetAndMetadata, Offsets, RebalanceEvent};
+use coordinator_actor::{GroupMetadata, OffsetAndMetadata, Offsets, RebalanceEvent};
 use kafka_types::TopicPartition;
+use metadata_actor::ListedOffset;
 
 use crate::error::Result;
 use crate::handle::ConsumerHandle;
@@ -130,6 +131,61 @@ impl RebalanceContext {
         I: IntoIterator<Item = &'a TopicPartition>,
     {
         self.handle.committed(partitions)
+    }
+
+    /// As [`ConsumerHandle::group_metadata`], which has the member id.
+    ///
+    /// # Errors
+    /// As that method.
+    pub fn group_metadata(
+        &self,
+    ) -> impl Future<Output = Result<GroupMetadata>> + Send + 'static + use<> {
+        self.handle.group_metadata()
+    }
+
+    /// As [`ConsumerHandle::beginning_offsets`].
+    ///
+    /// # Errors
+    /// As that method.
+    pub fn beginning_offsets<'a, I>(
+        &self,
+        partitions: I,
+    ) -> impl Future<Output = Result<BTreeMap<TopicPartition, i64>>> + Send + 'static + use<I>
+    where
+        I: IntoIterator<Item = &'a TopicPartition>,
+    {
+        self.handle.beginning_offsets(partitions)
+    }
+
+    /// As [`ConsumerHandle::end_offsets`].
+    ///
+    /// # Errors
+    /// As that method.
+    pub fn end_offsets<'a, I>(
+        &self,
+        partitions: I,
+    ) -> impl Future<Output = Result<BTreeMap<TopicPartition, i64>>> + Send + 'static + use<I>
+    where
+        I: IntoIterator<Item = &'a TopicPartition>,
+    {
+        self.handle.end_offsets(partitions)
+    }
+
+    /// As [`ConsumerHandle::offsets_for_times`].
+    ///
+    /// # Errors
+    /// As that method.
+    pub fn offsets_for_times<I>(
+        &self,
+        times: I,
+    ) -> impl Future<Output = Result<BTreeMap<TopicPartition, Option<ListedOffset>>>>
+    + Send
+    + 'static
+    + use<I>
+    where
+        I: IntoIterator<Item = (TopicPartition, i64)>,
+    {
+        self.handle.offsets_for_times(times)
     }
 
     /// As [`ConsumerHandle::seek`].

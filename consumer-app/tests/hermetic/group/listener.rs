@@ -385,3 +385,41 @@ fn b175_a_slow_revoked_delays_the_group_only_until_the_rebalance_timeout() {
         polls.abort();
     });
 }
+
+/// Records the member id, the generation and the offsets that each callback can look up.
+#[derive(Clone, Default)]
+struct Inquisitive(Arc<std::sync::Mutex<Vec<(String, i32, [i64; 3])>>>);
+
+impl RebalanceListener for Inquisitive {
+    async fn assigned(&self, context: &RebalanceContext, partitions: &[TopicPartition]) {
+        let [partition] = partitions else { return };
+        let member = context.group_metadata().await.unwrap();
+        let times = context.offsets_for_times([(partition.clone(), 0)]);
+        let offsets = [
+            context.beginning_offsets(partitions).await.unwrap()[partition],
+            times.await.unwrap()[partition].unwrap().offset,
+            context.end_offsets(partitions).await.unwrap()[partition],
+        ];
+        let seen = (member.member_id.to_string(), member.generation_id, offsets);
+        self.0.lock().unwrap().push(seen);
+    }
+
+    async fn revoked(&self, context: &RebalanceContext, partitions: &[TopicPartition]) {
+        self.assigned(context, partitions).await;
+    }
+}
+
+#[test]
+fn a_callback_can_look_up_the_member_id_and_the_log_ends() {
+    each(|protocol| async move {
+        let (broker, listener) = (broker_with(&[7]), Inquisitive::default());
+        let builder = manual(&broker, protocol).rebalance_listener(listener.clone());
+        let mut consumer = builder.spawn_local().unwrap();
+        consumer.subscribe(["t"]).await.unwrap();
+        read(&mut consumer, 7).await;
+        let generation = consumer.group_metadata().await.unwrap().generation_id;
+        let expected = (member_id(&broker), generation, [0, 0, 7]);
+        consumer.close(Duration::from_secs(5)).await.unwrap();
+        assert_eq!(*listener.0.lock().unwrap(), [expected.clone(), expected]);
+    });
+}
