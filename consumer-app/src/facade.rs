@@ -35,8 +35,10 @@ use crate::config::ConsumerConfig;
 use crate::group::{GroupPort, Membership, group_config};
 use crate::health::Registry;
 use crate::metrics::application::ApplicationStats;
+use crate::metrics::network::{Metered, NetworkStats};
 use crate::reader::{BufferPort, Reader};
 use crate::status::Status;
+use crate::telemetry::{Reporter, Telemetry};
 
 /// The validated configuration and the connector, from which the actors are started.
 pub(crate) struct Plan {
@@ -61,6 +63,8 @@ pub(crate) struct Ports {
     pub(crate) status: Status,
     pub(crate) memory: Memory,
     pub(crate) stats: Arc<FetchStats>,
+    pub(crate) network: Arc<NetworkStats>,
+    pub(crate) telemetry: Telemetry,
     pub(crate) application: ApplicationStats,
     pub(crate) registry: Arc<Registry>,
     /// Collects end-of-partition signals; `None` without `enable.partition.eof`.
@@ -104,7 +108,7 @@ pub(crate) struct Contexts {
 }
 
 /// Creates the mailboxes and the shared state without starting an actor.
-pub(crate) fn prepare<R>(plan: Plan, route: R) -> (Wiring<R>, Contexts) {
+pub(crate) fn prepare<R>(mut plan: Plan, route: R) -> (Wiring<R>, Contexts) {
     let config = &plan.config;
     let contexts = Contexts {
         facade: Context::new(),
@@ -130,10 +134,17 @@ pub(crate) fn prepare<R>(plan: Plan, route: R) -> (Wiring<R>, Contexts) {
         status: Status::default(),
         memory: Memory::new(config.buffer_memory()),
         stats: Arc::default(),
+        network: Arc::default(),
+        telemetry: Telemetry::default(),
         application: ApplicationStats::default(),
         registry: Arc::default(),
         ends: config.enable_partition_eof().then(ends),
     };
+    plan.connector = Arc::new(Metered {
+        below: plan.connector,
+        stats: Arc::clone(&ports.network),
+        receivers: ports.telemetry.receivers.clone(),
+    });
     (Wiring { plan, ports, route }, contexts)
 }
 
@@ -159,7 +170,12 @@ pub(crate) fn start(mut plan: Plan, ended: oneshot::Sender<()>) -> Result<Starte
     };
     wiring.start_fetch(contexts.fetch, Box::new(open));
     wiring.start_metadata(contexts.metadata);
+    let config = &wiring.plan.config;
+    let telemetry = config
+        .enable_metrics_push()
+        .then(|| Reporter::start(ports.clone(), config.clone(), wiring.link_options()));
     contexts.facade.run(FacadeActor {
+        telemetry,
         ports: ports.clone(),
         wiring,
         snapshot: None,

@@ -15,15 +15,13 @@ use std::time::Duration;
 use actix::dev::ToEnvelope;
 use actix::{Actor, Addr, Handler, Message};
 use actor_kit::Command;
-use buffer_actor::messages::GetStatus;
 use coordinator_actor::LeaveOption;
-use coordinator_actor::messages::GetGroupCounts;
 use tokio::sync::watch;
 
 use crate::config::ConsumerConfig;
 use crate::error::Result;
-use crate::facade::{Close, Ports, read_limit};
-use crate::metrics::{Metrics, Sources};
+use crate::facade::{Close, Ports};
+use crate::metrics::Metrics;
 
 /// A cheaply cloned handle for everything except polling, from any task or thread.
 ///
@@ -86,33 +84,7 @@ impl ConsumerHandle {
     /// # Errors
     /// [`Error::Closed`](crate::Error::Closed).
     pub fn metrics(&self) -> impl Future<Output = Result<Metrics>> + Send + 'static + use<> {
-        let status = self.ports.status.clone();
-        let sources = Sources {
-            client_id: self.config.client_id().into(),
-            read_limit: read_limit(&self.config),
-            stats: Arc::clone(&self.ports.stats),
-            shared: self.ports.shared.clone(),
-            application: self.ports.application.clone(),
-        };
-        let buffer = self.ports.buffer.send(GetStatus);
-        let fetch = self.ports.fetch.send(fetch_actor::CountMessages);
-        let coordinator = self.ports.coordinator.as_ref();
-        let group = coordinator.map(|coordinator| coordinator.send(GetGroupCounts));
-        let share = self.share_report();
-        async move {
-            let buffer = buffer.await.map_err(|_| status.gone())?;
-            let planner_messages = fetch.await.map_err(|_| status.gone())?;
-            let group = match group {
-                Some(group) => Some(group.await.map_err(|_| status.gone())?),
-                None => None,
-            };
-            let share = share.await?;
-            let mut metrics = sources.read(actor_kit::now(), &buffer, planner_messages, group);
-            if let Some(report) = share {
-                metrics.add_share(&report, actor_kit::now());
-            }
-            Ok(metrics)
-        }
+        self.ports.metrics(&self.config)
     }
 
     /// Like [`Consumer::close`](crate::Consumer::close), from any task, but does not mark the last poll's records as processed: they

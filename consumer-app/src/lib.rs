@@ -87,8 +87,8 @@
 //! - [`health`] reports liveness, readiness and why a partition is not advancing. The module `inspector` serves that over
 //!   HTTP.
 //! - [`ConsumerHandle::metrics`] returns [`Metrics`], and [`metric_definitions`] describes them. [`PartitionMetrics`],
-//!   [`PollMetrics`], [`ListenerMetrics`], [`GroupCounts`], [`ConsumedCounts`] and [`FetchSamples`] are its parts. In those,
-//!   [`Sampled`] holds recent values, [`Timing`] request counts and latencies, and [`Portion`] records and bytes.
+//!   [`PollMetrics`], [`ListenerMetrics`], [`NetworkMetrics`], [`GroupCounts`], [`ConsumedCounts`] and [`FetchSamples`] are its
+//!   parts. In those, [`Sampled`] holds recent values, [`Timing`] request counts and latencies, and [`Portion`] records and bytes.
 //! - [`ShutdownSignal`] completes on SIGTERM or Ctrl-C.
 //! - The module `testing` has an in-memory broker and a paused clock.
 //!
@@ -125,6 +125,7 @@ mod reader;
 mod records;
 mod signal;
 mod status;
+mod telemetry;
 
 pub use actix_rt::ArbiterHandle;
 pub use buffer_actor::messages::NoPosition;
@@ -146,7 +147,8 @@ pub use metadata_actor::{ListedOffset, OffsetSpec, PartitionInfo, TopicInfo};
 pub use metrics::MetricsExporter;
 pub use metrics::{
     ListenerMetrics, MetricDefinition, MetricKind, MetricScope, MetricValue, Metrics,
-    PartitionMetrics, PollMetrics, definitions as metric_definitions,
+    NetworkMetrics, PartitionMetrics, PollMetrics, definitions as metric_definitions,
+    node_definitions as node_metric_definitions,
 };
 pub use reader::{Batches, DecodeFailed, PartitionBatches};
 pub use record_batch::{

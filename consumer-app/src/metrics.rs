@@ -3,6 +3,7 @@
 pub(crate) mod application;
 #[cfg(feature = "metrics")]
 mod export;
+pub(crate) mod network;
 #[cfg(any(feature = "inspector", feature = "metrics"))]
 pub(crate) mod processor;
 mod snapshot;
@@ -13,6 +14,10 @@ mod tests;
 pub use self::application::{ListenerMetrics, PollMetrics};
 #[cfg(feature = "metrics")]
 pub use self::export::MetricsExporter;
-pub(crate) use self::snapshot::Sources;
+pub use self::network::NetworkMetrics;
 pub use self::snapshot::{Metrics, PartitionMetrics};
-pub use self::table::{MetricDefinition, MetricKind, MetricScope, MetricValue, definitions};
+#[cfg(any(test, feature = "metrics"))]
+use self::table::all_definitions;
+pub use self::table::{
+    MetricDefinition, MetricKind, MetricScope, MetricValue, definitions, node_definitions,
+};

@@ -40,6 +40,7 @@ pub use share_actor::{AcknowledgeError, Acknowledged, ShareError, ShareMetrics};
 pub use self::consumer::ShareConsumer;
 pub use self::records::{Receipt, ShareRecord, ShareRecords, ShareRecordsIter};
 pub use self::results::{CommitResults, Unconfirmed};
+use crate::facade::Ports;
 use crate::{ConsumerHandle, Result};
 
 impl ConsumerHandle {
@@ -49,13 +50,14 @@ impl ConsumerHandle {
             share.do_send(command);
         }
     }
+}
 
+impl Ports {
     pub(crate) fn share_report(
         &self,
     ) -> impl Future<Output = Result<Option<ShareReport>>> + Send + 'static + use<> {
-        let status = self.ports.status.clone();
+        let status = self.status.clone();
         let report = self
-            .ports
             .share
             .as_ref()
             .map(|share| share.send(Inspect::default()));

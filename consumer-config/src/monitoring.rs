@@ -1,4 +1,4 @@
-//! Keys of monitoring: the lag and readiness.
+//! Keys of monitoring: the lag, readiness and telemetry.
 
 use std::time::Duration;
 
@@ -18,4 +18,7 @@ section! {
 
     /// Whether readiness waits until the records that the assigned partitions held at the start are processed, as a cache needs.
     "ready.when.caught.up" => pub ready_when_caught_up: bool = Flag, false;
+
+    /// Whether the metrics that a broker requests are sent to it (KIP-714). Nothing is sent to a broker without a telemetry plugin.
+    "enable.metrics.push" => pub enable_metrics_push: bool = Flag, true;
 }

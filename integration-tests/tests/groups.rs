@@ -33,6 +33,7 @@ mod groups {
     pub(crate) mod slow_polls;
     pub(crate) mod static_members;
     pub(crate) mod takeover;
+    pub(crate) mod telemetry;
 }
 
 /// The brokers for the modules that the `other_brokers` suite runs too.

@@ -4,6 +4,7 @@
 
 mod adaptive;
 mod authenticated;
+mod meter;
 mod refusal;
 mod rotation;
 mod tcp;
@@ -12,6 +13,8 @@ pub mod tls;
 
 pub use adaptive::{Adaptive, SetupHistory};
 pub use authenticated::Authenticated;
+#[doc(hidden)]
+pub use meter::Meter;
 pub use refusal::Refusal;
 pub(super) use rotation::Probation;
 pub use tcp::{Resolve, ResolveFuture, TcpConnect, TcpOptions};
@@ -20,8 +23,8 @@ use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 
-use super::ApiVersionsMap;
 use super::sasl::{Credentials, Provider};
+use super::{ApiVersionsMap, Peer};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 /// A bidirectional byte stream.
@@ -89,4 +92,10 @@ pub trait Connect: Send + Sync {
 
     /// For diagnostics: called on the outermost connector after ApiVersions has succeeded, before authentication.
     fn negotiated(&self, _versions: &ApiVersionsMap) {}
+
+    /// Called on the outermost connector for each new stream. A consumer wraps its connector in one that returns a meter.
+    #[doc(hidden)]
+    fn meter(&self, _peer: &Peer) -> Option<Arc<dyn Meter>> {
+        None
+    }
 }

@@ -78,6 +78,8 @@ impl Connection {
             let (read, write) = split(stream);
             let mut reader = FrameReader::new(read, peer.clone(), max_len);
             let mut writer = FrameWriter::new(write, peer.clone());
+            let meter = connector.meter(&peer);
+            (reader.meter, writer.meter) = (meter.clone(), meter.clone());
             let mut next_correlation_id = 0;
             let negotiating = negotiate(
                 &mut reader,
@@ -100,6 +102,9 @@ impl Connection {
                 authenticator = Some(ours);
             }
             reader.probation = probation;
+            if let Some(meter) = meter {
+                meter.established(&versions);
+            }
             Ok(Self {
                 reader,
                 writer,

@@ -6,7 +6,7 @@
 #[cfg(test)]
 mod tests;
 
-use super::connect::Probation;
+use super::connect::{Meter, Probation};
 use super::error::WireError;
 use bytes::{Buf, BufMut, BytesMut};
 use kafka_types::Peer;
@@ -55,6 +55,7 @@ pub struct FrameReader<R> {
     is_first_frame: bool,
     /// The probation of the dialed address, which passes when the next frame begins.
     pub(super) probation: Option<Probation>,
+    pub(super) meter: Option<Arc<dyn Meter>>,
 }
 
 impl<R: AsyncRead + Unpin> FrameReader<R> {
@@ -72,6 +73,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             body_len: 0,
             is_first_frame: true,
             probation: None,
+            meter: None,
         }
     }
 
@@ -108,6 +110,9 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         self.is_first_frame = false;
         if let Some(probation) = self.probation.take() {
             probation.pass();
+        }
+        if let Some(meter) = &self.meter {
+            meter.response(HEAD + self.body_len);
         }
         Ok(self.body_len)
     }
@@ -239,6 +244,9 @@ pub struct FrameWriter<W> {
     peer: Peer,
     queue: BytesMut,
     flushed: bool,
+    pub(super) meter: Option<Arc<dyn Meter>>,
+    /// The number of bytes at the start of `queue` whose frames an earlier, cancelled flush has reported to the meter.
+    metered: usize,
 }
 
 impl<W: AsyncWrite + Unpin> FrameWriter<W> {
@@ -249,6 +257,8 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
             peer,
             queue: BytesMut::new(),
             flushed: true,
+            meter: None,
+            metered: 0,
         }
     }
 
@@ -277,12 +287,25 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
         })
     }
 
+    fn meter_new_frames(&mut self) {
+        let Some(meter) = &self.meter else { return };
+        while let Some(mut head) = self.queue.get(self.metered..self.metered + HEAD) {
+            let len = HEAD + head.get_u32() as usize;
+            meter.request(len);
+            self.metered += len;
+        }
+    }
+
     async fn write_queue(&mut self) -> io::Result<()> {
+        self.meter_new_frames();
         while self.queue.has_remaining() {
             // `write_buf` would call `writev`, which takes a longer path through the kernel than `send`.
             match self.io.write(&self.queue).await? {
                 0 => return Err(io::ErrorKind::WriteZero.into()),
-                count => self.queue.advance(count),
+                count => {
+                    self.queue.advance(count);
+                    self.metered = self.metered.saturating_sub(count);
+                }
             }
         }
         self.io.flush().await?;

@@ -13,6 +13,7 @@ mod groups;
 mod produce;
 mod schema;
 mod share;
+mod telemetry;
 #[cfg(test)]
 mod tests;
 mod transactions;
@@ -70,6 +71,8 @@ pub fn response(api: ApiKey) -> Option<&'static Schema> {
         ApiKey::ShareAcknowledge => Some(&SHARE_ACKNOWLEDGE),
         ApiKey::SaslHandshake => Some(&SASL_HANDSHAKE),
         ApiKey::SaslAuthenticate => Some(&SASL_AUTHENTICATE),
+        ApiKey::GetTelemetrySubscriptions => Some(&telemetry::GET_TELEMETRY_SUBSCRIPTIONS),
+        ApiKey::PushTelemetry => Some(&telemetry::PUSH_TELEMETRY),
         _ => None,
     }
 }

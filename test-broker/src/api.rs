@@ -22,6 +22,7 @@ mod offset_for_leader_epoch;
 mod produce;
 mod share;
 mod sync_group;
+mod telemetry;
 mod transactions;
 mod txn_offset_commit;
 mod versions;
@@ -37,6 +38,7 @@ pub(crate) use delayed_group::DelayedGroup;
 pub(crate) use fetch::DelayedFetch;
 pub(crate) use produce::held_until;
 pub(crate) use share::fetch::DelayedShareFetch;
+pub(crate) use telemetry::MetricsSubscription;
 pub(crate) use versions::Versions;
 
 use crate::cluster::Cluster;
@@ -218,6 +220,13 @@ pub(crate) fn handle(
         ),
         Request::OffsetFetch(request) => {
             respond(context, &offset_fetch::handle(cluster, context, &request))
+        }
+        Request::GetTelemetrySubscriptions(request) => respond(
+            context,
+            &telemetry::subscriptions(cluster, context, &request),
+        ),
+        Request::PushTelemetry(request) => {
+            respond(context, &telemetry::push(cluster, context, &request))
         }
         Request::SaslHandshake(request) => {
             let mut response = client.handshake(&cluster.settings.sasl, &request);

@@ -163,6 +163,13 @@ impl Builder {
         self
     }
 
+    /// Serves the client telemetry APIs (KIP-714), as Kafka does with a receiver plugin. No metrics are requested until
+    /// [`TestBroker::request_client_metrics`].
+    pub fn telemetry_receiver(mut self) -> Self {
+        self.settings.versions.add_telemetry();
+        self
+    }
+
     /// Disables an API.
     pub fn without_api(mut self, api: ApiKey) -> Self {
         self.settings.versions.remove(api);

@@ -18,6 +18,7 @@ pub(crate) use partition::Partition;
 pub(crate) use purgatory::{PartitionId, Purgatory, Waiter};
 pub(crate) use topics::{NewTopic, Topic, TopicError, Topics, check_name};
 
+use crate::api::MetricsSubscription;
 use crate::fault::Faults;
 use crate::groups::Groups;
 use crate::request_log::RequestLog;
@@ -39,6 +40,7 @@ pub(crate) struct Cluster {
     pub(crate) faults: Faults,
     pub(crate) requests: RequestLog,
     pub(crate) credentials: Credentials,
+    pub(crate) metrics_subscription: MetricsSubscription,
     pub(crate) decoder: Decoder,
     rng: Rng,
 }
@@ -64,6 +66,7 @@ impl Cluster {
             faults: Faults::default(),
             requests: RequestLog::new(settings.request_log_capacity),
             credentials: Credentials::default(),
+            metrics_subscription: MetricsSubscription::default(),
             decoder: Decoder::new(DecodeOptions::default()),
             rng,
             settings,

@@ -9,9 +9,10 @@ use kafka_protocol::messages::{
     AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, ApiKey, ApiVersionsRequest,
     ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, CreateTopicsRequest,
     DeleteTopicsRequest, DescribeGroupsRequest, EndTxnRequest, FetchRequest,
-    FindCoordinatorRequest, HeartbeatRequest, InitProducerIdRequest, JoinGroupRequest,
-    LeaveGroupRequest, ListGroupsRequest, ListOffsetsRequest, MetadataRequest, OffsetCommitRequest,
-    OffsetFetchRequest, OffsetForLeaderEpochRequest, ProduceRequest, SaslAuthenticateRequest,
+    FindCoordinatorRequest, GetTelemetrySubscriptionsRequest, HeartbeatRequest,
+    InitProducerIdRequest, JoinGroupRequest, LeaveGroupRequest, ListGroupsRequest,
+    ListOffsetsRequest, MetadataRequest, OffsetCommitRequest, OffsetFetchRequest,
+    OffsetForLeaderEpochRequest, ProduceRequest, PushTelemetryRequest, SaslAuthenticateRequest,
     SaslHandshakeRequest, ShareGroupHeartbeatRequest, SyncGroupRequest, TxnOffsetCommitRequest,
 };
 use kafka_protocol::protocol::Decodable;
@@ -52,6 +53,8 @@ pub(crate) enum Request {
     ShareAcknowledge(ShareRequest),
     OffsetCommit(OffsetCommitRequest),
     OffsetFetch(OffsetFetchRequest),
+    GetTelemetrySubscriptions(GetTelemetrySubscriptionsRequest),
+    PushTelemetry(PushTelemetryRequest),
     SaslHandshake(SaslHandshakeRequest),
     SaslAuthenticate(SaslAuthenticateRequest),
 }
@@ -97,6 +100,10 @@ impl Request {
             }
             ApiKey::OffsetCommit => Self::OffsetCommit(offset_commit::decode(body, version)?),
             ApiKey::OffsetFetch => Self::OffsetFetch(decoded(body, version)?),
+            ApiKey::GetTelemetrySubscriptions => {
+                Self::GetTelemetrySubscriptions(decoded(body, version)?)
+            }
+            ApiKey::PushTelemetry => Self::PushTelemetry(decoded(body, version)?),
             ApiKey::SaslHandshake => Self::SaslHandshake(decoded(body, version)?),
             ApiKey::SaslAuthenticate => Self::SaslAuthenticate(decoded(body, version)?),
             _ => return Err(Malformed::Undecodable(format!("{api:?} is not supported"))),
@@ -129,6 +136,8 @@ impl Request {
             | Self::SyncGroup(_)
             | Self::Heartbeat(_)
             | Self::LeaveGroup(_)
+            | Self::GetTelemetrySubscriptions(_)
+            | Self::PushTelemetry(_)
             | Self::SaslHandshake(_)
             | Self::SaslAuthenticate(_) => false,
             Self::Metadata(request) => request.topics.as_ref().is_none_or(|topics| {

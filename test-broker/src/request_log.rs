@@ -244,6 +244,16 @@ pub enum RequestSummary {
         /// Whether the transaction commits or aborts.
         commit: bool,
     },
+    /// PushTelemetry.
+    #[non_exhaustive]
+    PushTelemetry {
+        /// The id that GetTelemetrySubscriptions assigned to the client.
+        client_instance_id: [u8; 16],
+        /// Whether this is the last push of a closing client.
+        terminating: bool,
+        /// The OpenTelemetry `MetricsData`, as sent.
+        metrics: Vec<u8>,
+    },
     /// Another API.
     Other,
 }

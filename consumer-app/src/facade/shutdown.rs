@@ -19,6 +19,7 @@ use tracing::{debug, error};
 
 use super::Ports;
 use super::wiring::{Direct, Wiring};
+use crate::telemetry::Reporter;
 
 /// Upper limit on the time to close the fetch sessions.
 const LONGEST_CLOSE: Duration = Duration::from_secs(30);
@@ -33,6 +34,8 @@ pub(crate) struct FacadeActor {
     pub(super) snapshot: Option<Arc<ClusterSnapshot>>,
     /// The dead-letter producer, which starts on first use.
     pub(super) producer: Option<Producer>,
+    /// `None` with `enable.metrics.push=false`.
+    pub(super) telemetry: Option<Reporter>,
     /// The leaders whose log ends are being looked up.
     pub(super) end_lookups: BTreeSet<NodeId>,
     /// Dropped to signal that shutdown is complete.
@@ -117,7 +120,12 @@ impl Handler<Close> for FacadeActor {
             (coordinator, left)
         });
         let (fetch, share) = (self.ports.fetch.clone(), self.ports.share.clone());
+        let last_push = self.telemetry.as_mut().map(Reporter::close);
         let closing = async move {
+            // The metrics must be collected before an actor stops.
+            if let Some(queued) = last_push {
+                queued.await;
+            }
             if let Some(share) = share {
                 let (done, closed) = oneshot::channel();
                 share.do_send(ShareCommand::Close(message.timeout, done));
@@ -142,6 +150,7 @@ impl Handler<Close> for FacadeActor {
             actor.ports.fetch.do_send(Stop);
             actor.ports.metadata.do_send(Stop);
             actor.ports.buffer.do_send(Stop);
+            actor.telemetry = None;
             actor.ended = None;
             ctx.stop();
         }));

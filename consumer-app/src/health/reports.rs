@@ -134,7 +134,7 @@ impl Reports {
             join_all(lanes.iter().map(|lane| lane.send(Inspect::default()))),
         )
         .await;
-        let share = handle.share_report().await?;
+        let share = ports.share_report().await?;
         // A lane may stop at any time.
         let lanes = lanes.into_iter().filter_map(|report| report.ok()?);
         let handlers = ports.registry.handlers.get().and_then(Weak::upgrade);

@@ -78,7 +78,7 @@ impl<'a> Exposition<'a> {
     }
 
     pub(super) fn metrics(&mut self, metrics: &Metrics) {
-        for metric in metrics.iter() {
+        for metric in metrics.iter_all() {
             let definition = metric.definition;
             let family = self.family(
                 definition.group(),
@@ -91,7 +91,10 @@ impl<'a> Exposition<'a> {
                     family.sample(&[("topic", topic), ("partition", partition)], metric.value)
                 }
                 (Some(topic), None) => family.sample(&[("topic", topic)], metric.value),
-                (None, _) => family.sample(&[], metric.value),
+                (None, _) => match metric.node_tag() {
+                    Some(node) => family.sample(&[("node_id", &node)], metric.value),
+                    None => family.sample(&[], metric.value),
+                },
             }
         }
     }

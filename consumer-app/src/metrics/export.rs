@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use ::metrics::{Gauge, Key, KeyName, Label, Level, Metadata, Unit, with_recorder};
 
-use super::{MetricDefinition, MetricKind, MetricValue, Metrics, definitions};
+use super::{MetricDefinition, MetricKind, MetricValue, Metrics, all_definitions};
 use crate::handle::ConsumerHandle;
 
 const METADATA: Metadata<'static> =
@@ -47,7 +47,7 @@ impl MetricsExporter {
     /// Registers each metric's description and unit. Call it once, after installing the recorder.
     pub fn describe() {
         with_recorder(|recorder| {
-            for definition in definitions() {
+            for definition in all_definitions() {
                 let name = KeyName::from(name(definition));
                 let unit = unit(definition.unit());
                 let meaning = definition.meaning().into();
@@ -64,7 +64,7 @@ impl MetricsExporter {
         let former = std::mem::take(&mut self.gauges);
         let counted = std::mem::take(&mut self.counted);
         with_recorder(|recorder| {
-            for value in metrics.iter() {
+            for value in metrics.iter_all() {
                 let key = key(&value);
                 match value.definition.kind() {
                     MetricKind::Counter => {
@@ -139,6 +139,7 @@ fn name(definition: &MetricDefinition) -> String {
 
 fn key(value: &MetricValue<'_>) -> Key {
     let mut labels = vec![Label::new("client-id", value.client_id.to_owned())];
+    labels.extend(value.node_tag().map(|node| Label::new("node-id", node)));
     if let Some(topic) = value.topic {
         labels.push(Label::new("topic", topic.to_owned()));
     }

@@ -5,14 +5,19 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use actor_kit::Sampled;
-use buffer_actor::messages::BufferStatus;
+use buffer_actor::messages::{BufferStatus, GetStatus};
 use buffer_actor::{ConsumedCounts, PartitionState, Portion, ReadLimit, SharedState};
 use coordinator_actor::GroupCounts;
+use coordinator_actor::messages::GetGroupCounts;
 use kafka_types::TopicPartition;
 use session_actor::{FetchSamples, FetchStats};
 use share_actor::{ShareMetrics, ShareReport};
 
 use super::application::{ApplicationStats, ListenerMetrics, PollMetrics};
+use super::network::{NetworkMetrics, NetworkStats};
+use crate::config::ConsumerConfig;
+use crate::error::Result;
+use crate::facade::{Ports, read_limit};
 
 /// A snapshot of a consumer's metrics; [`iter`](Self::iter) yields them under the Java client's names. Totals cover the
 /// consumer's lifetime, and *recent* values the last 30 to 60 s, as in Java.
@@ -63,6 +68,10 @@ pub struct Metrics {
     pub topics: BTreeMap<Arc<str>, ConsumedCounts>,
     /// Progress in each assigned partition.
     pub partitions: BTreeMap<TopicPartition, PartitionMetrics>,
+    /// The connections and the traffic to all brokers and bootstrap addresses.
+    pub network: NetworkMetrics,
+    /// The connections and the traffic to each broker that the consumer has connected to, by node id.
+    pub nodes: BTreeMap<i32, NetworkMetrics>,
     /// Poll timing.
     pub polls: PollMetrics,
     /// Rebalance listener latency.
@@ -129,17 +138,55 @@ impl PartitionMetrics {
     }
 }
 
+impl Ports {
+    /// See [`ConsumerHandle::metrics`](crate::ConsumerHandle::metrics).
+    pub(crate) fn metrics(
+        &self,
+        config: &ConsumerConfig,
+    ) -> impl Future<Output = Result<Metrics>> + Send + 'static + use<> {
+        let status = self.status.clone();
+        let sources = Sources {
+            client_id: config.client_id().into(),
+            read_limit: read_limit(config),
+            stats: Arc::clone(&self.stats),
+            network: Arc::clone(&self.network),
+            shared: self.shared.clone(),
+            application: self.application.clone(),
+        };
+        let buffer = self.buffer.send(GetStatus);
+        let fetch = self.fetch.send(fetch_actor::CountMessages);
+        let coordinator = self.coordinator.as_ref();
+        let group = coordinator.map(|coordinator| coordinator.send(GetGroupCounts));
+        let share = self.share_report();
+        async move {
+            let buffer = buffer.await.map_err(|_| status.gone())?;
+            let planner_messages = fetch.await.map_err(|_| status.gone())?;
+            let group = match group {
+                Some(group) => Some(group.await.map_err(|_| status.gone())?),
+                None => None,
+            };
+            let share = share.await?;
+            let mut metrics = sources.read(actor_kit::now(), &buffer, planner_messages, group);
+            if let Some(report) = share {
+                metrics.add_share(&report, actor_kit::now());
+            }
+            Ok(metrics)
+        }
+    }
+}
+
 /// The shared state from which a snapshot is read.
-pub(crate) struct Sources {
-    pub(crate) client_id: Arc<str>,
-    pub(crate) read_limit: ReadLimit,
-    pub(crate) stats: Arc<FetchStats>,
-    pub(crate) shared: SharedState,
-    pub(crate) application: ApplicationStats,
+struct Sources {
+    client_id: Arc<str>,
+    read_limit: ReadLimit,
+    stats: Arc<FetchStats>,
+    network: Arc<NetworkStats>,
+    shared: SharedState,
+    application: ApplicationStats,
 }
 
 impl Sources {
-    pub(crate) fn read(
+    fn read(
         self,
         now: Instant,
         buffer: &BufferStatus,
@@ -148,6 +195,7 @@ impl Sources {
     ) -> Metrics {
         let fetch = self.stats.counts();
         let (topics, expired) = self.shared.consumed_at(now);
+        let (network, nodes) = self.network.read(now);
         let partitions = self.shared.all().into_iter();
         Metrics {
             client_id: self.client_id,
@@ -180,6 +228,8 @@ impl Sources {
                     (state.name().clone(), metrics)
                 })
                 .collect(),
+            network,
+            nodes,
             polls: self.application.polls(now),
             listener: self.application.listener(now),
             group,
@@ -189,7 +239,7 @@ impl Sources {
 }
 
 impl Metrics {
-    pub(crate) fn add_share(&mut self, report: &ShareReport, now: Instant) {
+    fn add_share(&mut self, report: &ShareReport, now: Instant) {
         let traffic = &report.traffic;
         self.share = Some(report.metrics);
         self.fetch_requests = traffic.fetch_requests;

@@ -9,6 +9,7 @@ use buffer_actor::ConsumedCounts;
 use coordinator_actor::GroupCounts;
 use kafka_types::TopicPartition;
 
+use super::network::NetworkMetrics;
 use super::snapshot::{Metrics, PartitionMetrics};
 
 /// A metric's name, type, unit and description.
@@ -35,7 +36,7 @@ pub enum MetricKind {
 /// A metric's scope, which determines its tags.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MetricScope {
-    /// `client-id`.
+    /// `client-id`. The [metrics of nodes](crate::node_metric_definitions) also have `node-id`.
     Client,
     /// `client-id`, `topic`.
     Topic,
@@ -47,6 +48,7 @@ pub enum MetricScope {
 enum Read {
     Client(fn(&Metrics) -> Option<f64>),
     Group(fn(&GroupCounts) -> Option<f64>),
+    Node(fn(&NetworkMetrics) -> Option<f64>),
     Topic(fn(&ConsumedCounts) -> Option<f64>),
     Partition(fn(&PartitionMetrics) -> Option<f64>),
 }
@@ -85,7 +87,7 @@ impl MetricDefinition {
     /// The scope.
     pub const fn scope(&self) -> MetricScope {
         match self.read {
-            Read::Client(_) | Read::Group(_) => MetricScope::Client,
+            Read::Client(_) | Read::Group(_) | Read::Node(_) => MetricScope::Client,
             Read::Topic(_) => MetricScope::Topic,
             Read::Partition(_) => MetricScope::Partition,
         }
@@ -93,15 +95,16 @@ impl MetricDefinition {
 
     /// The names of its tags.
     pub const fn tags(&self) -> &'static [&'static str] {
-        match self.scope() {
-            MetricScope::Client => &["client-id"],
-            MetricScope::Topic => &["client-id", "topic"],
-            MetricScope::Partition => &["client-id", "topic", "partition"],
+        match self.read {
+            Read::Client(_) | Read::Group(_) => &["client-id"],
+            Read::Node(_) => &["client-id", "node-id"],
+            Read::Topic(_) => &["client-id", "topic"],
+            Read::Partition(_) => &["client-id", "topic", "partition"],
         }
     }
 }
 
-/// A metric's value for one consumer, topic or partition.
+/// A metric's value for one consumer, node, topic or partition.
 #[derive(Debug, Clone, Copy)]
 #[non_exhaustive]
 pub struct MetricValue<'a> {
@@ -109,6 +112,8 @@ pub struct MetricValue<'a> {
     pub definition: &'static MetricDefinition,
     /// `client.id`, which may be empty.
     pub client_id: &'a str,
+    /// The node id of the broker, if the metric has one.
+    pub node: Option<i32>,
     /// The topic, if the metric has one.
     pub topic: Option<&'a str>,
     /// The partition, if the metric has one.
@@ -117,13 +122,31 @@ pub struct MetricValue<'a> {
     pub value: f64,
 }
 
-/// All metrics, in the order of the documentation.
+impl MetricValue<'_> {
+    /// The value of the tag `node-id`, in Java's form.
+    pub(crate) fn node_tag(&self) -> Option<String> {
+        self.node.map(|node| format!("node-{node}"))
+    }
+}
+
+/// The metrics of [`Metrics::iter`], in the order of the documentation.
 pub const fn definitions() -> &'static [MetricDefinition] {
     DEFINITIONS
 }
 
+/// The metrics of [`Metrics::iter_nodes`].
+pub const fn node_definitions() -> &'static [MetricDefinition] {
+    NODE_DEFINITIONS
+}
+
+#[cfg(any(test, feature = "metrics"))]
+pub(super) fn all_definitions() -> impl Iterator<Item = &'static MetricDefinition> {
+    DEFINITIONS.iter().chain(NODE_DEFINITIONS)
+}
+
 impl Metrics {
-    /// Iterates over all known values of the fields, under the Java client's names where they exist.
+    /// Iterates over all known values of the fields except [`nodes`](Self::nodes), under the Java client's names where they
+    /// exist.
     ///
     /// ```no_run
     /// # async fn example(consumer: consumer_app::Consumer) -> consumer_app::Result<()> {
@@ -136,6 +159,30 @@ impl Metrics {
         definitions()
             .iter()
             .flat_map(move |definition| self.values_of(definition))
+    }
+
+    /// Iterates over the known values of each broker, under the Java client's names.
+    pub fn iter_nodes(&self) -> impl Iterator<Item = MetricValue<'_>> {
+        NODE_DEFINITIONS.iter().flat_map(move |definition| {
+            self.nodes.iter().filter_map(move |(node, metrics)| {
+                let Read::Node(read) = definition.read else {
+                    return None;
+                };
+                Some(MetricValue {
+                    definition,
+                    client_id: &self.client_id,
+                    node: Some(*node),
+                    topic: None,
+                    partition: None,
+                    value: read(metrics)?,
+                })
+            })
+        })
+    }
+
+    /// Iterates over all known values. Those of one definition are adjacent.
+    pub(crate) fn iter_all(&self) -> impl Iterator<Item = MetricValue<'_>> {
+        self.iter().chain(self.iter_nodes())
     }
 
     /// The value of a consumer-level metric; `None` if the name does not exist or the value is unknown.
@@ -157,7 +204,7 @@ impl Metrics {
                 let value = self.group.as_ref().and_then(read);
                 value.map(|value| (None, None, value))
             }
-            Read::Topic(_) | Read::Partition(_) => None,
+            Read::Node(_) | Read::Topic(_) | Read::Partition(_) => None,
         };
         let topics = match definition.read {
             Read::Topic(read) => Some(self.topics.iter().filter_map(
@@ -182,6 +229,7 @@ impl Metrics {
         values.map(move |(topic, partition, value)| MetricValue {
             definition,
             client_id: &self.client_id,
+            node: None,
             topic,
             partition,
             value,
@@ -192,6 +240,7 @@ impl Metrics {
 const FETCH: &str = "consumer-fetch-manager-metrics";
 const COORDINATOR: &str = "consumer-coordinator-metrics";
 const CONSUMER: &str = "consumer-metrics";
+const NODE: &str = "consumer-node-metrics";
 
 const fn java(
     group: &'static str,
@@ -239,7 +288,7 @@ fn per_hour(sampled: &Sampled) -> Option<f64> {
 }
 
 use MetricKind::{Counter, Gauge};
-use Read::{Client, Group, Partition, Topic};
+use Read::{Client, Group, Node, Partition, Topic};
 
 #[rustfmt::skip]
 static DEFINITIONS: &[MetricDefinition] = &[
@@ -308,6 +357,23 @@ static DEFINITIONS: &[MetricDefinition] = &[
     java(CONSUMER, "time-between-poll-avg", Gauge, "ms", "Time between the starts of consecutive polls.", Client(|m| m.polls.time_between.avg())),
     java(CONSUMER, "time-between-poll-max", Gauge, "ms", "Maximum time; the limit is `max.poll.interval.ms`.", Client(|m| m.polls.time_between.max)),
     java(CONSUMER, "poll-idle-ratio-avg", Gauge, "0 to 1", "Fraction of time spent in `poll`: near 1 the consumer waits for records, near 0 the application is the bottleneck. Java divides a poll's duration by that duration plus the time since the previous poll began.", Client(|m| m.polls.idle_ratio.avg())),
+    java(CONSUMER, "connection-count", Gauge, "connections", "Open connections, for any purpose.", Client(|m| Some(m.network.connections() as f64))),
+    java(CONSUMER, "connection-creation-total", Counter, "connections", "Connections opened.", Client(|m| Some(m.network.connections_opened as f64))),
+    java(CONSUMER, "connection-creation-rate", Gauge, "connections/s", "Rate per second.", Client(|m| Some(m.network.recently_opened.rate()))),
+    java(CONSUMER, "connection-close-total", Counter, "connections", "Connections closed, by either side.", Client(|m| Some(m.network.connections_closed as f64))),
+    java(CONSUMER, "connection-close-rate", Gauge, "connections/s", "Rate per second.", Client(|m| Some(m.network.recently_closed.rate()))),
+    java(CONSUMER, "request-total", Counter, "requests", "Requests of all kinds.", Client(|m| Some(m.network.requests as f64))),
+    java(CONSUMER, "request-rate", Gauge, "requests/s", "Rate per second.", Client(|m| Some(m.network.request_size.frequency()))),
+    java(CONSUMER, "request-size-avg", Gauge, "bytes", "Size of a request.", Client(|m| m.network.request_size.avg())),
+    java(CONSUMER, "request-size-max", Gauge, "bytes", "Maximum size.", Client(|m| m.network.request_size.max)),
+    java(CONSUMER, "response-total", Counter, "responses", "Responses of all kinds.", Client(|m| Some(m.network.responses as f64))),
+    java(CONSUMER, "response-rate", Gauge, "responses/s", "Rate per second.", Client(|m| Some(m.network.response_size.frequency()))),
+    java(CONSUMER, "outgoing-byte-total", Counter, "bytes", "Bytes of all requests, without the overhead of TLS.", Client(|m| Some(m.network.bytes_sent as f64))),
+    java(CONSUMER, "outgoing-byte-rate", Gauge, "bytes/s", "Rate per second.", Client(|m| Some(m.network.request_size.rate()))),
+    java(CONSUMER, "incoming-byte-total", Counter, "bytes", "Bytes of all responses, without the overhead of TLS.", Client(|m| Some(m.network.bytes_received as f64))),
+    java(CONSUMER, "incoming-byte-rate", Gauge, "bytes/s", "Rate per second.", Client(|m| Some(m.network.response_size.rate()))),
+    java(CONSUMER, "network-io-total", Counter, "messages", "Requests plus responses.", Client(|m| Some((m.network.requests + m.network.responses) as f64))),
+    java(CONSUMER, "network-io-rate", Gauge, "messages/s", "Rate per second.", Client(|m| Some(m.network.request_size.frequency() + m.network.response_size.frequency()))),
 
     own("records-committed-lag", Gauge, "records", "High watermark (last stable offset under `read_committed`) minus the group's committed offset, so it includes the records being processed. Absent until the group has an offset.", Partition(|p| p.committed_lag.map(|lag| lag as f64))),
     own("fetch-requests-total", Counter, "requests", "Fetch requests sent.", Client(|m| Some(m.fetch_requests as f64))),
@@ -336,4 +402,20 @@ static DEFINITIONS: &[MetricDefinition] = &[
     own("share-renewed-total", Counter, "records", "Share groups: confirmed renewals.", Client(|m| Some(m.share?.renewed as f64))),
     own("share-acknowledgement-errors-total", Counter, "records", "Share groups: records whose acknowledgement failed.", Client(|m| Some(m.share?.acknowledgement_errors as f64))),
     own("share-fetches-throttled-total", Counter, "responses", "Share groups: throttled ShareFetch responses, whose records the broker discards.", Client(|m| Some(m.share?.throttled_fetches as f64))),
+];
+
+#[rustfmt::skip]
+static NODE_DEFINITIONS: &[MetricDefinition] = &[
+    java(NODE, "request-latency-avg", Gauge, "ms", "Time from a request to the start of its response. It includes the wait of a Fetch or JoinGroup request at the broker.", Node(|n| n.latency.avg())),
+    java(NODE, "request-latency-max", Gauge, "ms", "Maximum time.", Node(|n| n.latency.max)),
+    java(NODE, "request-total", Counter, "requests", "Requests of all kinds.", Node(|n| Some(n.requests as f64))),
+    java(NODE, "request-rate", Gauge, "requests/s", "Rate per second.", Node(|n| Some(n.request_size.frequency()))),
+    java(NODE, "request-size-avg", Gauge, "bytes", "Size of a request.", Node(|n| n.request_size.avg())),
+    java(NODE, "request-size-max", Gauge, "bytes", "Maximum size.", Node(|n| n.request_size.max)),
+    java(NODE, "response-total", Counter, "responses", "Responses of all kinds.", Node(|n| Some(n.responses as f64))),
+    java(NODE, "response-rate", Gauge, "responses/s", "Rate per second.", Node(|n| Some(n.response_size.frequency()))),
+    java(NODE, "outgoing-byte-total", Counter, "bytes", "Bytes of all requests, without the overhead of TLS.", Node(|n| Some(n.bytes_sent as f64))),
+    java(NODE, "outgoing-byte-rate", Gauge, "bytes/s", "Rate per second.", Node(|n| Some(n.request_size.rate()))),
+    java(NODE, "incoming-byte-total", Counter, "bytes", "Bytes of all responses, without the overhead of TLS.", Node(|n| Some(n.bytes_received as f64))),
+    java(NODE, "incoming-byte-rate", Gauge, "bytes/s", "Rate per second.", Node(|n| Some(n.response_size.rate()))),
 ];

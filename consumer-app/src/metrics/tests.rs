@@ -4,7 +4,7 @@ mod documentation;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{MetricDefinition, definitions};
+use super::{MetricDefinition, all_definitions};
 
 /// The metric names of a running Java client.
 const NAMES: &str = include_str!("tests/java/names.tsv");
@@ -49,7 +49,7 @@ fn defined(definition: &MetricDefinition) -> Name {
 
 #[test]
 fn b208_every_java_metric_is_defined_or_omitted_with_a_reason() {
-    let ours: BTreeSet<Name> = definitions().iter().map(defined).collect();
+    let ours: BTreeSet<Name> = all_definitions().map(defined).collect();
     let left_out = left_out();
     for metric in java() {
         let (has, leaves) = (ours.contains(&metric), left_out.contains_key(&metric));
@@ -71,7 +71,7 @@ fn b208_every_java_metric_is_defined_or_omitted_with_a_reason() {
 fn b208_is_java_matches_the_java_client_and_names_are_unique() {
     let java = java();
     let mut seen = BTreeSet::new();
-    for definition in definitions() {
+    for definition in all_definitions() {
         let name = defined(definition);
         assert_eq!(java.contains(&name), definition.is_java(), "{name:?}");
         assert!(seen.insert(name), "{definition:?} is defined twice");
@@ -82,7 +82,7 @@ fn b208_is_java_matches_the_java_client_and_names_are_unique() {
 /// OpenMetrics requires this of metric names, and the Java client follows it.
 #[test]
 fn b208_totals_are_counters_and_nothing_else_is() {
-    for definition in definitions() {
+    for definition in all_definitions() {
         let is_total = definition.name().ends_with("-total");
         let is_counter = definition.kind() == super::MetricKind::Counter;
         assert_eq!(is_total, is_counter, "{}", definition.name());

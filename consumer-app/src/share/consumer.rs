@@ -230,7 +230,7 @@ impl ShareConsumer {
 
     /// Whether acquired records are undelivered, or may arrive in a response that its poll did not wait for.
     pub(crate) async fn expects_records(&mut self) -> bool {
-        let Ok(Some(report)) = self.base.share_report().await else {
+        let Ok(Some(report)) = self.base.ports.share_report().await else {
             return false;
         };
         self.has_backlog() || report.sessions.values().any(|session| session.is_fetching)

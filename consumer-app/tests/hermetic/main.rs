@@ -45,6 +45,7 @@ mod seek_pause;
 mod share;
 mod steady_state;
 mod support;
+mod telemetry;
 mod test_util;
 mod threads;
 mod transactions;

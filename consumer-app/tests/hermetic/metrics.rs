@@ -2,6 +2,7 @@
 
 #[cfg(feature = "metrics")]
 mod export;
+mod network;
 
 use std::time::Duration;
 

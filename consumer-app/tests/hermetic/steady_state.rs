@@ -76,6 +76,7 @@ async fn caught_up(broker: &TestBroker) -> (Consumer, Arc<Mutex<Calls>>) {
     let pipe = CountingPipe {
         pipe: Pipe::new(broker),
         calls: Arc::clone(&calls),
+        bytes_written: Arc::default(),
     };
     let mut consumer = builder(broker)
         .connector(Arc::new(pipe))

@@ -93,13 +93,6 @@ pub(crate) static KEYS: &[ConfigKey] = &[
         "Whether brokers reject misrouted connections.",
     ),
     row(
-        "enable.metrics.push",
-        "boolean",
-        &["false"],
-        METRICS,
-        "Whether brokers may collect this client's metrics.",
-    ),
-    row(
         "metrics.sample.window.ms",
         "long",
         &["30000"],

@@ -64,7 +64,6 @@ fn types_and_defaults_are_those_of_java() {
     // These keys have a different default here.
     let different = BTreeMap::from([
         ("receive.buffer.bytes", "-1"), // 64 KiB limit throughput at high latency
-        ("enable.metrics.push", "false"), // not implemented
         ("metadata.cluster.check.enable", "false"), // not implemented
         ("metric.reporters", ""),       // there is no JMX
         (

@@ -77,6 +77,7 @@ check.crcs | true | false ~ TRUE -> true | no
 buffer.memory | 67108864 | 1048576 ~ 9223372036854775807 | 1048575 ~ 0 ~ -1 ~ 64MiB
 max.decompressed.batch.bytes | 134217728 | 1 ~ 2147483647 | 0 ~ -1 ~ 2147483648
 lag.refresh.interval.ms | 10000 | 100 ~ 2147483647 ~ -1 ~ -2 -> -1 | 0 ~ 99 ~ 10s
+enable.metrics.push | true | false ~ TRUE -> true | yes
 ready.when.caught.up | false | true ~ FALSE -> false | 1 ~ yes
 group.id | | billing ~ ü | ∅
 group.instance.id | | node-1 ~ a.b_C | ∅ ~ . ~ .. ~ a b ~ ü
@@ -104,7 +105,6 @@ security.providers | ∅ | com.example.Provider
 bootstrap.resolve.timeout.ms | 0 |
 client.dns.lookup | use_all_dns_ips | resolve_canonical_bootstrap_servers_only
 metadata.cluster.check.enable | false | true
-enable.metrics.push | false ~ FALSE |
 metrics.sample.window.ms | 30000 |
 metrics.num.samples | 2 |
 metrics.recording.level | INFO |

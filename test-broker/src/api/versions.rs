@@ -68,6 +68,13 @@ impl Versions {
         }
     }
 
+    /// Adds the APIs that Kafka serves only with a telemetry plugin.
+    pub(crate) fn add_telemetry(&mut self) {
+        for api in [ApiKey::GetTelemetrySubscriptions, ApiKey::PushTelemetry] {
+            self.served.insert(api as i16, (api, 0..=0));
+        }
+    }
+
     pub(crate) fn remove(&mut self, api: ApiKey) {
         self.served.remove(&(api as i16));
     }

@@ -1,3 +1,5 @@
+use std::time::Duration;
+
 use kafka_protocol::messages::ApiKey;
 
 use super::TestBroker;
@@ -48,6 +50,16 @@ impl TestBroker {
             // This cannot fail, because `self` keeps the sender alive.
             let _ = arrived.changed().await;
         }
+    }
+
+    /// Replaces the client metrics subscription (KIP-714): clients push the metrics whose names begin with one of
+    /// `prefixes`, or all for `*`. The pushes appear in [`requests`](Self::requests). Needs
+    /// [`Builder::telemetry_receiver`](crate::Builder::telemetry_receiver).
+    pub fn request_client_metrics(&self, prefixes: &[&str], interval: Duration) {
+        let subscription = &mut self.shared().cluster().metrics_subscription;
+        subscription.id += 1;
+        subscription.prefixes = prefixes.iter().map(|&prefix| prefix.to_owned()).collect();
+        subscription.interval = interval;
     }
 
     /// One node's counters.

@@ -214,7 +214,13 @@ impl Request {
                 producer_epoch: request.producer_epoch,
                 commit: request.committed,
             },
+            Self::PushTelemetry(request) => RequestSummary::PushTelemetry {
+                client_instance_id: request.client_instance_id.into_bytes(),
+                terminating: request.terminating,
+                metrics: request.metrics.to_vec(),
+            },
             Self::ApiVersions(_)
+            | Self::GetTelemetrySubscriptions(_)
             | Self::ConsumerGroupDescribe(_)
             | Self::ListGroups(_)
             | Self::DescribeGroups(_)

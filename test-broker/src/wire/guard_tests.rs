@@ -135,6 +135,12 @@ fn samples() -> Vec<Sample> {
             .with_partitions(vec![partition.clone(), partition]);
         OffsetForLeaderEpochRequest::default().with_topics(vec![topic.clone(), topic])
     });
+    all(&mut samples, |_| {
+        GetTelemetrySubscriptionsRequest::default()
+    });
+    all(&mut samples, |_| {
+        PushTelemetryRequest::default().with_metrics("metrics".into())
+    });
     samples
 }
 

@@ -289,11 +289,28 @@ pub(super) fn layout_of(api: ApiKey) -> Option<&'static Layout> {
         ApiKey::ShareAcknowledge => &share::ACKNOWLEDGE,
         ApiKey::OffsetCommit => &OFFSET_COMMIT,
         ApiKey::OffsetFetch => &OFFSET_FETCH,
+        ApiKey::GetTelemetrySubscriptions => &GET_TELEMETRY_SUBSCRIPTIONS,
+        ApiKey::PushTelemetry => &PUSH_TELEMETRY,
         ApiKey::SaslHandshake => &SASL_HANDSHAKE,
         ApiKey::SaslAuthenticate => &SASL_AUTHENTICATE,
         _ => return None,
     })
 }
+
+// The only field is the client instance id.
+static GET_TELEMETRY_SUBSCRIPTIONS: Layout = layout(0, &[field(UUID)]);
+
+// The fields are: client instance id, subscription id, terminating, compression, metrics.
+static PUSH_TELEMETRY: Layout = layout(
+    0,
+    &[
+        field(UUID),
+        field(INT32),
+        field(BOOLEAN),
+        field(INT8),
+        field(Shape::Blob),
+    ],
+);
 
 // The only field is the mechanism name.
 static SASL_HANDSHAKE: Layout = layout(i16::MAX, &[field(Shape::Text)]);

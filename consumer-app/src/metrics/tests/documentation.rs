@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::Path;
 
-use super::super::{MetricKind, definitions};
+use super::super::{MetricKind, all_definitions};
 use super::left_out;
 
 const HEAD: &str = "\
@@ -25,13 +25,16 @@ value is absent, where Java reports NaN or -1. Counting costs nothing per record
 As in Java, `records-consumed-*`, `bytes-consumed-*`, `records-lag-max` and `records-lead-min` each name a value of the whole consumer and values per topic
 or partition. A sum over all series therefore counts twice. In Prometheus, select `{topic=\"\"}` for the consumer or `{topic!=\"\"}` for its parts.
 
+The values of `consumer-node-metrics` are in `Metrics::nodes` and `Metrics::iter_nodes`, not in `Metrics::iter`. As in Java, broker 1 has the tag `node-id=node-1`.
+Connections to bootstrap addresses count only in `consumer-metrics`. Brokers can also [request the metrics](guide/monitoring.md#client-telemetry).
+
 This page is generated from the code: `UPDATE_DOCS=1 cargo test -p consumer-app documentation`.
 ";
 
 fn page() -> String {
     let mut page = HEAD.to_owned();
     let mut groups = Vec::new();
-    for definition in definitions() {
+    for definition in all_definitions() {
         let section = (definition.is_java(), definition.group());
         if !groups.contains(&section) {
             groups.push(section);
@@ -47,7 +50,7 @@ fn page() -> String {
         let own = |metric: &&super::MetricDefinition| {
             (metric.is_java(), metric.group()) == (is_java, group)
         };
-        for metric in definitions().iter().filter(own) {
+        for metric in all_definitions().filter(own) {
             let kind = match metric.kind() {
                 MetricKind::Counter => "counter",
                 MetricKind::Gauge => "gauge",

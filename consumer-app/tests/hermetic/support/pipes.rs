@@ -263,14 +263,18 @@ pub(crate) struct Calls {
 pub(crate) struct CountingPipe {
     pub(crate) pipe: Pipe,
     pub(crate) calls: Arc<Mutex<Calls>>,
+    pub(crate) bytes_written: Arc<Mutex<u64>>,
 }
 
 impl Connect for CountingPipe {
     fn connect<'a>(&'a self, host: &'a str, port: u16) -> ConnectFuture<'a> {
         Box::pin(async move {
             let inner = self.pipe.connect(host, port).await?;
-            let calls = Arc::clone(&self.calls);
-            Ok(Box::new(CountingStream { inner, calls }) as Stream)
+            Ok(Box::new(CountingStream {
+                inner,
+                calls: Arc::clone(&self.calls),
+                bytes_written: Arc::clone(&self.bytes_written),
+            }) as Stream)
         })
     }
 }
@@ -278,6 +282,7 @@ impl Connect for CountingPipe {
 struct CountingStream {
     inner: Stream,
     calls: Arc<Mutex<Calls>>,
+    bytes_written: Arc<Mutex<u64>>,
 }
 
 impl AsyncRead for CountingStream {
@@ -302,6 +307,9 @@ impl AsyncWrite for CountingStream {
     ) -> Poll<io::Result<usize>> {
         let written = Pin::new(&mut self.inner).poll_write(cx, buf);
         self.calls.lock().unwrap().writes += u64::from(written.is_ready());
+        if let Poll::Ready(Ok(bytes)) = written {
+            *self.bytes_written.lock().unwrap() += bytes as u64;
+        }
         written
     }
 
