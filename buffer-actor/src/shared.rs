@@ -355,10 +355,14 @@ impl SharedState {
             .is_some()
     }
 
-    /// For partitions assigned from now on, commits carry only [stored](PartitionState::store) offsets
-    /// (`enable.auto.offset.store=false`).
+    /// Makes commits carry only [stored](PartitionState::store) offsets (`enable.auto.offset.store=false`). Records that
+    /// are already processed count as stored. Call it on the buffer's thread.
     pub fn store_offsets_manually(&self) {
-        self.0.stores_manually.store(true, Ordering::Relaxed);
+        if !self.0.stores_manually.swap(true, Ordering::Relaxed) {
+            for state in self.0.partitions.iter().chain(&self.0.revoked) {
+                state.store_manually();
+            }
+        }
     }
 
     /// All assigned partitions, in no order.
@@ -418,7 +422,7 @@ impl SharedState {
 
     pub(crate) fn insert(&self, state: Arc<PartitionState>) {
         if self.0.stores_manually.load(Ordering::Relaxed) {
-            state.lock().store_manually();
+            state.store_manually();
         }
         self.0.partitions.insert(state.name.clone(), state);
     }

@@ -4,6 +4,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
+use buffer_actor::PartitionEof;
 use coordinator_actor::LeaveOption;
 use futures_util::stream::{self, Stream, StreamExt};
 use tokio::sync::watch;
@@ -12,8 +13,9 @@ use crate::builder::ConsumerBuilder;
 use crate::config::ConsumerConfig;
 use crate::error::{Error, Result};
 use crate::facade::Started;
+use crate::group::Callbacks;
 use crate::handle::ConsumerHandle;
-use crate::reader::{Batches, ErrorBackoff, Reader, Sink};
+use crate::reader::{Batches, ErrorBackoff, Outlets, Reader, Sink};
 use crate::records::Records;
 use crate::status::Mode;
 
@@ -213,6 +215,26 @@ impl Consumer {
     ) -> Result<()> {
         self.check_pollable(timeout).await?;
         self.reader.poll_into(sink, timeout).await
+    }
+
+    /// Like [`poll`](Self::poll), but passes each partition's records to its outlet. Returns the end-of-partition signals.
+    pub(crate) async fn poll_split(
+        &mut self,
+        outlets: &(impl Outlets + Sync),
+        timeout: Duration,
+    ) -> Result<Vec<PartitionEof>> {
+        self.check_pollable(timeout).await?;
+        self.reader.poll_split(outlets, timeout).await
+    }
+
+    /// Replaces the rebalance listener with one that wraps it. Does nothing without a group.
+    pub(crate) fn wrap_listener(
+        &mut self,
+        wrap: impl FnOnce(Option<Arc<dyn Callbacks>>) -> Arc<dyn Callbacks>,
+    ) {
+        if let Some(group) = self.reader.rebalances() {
+            group.wrap_listener(wrap);
+        }
     }
 
     pub(crate) async fn check_pollable(&mut self, timeout: Duration) -> Result<()> {

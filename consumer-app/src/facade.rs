@@ -38,6 +38,7 @@ use crate::metrics::application::ApplicationStats;
 use crate::metrics::network::{Metered, NetworkStats};
 use crate::reader::{BufferPort, Reader};
 use crate::status::Status;
+use crate::streams::Signals;
 use crate::telemetry::{Reporter, Telemetry};
 
 /// The validated configuration and the connector, from which the actors are started.
@@ -65,6 +66,7 @@ pub(crate) struct Ports {
     pub(crate) stats: Arc<FetchStats>,
     pub(crate) network: Arc<NetworkStats>,
     pub(crate) telemetry: Telemetry,
+    pub(crate) streams: Arc<Signals>,
     pub(crate) application: ApplicationStats,
     pub(crate) registry: Arc<Registry>,
     /// Collects end-of-partition signals; `None` without `enable.partition.eof`.
@@ -136,6 +138,7 @@ pub(crate) fn prepare<R>(mut plan: Plan, route: R) -> (Wiring<R>, Contexts) {
         stats: Arc::default(),
         network: Arc::default(),
         telemetry: Telemetry::default(),
+        streams: Arc::default(),
         application: ApplicationStats::default(),
         registry: Arc::default(),
         ends: config.enable_partition_eof().then(ends),

@@ -56,6 +56,7 @@
 //! # Process records concurrently
 //!
 //! - The [`processor`] runs handlers with per-key order, retries and dead letters, and commits for you.
+//! - [`Consumer::into_partition_streams`] yields a [`PartitionStream`] for each partition, for a task of your own.
 //! - [`ShareConsumer`] reads topics as a queue, in a [`share`] group.
 //!
 //! # Join a group and commit
@@ -125,6 +126,7 @@ mod reader;
 mod records;
 mod signal;
 mod status;
+mod streams;
 mod telemetry;
 
 pub use actix_rt::ArbiterHandle;
@@ -158,6 +160,7 @@ pub use records::{PartitionRecords, Record, Records, RecordsIter};
 pub use session_actor::FetchSamples;
 pub use share::ShareConsumer;
 pub use signal::ShutdownSignal;
+pub use streams::PartitionStream;
 
 #[doc(hidden)]
 pub use buffer_actor::Policy;
@@ -175,6 +178,7 @@ pub use buffer_actor::Policy;
 #[doc = include_str!("../../docs/guide/health.md")]
 #[doc = include_str!("../../docs/guide/inspector.md")]
 #[doc = include_str!("../../docs/guide/operations.md")]
+#[doc = include_str!("../../docs/guide/partition-streams.md")]
 #[doc = include_str!("../../docs/guide/processor.md")]
 #[doc = include_str!("../../docs/guide/replays.md")]
 #[doc = include_str!("../../docs/guide/retries.md")]

@@ -12,6 +12,7 @@ mod held;
 mod kept;
 mod limited;
 mod part;
+mod split;
 #[cfg(test)]
 mod tests;
 
@@ -39,6 +40,7 @@ use self::held::HeldWatch;
 use self::kept::KeptWatch;
 pub(crate) use self::limited::{Quota, Sink};
 use self::part::{Allowance, Part, Step};
+pub(crate) use self::split::Outlets;
 use crate::error::{Error, Result};
 use crate::group::Rebalances;
 use crate::metrics::application::{ApplicationStats, InPoll};
@@ -164,6 +166,11 @@ impl Reader {
     /// Makes polls handle the group's rebalance events.
     pub(crate) fn join(&mut self, rebalances: Rebalances) {
         self.rebalances = Some(rebalances);
+    }
+
+    /// The group's rebalance events; `None` without a group.
+    pub(crate) const fn rebalances(&mut self) -> Option<&mut Rebalances> {
+        self.rebalances.as_mut()
     }
 
     /// Enables the warning that automatic commits pass records which the application still holds.

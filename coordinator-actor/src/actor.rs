@@ -36,7 +36,7 @@ use crate::lasting_failure::LastingFailure;
 use crate::machine::CoordinatorMachine;
 use crate::messages::{
     Close, Committed, Confirm, EnforceRebalance, FetchCommitted, GetGroupCounts, GetGroupMetadata,
-    GroupFailed, Rebalance, Subscribe, Unsubscribe,
+    GroupFailed, Rebalance, Subscribe, Unsubscribe, UsePartitionStreams,
 };
 use crate::model::{CallId, Connection, Effect, LeaveOption, Note, Request, RequestId, Response};
 use crate::poll_clock::PollClock;
@@ -534,6 +534,15 @@ impl Handler<FetchCommitted> for CoordinatorActor {
         self.run(ctx, |machine, now, effects| {
             machine.fetch_committed(now, call, message.partitions, effects);
         });
+    }
+}
+
+impl Handler<UsePartitionStreams> for CoordinatorActor {
+    type Result = ();
+
+    fn handle(&mut self, _: UsePartitionStreams, _: &mut Context<Self>) {
+        self.machine.attach_listener();
+        self.store_offsets_manually();
     }
 }
 

@@ -195,6 +195,11 @@ impl CoordinatorMachine {
         self.member.ownership_mut().commits_after_listener = self.config.auto_commit.is_some();
     }
 
+    /// Makes handovers from now on wait for a rebalance listener.
+    pub(crate) const fn attach_listener(&mut self) {
+        self.config.has_listener = true;
+    }
+
     /// The request that takes the member out of the group if the actor panics, and where to send it.
     pub(crate) fn last_request(&self) -> Option<(Peer, Request)> {
         let leave = self.member.leave_request(FAILED, &self.config)?;

@@ -119,6 +119,14 @@ pub enum Selection {
 #[non_exhaustive]
 pub struct AreCommitsHeld;
 
+/// Handle -> Coordinator: the consumer now delivers through one stream per partition. Revocations must then wait for the
+/// reader, as they do for a listener, and commits carry only stored offsets.
+#[doc(hidden)]
+#[derive(Debug, Default, Message)]
+#[rtype(result = "()")]
+#[non_exhaustive]
+pub struct UsePartitionStreams;
+
 /// The group's committed offsets by partition; `None` for a partition without one.
 pub type Committed = BTreeMap<TopicPartition, Option<OffsetAndMetadata>>;
 

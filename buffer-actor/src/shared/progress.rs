@@ -70,10 +70,6 @@ impl Progress {
         }
     }
 
-    pub(super) const fn store_manually(&mut self) {
-        self.store = Store::Manual(None);
-    }
-
     /// Marks the partition as revoked, which stops its deliveries. Returns false if it was already revoked.
     pub(super) const fn revoke(&mut self) -> bool {
         !std::mem::replace(&mut self.is_revoked, true)
@@ -199,6 +195,12 @@ impl PartitionState {
         let offsets = &mut self.lock().offsets;
         offsets.processed = offsets.given;
         *offsets
+    }
+
+    /// Makes commits carry only stored offsets, beginning with the one that an automatic commit would carry now.
+    pub(super) fn store_manually(&self) {
+        let processed = self.auto_commit_offset().filter(|_| self.has_delivered());
+        self.lock().store = Store::Manual(processed);
     }
 
     /// Stores `next` as the offset to commit, because the application has processed the records before it. Returns

@@ -70,6 +70,14 @@ impl GroupPort {
 }
 
 impl Rebalances {
+    /// Replaces the listener with one that wraps it.
+    pub(crate) fn wrap_listener(
+        &mut self,
+        wrap: impl FnOnce(Option<Arc<dyn Callbacks>>) -> Arc<dyn Callbacks>,
+    ) {
+        self.port.listener = Some(wrap(self.port.listener.take()));
+    }
+
     /// Records the start of a poll that may last until `deadline`.
     pub(crate) fn enter(&self, now: Instant, deadline: Instant) -> Polling {
         self.port.poll_clock.enter(now, deadline)

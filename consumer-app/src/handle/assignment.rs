@@ -92,6 +92,7 @@ impl ConsumerHandle {
                 self.command(&self.ports.buffer, Assign(partitions))
             }),
         };
+        self.ports.streams.reassigned();
         async move { sent?.await }
     }
 
@@ -163,6 +164,14 @@ impl ConsumerHandle {
             partitions: partitions.into_iter().cloned().collect(),
             paused,
         };
+        let mut stalled = self.ports.streams.stalled();
+        for partition in &pause.partitions {
+            // The application takes the partition over unpaused, because its own command may fail as a whole.
+            if let Some(partition) = stalled.take(partition) {
+                let (partitions, paused) = (vec![partition], false);
+                drop(self.command(&self.ports.buffer, Pause { partitions, paused }));
+            }
+        }
         let done = self.command(&self.ports.buffer, pause);
         async move { Ok(done.await?.map_err(NoPosition::from)?) }
     }
@@ -170,7 +179,10 @@ impl ConsumerHandle {
     /// The paused partitions, unordered.
     pub fn paused(&self) -> Vec<TopicPartition> {
         let states = self.ports.shared.all();
-        let paused = states.iter().filter(|state| state.is_paused());
+        let stalled = self.ports.streams.stalled();
+        let paused = states
+            .iter()
+            .filter(|state| state.is_paused() && !stalled.contains(state.name()));
         paused.map(|state| state.name().clone()).collect()
     }
 }

@@ -120,7 +120,7 @@ impl ConsumerHandle {
     /// # Errors
     /// [`Error::Closed`].
     pub fn unsubscribe(&self) -> impl Future<Output = Result<()>> + Send + 'static + use<> {
-        self.ports.status.leave(|mode| {
+        let left = self.ports.status.leave(|mode| {
             self.send_to_share(ShareCommand::Subscribe(BTreeSet::new()));
             match (&self.ports.coordinator, mode) {
                 (Some(coordinator), Mode::Subscribed) => {
@@ -128,7 +128,9 @@ impl ConsumerHandle {
                 }
                 _ => Either::Right(self.command(&self.ports.buffer, Assign(Vec::new()))),
             }
-        })
+        });
+        self.ports.streams.reassigned();
+        left
     }
 
     /// The current subscription, if any.
@@ -137,7 +139,8 @@ impl ConsumerHandle {
     }
 
     /// Commits all records delivered before this call: the [position](Self::position) of each partition or, with
-    /// `enable.auto.offset.store=false`, its [stored offset](Self::store_offset). Later polls and seeks do not affect it. Commits take
+    /// `enable.auto.offset.store=false`, its [stored offset](Self::store_offset). With [partition streams](crate::PartitionStream) it
+    /// covers only processed items. Later polls and seeks do not affect it. Commits take
     /// effect in the order of the calls; those that wait are sent as one request, with the newest offset of each partition.
     ///
     /// In a rebalance the member keeps partitions with uncommitted records until they are committed or the next poll begins, and the

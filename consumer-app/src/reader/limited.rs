@@ -63,7 +63,7 @@ impl Reader {
         timeout: Duration,
     ) -> Result<()> {
         let round = |reader: &mut Self, now| {
-            if let Some(error) = reader.take_error(now) {
+            if let Some(error) = reader.take_error(now, |_| true) {
                 return Some(Err(error));
             }
             reader.round(sink, now).then_some(Ok(Delivered))
@@ -75,11 +75,16 @@ impl Reader {
         }
     }
 
-    /// Removes the first error that is due. Errors are returned even if the sink has no room.
-    fn take_error(&mut self, now: Instant) -> Option<Error> {
+    /// Removes the first error that is due. Errors are returned even if the sink has no room; that of a corrupt batch only
+    /// if `may_report` accepts its part.
+    pub(super) fn take_error(
+        &mut self,
+        now: Instant,
+        may_report: impl Fn(&Part) -> bool,
+    ) -> Option<Error> {
         for index in 0..self.parts.len() {
             match &mut self.parts[index] {
-                Leased::Part(part) if part.is_unreadable() => {
+                Leased::Part(part) if part.is_unreadable() && may_report(part) => {
                     if let Some(error) = part.due_error(now, &self.options.retry) {
                         return Some(error);
                     }
@@ -99,28 +104,43 @@ impl Reader {
     /// return.
     fn round(&mut self, sink: &mut impl Sink, now: Instant) -> bool {
         let leased = self.parts.len();
+        let has_progressed = self.take_turns(|reader, part| {
+            let quota = sink.quota(part.state(), part.batch_bytes())?;
+            let (step, has_delivered) = reader.turn(part, sink, quota, now);
+            if matches!(step, Step::Finished) {
+                sink.exhausted(part.state());
+            }
+            Some((step, has_delivered))
+        });
+        sink.end_round();
+        self.report_finished(leased);
+        has_progressed
+    }
+
+    /// Calls `turn` for each readable part. That returns the part's state and whether its position moved, or `None` to leave
+    /// it leased. Returns whether a position moved or a part ended.
+    pub(super) fn take_turns(
+        &mut self,
+        mut turn: impl FnMut(&mut Self, &mut Part) -> Option<(Step, bool)>,
+    ) -> bool {
         // The parts that delivered go to the back of the queue, after those that found no room.
         let mut served = 0;
         let mut has_progressed = false;
-        for _ in 0..leased {
+        for _ in 0..self.parts.len() {
             let Some(mut item) = self.parts.pop_front() else {
                 break;
             };
             let mut has_delivered = false;
             if let Leased::Part(part) = &mut item
                 && !part.is_unreadable()
-                && let Some(quota) = sink.quota(part.state(), part.batch_bytes())
+                && let Some((step, has_moved)) = turn(self, part)
             {
-                let step;
-                (step, has_delivered) = self.turn(part, sink, quota, now);
+                has_delivered = has_moved;
                 has_progressed |= has_delivered || !matches!(step, Step::More);
                 match step {
                     Step::More => {}
                     Step::Unreadable { .. } => self.buffer.block.do_send(part.block()),
-                    Step::Finished => {
-                        sink.exhausted(part.state());
-                        continue;
-                    }
+                    Step::Finished => continue,
                 }
             }
             if has_delivered {
@@ -130,13 +150,15 @@ impl Reader {
                 self.parts.insert(self.parts.len() - served, item);
             }
         }
-        sink.end_round();
-        // The buffer leases a partition's next fetch only once it knows that this one is finished. The remaining parts, or a take
-        // that is already waiting, could delay that.
+        has_progressed
+    }
+
+    /// Sends a take if there are fewer parts than `leased`. The buffer leases a partition's next fetch only once it knows that
+    /// this one is finished. The remaining parts, or a take that is already waiting, could delay that.
+    pub(super) fn report_finished(&mut self, leased: usize) {
         if self.parts.len() < leased && !(self.parts.is_empty() && self.pending.is_empty()) {
             self.send_take(Vec::new(), None);
         }
-        has_progressed
     }
 
     /// Delivers one partition's records within `quota`. Returns the part's state, and whether its position moved.

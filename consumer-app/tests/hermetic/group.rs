@@ -13,6 +13,7 @@ mod listener;
 mod membership;
 mod metrics;
 mod pace;
+mod partition_streams;
 mod recreated_topics;
 mod sessions;
 mod store;

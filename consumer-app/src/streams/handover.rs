@@ -1,0 +1,87 @@
+//! The rebalance listener that ends the streams of revoked partitions, and waits until they are dropped.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use coordinator_actor::RebalanceEvent;
+use futures_util::future::BoxFuture;
+use kafka_types::TopicPartition;
+use tokio::sync::oneshot;
+use tracing::warn;
+
+use super::slot::{Slot, Slots};
+use crate::RebalanceContext;
+use crate::facade::{Ports, WakeAt};
+use crate::group::Callbacks;
+
+pub(super) struct Listener {
+    pub(super) ports: Ports,
+    pub(super) slots: Slots,
+    pub(super) drain_timeout: Duration,
+    pub(super) application: Option<Arc<dyn Callbacks>>,
+}
+
+impl Callbacks for Listener {
+    fn call(
+        self: Arc<Self>,
+        context: RebalanceContext,
+        event: RebalanceEvent,
+    ) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            match &event {
+                RebalanceEvent::Revoked(partitions) => self.drain(&self.end(partitions)).await,
+                // Another member may already own these, so waiting would save no duplicate.
+                RebalanceEvent::Lost(partitions) => drop(self.end(partitions)),
+                RebalanceEvent::Assigned(_) | RebalanceEvent::Checkpoint => {}
+            }
+            let is_assigned = matches!(event, RebalanceEvent::Assigned(_));
+            if let Some(listener) = self.application.clone() {
+                listener.call(context, event).await;
+            }
+            if is_assigned {
+                self.ports.streams.reassigned();
+            }
+        })
+    }
+}
+
+impl Listener {
+    /// Ends the partitions' streams. A late event must not end the stream of a later assignment.
+    fn end(&self, partitions: &[TopicPartition]) -> Vec<Arc<Slot>> {
+        let mut slots = self.slots.lock();
+        let mut ended = Vec::new();
+        for partition in partitions {
+            if slots
+                .get(partition)
+                .is_some_and(|slot| !slot.is_assigned(&self.ports.shared))
+            {
+                ended.extend(slots.remove(partition));
+            }
+        }
+        ended.iter().for_each(|slot| slot.end());
+        ended
+    }
+
+    async fn drain(&self, slots: &[Arc<Slot>]) {
+        // The timer runs on the actors' thread, because the caller's runtime may have none.
+        let (wake, timeout) = oneshot::channel();
+        let at = actor_kit::now() + self.drain_timeout;
+        self.ports.facade.do_send(WakeAt { at, wake });
+        let dropped = async {
+            for slot in slots {
+                slot.dropped().await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = dropped => return,
+            _ = timeout => {}
+        }
+        for slot in slots.iter().filter(|slot| slot.dropped_at().is_none()) {
+            warn!(
+                partition = %slot.partition().name(),
+                "the stream of a revoked partition was not dropped within the drain timeout; the next owner repeats its unfinished records"
+            );
+        }
+    }
+}

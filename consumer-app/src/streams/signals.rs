@@ -1,0 +1,34 @@
+//! The state through which the handles and the streams reach the driver. It is unused without partition streams.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use kafka_types::TopicPartition;
+use tokio::sync::Notify;
+
+#[derive(Debug, Default)]
+pub(crate) struct Signals {
+    /// Interrupts the driver's poll.
+    pub(super) wake: Notify,
+    is_reassigned: AtomicBool,
+    stalled: Mutex<BTreeSet<TopicPartition>>,
+}
+
+impl Signals {
+    /// Reports that the assignment has changed, or will have once the queued commands are done.
+    pub(crate) fn reassigned(&self) {
+        self.is_reassigned.store(true, Ordering::Release);
+        self.wake.notify_one();
+    }
+
+    pub(super) fn take_reassigned(&self) -> bool {
+        self.is_reassigned.swap(false, Ordering::AcqRel)
+    }
+
+    /// The partitions that the driver has paused because their streams have stalled. The application's own `pause` and
+    /// `resume` remove a partition, so that the driver does not undo them. Hold the lock while sending either command.
+    pub(crate) fn stalled(&self) -> MutexGuard<'_, BTreeSet<TopicPartition>> {
+        self.stalled.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

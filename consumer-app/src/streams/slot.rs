@@ -1,0 +1,242 @@
+//! The state that a partition's stream shares with the driver. It holds at most one item.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Poll, Waker};
+use std::time::{Duration, Instant};
+
+use buffer_actor::{
+    CommittedOffset, FetchEpoch, Offsets, PartitionEof, PartitionState, SharedState,
+};
+use kafka_types::TopicPartition;
+use tokio::sync::SetOnce;
+
+use super::Signals;
+use crate::reader::Polled;
+use crate::records::Records;
+
+/// The slots of the assigned partitions, and of revoked ones until their handover.
+#[derive(Clone, Default)]
+pub(super) struct Slots(Arc<Mutex<BTreeMap<TopicPartition, Arc<Slot>>>>);
+
+impl Slots {
+    pub(super) fn lock(&self) -> MutexGuard<'_, BTreeMap<TopicPartition, Arc<Slot>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+pub(super) struct Slot {
+    partition: Arc<PartitionState>,
+    signals: Arc<Signals>,
+    /// `enable.auto.offset.store`.
+    stores_offsets: bool,
+    state: Mutex<State>,
+    /// The time at which the application dropped the stream.
+    dropped: SetOnce<Instant>,
+}
+
+struct State {
+    phase: Phase,
+    /// The next item, and the data epoch in which it was made. A seek or an unassignment makes it stale.
+    item: Option<(Records, FetchEpoch)>,
+    /// The start of the delivered records that may not be processed yet.
+    unprocessed: Option<Unprocessed>,
+}
+
+#[derive(Clone, Copy)]
+struct Unprocessed {
+    /// The partition's offsets before the first of these records was delivered.
+    before: Offsets,
+    /// The last commit at that time. After a seek back, it may be ahead of them.
+    committed: Option<i64>,
+}
+
+enum Phase {
+    /// The stream has not requested an item since this time.
+    Busy(Instant),
+    Waiting(Waker),
+    Ended {
+        /// Whether the application has received all delivered records, so that its next request marks them as processed.
+        is_received: bool,
+    },
+}
+
+impl Slot {
+    pub(super) fn new(
+        partition: Arc<PartitionState>,
+        signals: Arc<Signals>,
+        stores_offsets: bool,
+    ) -> Self {
+        Self {
+            partition,
+            signals,
+            stores_offsets,
+            state: Mutex::new(State {
+                phase: Phase::Busy(actor_kit::now()),
+                item: None,
+                unprocessed: None,
+            }),
+            dropped: SetOnce::new(),
+        }
+    }
+
+    pub(super) const fn partition(&self) -> &Arc<PartitionState> {
+        &self.partition
+    }
+
+    /// Whether this assignment of the partition lasts.
+    pub(super) fn is_assigned(&self, shared: &SharedState) -> bool {
+        let current = shared.get(self.partition.name());
+        current.is_some_and(|current| Arc::ptr_eq(&current, &self.partition))
+            && !self.partition.is_revoked()
+    }
+
+    /// Handles the stream's request for an item.
+    pub(super) fn poll_next(&self, waker: &Waker) -> Poll<Option<Records>> {
+        let state = &mut *self.lock();
+        if let Phase::Waiting(registered) = &mut state.phase {
+            registered.clone_from(waker);
+            return Poll::Pending;
+        }
+        let item = state.item.take();
+        let has_records = item.as_ref().is_some_and(|(item, _)| item.has_moved());
+        let is_received = matches!(
+            state.phase,
+            Phase::Busy(_) | Phase::Ended { is_received: true }
+        );
+        if !has_records && is_received && self.stores_offsets {
+            state.unprocessed = None;
+            self.store_position();
+        }
+        if let Phase::Ended { is_received } = &mut state.phase {
+            *is_received = false;
+            return Poll::Ready(None);
+        }
+        match item {
+            Some((item, epoch)) if self.partition.is_valid(epoch) => Poll::Ready(Some(item)),
+            _ => {
+                state.phase = Phase::Waiting(waker.clone());
+                self.signals.wake.notify_one();
+                Poll::Pending
+            }
+        }
+    }
+
+    pub(super) fn is_waiting(&self) -> bool {
+        matches!(self.lock().phase, Phase::Waiting(_)) && self.dropped_at().is_none()
+    }
+
+    /// Whether the stream has requested no item for this long.
+    pub(super) fn is_busy_for(&self, time: Duration, now: Instant) -> bool {
+        matches!(self.lock().phase, Phase::Busy(since) if since + time <= now)
+    }
+
+    /// Passes records to a waiting stream. `before` are the partition's offsets before their delivery.
+    pub(super) fn deliver(&self, records: Records, before: Offsets, now: Instant) {
+        let mut state = self.lock();
+        let committed = self.partition.last_committed();
+        state.unprocessed = self
+            .unprocessed(&state)
+            .or(Some(Unprocessed { before, committed }));
+        state.item = Some((records, before.data_epoch));
+        state.wake(Phase::Busy(now));
+    }
+
+    /// Adds an end-of-partition signal to the pending item, or else to an empty one.
+    pub(super) fn add_eof(&self, eof: PartitionEof, now: Instant) {
+        let mut state = self.lock();
+        // The stream of a revoked partition may have discarded records, which its next request must not mark as processed.
+        if matches!(state.phase, Phase::Ended { .. }) || self.partition.is_revoked() {
+            return;
+        }
+        let epoch = self.partition.offsets().data_epoch;
+        state.item.take_if(|(_, made_in)| *made_in != epoch);
+        let (item, _) = state
+            .item
+            .get_or_insert_with(|| (Records::default(), epoch));
+        item.set_partition_eofs(vec![eof]);
+        if matches!(state.phase, Phase::Waiting(_)) {
+            state.wake(Phase::Busy(now));
+        }
+    }
+
+    /// Stores the position of a waiting stream, which a lookup, a seek or a transaction marker may have moved.
+    pub(super) fn store_if_idle(&self, shared: &SharedState) {
+        // In this order: a stream that has discarded a revoked partition's item is waiting too.
+        if self.stores_offsets && self.is_waiting() && self.is_assigned(shared) {
+            self.store_position();
+        }
+    }
+
+    /// Ends the stream. Records that it has not received are discarded, and no commit covers them.
+    pub(super) fn end(&self) {
+        let mut state = self.lock();
+        let has_records = state.item.take().is_some_and(|(item, _)| item.has_moved());
+        let is_received = match state.phase {
+            Phase::Busy(_) => !has_records,
+            Phase::Waiting(_) => false,
+            Phase::Ended { .. } => return,
+        };
+        state.wake(Phase::Ended { is_received });
+    }
+
+    pub(super) fn mark_dropped(&self) {
+        let _ = self.dropped.set(actor_kit::now());
+    }
+
+    pub(super) fn dropped_at(&self) -> Option<Instant> {
+        self.dropped.get().copied()
+    }
+
+    pub(super) async fn dropped(&self) {
+        self.dropped.wait().await;
+    }
+
+    /// The offset from which a replacement must repeat records, if any. Records that the application has stored or committed
+    /// itself are processed.
+    pub(super) fn first_unprocessed(&self) -> Option<i64> {
+        let Unprocessed { before, committed } = self.unprocessed(&self.lock())?;
+        let stored = self
+            .partition
+            .auto_commit_offset()
+            .map(|stored| stored.offset);
+        let committed = self
+            .partition
+            .last_committed()
+            .filter(|last| Some(*last) != committed);
+        before.given.max(stored).max(committed)
+    }
+
+    /// `None` once a seek or an unassignment has made the delivered records stale.
+    fn unprocessed(&self, state: &State) -> Option<Unprocessed> {
+        state
+            .unprocessed
+            .filter(|start| self.partition.is_valid(start.before.data_epoch))
+    }
+
+    fn store_position(&self) {
+        let Offsets {
+            given,
+            leader_epoch,
+            ..
+        } = self.partition.offsets();
+        if let Some(offset) = given {
+            self.partition.store(CommittedOffset {
+                offset,
+                leader_epoch,
+            });
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl State {
+    fn wake(&mut self, next: Phase) {
+        if let Phase::Waiting(waker) = std::mem::replace(&mut self.phase, next) {
+            waker.wake();
+        }
+    }
+}
