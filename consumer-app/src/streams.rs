@@ -21,7 +21,7 @@ use kafka_types::TopicPartition;
 use self::driver::Driver;
 pub(crate) use self::signals::Signals;
 use self::slot::Slot;
-use crate::{Consumer, Records, Result};
+use crate::{Consumer, ConsumerHandle, Records, Result};
 
 impl Consumer {
     /// Converts the consumer into a stream that yields a [`PartitionStream`] for each partition that is assigned to it,
@@ -84,6 +84,7 @@ impl Consumer {
 #[must_use = "a partition's records are delivered only while its stream is polled"]
 pub struct PartitionStream {
     slot: Arc<Slot>,
+    consumer: ConsumerHandle,
     has_ended: bool,
 }
 
@@ -91,6 +92,18 @@ impl PartitionStream {
     /// The partition.
     pub fn topic_partition(&self) -> &TopicPartition {
         self.slot.partition().name()
+    }
+
+    /// Like [`ConsumerHandle::store_next_offset`], for this assignment of the partition only. A late call therefore cannot move
+    /// the offset of a later assignment back. It works after the end of the stream, until the partition is released.
+    ///
+    /// # Errors
+    /// As that method.
+    pub fn store_next_offset(&self, next_offset: i64) -> Result<()> {
+        let partition = self.topic_partition();
+        let owned = self.consumer.ports.shared.owned(partition);
+        let own = owned.filter(|owned| Arc::ptr_eq(owned, self.slot.partition()));
+        self.consumer.store_next_in(partition, own, next_offset)
     }
 }
 

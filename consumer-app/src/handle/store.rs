@@ -9,6 +9,7 @@ use kafka_types::TopicPartition;
 use super::ConsumerHandle;
 use crate::error::{Error, Result};
 use crate::records::Record;
+use crate::status::Mode;
 
 impl ConsumerHandle {
     /// Marks `record` and all earlier records of its partition as processed, like rdkafka's `store_offset_from_message`. The next
@@ -47,6 +48,16 @@ impl ConsumerHandle {
     /// # Errors
     /// As [`store_offset`](Self::store_offset), and [`Error::NegativeOffset`].
     pub fn store_next_offset(&self, partition: &TopicPartition, next_offset: i64) -> Result<()> {
+        self.store_next_in(partition, self.ports.shared.owned(partition), next_offset)
+    }
+
+    /// Stores an offset in `state`, which is `None` if the partition's assignment has ended.
+    pub(crate) fn store_next_in(
+        &self,
+        partition: &TopicPartition,
+        state: Option<Arc<PartitionState>>,
+        next_offset: i64,
+    ) -> Result<()> {
         self.check_manual_store()?;
         if next_offset < 0 {
             return Err(Error::NegativeOffset {
@@ -58,7 +69,7 @@ impl ConsumerHandle {
             offset: next_offset,
             leader_epoch: None,
         };
-        self.store(partition, self.ports.shared.owned(partition), next)
+        self.store(partition, state, next)
     }
 
     /// Commits `record` and all earlier records of its partition, like rdkafka's `commit_message`.
@@ -118,11 +129,14 @@ impl ConsumerHandle {
         next: CommittedOffset,
     ) -> Result<()> {
         let group = self.config.group_id().ok_or(GroupError::NoGroup)?;
+        // A listener may still store and commit the partitions that a close revokes. Partition streams cannot tell when that
+        // revocation begins, so they may store before it too.
+        let is_draining = |state: &Arc<PartitionState>| {
+            state.is_revoked()
+                || (self.ports.streams.is_in_use() && self.ports.status.mode() == Mode::Subscribed)
+        };
         match state {
-            // A listener may still store and commit the partitions that a close revokes.
-            _ if self.ports.status.is_closed()
-                && !state.as_ref().is_some_and(|state| state.is_revoked()) =>
-            {
+            _ if self.ports.status.is_closed() && !state.as_ref().is_some_and(is_draining) => {
                 Err(Error::Closed)
             }
             Some(state) if state.store(next) => Ok(()),

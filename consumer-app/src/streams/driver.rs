@@ -40,7 +40,7 @@ impl Driver {
         if let Some(coordinator) = &ports.coordinator {
             drop(consumer.command(coordinator, UsePartitionStreams::default()));
         }
-        ports.streams.reassigned();
+        ports.streams.start();
         // A listener call that takes the whole interval costs the membership.
         let drain_timeout = drain_timeout.min(consumer.config().max_poll_interval() / 2);
         consumer.wrap_listener(|application| {
@@ -146,6 +146,7 @@ impl Driver {
         self.slots.lock().insert(name, Arc::clone(&slot));
         self.new.push_back(PartitionStream {
             slot,
+            consumer: self.consumer.handle(),
             has_ended: false,
         });
     }

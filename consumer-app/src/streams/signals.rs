@@ -11,11 +11,22 @@ use tokio::sync::Notify;
 pub(crate) struct Signals {
     /// Interrupts the driver's poll.
     pub(super) wake: Notify,
+    is_in_use: AtomicBool,
     is_reassigned: AtomicBool,
     stalled: Mutex<BTreeSet<TopicPartition>>,
 }
 
 impl Signals {
+    /// Reports that the consumer has been converted into partition streams.
+    pub(super) fn start(&self) {
+        self.is_in_use.store(true, Ordering::Relaxed);
+        self.reassigned();
+    }
+
+    pub(crate) fn is_in_use(&self) -> bool {
+        self.is_in_use.load(Ordering::Relaxed)
+    }
+
     /// Reports that the assignment has changed, or will have once the queued commands are done.
     pub(crate) fn reassigned(&self) {
         self.is_reassigned.store(true, Ordering::Release);

@@ -598,3 +598,30 @@ fn after_unsubscribe_the_streams_are_drained_before_nothing_assigned_is_reported
         assert_eq!(committed(&broker, 0), Some(3));
     });
 }
+
+#[test]
+fn a_stream_stores_offsets_throughout_a_close_but_not_into_a_later_assignment() {
+    each(|protocol| async move {
+        let broker = broker_with(&[8]);
+        let mut split =
+            Split::subscribed(automatic(&broker, protocol).enable_auto_offset_store(false));
+        let mut lost = split.stream().await;
+        assert_eq!(next(&mut lost).await, [0, 1]);
+        assert!(broker.expel_member("g", &member_id(&broker)));
+        let mut stream = split.stream().await;
+        assert_eq!(next(&mut stream).await, [0, 1]);
+        assert_eq!(next(&mut stream).await, [2, 3]);
+
+        let closed = split.handle.close(LONG);
+        split.handle.store_next_offset(&tp(0), 3).unwrap();
+        stream.store_next_offset(4).unwrap();
+        assert!(lost.store_next_offset(2).is_err());
+        drop(stream);
+        closed.await.unwrap();
+        assert_eq!(committed(&broker, 0), Some(4));
+        assert!(matches!(
+            split.handle.store_next_offset(&tp(0), 4),
+            Err(Error::Closed)
+        ));
+    });
+}
