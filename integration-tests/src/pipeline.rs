@@ -2,9 +2,13 @@
 
 #[cfg(feature = "real-kafka")]
 mod handler;
+#[cfg(feature = "real-kafka")]
+mod outputs;
 
 #[cfg(feature = "real-kafka")]
 pub use handler::{processor, transform};
+#[cfg(feature = "real-kafka")]
+pub use outputs::check_outputs;
 
 /// The two output topics.
 pub const OUTPUTS: [&str; 2] = ["invoices", "receipts"];

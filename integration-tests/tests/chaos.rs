@@ -16,7 +16,6 @@ mod chaos {
     pub(crate) mod namespace;
     pub(crate) mod pipeline;
     pub(crate) mod pipeline_faults;
-    pub(crate) mod pipeline_outputs;
     pub(crate) mod reader;
     pub(crate) mod run;
     pub(crate) mod setup;

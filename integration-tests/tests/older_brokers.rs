@@ -8,8 +8,6 @@ mod dead_letters;
     reason = "waits for processes, by the wall clock"
 )]
 mod pipeline;
-#[path = "chaos/pipeline_outputs.rs"]
-mod pipeline_outputs;
 
 use std::time::Duration;
 

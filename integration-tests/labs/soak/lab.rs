@@ -14,11 +14,12 @@ use std::{fs, panic, thread};
 use anyhow::{Result, ensure};
 use integration_tests::kafka::{Cluster, Key, ProduceSpec, Production, Value};
 use integration_tests::lab::Target;
+use integration_tests::pipeline::check_outputs;
 
 use crate::member::{Command, Group, Protocol, TOPIC};
 use crate::process::{Launcher, Member};
 use crate::sample::Sample;
-use crate::{brokers, journal, pipeline_outputs, verdict};
+use crate::{brokers, journal, verdict};
 
 /// The interval at which one of the groups gains or loses a member.
 const CHURN: Duration = Duration::from_secs(8);
@@ -81,7 +82,7 @@ pub(crate) fn run(plan: &Plan) -> Result<Vec<(&'static str, Vec<Target>)>> {
         ));
     }
     drop(inputs);
-    let outputs = pipeline_outputs::check(&kafka, TOPIC);
+    let outputs = check_outputs(&kafka, TOPIC);
     records.push(Target {
         is_met: outputs.is_ok(),
         description: match outputs {

@@ -16,8 +16,6 @@ mod brokers;
 mod journal;
 mod lab;
 mod member;
-#[path = "../../tests/chaos/pipeline_outputs.rs"]
-mod pipeline_outputs;
 mod process;
 mod sample;
 mod verdict;

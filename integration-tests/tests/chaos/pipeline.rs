@@ -10,9 +10,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use integration_tests::kafka::{Cluster, Key, Offset, Process, ProduceSpec, Value};
-use integration_tests::pipeline::{DEAD_LETTERS, OUTPUTS};
-
-use super::pipeline_outputs;
+use integration_tests::pipeline::{DEAD_LETTERS, OUTPUTS, check_outputs};
 
 /// The name of the input topic and of the group.
 pub(crate) const ORDERS: &str = "orders";
@@ -65,7 +63,7 @@ impl Pipeline<'_> {
                 .and(outcome)
         })?;
         members.finish()?;
-        pipeline_outputs::check(self.kafka, ORDERS)
+        check_outputs(self.kafka, ORDERS)
     }
 
     fn produce(&self, inputs: &AtomicU64, is_over: &AtomicBool) -> Result<()> {

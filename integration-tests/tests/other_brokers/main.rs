@@ -35,8 +35,6 @@ mod kfake;
 mod mock;
 #[path = "../chaos/pipeline.rs"]
 mod pipeline;
-#[path = "../chaos/pipeline_outputs.rs"]
-mod pipeline_outputs;
 
 use integration_tests::kafka::{Builder, Cluster};
 

@@ -3,15 +3,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result, bail, ensure};
-use integration_tests::kafka::{Cluster, Codec, ConsumeSpec, ExplicitRecord, Isolation};
-use integration_tests::pipeline::{DEAD_LETTERS, OUTPUTS, is_poison, outputs_of};
+
+use super::{DEAD_LETTERS, OUTPUTS, is_poison, outputs_of};
+use crate::kafka::{Cluster, Codec, ConsumeSpec, ExplicitRecord, Isolation};
 
 /// The key of each input, by partition and offset.
 type Inputs = BTreeMap<(i32, i64), String>;
 /// The input partition, input offset and index of each key's outputs, in order.
 type Sequences<'a> = BTreeMap<&'a str, Vec<(i32, i64, i64)>>;
 
-pub(crate) fn check(kafka: &Cluster, input_topic: &str) -> Result<()> {
+/// Requires each output and dead letter once, the outputs in key order and in Java's partition, and at least one aborted
+/// output.
+///
+/// # Errors
+/// The first rule that is broken.
+pub fn check_outputs(kafka: &Cluster, input_topic: &str) -> Result<()> {
     let inputs = kafka.java_texts(input_topic)?.into_iter();
     let inputs: Inputs = inputs
         .map(|input| ((input.partition, input.offset), input.key))
