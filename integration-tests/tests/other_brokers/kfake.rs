@@ -288,3 +288,27 @@ fn pipeline_is_exactly_once(protocol: &str) -> Result<()> {
     });
     outcome.with_context(|| format!("logs in {}", folder.keep().display()))
 }
+
+/// kfake selects all metrics with the empty prefix, where Kafka sends `*`.
+#[tokio::test]
+async fn b208_telemetry_registers_and_ends_with_a_terminating_push() -> Result<()> {
+    let kafka = Cluster::builder().kfake(&["-log-requests=72"]).start()?;
+    kafka.create_topic("t", 1, 1, &[])?;
+    let mut consumer = builder(&kafka).build().await?;
+    consumer.assign([TopicPartition::new("t", 0)]).await?;
+    let begin = Instant::now();
+    while consumer.client_instance_id().is_none() {
+        assert!(begin.elapsed() < LIMIT, "no client instance id");
+        consumer.poll(Duration::from_millis(100)).await?;
+    }
+    consumer.close(LIMIT).await?;
+    let log = kafka.kfake_log().context("no log")?;
+    // The payload is logged in Base64, and a `MetricsData` that is not empty begins with the byte 0x0a.
+    let is_last_push =
+        |line: &str| line.contains(r#""Terminating":true"#) && line.contains(r#""Metrics":"C"#);
+    while !fs::read_to_string(log)?.lines().any(is_last_push) {
+        assert!(begin.elapsed() < 2 * LIMIT, "no terminating push");
+        sleep(Duration::from_millis(100));
+    }
+    Ok(())
+}
