@@ -91,6 +91,7 @@ impl ApiVersionsMap {
     }
 
     /// Whether the broker is the mock cluster of librdkafka 2.1 or later, which lists a combination of versions that no Kafka has.
+    #[doc(hidden)]
     pub fn is_librdkafka_mock(&self) -> bool {
         librdkafka_mock::matches(&self.ranges)
     }

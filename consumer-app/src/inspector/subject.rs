@@ -15,6 +15,7 @@ use crate::{ConsumerHandle, Error};
 const ACTOR_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Clone)]
+#[expect(clippy::large_enum_variant, reason = "an inspector has one subject")]
 pub(super) enum Subject {
     Consumer(ConsumerHandle),
     Processor(ProcessorHandle),

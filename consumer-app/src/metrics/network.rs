@@ -1,6 +1,7 @@
 //! Counts the connections and the traffic to each broker.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -171,7 +172,7 @@ impl Connect for Metered {
         Some(Arc::new(ConnectionMeter {
             peer: peer.clone(),
             node,
-            receivers: self.receivers.clone(),
+            receivers: AssertUnwindSafe(self.receivers.clone()),
             in_flight: Mutex::default(),
         }))
     }
@@ -181,7 +182,8 @@ impl Connect for Metered {
 struct ConnectionMeter {
     peer: Peer,
     node: Arc<Mutex<Node>>,
-    receivers: Receivers,
+    /// No update of the receivers can panic halfway.
+    receivers: AssertUnwindSafe<Receivers>,
     /// The times at which the requests without a response were sent, oldest first.
     in_flight: Mutex<VecDeque<Instant>>,
 }

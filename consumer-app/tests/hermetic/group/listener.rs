@@ -386,9 +386,12 @@ fn b175_a_slow_revoked_delays_the_group_only_until_the_rebalance_timeout() {
     });
 }
 
-/// Records the member id, the generation and the offsets that each callback can look up.
+/// The member id, the generation, and the offsets of the log start, a timestamp and the log end.
+type LookedUp = (String, i32, [i64; 3]);
+
+/// Records what each callback can look up.
 #[derive(Clone, Default)]
-struct Inquisitive(Arc<std::sync::Mutex<Vec<(String, i32, [i64; 3])>>>);
+struct Inquisitive(Arc<std::sync::Mutex<Vec<LookedUp>>>);
 
 impl RebalanceListener for Inquisitive {
     async fn assigned(&self, context: &RebalanceContext, partitions: &[TopicPartition]) {
