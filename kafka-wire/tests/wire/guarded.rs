@@ -3,7 +3,7 @@
 
 use crate::allocations::allocated;
 use crate::random::Random;
-use crate::responses::CASES;
+use crate::responses::cases;
 use kafka_protocol::messages::ApiKey;
 use kafka_wire::guard;
 use proptest::prelude::*;
@@ -33,7 +33,7 @@ proptest! {
     #[test]
     fn the_guard_accepts_what_kafka_protocol_encodes(seed: u64) {
         let mut random = Random::new(seed);
-        for case in &CASES {
+        for case in cases() {
             prop_assert!(!case.schema.has(case.versions.min - 1) && !case.schema.has(case.versions.max + 1));
             for version in case.versions.min..=case.versions.max {
                 let mut body = (case.encode)(&mut random, version);
@@ -50,7 +50,7 @@ proptest! {
     #[test]
     fn f017_messages_that_pass_the_guard_are_safe_to_decode(seed: u64) {
         let mut random = Random::new(seed);
-        for case in &CASES {
+        for case in cases() {
             for version in case.versions.min..=case.versions.max {
                 let whole = (case.encode)(&mut random, version);
                 for _ in 0..8 {
@@ -90,17 +90,14 @@ pub(crate) fn mutated(whole: &[u8], random: &mut Random) -> Vec<u8> {
 fn every_guarded_response_has_a_case() {
     let apis = (0..=i16::MAX).filter_map(|key| ApiKey::try_from(key).ok());
     for name in apis.filter_map(guard::response).map(guard::Schema::name) {
-        assert!(
-            CASES.iter().any(|case| case.schema.name() == name),
-            "{name}"
-        );
+        assert!(cases().any(|case| case.schema.name() == name), "{name}");
     }
 }
 
 #[test]
 fn f017_a_few_bytes_that_claim_billions_allocate_nothing() {
     // Each message is a few zero bytes that end in a hostile count or length.
-    for case in &CASES {
+    for case in cases() {
         for version in case.versions.min..=case.versions.max {
             for fixed in 0..24 {
                 for claim in CLAIMS {

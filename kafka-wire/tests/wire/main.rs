@@ -9,4 +9,5 @@ mod java_fetch;
 mod random;
 mod responses;
 mod share;
+mod telemetry;
 mod transactions;

@@ -41,7 +41,11 @@ macro_rules! case {
 }
 pub(crate) use case;
 
-pub(crate) const CASES: [Case; 26] = [
+pub(crate) fn cases() -> impl Iterator<Item = Case> {
+    CASES.into_iter().chain(crate::telemetry::cases())
+}
+
+const CASES: [Case; 26] = [
     crate::transactions::INIT_PRODUCER_ID,
     crate::transactions::ADD_PARTITIONS_TO_TXN,
     crate::transactions::ADD_OFFSETS_TO_TXN,
