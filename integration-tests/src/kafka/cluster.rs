@@ -114,7 +114,7 @@ impl Builder {
     ///
     /// # Errors
     ///
-    /// A missing `java` or `mvn` is [`Error::MissingTool`]. If a node exits or is not ready within 5 minutes, the error
+    /// A missing `java` or `mvn` is [`Error::MissingTool`]. If a node exits or is not ready within 90 s, the error
     /// includes the tail of its log.
     pub fn start(self) -> Result<Cluster> {
         self.check()?;

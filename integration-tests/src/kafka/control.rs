@@ -12,7 +12,7 @@ use super::probe;
 ///
 /// Each command returns once it has taken effect. It fails with [`Error::UnknownNode`] if the node does not exist,
 /// [`Error::NodeState`] if the node is in the wrong state, and [`Error::NodeTimeout`] if the node does not exit or
-/// become ready within 5 minutes.
+/// become ready within 90 s.
 impl Cluster {
     /// Shuts a node down gracefully (SIGTERM) and waits until it has exited. Leadership first moves to other replicas,
     /// where they exist.

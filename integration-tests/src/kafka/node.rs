@@ -13,7 +13,7 @@ use super::probe;
 use super::process::Process;
 
 /// The timeout for starting or stopping a node. On an idle machine it takes two seconds.
-pub(crate) const START_STOP: Duration = Duration::from_secs(300);
+pub(crate) const START_STOP: Duration = Duration::from_secs(90);
 /// The timeout of one readiness probe.
 const PROBE: Duration = Duration::from_secs(2);
 
