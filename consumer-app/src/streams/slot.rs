@@ -6,7 +6,7 @@ use std::task::{Poll, Waker};
 use std::time::{Duration, Instant};
 
 use buffer_actor::{
-    CommittedOffset, FetchEpoch, Offsets, PartitionEof, PartitionState, SharedState,
+    CommittedOffset, FetchEpoch, JumpCause, Offsets, PartitionEof, PartitionState, SharedState,
 };
 use kafka_types::TopicPartition;
 use tokio::sync::SetOnce;
@@ -45,9 +45,11 @@ struct State {
 
 #[derive(Clone, Copy)]
 struct Unprocessed {
-    /// The partition's offsets before the first of these records was delivered.
-    before: Offsets,
-    /// The last commit at that time. After a seek back, it may be ahead of them.
+    /// The offset of the first of these records.
+    start: i64,
+    /// The data epoch of the last delivery.
+    data_epoch: FetchEpoch,
+    /// The last commit before that delivery. After a seek back or a truncation, it may be ahead of the records.
     committed: Option<i64>,
 }
 
@@ -135,9 +137,12 @@ impl Slot {
     pub(super) fn deliver(&self, records: Records, before: Offsets, now: Instant) {
         let mut state = self.lock();
         let committed = self.partition.last_committed();
-        state.unprocessed = self
-            .unprocessed(&state)
-            .or(Some(Unprocessed { before, committed }));
+        let start = self.first_unprocessed_at(&state, before).or(before.given);
+        state.unprocessed = start.map(|start| Unprocessed {
+            start,
+            data_epoch: before.data_epoch,
+            committed,
+        });
         state.item = Some((records, before.data_epoch));
         state.wake(Phase::Busy(now));
     }
@@ -192,10 +197,19 @@ impl Slot {
         self.dropped.wait().await;
     }
 
-    /// The offset from which a replacement must repeat records, if any. Records that the application has stored or committed
-    /// itself are processed.
+    /// The offset from which a replacement must repeat records, if any.
     pub(super) fn first_unprocessed(&self) -> Option<i64> {
-        let Unprocessed { before, committed } = self.unprocessed(&self.lock())?;
+        self.first_unprocessed_at(&self.lock(), self.partition.offsets())
+    }
+
+    /// `now` are the partition's offsets. Records that the application has stored or committed itself are processed.
+    fn first_unprocessed_at(&self, state: &State, now: Offsets) -> Option<i64> {
+        let jump = self.partition.take_jump();
+        let Unprocessed {
+            start,
+            data_epoch,
+            committed,
+        } = state.unprocessed?;
         let stored = self
             .partition
             .auto_commit_offset()
@@ -204,14 +218,18 @@ impl Slot {
             .partition
             .last_committed()
             .filter(|last| Some(*last) != committed);
-        before.given.max(stored).max(committed)
-    }
-
-    /// `None` once a seek or an unassignment has made the delivered records stale.
-    fn unprocessed(&self, state: &State) -> Option<Unprocessed> {
-        state
-            .unprocessed
-            .filter(|start| self.partition.is_valid(start.before.data_epoch))
+        let first = Some(start).max(stored).max(committed)?;
+        if data_epoch == now.data_epoch {
+            return Some(first);
+        }
+        match jump?.cause {
+            // A truncation or a reset is not the application's choice, so the records that still exist remain unprocessed.
+            JumpCause::Lookup | JumpCause::TopicIdChange => {
+                let first = first.max(self.partition.log_start_offset());
+                Some(now.given.map_or(first, |position| first.min(position)))
+            }
+            _ => None,
+        }
     }
 
     fn store_position(&self) {

@@ -1,12 +1,13 @@
 //! One stream per partition: its lifetime, its commits, and its independence of the other streams.
 
+mod faults;
+
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
 use consumer_app::{Consumer, ConsumerBuilder, ConsumerHandle, Error, PartitionStream, Records};
 use futures_util::{FutureExt, StreamExt};
-use test_broker::Fault;
 use tokio::sync::mpsc;
 use tokio::task::{JoinHandle, spawn_local};
 use tokio::time::{Instant, sleep, timeout};
@@ -16,8 +17,7 @@ use super::support::{
 };
 use crate::support::log::logged;
 use crate::support::{
-    broker, broker_of, broker_with, builder, fill_each, offsets, partitions, produce,
-    produce_batches, produce_each, produce_many, read, reader_of, run, tp,
+    broker, broker_with, builder, offsets, partitions, produce, produce_each, read, run, tp,
 };
 
 const DRAIN: Duration = Duration::from_secs(20);
@@ -303,41 +303,6 @@ fn members_that_join_and_leave_process_each_record_once_with_one_stream_per_part
     });
 }
 
-/// In rdkafka, dropping a partition's queue stops that partition silently.
-#[test]
-fn a_dropped_stream_is_replaced_from_its_first_unprocessed_record() {
-    for (stores_automatically, expected) in [(true, [4, 5]), (false, [1, 2])] {
-        let (log, ()) = logged(|| {
-            run(async {
-                let broker = broker_with(&[8]);
-                let builder = automatic(&broker, Protocol::Consumer)
-                    .enable_auto_offset_store(stores_automatically);
-                let mut split = Split::subscribed(builder);
-                let mut stream = split.stream().await;
-                for expected in [[0, 1], [2, 3], [4, 5]] {
-                    assert_eq!(next(&mut stream).await, expected);
-                }
-                if !stores_automatically {
-                    split.handle.store_next_offset(&tp(0), 1).unwrap();
-                }
-                sleep(COMMITS).await;
-                drop(stream);
-                let mut stream = split.stream().await;
-                assert_eq!(next(&mut stream).await, expected);
-
-                split.handle.pause([&tp(0)]).await.unwrap();
-                drop(stream);
-                sleep(COMMITS).await;
-                assert!(split.streams.is_empty());
-                assert_eq!(committed(&broker, 0), Some(expected[0]));
-                split.handle.resume([&tp(0)]).await.unwrap();
-                assert_eq!(next(&mut split.stream().await).await, expected);
-            });
-        });
-        assert_eq!(log.matches("was dropped").count(), 2, "{log}");
-    }
-}
-
 #[test]
 fn streams_follow_a_manual_assignment_and_end_with_the_outer_stream() {
     run(async {
@@ -426,128 +391,6 @@ fn a_consumer_that_has_polled_continues_in_streams() {
         sleep(COMMITS).await;
         assert_eq!(committed(&broker, 0), Some(4));
     });
-}
-
-#[test]
-fn stalled_streams_do_not_starve_the_others_of_memory() {
-    run(async {
-        let broker = broker(9);
-        fill_each(&broker, 1..9, 40, 50_000);
-        let mut split = Split::assigned(builder(&broker).set("buffer.memory", "2097152"), 9);
-        let mut healthy = split.stream().await;
-        let mut stalled = Vec::new();
-        for _ in 1..9 {
-            stalled.push(split.stream().await);
-        }
-        sleep(Duration::from_secs(1)).await;
-        produce_batches(&broker, 0, 200, 50_000);
-        let read_all = async |stream: &mut PartitionStream, count| {
-            let mut read = Vec::new();
-            while read.len() < count {
-                read.extend(next(stream).await);
-            }
-            assert_eq!(read, Vec::from_iter(0..count as i64));
-        };
-        read_all(&mut healthy, 200).await;
-        assert!(split.handle.metrics().await.unwrap().paused_fetches_dropped > 0);
-        assert_eq!(split.handle.paused(), []);
-
-        // The application's own pause outlasts the stall.
-        let mut paused = stalled.pop().unwrap();
-        split
-            .handle
-            .pause([paused.topic_partition()])
-            .await
-            .unwrap();
-        assert!(timeout(COMMITS, paused.next()).await.is_err());
-        // A call that fails as a whole leaves the partitions to the consumer.
-        assert!(split.handle.pause([&tp(1), &tp(99)]).await.is_err());
-        for stream in &mut stalled {
-            read_all(stream, 40).await;
-        }
-    });
-}
-
-#[test]
-fn a_partition_error_reaches_the_outer_stream_while_the_others_continue() {
-    run(async {
-        let broker = broker_with(&[3, 3]);
-        let mut split = Split::assigned(builder(&broker).set("auto.offset.reset", "none"), 2);
-        split.handle.seek(&tp(0), 1).await.unwrap();
-        split.handle.seek(&tp(1), 99).await.unwrap();
-        let (mut healthy, _failed) = (split.stream().await, split.stream().await);
-        assert_eq!(next(&mut healthy).await, [1, 2]);
-        sleep(Duration::from_secs(2)).await;
-        split.handle.close(LONG).await.unwrap();
-        let errors = split.task.await.unwrap();
-        assert!(
-            !errors.is_empty() && errors.iter().all(|error| error.to_string().contains("t-1")),
-            "{errors:?}"
-        );
-    });
-}
-
-/// A poll loop receives the records before a corrupt batch first, so that it can seek past the batch on the error.
-#[test]
-fn an_error_waits_until_the_stream_has_processed_the_earlier_records() {
-    run(async {
-        let broker = broker(1);
-        produce_many(&broker, 0, 3, 3);
-        let mut probe = reader_of(&broker, 1, &[]).await;
-        read(&mut probe, 9).await;
-        let size = usize::try_from(broker.counters().record_bytes_sent).unwrap() / 3;
-        broker.inject(
-            Fault::flip_records(size + 70, 0x40)
-                .partition("t", 0)
-                .times(1),
-        );
-        probe.close(LONG).await.unwrap();
-
-        let consumer = reader_of(&broker, 1, &[]).await;
-        let handle = consumer.handle();
-        let mut outer = consumer.into_partition_streams(DRAIN);
-        let mut stream = outer.next().await.unwrap().unwrap();
-        spawn_local(async move {
-            while let Some(Err(Error::CorruptBatch {
-                partition, source, ..
-            })) = outer.next().await
-            {
-                handle
-                    .seek(&partition, source.step_over().unwrap())
-                    .await
-                    .unwrap();
-            }
-        });
-        assert!(stream.next().now_or_never().is_none());
-        sleep(COMMITS).await;
-        assert_eq!(next(&mut stream).await, [0, 1, 2]);
-        assert_eq!(next(&mut stream).await, [6, 7, 8]);
-    });
-}
-
-#[test]
-fn a_truncation_waits_until_the_stream_has_processed_the_earlier_records() {
-    for is_dropped in [false, true] {
-        run(async {
-            let broker = broker_of(2, 1);
-            produce_many(&broker, 0, 2, 2);
-            let mut split = Split::assigned(builder(&broker), 1);
-            let mut stream = split.stream().await;
-            assert!(stream.next().now_or_never().is_none());
-            sleep(Duration::from_secs(1)).await;
-            broker.truncate("t", 0, 2).unwrap();
-            broker.move_leader("t", 0, 2).unwrap();
-            sleep(COMMITS).await;
-            assert_eq!(next(&mut stream).await, [0, 1, 2, 3]);
-            if is_dropped {
-                drop(stream);
-                assert_eq!(next(&mut split.stream().await).await, [0, 1]);
-            } else {
-                produce(&broker, 0, 1);
-                assert_eq!(next(&mut stream).await, [2]);
-            }
-        });
-    }
 }
 
 #[test]
