@@ -56,6 +56,18 @@ fn graceful_churn_loses_and_duplicates_nothing_with_the_consumer_protocol() -> R
     churn("churn-consumer", MIXED, &consumer())?.ensure_each_once()
 }
 
+#[test]
+fn graceful_churn_of_partition_streams_loses_and_duplicates_nothing() -> Result<()> {
+    for (name, mut settings) in [
+        ("streams-range", classic(RANGE)),
+        ("streams-consumer", consumer()),
+    ] {
+        settings.push(("partition.streams", "true"));
+        churn(name, [Client::Ours; 6], &settings)?.ensure_each_once()?;
+    }
+    Ok(())
+}
+
 fn churn(name: &str, clients: [Client; 6], settings: &Settings<'_>) -> Result<Outcome> {
     let mut rng = rng(name)?;
     let length = length(USUAL)?;

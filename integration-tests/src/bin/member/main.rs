@@ -12,12 +12,14 @@
 //! With `share.events=FILE` it joins a share group; see [`share`].
 //! With `service.delay.ms=MILLISECONDS` it runs the processor of the README; see [`service`].
 //! With `pipeline=exactly-once` it writes outputs in transactions; see [`pipeline`].
+//! With `partition.streams=true` it prints each partition's records in a task of its own, and commits only automatically or on revocation.
 
 mod events;
 mod pipeline;
 mod processor;
 mod service;
 mod share;
+mod streams;
 
 use std::io::{self, Write};
 use std::time::Duration;
@@ -58,7 +60,7 @@ async fn main() -> Result<()> {
             "processor.sink" => is_sink = value.parse()?,
             "share.events" => share_events = Some(value),
             "service.delay.ms" => delay = Some(Duration::from_millis(value.parse()?)),
-            "pipeline" => {}
+            "pipeline" | "partition.streams" => {}
             _ => builder = builder.set(key, value),
         }
     }
@@ -89,6 +91,9 @@ async fn main() -> Result<()> {
     }
     let mut consumer = builder.build().await?;
     consumer.subscribe([topic]).await?;
+    if setting("partition.streams=") == Some("true") {
+        return streams::run(consumer, end.recv()).await;
+    }
     let mut committed = Instant::now();
     loop {
         let polled = tokio::select! {
