@@ -9,6 +9,7 @@ mod driver;
 mod handover;
 mod signals;
 mod slot;
+mod unprocessed;
 
 use std::pin::Pin;
 use std::sync::Arc;

@@ -141,8 +141,7 @@ impl Driver {
             partition.name().clone(),
             Arc::clone(&self.consumer.ports.streams),
         );
-        let stores_offsets = self.consumer.config().enable_auto_offset_store();
-        let slot = Arc::new(Slot::new(partition, signals, stores_offsets));
+        let slot = Arc::new(Slot::new(partition, signals, self.consumer.config()));
         self.slots.lock().insert(name, Arc::clone(&slot));
         self.new.push_back(PartitionStream {
             slot,
@@ -175,6 +174,7 @@ impl Driver {
         let mut slots: Vec<_> = self.slots.lock().values().cloned().collect();
         slots.retain(|slot| slot.is_assigned(&shared));
         for slot in &slots {
+            slot.follow_position();
             slot.store_if_idle(&shared);
             if slot
                 .dropped_at()
@@ -204,14 +204,23 @@ impl Driver {
         }
         warn!(partition = %partition.name(), "the stream of an assigned partition was dropped; yielding a new one");
         // A seek to the position itself repeats the end-of-partition signal. It fails only if the partition is no longer assigned.
-        let position = partition
-            .offsets()
+        let now = partition.offsets();
+        let position = now
             .given
             .filter(|_| self.consumer.config().enable_partition_eof());
-        if let Some(first) = dropped.first_unprocessed().or(position)
-            && self.consumer.seek(partition.name(), first).await.is_err()
-        {
-            return;
+        if let Some(first) = dropped.first_unprocessed(now).or(position) {
+            // A seek discards a pending truncation. With the last record's leader epoch, it finds that truncation again.
+            let sought = match now.leader_epoch.filter(|_| !partition.has_foreign_epochs()) {
+                Some(epoch) => {
+                    self.consumer
+                        .seek_with_epoch(partition.name(), first, epoch)
+                        .await
+                }
+                None => self.consumer.seek(partition.name(), first).await,
+            };
+            if sought.is_err() {
+                return;
+            }
         }
         if dropped.is_assigned(&self.consumer.ports.shared) {
             self.add_stream(Arc::clone(partition));

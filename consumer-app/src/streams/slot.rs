@@ -6,12 +6,14 @@ use std::task::{Poll, Waker};
 use std::time::{Duration, Instant};
 
 use buffer_actor::{
-    CommittedOffset, FetchEpoch, JumpCause, Offsets, PartitionEof, PartitionState, SharedState,
+    CommittedOffset, FetchEpoch, Offsets, PartitionEof, PartitionState, SharedState,
 };
 use kafka_types::TopicPartition;
 use tokio::sync::SetOnce;
 
 use super::Signals;
+use super::unprocessed::Unprocessed;
+use crate::ConsumerConfig;
 use crate::reader::Polled;
 use crate::records::Records;
 
@@ -28,7 +30,7 @@ impl Slots {
 pub(super) struct Slot {
     partition: Arc<PartitionState>,
     signals: Arc<Signals>,
-    /// `enable.auto.offset.store`.
+    /// Whether a request marks the previous item as processed.
     stores_offsets: bool,
     state: Mutex<State>,
     /// The time at which the application dropped the stream.
@@ -39,18 +41,7 @@ struct State {
     phase: Phase,
     /// The next item, and the data epoch in which it was made. A seek or an unassignment makes it stale.
     item: Option<(Records, FetchEpoch)>,
-    /// The start of the delivered records that may not be processed yet.
-    unprocessed: Option<Unprocessed>,
-}
-
-#[derive(Clone, Copy)]
-struct Unprocessed {
-    /// The offset of the first of these records.
-    start: i64,
-    /// The data epoch of the last delivery.
-    data_epoch: FetchEpoch,
-    /// The last commit before that delivery. After a seek back or a truncation, it may be ahead of the records.
-    committed: Option<i64>,
+    unprocessed: Unprocessed,
 }
 
 enum Phase {
@@ -67,16 +58,17 @@ impl Slot {
     pub(super) fn new(
         partition: Arc<PartitionState>,
         signals: Arc<Signals>,
-        stores_offsets: bool,
+        config: &ConsumerConfig,
     ) -> Self {
+        let has_group = config.group_id().is_some();
         Self {
             partition,
             signals,
-            stores_offsets,
+            stores_offsets: config.enable_auto_offset_store() || !has_group,
             state: Mutex::new(State {
                 phase: Phase::Busy(actor_kit::now()),
                 item: None,
-                unprocessed: None,
+                unprocessed: Unprocessed::new(has_group),
             }),
             dropped: SetOnce::new(),
         }
@@ -107,7 +99,7 @@ impl Slot {
             Phase::Busy(_) | Phase::Ended { is_received: true }
         );
         if !has_records && is_received && self.stores_offsets {
-            state.unprocessed = None;
+            state.unprocessed.clear();
             self.store_position();
         }
         if let Phase::Ended { is_received } = &mut state.phase {
@@ -136,13 +128,7 @@ impl Slot {
     /// Passes records to a waiting stream. `before` are the partition's offsets before their delivery.
     pub(super) fn deliver(&self, records: Records, before: Offsets, now: Instant) {
         let mut state = self.lock();
-        let committed = self.partition.last_committed();
-        let start = self.first_unprocessed_at(&state, before).or(before.given);
-        state.unprocessed = start.map(|start| Unprocessed {
-            start,
-            data_epoch: before.data_epoch,
-            committed,
-        });
+        state.unprocessed.add(&self.partition, before);
         state.item = Some((records, before.data_epoch));
         state.wake(Phase::Busy(now));
     }
@@ -197,39 +183,15 @@ impl Slot {
         self.dropped.wait().await;
     }
 
-    /// The offset from which a replacement must repeat records, if any.
-    pub(super) fn first_unprocessed(&self) -> Option<i64> {
-        self.first_unprocessed_at(&self.lock(), self.partition.offsets())
+    /// Notices position changes that came without records.
+    pub(super) fn follow_position(&self) {
+        let now = self.partition.offsets();
+        self.lock().unprocessed.follow(&self.partition, now);
     }
 
-    /// `now` are the partition's offsets. Records that the application has stored or committed itself are processed.
-    fn first_unprocessed_at(&self, state: &State, now: Offsets) -> Option<i64> {
-        let jump = self.partition.take_jump();
-        let Unprocessed {
-            start,
-            data_epoch,
-            committed,
-        } = state.unprocessed?;
-        let stored = self
-            .partition
-            .auto_commit_offset()
-            .map(|stored| stored.offset);
-        let committed = self
-            .partition
-            .last_committed()
-            .filter(|last| Some(*last) != committed);
-        let first = Some(start).max(stored).max(committed)?;
-        if data_epoch == now.data_epoch {
-            return Some(first);
-        }
-        match jump?.cause {
-            // A truncation or a reset is not the application's choice, so the records that still exist remain unprocessed.
-            JumpCause::Lookup | JumpCause::TopicIdChange => {
-                let first = first.max(self.partition.log_start_offset());
-                Some(now.given.map_or(first, |position| first.min(position)))
-            }
-            _ => None,
-        }
+    /// The offset from which a replacement must repeat records, if any. `now` are the partition's offsets.
+    pub(super) fn first_unprocessed(&self, now: Offsets) -> Option<i64> {
+        self.lock().unprocessed.first(&self.partition, now)
     }
 
     fn store_position(&self) {

@@ -12,7 +12,7 @@ use tokio::task::spawn_local;
 use tokio::time::{sleep, timeout};
 
 use super::{COMMITS, DRAIN, LONG, Split, next};
-use crate::group::support::{Protocol, automatic, committed, each};
+use crate::group::support::{Protocol, automatic, committed, each, manual, member_id};
 use crate::support::log::logged;
 use crate::support::{
     broker, broker_of, broker_with, builder, fill_each, offsets, produce, produce_batches,
@@ -51,6 +51,22 @@ fn a_dropped_stream_is_replaced_from_its_first_unprocessed_record() {
             });
         });
         assert_eq!(log.matches("was dropped").count(), 2, "{log}");
+    }
+}
+
+#[test]
+fn a_replacement_repeats_the_last_item_without_a_group() {
+    for stores_automatically in [true, false] {
+        run(async {
+            let broker = broker_with(&[8]);
+            let builder = builder(&broker).enable_auto_offset_store(stores_automatically);
+            let mut split = Split::assigned(builder.set("max.poll.records", "2"), 1);
+            let mut stream = split.stream().await;
+            assert_eq!(next(&mut stream).await, [0, 1]);
+            assert_eq!(next(&mut stream).await, [2, 3]);
+            drop(stream);
+            assert_eq!(next(&mut split.stream().await).await, [2, 3]);
+        });
     }
 }
 
@@ -214,7 +230,7 @@ fn a_replacement_repeats_the_unstored_records_that_survive_a_truncation() {
 
 /// A seek to the deleted records would reset the position again, and `latest` would skip the records after the first reset.
 #[test]
-fn a_replacement_after_a_reset_starts_at_the_log_start_if_the_unstored_records_are_deleted() {
+fn a_replacement_after_a_reset_repeats_only_the_records_after_it() {
     run(async {
         let broker = broker(1);
         let builder = automatic(&broker, Protocol::Consumer).enable_auto_offset_store(false);
@@ -228,8 +244,76 @@ fn a_replacement_after_a_reset_starts_at_the_log_start_if_the_unstored_records_a
         assert!(timeout(COMMITS, stream.next()).await.is_err());
         produce(&broker, 0, 2);
         assert_eq!(next(&mut stream).await, [6, 7]);
+        broker.delete_records("t", 0, 5).unwrap();
+        drop(stream);
+        assert_eq!(next(&mut split.stream().await).await, [6, 7]);
+    });
+}
+
+#[test]
+fn a_replacement_applies_a_truncation_that_the_dropped_item_had_delayed() {
+    run(async {
+        let broker = broker_of(2, 1);
+        produce_many(&broker, 0, 4, 2);
+        let mut split = Split::subscribed(automatic(&broker, Protocol::Consumer));
+        let mut stream = split.stream().await;
+        for first in [0, 2, 4, 6] {
+            assert_eq!(next(&mut stream).await, [first, first + 1]);
+        }
+        broker.truncate("t", 0, 4).unwrap();
+        broker.move_leader("t", 0, 2).unwrap();
+        produce_many(&broker, 0, 3, 2);
+        sleep(COMMITS).await;
         drop(stream);
         assert_eq!(next(&mut split.stream().await).await, [4, 5]);
+    });
+}
+
+#[test]
+fn a_commit_that_is_acknowledged_after_a_seek_back_does_not_move_a_replacement() {
+    run(async {
+        let broker = broker_with(&[6]);
+        let mut split =
+            Split::subscribed(manual(&broker, Protocol::Consumer).enable_auto_offset_store(false));
+        let mut stream = split.stream().await;
+        for first in [0, 2, 4] {
+            assert_eq!(next(&mut stream).await, [first, first + 1]);
+        }
+        stream.store_next_offset(6).unwrap();
+        broker.inject(
+            Fault::delay(Duration::from_secs(3))
+                .on(ApiKey::OffsetCommit)
+                .times(1),
+        );
+        let commit = split.handle.commit();
+        sleep(Duration::from_secs(1)).await;
+        split.handle.seek(&tp(0), 0).await.unwrap();
+        assert_eq!(next(&mut stream).await, [0, 1]);
+        commit.await.unwrap();
+        assert_eq!(next(&mut stream).await, [2, 3]);
+        drop(stream);
+        assert_eq!(next(&mut split.stream().await).await, [0, 1]);
+    });
+}
+
+/// In Vector, the late drop of a revoked partition's queue removed the wake-up of its successor.
+#[test]
+fn dropping_a_lost_stream_does_not_disturb_its_successor() {
+    each(|protocol| async move {
+        let broker = broker_with(&[2]);
+        let mut split = Split::subscribed(automatic(&broker, protocol));
+        let mut lost = split.stream().await;
+        assert_eq!(next(&mut lost).await, [0, 1]);
+        assert!(broker.expel_member("g", &member_id(&broker)));
+        let mut stream = split.stream().await;
+        assert_eq!(next(&mut stream).await, [0, 1]);
+        let waiting = spawn_local(async move { next(&mut stream).await });
+        sleep(COMMITS).await;
+        drop(lost);
+        sleep(COMMITS).await;
+        produce(&broker, 0, 1);
+        assert_eq!(waiting.await.unwrap(), [2]);
+        assert!(split.streams.is_empty());
     });
 }
 
