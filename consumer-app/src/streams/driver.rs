@@ -198,17 +198,20 @@ impl Driver {
         let (ports, partition) = (&self.consumer.ports, dropped.partition());
         let is_unwanted =
             partition.is_paused() && !ports.streams.stalled().contains(partition.name());
-        // A queued command may be a seek of the application, which the seek below would undo.
-        if is_unwanted || ports.status.is_closed() || !ports.shared.commands().is_idle() {
-            return;
-        }
-        warn!(partition = %partition.name(), "the stream of an assigned partition was dropped; yielding a new one");
-        // A seek to the position itself repeats the end-of-partition signal. It fails only if the partition is no longer assigned.
         let now = partition.offsets();
+        // The result of a pending reset shows whether the unprocessed records still exist.
+        let awaits_reset = now.given.is_none() && dropped.has_unprocessed();
+        // A seek to the position itself repeats the end-of-partition signal. It fails only if the partition is no longer assigned.
         let position = now
             .given
             .filter(|_| self.consumer.config().enable_partition_eof());
-        if let Some(first) = dropped.first_unprocessed(now).or(position) {
+        let first = dropped.first_unprocessed(now).or(position);
+        // A queued command may be a seek of the application, which the seek below would undo.
+        let is_sought = !ports.shared.commands().is_idle() || !partition.is_valid(now.data_epoch);
+        if is_unwanted || awaits_reset || is_sought || ports.status.is_closed() {
+            return;
+        }
+        if let Some(first) = first {
             // A seek discards a pending truncation. With the last record's leader epoch, it finds that truncation again.
             let sought = match now.leader_epoch.filter(|_| !partition.has_foreign_epochs()) {
                 Some(epoch) => {
@@ -223,6 +226,7 @@ impl Driver {
             }
         }
         if dropped.is_assigned(&self.consumer.ports.shared) {
+            warn!(partition = %partition.name(), "the stream of an assigned partition was dropped; yielding a new one");
             self.add_stream(Arc::clone(partition));
         }
     }

@@ -189,6 +189,10 @@ impl Slot {
         self.lock().unprocessed.follow(&self.partition, now);
     }
 
+    pub(super) fn has_unprocessed(&self) -> bool {
+        !self.lock().unprocessed.is_empty()
+    }
+
     /// The offset from which a replacement must repeat records, if any. `now` are the partition's offsets.
     pub(super) fn first_unprocessed(&self, now: Offsets) -> Option<i64> {
         self.lock().unprocessed.first(&self.partition, now)

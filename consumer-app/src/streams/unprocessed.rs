@@ -8,8 +8,9 @@ pub(super) struct Unprocessed {
     /// Without a group, offsets cannot be stored, and the partition counts all delivered records as processed.
     has_group: bool,
     start: Option<i64>,
-    /// A committed offset that proves nothing about these records, because it predates a seek back or a truncation.
-    stale_commit: Option<i64>,
+    /// Commits up to this offset prove nothing about these records, because they may predate a seek back or a truncation.
+    /// Such a commit can be acknowledged at any later time.
+    stale_up_to: Option<i64>,
     /// The data epoch and the position, as of the last [`follow`](Self::follow).
     seen: Option<(FetchEpoch, i64)>,
     /// A seek is reported shortly before it changes the data epoch, so the cause is kept until then.
@@ -21,7 +22,7 @@ impl Unprocessed {
         Self {
             has_group,
             start: None,
-            stale_commit: None,
+            stale_up_to: None,
             seen: None,
             cause: None,
         }
@@ -31,7 +32,8 @@ impl Unprocessed {
     pub(super) fn add(&mut self, partition: &PartitionState, before: Offsets) {
         self.follow(partition, before);
         if self.start.is_none() {
-            (self.start, self.stale_commit) = (before.given, partition.last_committed());
+            self.start = before.given;
+            self.stale_up_to = self.stale_up_to.max(partition.last_committed());
         }
         self.follow(partition, partition.offsets());
     }
@@ -41,10 +43,14 @@ impl Unprocessed {
         self.start = None;
     }
 
-    /// The offset of the first record. `now` are the partition's offsets.
+    pub(super) const fn is_empty(&self) -> bool {
+        self.start.is_none()
+    }
+
+    /// The offset of the first record. `now` are the partition's offsets, with a known position.
     pub(super) fn first(&mut self, partition: &PartitionState, now: Offsets) -> Option<i64> {
         self.follow(partition, now);
-        now.given.and(self.first_uncovered(partition))
+        self.first_uncovered(partition)
     }
 
     /// Applies the partition's current offsets.
@@ -53,24 +59,17 @@ impl Unprocessed {
             return;
         };
         self.cause = self.cause.max(partition.take_jump().map(|jump| jump.cause));
-        let committed = partition.last_committed();
-        match self.seen.replace((now.data_epoch, position)) {
-            Some((epoch, _)) if epoch == now.data_epoch => {
-                // A commit that was in flight during a seek back is acknowledged after it.
-                if committed > Some(position) {
-                    self.stale_commit = committed;
-                }
-            }
-            // The records before a truncation remain. A seek is the application's choice, and a reset that moves forward has
-            // passed only deleted records.
-            seen => {
-                let is_truncated = self.cause.take() < Some(JumpCause::Seek)
-                    && seen.is_some_and(|(_, end)| position <= end);
-                let first = self.first_uncovered(partition).filter(|_| is_truncated);
-                (self.start, self.stale_commit) =
-                    (first.map(|first| first.min(position)), committed);
-            }
+        let seen = self.seen.replace((now.data_epoch, position));
+        if seen.is_some_and(|(epoch, _)| epoch == now.data_epoch) {
+            return;
         }
+        // The records before a truncation remain. A seek is the application's choice, and a reset that moves forward has
+        // passed only deleted records.
+        let end = seen.map(|(_, end)| end);
+        let is_truncated = self.cause.take() < Some(JumpCause::Seek) && Some(position) <= end;
+        let first = self.first_uncovered(partition).filter(|_| is_truncated);
+        self.start = first.map(|first| first.min(position));
+        self.stale_up_to = self.stale_up_to.max(end);
     }
 
     fn first_uncovered(&self, partition: &PartitionState) -> Option<i64> {
@@ -80,7 +79,7 @@ impl Unprocessed {
             .map(|stored| stored.offset);
         let committed = partition
             .last_committed()
-            .filter(|last| Some(*last) != self.stale_commit);
+            .filter(|last| Some(*last) > self.stale_up_to);
         Some(self.start?).max(stored).max(committed)
     }
 }

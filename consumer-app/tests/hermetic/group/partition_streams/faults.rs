@@ -288,9 +288,29 @@ fn a_commit_that_is_acknowledged_after_a_seek_back_does_not_move_a_replacement()
         let commit = split.handle.commit();
         sleep(Duration::from_secs(1)).await;
         split.handle.seek(&tp(0), 0).await.unwrap();
-        assert_eq!(next(&mut stream).await, [0, 1]);
+        for first in [0, 2, 4] {
+            assert_eq!(next(&mut stream).await, [first, first + 1]);
+        }
         commit.await.unwrap();
+        drop(stream);
+        assert_eq!(next(&mut split.stream().await).await, [0, 1]);
+    });
+}
+
+#[test]
+fn a_replacement_waits_for_a_reset_that_may_leave_the_unstored_records() {
+    run(async {
+        let broker = broker(1);
+        let builder = automatic(&broker, Protocol::Consumer).enable_auto_offset_store(false);
+        let mut split = Split::subscribed(builder.set("auto.offset.reset", "latest"));
+        let mut stream = split.stream().await;
+        assert!(timeout(COMMITS, stream.next()).await.is_err());
+        produce_many(&broker, 0, 2, 2);
+        assert_eq!(next(&mut stream).await, [0, 1]);
         assert_eq!(next(&mut stream).await, [2, 3]);
+        broker.inject(Fault::delay(COMMITS).on(ApiKey::ListOffsets).times(1));
+        broker.truncate("t", 0, 2).unwrap();
+        assert!(timeout(COMMITS / 2, stream.next()).await.is_err());
         drop(stream);
         assert_eq!(next(&mut split.stream().await).await, [0, 1]);
     });
