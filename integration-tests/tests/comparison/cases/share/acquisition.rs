@@ -83,15 +83,18 @@ async fn waiting(pair: &mut Pair) -> Result<()> {
     for partition in [0, 1].repeat(6) {
         group.append(partition).await?;
     }
-    group
-        .run([
-            ("rotation 1", fetch().records(10)),
-            ("rotation 2", fetch().records(10)),
-            ("rotation 3", fetch().records(10)),
-            ("bytes are divided", fetch().max_bytes(480)),
-            ("records are summed", fetch().exactly(45)),
-        ])
-        .await
+    for case in [
+        ("rotation 1", fetch().records(10)),
+        ("rotation 2", fetch().records(10)),
+        ("rotation 3", fetch().records(10)),
+        ("bytes are divided", fetch().max_bytes(480)),
+        ("records are summed", fetch().exactly(45)),
+    ] {
+        // Kafka responds before it unlocks the partitions, and the next request skips one that is still locked.
+        sleep(Duration::from_millis(500)).await;
+        group.run([case]).await?;
+    }
+    Ok(())
 }
 
 async fn window(pair: &mut Pair) -> Result<()> {
