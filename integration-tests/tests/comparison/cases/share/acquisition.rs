@@ -83,18 +83,22 @@ async fn waiting(pair: &mut Pair) -> Result<()> {
     for partition in [0, 1].repeat(6) {
         group.append(partition).await?;
     }
-    for case in [
-        ("rotation 1", fetch().records(10)),
-        ("rotation 2", fetch().records(10)),
-        ("rotation 3", fetch().records(10)),
-        ("bytes are divided", fetch().max_bytes(480)),
-        ("records are summed", fetch().exactly(45)),
-    ] {
-        // Kafka responds before it unlocks the partitions, and the next request skips one that is still locked.
-        sleep(Duration::from_millis(500)).await;
-        group.run([case]).await?;
+    // After a response with records of both partitions, the order in which Kafka reads them varies from run to run. A case
+    // whose result depends on that order therefore follows a response with only one.
+    group
+        .run([
+            ("rotation 1", fetch().records(10)),
+            ("rotation 2", fetch().records(10)),
+            ("rotation 3", fetch().records(10)),
+            ("records are summed", fetch().exactly(60)),
+        ])
+        .await?;
+    for _ in 0..2 {
+        group.append(0).await?;
     }
-    Ok(())
+    group
+        .run([("bytes are divided", fetch().max_bytes(480))])
+        .await
 }
 
 async fn window(pair: &mut Pair) -> Result<()> {
