@@ -49,6 +49,8 @@ async fn b152_restarting_a_static_member_causes_no_rebalance() -> Result<()> {
     for protocol in PROTOCOLS {
         let group = format!("static-{protocol}");
         let mut one = start(&kafka, &group, protocol, "one").await?;
+        // The member that restarts must join only once, because kfake rebalances if any byte of its subscription differs.
+        poll_until(&mut one, |_, _| (), |one| one.assignment().len() == 6).await?;
         let mut two = start(&kafka, &group, protocol, "two").await?;
         divide(&mut one, &mut two).await?;
         let before = (owned(&one), owned(&two));
