@@ -67,6 +67,7 @@
 //! - Transactions have no admin APIs and no two-phase commit (KIP-939).
 //! - KIP-848 assignments and patterns are evaluated immediately. Kafka batches assignments for a second
 //!   (`group.consumer.assignment.interval.ms`) and refreshes patterns every ten minutes.
+//! - The only ACL is [`TestBroker::deny_topic`], which applies to all principals and operations.
 //! - Patterns use the `regex` crate which, like Kafka's RE2J, has no look-around.
 //! - A group cannot mix the two protocols (`group.consumer.migration.policy=disabled`).
 //! - The `uniform` assignor is as balanced and sticky as Kafka's, but may choose different partitions.

@@ -44,7 +44,9 @@ pub(super) fn handle(
                     .with_assignor_name(text(consumers.assignor().name()))
                     .with_members(members.collect())
             }
-            Err(error @ ResponseError::GroupIdNotFound) => described
+            Err(
+                error @ (ResponseError::GroupIdNotFound | ResponseError::TopicAuthorizationFailed),
+            ) => described
                 .with_error_code(error.code())
                 .with_error_message(Some(text(&error.to_string()))),
             Err(error) => described.with_error_code(error.code()),
@@ -71,6 +73,12 @@ fn find<'a>(
     let group = groups.get(id.as_str());
     let group = group.ok_or(ResponseError::GroupIdNotFound)?;
     let consumers = group.consumer().ok_or(ResponseError::GroupIdNotFound)?;
+    for member in consumers.members() {
+        let target = consumers.target_of(&member.id).into_iter().flatten();
+        for (topic, _) in member.held().chain(target) {
+            cluster.topics.authorize_id(*topic)?;
+        }
+    }
     Ok((group, consumers))
 }
 

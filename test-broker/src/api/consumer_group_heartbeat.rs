@@ -40,7 +40,9 @@ pub(super) fn handle(
             // These errors precede any processing of the request, so they carry no message.
             let has_message = !matches!(
                 error,
-                ResponseError::NotCoordinator | ResponseError::CoordinatorLoadInProgress
+                ResponseError::NotCoordinator
+                    | ResponseError::CoordinatorLoadInProgress
+                    | ResponseError::TopicAuthorizationFailed
             );
             return response
                 .with_error_code(error.code())
@@ -82,6 +84,9 @@ fn heartbeat(
     context: &RequestContext,
     request: &ConsumerGroupHeartbeatRequest,
 ) -> Result<(StrBytes, HeartbeatResult), ResponseError> {
+    cluster
+        .topics
+        .authorize_subscription(request.subscribed_topic_names.as_deref())?;
     check(context, request)?;
     let id = request.group_id.as_str();
     let groups = &mut cluster.groups;

@@ -196,6 +196,9 @@ fn status(cluster: &mut Cluster, context: &RequestContext, key: &PartitionKey) -
     if let Some(forced) = context.forced_at(name, key.partition) {
         return PartitionStatus::Injected(Injected::Error(forced.error.code()));
     }
+    if let Err(error) = cluster.topics.authorize(name) {
+        return PartitionStatus::Failed(error.code());
+    }
     let records = cluster
         .faults
         .records_for(context.node, ApiKey::Fetch, name, key.partition);

@@ -105,6 +105,7 @@ fn find(
     topic: &str,
     requested: &ListOffsetsPartition,
 ) -> Result<Option<FoundOffset>, ResponseError> {
+    cluster.topics.authorize(topic)?;
     let unknown = ResponseError::UnknownTopicOrPartition;
     let partition = requested.partition_index;
     let (partition, decoder, _) = cluster.partition_mut(topic, partition).ok_or(unknown)?;

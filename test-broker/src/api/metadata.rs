@@ -52,7 +52,11 @@ pub(super) fn handle(
         }
     };
     let topics = topics.into_iter().map(|topic| {
-        let known = topic.error_code != ResponseError::UnknownTopicId.code();
+        let hidden = [
+            ResponseError::UnknownTopicId,
+            ResponseError::TopicAuthorizationFailed,
+        ];
+        let known = hidden.iter().all(|error| error.code() != topic.error_code);
         if request.include_topic_authorized_operations && known {
             topic.with_topic_authorized_operations(TOPIC_OPERATIONS)
         } else {
@@ -103,6 +107,7 @@ fn reject_ids(context: &RequestContext, request: &MetadataRequest) -> Option<Met
 fn all(cluster: &Cluster, context: &RequestContext) -> Vec<MetadataResponseTopic> {
     let topics = cluster.topics.iter();
     topics
+        .filter(|topic| cluster.topics.authorize(&topic.name).is_ok())
         .map(|topic| describe(cluster, context, topic))
         .collect()
 }
@@ -121,6 +126,14 @@ fn one(
         Some(name) => name.to_string(),
         None => return failed(requested, ResponseError::InvalidRequest),
     };
+    if let Err(error) = cluster.topics.authorize(&name) {
+        // The response reveals neither the name for an id nor the id for a name.
+        let name = requested
+            .name
+            .clone()
+            .filter(|_| requested.topic_id.is_nil());
+        return failed(requested, error).with_name(name);
+    }
     if let Some(topic) = cluster.topics.get(&name) {
         return describe(cluster, context, topic);
     }

@@ -86,7 +86,8 @@ fn check_size(
 ) -> Result<(), ResponseError> {
     let mut stored = Vec::new();
     for topic in &request.topics {
-        let Some(name) = resolve(cluster, context, topic) else {
+        let name = resolve(cluster, context, topic);
+        let Some(name) = name.filter(|name| cluster.topics.authorize(name).is_ok()) else {
             continue;
         };
         let lengths = topic.partitions.iter().map(|partition| {
@@ -173,6 +174,7 @@ fn commit(
     requested: &OffsetCommitRequestPartition,
     rejected: Option<ResponseError>,
 ) -> Result<(), ResponseError> {
+    cluster.topics.authorize(topic)?;
     let found = cluster.topics.get(topic);
     let found = found.filter(|topic| topic.partition(requested.partition_index).is_some());
     let found = found.ok_or(ResponseError::UnknownTopicOrPartition)?;

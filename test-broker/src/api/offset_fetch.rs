@@ -146,11 +146,18 @@ fn find(
         let forced = context
             .forced_at(topic, partition)
             .map(|forced| forced.error);
-        forced.or(is_unstable.then_some(ResponseError::UnstableOffsetCommit))
+        let denied = cluster.topics.authorize(topic).err();
+        forced
+            .or(denied)
+            .or(is_unstable.then_some(ResponseError::UnstableOffsetCommit))
     };
     Ok(match (&query.topics, offsets) {
         (None, None) => Vec::new(),
-        (None, Some(offsets)) => all(offsets, error),
+        (None, Some(offsets)) => {
+            let mut found = all(offsets, error);
+            found.retain(|(topic, _)| cluster.topics.authorize(topic).is_ok());
+            found
+        }
         (Some(topics), offsets) => {
             let topics = topics.iter().map(|(topic, partitions)| {
                 let found = partitions.iter().map(|partition| {

@@ -47,6 +47,7 @@ fn end_offset(
     topic: &str,
     requested: &OffsetForLeaderPartition,
 ) -> Result<Option<EpochEndOffset>, ResponseError> {
+    cluster.topics.authorize(topic)?;
     let topic = cluster.topics.get(topic);
     let partition = topic.and_then(|topic| topic.partition(requested.partition));
     let partition = partition.ok_or(ResponseError::UnknownTopicOrPartition)?;

@@ -192,6 +192,9 @@ fn append(
     index: i32,
     records: &Bytes,
 ) -> PartitionProduceResponse {
+    if let Err(error) = cluster.topics.authorize(name) {
+        return failed(index, error);
+    }
     let unknown = failed(index, ResponseError::UnknownTopicOrPartition);
     let Some(topic) = cluster.topics.get(name) else {
         return unknown;

@@ -40,6 +40,7 @@ pub(super) fn add_partitions(
         if let Some(forced) = forced.filter(|forced| !forced.after_applying) {
             return Err(forced.error);
         }
+        cluster.topics.authorize(topic)?;
         let found = cluster.topics.get(topic);
         let found = found.filter(|found| found.partition(index).is_some());
         let found = found.ok_or(ResponseError::UnknownTopicOrPartition)?;

@@ -106,6 +106,31 @@ impl TestBroker {
         grown.map_err(|error| topic_error(name, error))
     }
 
+    /// Adds an ACL that denies every client all operations on a topic, which need not exist.
+    ///
+    /// Requests for the topic fail with TOPIC_AUTHORIZATION_FAILED, and listings of all topics or offsets omit it. A group
+    /// heartbeat fails only if it lists the topic. A KIP-848 pattern stops matching it when the group next resolves its
+    /// patterns: for a new pattern, after any topic is created, or after ten minutes. The methods of `TestBroker`,
+    /// CreateTopics and DeleteTopics ignore the ACL.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), test_broker::Error> {
+    /// # let broker = test_broker::TestBroker::builder().start_in_memory()?;
+    /// broker.deny_topic("payments");
+    /// broker.allow_topic("payments");
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn deny_topic(&self, topic: &str) {
+        self.shared().cluster().topics.deny(topic);
+    }
+
+    /// Removes the ACL that [`deny_topic`](Self::deny_topic) added, if there is one.
+    pub fn allow_topic(&self, topic: &str) {
+        self.shared().cluster().topics.allow(topic);
+    }
+
     /// The topic's id (KIP-516).
     ///
     /// # Errors

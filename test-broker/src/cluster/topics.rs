@@ -1,8 +1,9 @@
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use fastrand::Rng;
 use kafka_protocol::ResponseError;
+use kafka_protocol::messages::TopicName;
 use record_batch::TopicPartition;
 use uuid::Uuid;
 
@@ -62,9 +63,53 @@ impl TopicError {
 pub(crate) struct Topics {
     by_name: BTreeMap<Arc<str>, Topic>,
     names: HashMap<Uuid, Arc<str>>,
+    /// The names that have a DENY ACL. An ACL does not depend on its topic's existence.
+    denied: BTreeSet<Arc<str>>,
+    /// The number of topics ever created.
+    created: u64,
 }
 
 impl Topics {
+    pub(crate) fn deny(&mut self, name: &str) {
+        self.denied.insert(Arc::from(name));
+    }
+
+    pub(crate) fn allow(&mut self, name: &str) {
+        self.denied.remove(name);
+    }
+
+    pub(crate) fn denied(&self) -> &BTreeSet<Arc<str>> {
+        &self.denied
+    }
+
+    /// Checks a client's access. It precedes the check for existence, so that an error does not reveal a topic.
+    pub(crate) fn authorize(&self, name: &str) -> Result<(), ResponseError> {
+        match self.denied.contains(name) {
+            true => Err(ResponseError::TopicAuthorizationFailed),
+            false => Ok(()),
+        }
+    }
+
+    /// Like [`authorize`](Self::authorize). An unknown id passes, because it has no name that an ACL could match.
+    pub(crate) fn authorize_id(&self, id: Uuid) -> Result<(), ResponseError> {
+        self.name_of(id).map_or(Ok(()), |name| self.authorize(name))
+    }
+
+    /// Checks the topics that a heartbeat lists. A heartbeat that omits its unchanged subscription passes.
+    pub(crate) fn authorize_subscription(
+        &self,
+        names: Option<&[TopicName]>,
+    ) -> Result<(), ResponseError> {
+        names
+            .into_iter()
+            .flatten()
+            .try_for_each(|name| self.authorize(name))
+    }
+
+    pub(crate) fn created(&self) -> u64 {
+        self.created
+    }
+
     pub(crate) fn get(&self, name: &str) -> Option<&Topic> {
         self.by_name.get(name)
     }
@@ -156,6 +201,7 @@ impl Topics {
         let replicas = self.plan(&topic, live)?;
         let name: Arc<str> = Arc::from(topic.name);
         let id = new_id(rng);
+        self.created += 1;
         self.names.insert(id, Arc::clone(&name));
         let partitions = replicas.into_iter().map(Partition::new).collect();
         let created = Topic {

@@ -4,13 +4,13 @@ mod assignors;
 mod heartbeat;
 mod leave;
 mod member;
+mod patterns;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_protocol::ResponseError;
-use regex::{Regex, RegexBuilder};
 use uuid::Uuid;
 
 pub(crate) use assignors::Assignor;
@@ -19,12 +19,10 @@ pub(crate) use heartbeat::{HeartbeatFields, HeartbeatResult};
 pub(crate) use leave::{LEAVE, LEAVE_STATIC};
 pub(crate) use member::Member;
 use member::MemberState;
+use patterns::Resolution;
 
 use super::timers::Timers;
 use crate::cluster::{PartitionId, Topics};
-
-/// The memory limit for a member's compiled pattern.
-const REGEX_SIZE: usize = 1 << 20;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Timer {
@@ -42,6 +40,7 @@ pub(crate) struct ConsumerGroup {
     used_assignor: Assignor,
     /// The subscribed topics and their partition counts, as of the group epoch.
     known: BTreeMap<Uuid, i32>,
+    resolution: Resolution,
     /// The members in join order.
     members: Vec<Member>,
     timers: Timers<Timer>,
@@ -57,6 +56,7 @@ impl ConsumerGroup {
             target: Target::new(),
             used_assignor: Assignor::Uniform,
             known: BTreeMap::new(),
+            resolution: Resolution::default(),
             members: Vec::new(),
             timers: Timers::default(),
             session_timeout,
@@ -194,7 +194,7 @@ impl ConsumerGroup {
         let all: BTreeSet<Uuid> = self
             .members
             .iter()
-            .flat_map(|member| subscribed(member, topics))
+            .flat_map(|member| subscribed(member, topics, &self.resolution))
             .collect();
         let known = topics.iter().filter(|topic| all.contains(&topic.id));
         known
@@ -210,7 +210,7 @@ impl ConsumerGroup {
         let members = self.members.iter().map(|member| Candidate {
             id: Arc::clone(&member.id),
             instance: member.instance.clone(),
-            topics: subscribed(member, topics),
+            topics: subscribed(member, topics, &self.resolution),
             previous: self.target.get(&member.id).cloned().unwrap_or_default(),
         });
         let members: Vec<Candidate> = members.collect();
@@ -221,32 +221,10 @@ impl ConsumerGroup {
 }
 
 /// The existing topics that a member subscribes to, by name or pattern.
-fn subscribed(member: &Member, topics: &Topics) -> BTreeSet<Uuid> {
+fn subscribed(member: &Member, topics: &Topics, resolution: &Resolution) -> BTreeSet<Uuid> {
     let named = topics.iter();
     let named = named.filter(|topic| member.topics.contains(&*topic.name));
     let mut found: BTreeSet<Uuid> = named.map(|topic| topic.id).collect();
-    found.append(&mut matching_topics(&member.regex, topics));
+    found.append(&mut resolution.matching(&member.regex, topics));
     found
-}
-
-/// The topics that match a pattern; none if the pattern is empty.
-fn matching_topics(pattern: &str, topics: &Topics) -> BTreeSet<Uuid> {
-    let regex = Some(pattern).filter(|pattern| !pattern.is_empty());
-    // Invalid patterns were already rejected on arrival.
-    let Some(regex) = regex.and_then(|regex| compile(regex).ok()) else {
-        return BTreeSet::new();
-    };
-    let found = topics.iter().filter(|topic| regex.is_match(&topic.name));
-    found.map(|topic| topic.id).collect()
-}
-
-/// Compiles a pattern that must match a whole topic name. Callers must filter out the empty pattern, which means no
-/// pattern.
-fn compile(pattern: &str) -> Result<Regex, ResponseError> {
-    // The pattern is first compiled alone, so that an unbalanced `)` cannot close the enclosing group.
-    Regex::new(pattern).map_err(|_| ResponseError::InvalidRegularExpression)?;
-    let whole = RegexBuilder::new(&format!("^(?:{pattern})$"))
-        .size_limit(REGEX_SIZE)
-        .build();
-    whole.map_err(|_| ResponseError::InvalidRegularExpression)
 }

@@ -1,5 +1,6 @@
 //! Black-box tests of every API, mostly over in-memory connections, with `kafka-protocol` as the client's codec.
 
+mod acls;
 mod api_versions;
 mod classic_group;
 mod client;

@@ -83,6 +83,7 @@ fn apply(
     batches: &[AcknowledgementBatch],
 ) -> Result<(), ResponseError> {
     AcknowledgementBatch::validate(batches, request.renews)?;
+    cluster.topics.authorize_id(id.0)?;
     let (_, partition) = cluster.topics.partition_by_id(id)?;
     if batches.is_empty() {
         return Ok(());

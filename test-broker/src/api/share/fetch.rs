@@ -123,7 +123,8 @@ impl DelayedShareFetch {
             return;
         };
         let acquires = self.options.max_records != 0 && self.options.max_bytes != 0;
-        let error = match cluster.topics.led_by(id, self.context.node) {
+        let authorized = cluster.topics.authorize_id(id.0);
+        let error = match authorized.and(cluster.topics.led_by(id, self.context.node)) {
             Ok(_) | Err(ResponseError::NotLeaderOrFollower) if !acquires => return,
             Ok((_, partition)) => {
                 let state = cluster

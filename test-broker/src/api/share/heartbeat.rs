@@ -49,6 +49,9 @@ fn apply(
     let (group, epoch) = (request.group_id.as_str(), request.member_epoch);
     admit(context, group.trim(), request.member_id.trim())?;
     let names = request.subscribed_topic_names.as_ref();
+    cluster
+        .topics
+        .authorize_subscription(names.map(Vec::as_slice))?;
     let blank_rack = request
         .rack_id
         .as_ref()

@@ -5,7 +5,8 @@ use std::time::Duration;
 use kafka_protocol::ResponseError;
 
 use super::member::{Member, MemberState};
-use super::{Assignor, ConsumerGroup, LEAVE_STATIC, Timer, compile, matching_topics};
+use super::patterns::{Resolution, compile};
+use super::{Assignor, ConsumerGroup, LEAVE_STATIC, Timer};
 use crate::cluster::{PartitionId, Topics};
 
 /// The fields of a ConsumerGroupHeartbeat request. `None` means unchanged.
@@ -70,6 +71,11 @@ impl ConsumerGroup {
         }
         let admission = self.admission(heartbeat)?;
         heartbeat.check_regex()?;
+        let is_new =
+            |regex: &str| !regex.is_empty() && self.members.iter().all(|m| m.regex != regex);
+        if heartbeat.regex.is_some_and(is_new) || self.resolution.is_stale(topics, now) {
+            self.resolution = Resolution::new(topics, now);
+        }
         self.admit(heartbeat, admission);
         let changed = self.update(heartbeat, topics);
         let metadata = self.metadata(topics);
@@ -148,7 +154,9 @@ impl ConsumerGroup {
     /// Applies the heartbeat's fields to the member. Returns whether the target assignment must be recomputed, which a
     /// join with an empty subscription does not require.
     fn update(&mut self, heartbeat: &HeartbeatFields<'_>, topics: &Topics) -> bool {
-        let Some(member) = self.member_mut(heartbeat.member) else {
+        let matching = |regex: &str| self.resolution.matching(regex, topics);
+        let mut members = self.members.iter_mut();
+        let Some(member) = members.find(|member| *member.id == *heartbeat.member) else {
             return false;
         };
         heartbeat.client_id.clone_into(&mut member.client_id);
@@ -164,8 +172,7 @@ impl ConsumerGroup {
             member.topics.clone_from(names);
         }
         if let Some(regex) = heartbeat.regex {
-            changed |= member.regex != regex
-                && matching_topics(&member.regex, topics) != matching_topics(regex, topics);
+            changed |= member.regex != regex && matching(&member.regex) != matching(regex);
             regex.clone_into(&mut member.regex);
         }
         let mut new_assignor = false;
