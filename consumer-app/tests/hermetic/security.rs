@@ -9,6 +9,7 @@ mod damage;
 mod oidc;
 mod renewal;
 mod setup;
+mod tls_records;
 
 use std::sync::{Arc, LazyLock, Mutex};
 use std::time::Duration;

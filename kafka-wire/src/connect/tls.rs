@@ -4,6 +4,7 @@ mod certificate;
 mod ciphertext;
 mod client_keys;
 mod explain;
+mod phase;
 mod provider;
 mod rejection;
 mod session;
@@ -28,6 +29,8 @@ pub use rustls::pki_types::{
 };
 
 use self::client_keys::ClientKeys;
+#[doc(hidden)]
+pub use self::phase::Phase;
 #[doc(hidden)]
 pub use self::provider::SuppliedProvider;
 use self::session::Session;

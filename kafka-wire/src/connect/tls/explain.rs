@@ -5,57 +5,47 @@ use std::io;
 use rustls::{AlertDescription, CertificateError, Error, InvalidMessage, OtherError};
 
 use super::client_keys::Withheld;
+use super::phase::Phase;
 use super::rejection::Rejection;
 use crate::connect::Refusal;
 
 /// Explains a failed handshake.
-pub(super) fn handshake(error: io::Error, withheld: Option<&Withheld>) -> io::Error {
+pub(super) fn handshake(error: io::Error, phase: Phase, withheld: Option<&Withheld>) -> io::Error {
     if error.kind() == io::ErrorKind::UnexpectedEof {
         // A plaintext listener reads the ClientHello as an oversized frame and disconnects.
         let text = "the broker closed the connection during the TLS handshake; is it the port of a plaintext listener \
                     (security.protocol)?";
         return io::Error::new(error.kind(), text);
     }
-    rustls_error(error, withheld)
+    rustls_error(error, phase, withheld)
 }
 
 /// Explains a rustls error, and marks a permanent one as a [`Refusal`]. Other I/O errors pass unchanged.
-pub(super) fn rustls_error(error: io::Error, withheld: Option<&Withheld>) -> io::Error {
+pub(super) fn rustls_error(
+    error: io::Error,
+    phase: Phase,
+    withheld: Option<&Withheld>,
+) -> io::Error {
     let source = error.get_ref().and_then(|source| source.downcast_ref());
     let Some(source) = source else {
         return error;
     };
+    let is_permanent = phase.is_permanent(source);
     let text = match (source, withheld) {
-        (Error::AlertReceived(alert), Some(withheld)) if is_permanent(source) => {
+        (Error::AlertReceived(alert), Some(withheld)) if is_permanent => {
             format!(
                 "TLS: the broker requires a client certificate ({alert:?}), and none was sent: {withheld}"
             )
         }
-        _ => format!("TLS: {}", reason(source)),
+        _ if is_permanent => format!("TLS: {}", reason(source)),
+        // No setting is at fault, so the message names no remedy.
+        (Error::AlertReceived(alert), _) => format!("TLS: {}", ended_with(*alert)),
+        _ => format!("TLS: {source}"),
     };
-    if is_permanent(source) {
+    if is_permanent {
         Refusal::error(text)
     } else {
         io::Error::new(error.kind(), text)
-    }
-}
-
-/// Whether a retry would fail again. Problems with certificates or settings are permanent; corruption in transit and a
-/// broker's internal errors are not.
-fn is_permanent(error: &Error) -> bool {
-    match error {
-        Error::InvalidCertificate(_)
-        | Error::PeerIncompatible(_)
-        | Error::InvalidMessage(InvalidMessage::InvalidContentType) => true,
-        Error::AlertReceived(alert) => !matches!(
-            alert,
-            AlertDescription::BadRecordMac
-                | AlertDescription::DecodeError
-                | AlertDescription::InternalError
-                | AlertDescription::UnexpectedMessage
-                | AlertDescription::UserCanceled
-        ),
-        _ => false,
     }
 }
 
@@ -170,6 +160,10 @@ fn explain_alert(alert: AlertDescription) -> String {
             "the broker rejected the handshake ({alert:?}); it may have no version or cipher suite in common with this client \
              (ssl.enabled.protocols, ssl.cipher.suites), or require a client certificate (ssl.keystore.location)"
         ),
-        alert => format!("the broker ended the connection with the alert {alert:?}"),
+        alert => ended_with(alert),
     }
+}
+
+fn ended_with(alert: AlertDescription) -> String {
+    format!("the broker ended the connection with the alert {alert:?}")
 }

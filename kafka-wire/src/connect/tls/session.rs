@@ -13,10 +13,11 @@ use rustls::unbuffered::{
     ConnectionState, EncodeError, EncodeTlsData, EncryptError, InsufficientSizeError, ReadTraffic,
     UnbufferedStatus, WriteTraffic,
 };
-use rustls::{ClientConfig, Error};
+use rustls::{ClientConfig, Error, ProtocolVersion};
 use tokio::io::ReadBuf;
 
 use super::ciphertext::Ciphertext;
+use super::phase::Phase;
 
 /// Room for the headers and tags of one write. rustls requests more if it needs it.
 const WRITE_OVERHEAD: usize = 256;
@@ -28,6 +29,7 @@ pub(super) struct Session {
     /// Decrypted bytes for which the reader had no room.
     unread: BytesMut,
     is_peer_closed: bool,
+    phase: Phase,
     error: Option<Error>,
 }
 
@@ -47,6 +49,7 @@ impl Session {
             unsent: BytesMut::new(),
             unread: BytesMut::new(),
             is_peer_closed: false,
+            phase: Phase::Opening,
             error: None,
         })
     }
@@ -56,10 +59,22 @@ impl Session {
         self.is_peer_closed
     }
 
+    pub(super) const fn phase(&self) -> Phase {
+        self.phase
+    }
+
     /// Returns whether the handshake is complete.
     pub(super) fn handshake(&mut self) -> io::Result<bool> {
+        if self.phase == Phase::Opening {
+            self.phase = Phase::after_first_bytes(self.received.unprocessed());
+        }
         self.advance(Goal::Handshake)?;
-        Ok(!self.connection.is_handshaking())
+        let is_complete = !self.connection.is_handshaking();
+        // A TLS 1.2 broker checks the client certificate before it finishes its handshake.
+        if is_complete && self.connection.protocol_version() == Some(ProtocolVersion::TLSv1_2) {
+            self.phase = Phase::Established;
+        }
+        Ok(is_complete)
     }
 
     /// Adds the available plaintext to `buf`, and returns its length. An error waits until the bytes before it have been read.
@@ -107,6 +122,7 @@ impl Session {
                 (self.connection).process_tls_records(self.received.unprocessed());
             let is_done = match state? {
                 ConnectionState::ReadTraffic(records) => {
+                    self.phase = Phase::Established;
                     discard += deliver(records, &mut goal, &mut self.unread)?;
                     matches!(&goal, Goal::Read(buf) if buf.remaining() == 0)
                 }

@@ -39,7 +39,8 @@ impl TlsStream {
         };
         let handshake = poll_fn(|context| stream.poll_handshake(context));
         let (result, withheld) = Withheld::capture(handshake).await;
-        result.map_err(|error| explain::handshake(error, withheld.as_ref()))?;
+        let phase = stream.session.phase();
+        result.map_err(|error| explain::handshake(error, phase, withheld.as_ref()))?;
         stream.withheld = withheld;
         Ok(stream)
     }
@@ -93,7 +94,7 @@ impl TlsStream {
 
     fn fail(&mut self, context: &mut Context<'_>, error: io::Error) -> io::Error {
         self.send_alert(context);
-        explain::rustls_error(error, self.withheld.as_ref())
+        explain::rustls_error(error, self.session.phase(), self.withheld.as_ref())
     }
 }
 

@@ -407,13 +407,21 @@ async fn plaintext_to_a_tls_port_reports_a_tls_server() {
 #[test]
 fn corruption_is_retriable_and_certificate_errors_are_not() {
     use rustls::{AlertDescription, CertificateError, Error};
-    let found = |error: Error| {
-        explain::rustls_error(io::Error::new(io::ErrorKind::InvalidData, error), None)
+    let found_in = |phase, error: Error| {
+        explain::rustls_error(
+            io::Error::new(io::ErrorKind::InvalidData, error),
+            phase,
+            None,
+        )
     };
+    let found = |error| found_in(Phase::Handshake, error);
     for transient in [
         Error::DecryptError,
         Error::AlertReceived(AlertDescription::BadRecordMac),
         Error::AlertReceived(AlertDescription::InternalError),
+        Error::AlertReceived(AlertDescription::CloseNotify),
+        Error::AlertReceived(AlertDescription::RecordOverflow),
+        rustls::InvalidMessage::InvalidContentType.into(),
     ] {
         let error = found(transient);
         assert!(!Refusal::is(&error), "{error}");
@@ -422,11 +430,14 @@ fn corruption_is_retriable_and_certificate_errors_are_not() {
     for permanent in [
         Error::InvalidCertificate(CertificateError::UnknownIssuer),
         Error::AlertReceived(AlertDescription::CertificateRequired),
+        Error::AlertReceived(AlertDescription::HandshakeFailure),
     ] {
+        let late = found_in(Phase::Established, permanent.clone());
+        assert!(!Refusal::is(&late), "{late}");
         let error = found(permanent);
         assert!(Refusal::is(&error), "{error}");
     }
-    let other = explain::rustls_error(io::ErrorKind::ConnectionReset.into(), None);
+    let other = explain::rustls_error(io::ErrorKind::ConnectionReset.into(), Phase::Opening, None);
     assert_eq!(other.kind(), io::ErrorKind::ConnectionReset);
 }
 
