@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kafka_wire::connect::tls::Phase;
 use reqwest::header::{ACCEPT, CONTENT_TYPE};
 use reqwest::{Client, RequestBuilder, Url, redirect};
 use rustls::{ClientConfig, RootCertStore};
@@ -155,7 +156,13 @@ impl Endpoint {
     fn failed(&self, error: reqwest::Error) -> FetchError {
         let error = error.without_url();
         let message = format!("{}: {}", self.name(), with_causes(&error));
-        if !is_tls(&error) {
+        let phase = match &error {
+            error if error.is_connect() => Phase::Opening,
+            // In TLS 1.3 a server's rejection of the client certificate arrives in place of the response.
+            error if error.is_request() => Phase::Handshake,
+            _ => Phase::Established,
+        };
+        if !tls_cause(&error).is_some_and(|cause| phase.is_permanent(cause)) {
             return FetchError::Unavailable(message);
         }
         let trust = match self.tls {
@@ -203,10 +210,10 @@ impl Provider for Endpoint {
     }
 }
 
-fn is_tls(error: &(dyn Error + 'static)) -> bool {
+fn tls_cause<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a rustls::Error> {
     // `io::Error::source` skips the error that it wraps.
     match error.downcast_ref().and_then(io::Error::get_ref) {
-        Some(wrapped) => is_tls(wrapped),
-        None => error.is::<rustls::Error>() || error.source().is_some_and(is_tls),
+        Some(wrapped) => tls_cause(wrapped),
+        None => error.downcast_ref().or_else(|| tls_cause(error.source()?)),
     }
 }

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::{IntoResponse, Redirect};
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine as _};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::LocalSet;
 use tokio_rustls::TlsAcceptor;
@@ -310,6 +311,43 @@ async fn https_verifies_the_endpoint_with_each_dialects_trust_store() {
                     assert!(setup.requests.lock().unwrap().is_empty());
                 }
             }
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
+async fn only_a_tls_error_that_would_recur_makes_a_token_request_fail_for_good() {
+    // These are the fatal alerts `internal_error`, `record_overflow` and `handshake_failure`, and a server without TLS.
+    let cases: [(&[u8], bool); 4] = [
+        (&[21, 3, 3, 0, 2, 2, 80], true),
+        (&[21, 3, 3, 0, 2, 2, 22], true),
+        (&[21, 3, 3, 0, 2, 2, 40], false),
+        (b"HTTP/1.1 400 Bad Request\r\n\r\n", false),
+    ];
+    for (response, is_retriable) in cases {
+        Setup::run(None, async |mut setup| {
+            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            setup.url = format!("https://{}", listener.local_addr().unwrap());
+            tokio::spawn(async move {
+                while let Ok((mut stream, _)) = listener.accept().await {
+                    let _ = stream.write_all(response).await;
+                    let _ = stream.read_to_end(&mut Vec::new()).await;
+                }
+            });
+            setup.write(&CA.pem());
+            let properties =
+                keys("~client.id=app\n~client.secret=hunter2\nhttps.ca.location=$FILE");
+            let builder = setup
+                .builder(&properties)
+                .set("sasl.login.retry.backoff.max.ms", "100");
+            let consumer = builder
+                .set("default.api.timeout.ms", "1000")
+                .spawn_local()
+                .unwrap();
+            consumer.assign([tp(0)]).await.unwrap();
+            let error = consumer.beginning_offsets(&[tp(0)]).await.unwrap_err();
+            assert_eq!(!error.needs_operator(), is_retriable, "{error}");
         })
         .await;
     }
