@@ -3,7 +3,7 @@
 
     RUSTC_BOOTSTRAP=1 RUSTDOCFLAGS='-Zunstable-options --output-format json --document-hidden-items' \\
         cargo doc --workspace --exclude integration-tests --exclude stage-bench --lib --no-deps --all-features
-    generate.py target/doc/*.json > v0_1_1.rs
+    generate.py target/doc/*.json > v0_1_2.rs
 """
 import collections, json, re, sys
 
@@ -23,6 +23,7 @@ FOREIGN = [
     (r"^(core|alloc)::", "std::"),
     (r"^(std::\w+|tokio::(?:io|net|runtime|time|sync::(?:oneshot|mpsc|watch)))::.*(::\w+)$", r"\1\2"),
     (r"^(bytes|uuid|actix|actix_rt|rcgen|rustls)::.*(::\w+)$", r"\1\2"),
+    (r"^rustls::CryptoProvider", "rustls::crypto::CryptoProvider"),
     (r"^actix::(ToEnvelope|MessageResponse)", r"actix::dev::\1"),
     (r"^(kafka_protocol::messages)::\w+(::\w+(Request|Response|Header))$", r"\1\2"),
     (r"^serde_core::", "serde::"),
@@ -224,6 +225,13 @@ def implementations(ids, declared=()):
         yield f"trait {t}{params}: {'Sized + ' * ('?Sized' not in where)}{all}{where} {{}} \0impl{params} {t}{re.sub('const |: [a-z0-9]+', '', params)} for {me}{where} {{}}"
 
 
+def stub(output):
+    """A body for a required method. An `impl Trait` needs a value that implements the trait."""
+    if "impl_trait" not in (output or {}):
+        return "loop {}"
+    return "std::iter::empty()" if output["impl_trait"][0]["trait_bound"]["trait"]["path"].endswith("Iterator") else "async { loop {} }"
+
+
 def checks(item, paths):
     kind, v = tag(item["inner"])
     if kind in ("function", "constant", "static"):
@@ -236,8 +244,7 @@ def checks(item, paths):
     me = base + angle(params)
     if kind == "trait":
         members, mine = lookup(v["items"]), fresh("Mine")
-        required = [signature(m["name"], f, *generics(f), method=True)
-                    + (" { async { loop {} } }" if "impl_trait" in (f["sig"]["output"] or {}) else " { loop {} }")
+        required = [signature(m["name"], f, *generics(f), method=True) + f" {{ {stub(f['sig']['output'])} }}"
                     for m in members if (f := m["inner"].get("function")) and not f["has_body"]]
         own = [*where, "Self: " + bounds(v["bounds"])]
         for m in (m for m in members if "assoc_type" in m["inner"]):

@@ -1,12 +1,32 @@
-//! Cargo features, configuration keys, metrics, commands and their options. Each line of `names.txt` is one released name.
+//! Cargo features, configuration keys, metrics, commands and their options, and the inspector's routes and series.
+//! Each line of `names.txt` is one released name.
 //!
 //! At a release, `UPDATE_RELEASED=1 cargo test --test released_api` adds the new names. It never removes one.
 
 use std::collections::BTreeSet;
 use std::process::Command;
+use std::time::Duration;
 use std::{env, fs};
 
+use axum::Router;
+use axum::body::{Body, to_bytes};
+use axum::http::Request;
+use consumer_app::inspector::Inspector;
+use consumer_app::processor::{BoxError, Delivery, Output};
+use consumer_app::testing::{self, TestBroker};
 use serde_json::Value;
+use tokio::task::spawn_local;
+use tokio::time::sleep;
+use tower_service::Service;
+
+/// A router cannot list its routes, so a new one is added here.
+const ROUTES: [&str; 5] = [
+    "/",
+    "/health/live",
+    "/health/ready",
+    "/metrics",
+    "/snapshot",
+];
 
 fn stdout(program: &str, arguments: &[&str]) -> String {
     let output = Command::new(program).args(arguments).output().unwrap();
@@ -110,6 +130,33 @@ fn options(command: &str, names: &mut BTreeSet<String>) {
     }
 }
 
+/// Requests each route from the inspector of an exactly-once processor, which has every kind of processor series.
+fn routes_and_series(names: &mut BTreeSet<String>) {
+    testing::run(async {
+        let broker = TestBroker::builder().topic("in", 1).topic("out", 1);
+        let broker = broker.start_in_memory().unwrap();
+        broker.produce("in", 0, ["record"]).unwrap();
+        let processor = testing::builder(&broker).group_id("g").processor(["in"]);
+        let processor = processor.local().exactly_once();
+        let mut router: Router = Inspector::for_processor(processor.handle()).router();
+        spawn_local(
+            processor.run_transform(async |_: Delivery| Ok::<_, BoxError>([Output::to("out")])),
+        );
+        sleep(Duration::from_secs(10)).await;
+        for route in ROUTES {
+            let request = Request::get(route).body(Body::empty()).unwrap();
+            let response = router.call(request).await.unwrap();
+            if response.status().is_success() {
+                names.insert(format!("route {route}"));
+            }
+            let body = to_bytes(response.into_body(), usize::MAX).await.unwrap();
+            let lines = str::from_utf8(&body).unwrap().lines();
+            let series = lines.filter_map(|line| line.strip_prefix("# TYPE "));
+            names.extend(series.map(|series| format!("series {series}")));
+        }
+    });
+}
+
 #[test]
 fn released_names_still_exist() {
     const FILE: &str = "tests/released_api/names.txt";
@@ -117,6 +164,7 @@ fn released_names_still_exist() {
     features(&mut names);
     keys_and_metrics(&mut names);
     commands(&mut names);
+    routes_and_series(&mut names);
 
     let released = fs::read_to_string(FILE).unwrap();
     let missing: Vec<_> = released
