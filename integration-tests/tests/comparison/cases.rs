@@ -1,5 +1,6 @@
 //! The comparison cases, grouped into subjects. Each subject runs as one test.
 
+mod acls;
 mod api_versions;
 mod deletion;
 mod fetch_errors;
@@ -33,13 +34,14 @@ use std::sync::{Arc, Mutex};
 use kafka_protocol::protocol::{Message, Request};
 use libtest_mimic::Trial;
 
-use crate::clusters::Clusters::{Disrupted, Older, Small, Two};
+use crate::clusters::Clusters::{Authorized, Disrupted, Older, Small, Two};
 use crate::engine::Totals;
 use crate::subject;
 
 pub(crate) fn all(totals: &Arc<Mutex<Totals>>) -> Vec<Trial> {
     vec![
         // The slowest subjects come first, to shorten the run.
+        subject(totals, "acls", Authorized, acls::run),
         subject(totals, "session_cache", Small, session_cache::run),
         subject(totals, "group_timeouts", Two, groups::timeouts::run),
         subject(totals, "consumer_walks", Two, groups::consumer_walks::run),

@@ -79,6 +79,23 @@ static DISRUPTED: LazyLock<Cluster> = LazyLock::new(|| {
     kafka.start().unwrap_or_else(|error| panic!("{error}"))
 });
 
+/// One node with an authorizer, for a single subject. It allows whatever has no ACL.
+static AUTHORIZED: LazyLock<Cluster> = LazyLock::new(|| {
+    let mut kafka = Cluster::builder().short_share_timeouts();
+    for (key, value) in GROUPS {
+        kafka = kafka.property(key, value);
+    }
+    kafka
+        .property(
+            "authorizer.class.name",
+            "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        )
+        .property("allow.everyone.if.no.acl.found", "true")
+        .property("auto.create.topics.enable", "true")
+        .start()
+        .unwrap_or_else(|error| panic!("{error}"))
+});
+
 /// One node of the last release without `transaction.version`.
 static OLDER: LazyLock<Cluster> = LazyLock::new(|| {
     let kafka = Cluster::builder().older(OlderRelease::V3_9);
@@ -92,6 +109,7 @@ pub(crate) enum Clusters {
     Two,
     Small,
     Disrupted,
+    Authorized,
     Older,
 }
 
@@ -107,6 +125,7 @@ impl Clusters {
                 (&KAFKA, broker.start().await?)
             }
             Self::Disrupted => (&DISRUPTED, TestBroker::builder().start().await?),
+            Self::Authorized => (&AUTHORIZED, TestBroker::builder().start().await?),
             Self::Older => (
                 &OLDER,
                 TestBroker::builder().transaction_version(0).start().await?,

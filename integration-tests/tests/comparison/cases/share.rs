@@ -1,6 +1,7 @@
 //! Share groups (KIP-932).
 
 pub(super) mod acknowledgements;
+pub(super) mod acls;
 pub(super) mod acquisition;
 mod group;
 pub(super) mod leaders;

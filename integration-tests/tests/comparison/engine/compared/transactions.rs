@@ -14,7 +14,9 @@ impl Compared for AddPartitionsToTxnRequest {
 
     fn fields(response: &AddPartitionsToTxnResponse, _names: &Names) -> Fields {
         let mut sorted = response.clone();
-        for topic in &mut sorted.results_by_topic_v3_and_below {
+        let topics = &mut sorted.results_by_topic_v3_and_below;
+        topics.sort_by_key(|topic| topic.name.to_string());
+        for topic in topics {
             topic
                 .results_by_partition
                 .sort_by_key(|result| result.partition_index);
