@@ -9,6 +9,7 @@
 mod chaos {
     pub(crate) mod at_least_once;
     pub(crate) mod clients;
+    pub(crate) mod contract;
     pub(crate) mod exactly_once;
     pub(crate) mod faults;
     pub(crate) mod member;

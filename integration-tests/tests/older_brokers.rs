@@ -7,6 +7,10 @@ mod dead_letters;
     clippy::disallowed_methods,
     reason = "waits for processes, by the wall clock"
 )]
+#[expect(
+    dead_code,
+    reason = "only the suite `chaos` kills members and runs jobs"
+)]
 mod pipeline;
 
 use std::time::Duration;

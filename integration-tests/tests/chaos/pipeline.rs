@@ -14,6 +14,7 @@ use integration_tests::pipeline::{DEAD_LETTERS, OUTPUTS, check_outputs};
 
 /// The name of the input topic and of the group.
 pub(crate) const ORDERS: &str = "orders";
+pub(crate) const INPUT_PARTITIONS: i32 = 6;
 /// The broker setting that aborts a transaction soon after its timeout. The default takes up to 10 s.
 pub(crate) const PROMPT_ABORTS: (&str, &str) = (
     "transaction.abort.timed.out.transaction.cleanup.interval.ms",
@@ -22,6 +23,8 @@ pub(crate) const PROMPT_ABORTS: (&str, &str) = (
 /// A freeze of this length exceeds the transaction timeout (3 s) and the session timeout (6 s).
 pub(crate) const FREEZE: Duration = Duration::from_secs(8);
 const LIMIT: Duration = Duration::from_secs(120);
+/// The exit status after SIGKILL.
+const KILLED: i32 = 128 + 9;
 const INPUT_INTERVAL: Duration = Duration::from_micros(700);
 const CODECS: [&str; 5] = ["none", "lz4", "zstd", "gzip", "snappy"];
 
@@ -39,20 +42,9 @@ pub(crate) struct Pipeline<'a> {
 impl Pipeline<'_> {
     /// Produces inputs while `faults` starts and disturbs the members. Then lets them finish, and checks the outputs.
     pub(crate) fn run(&self, faults: impl FnOnce(&mut Members) -> Result<()>) -> Result<()> {
-        let topics = [ORDERS, OUTPUTS[0], OUTPUTS[1], DEAD_LETTERS];
-        let in_sync = self.replicas.min(2).to_string();
-        for (topic, partitions) in topics.into_iter().zip([6, 5, 3, 2]) {
-            let configs = [("min.insync.replicas", in_sync.as_str())];
-            self.kafka
-                .create_topic(topic, partitions, self.replicas, &configs)?;
-        }
+        self.create_topics()?;
         let (inputs, is_over) = (AtomicU64::new(0), AtomicBool::new(false));
-        let mut members = Members {
-            pipeline: self,
-            inputs: &inputs,
-            running: BTreeMap::new(),
-            started: 0,
-        };
+        let mut members = self.members(&inputs);
         thread::scope(|scope| {
             let producer = scope.spawn(|| self.produce(&inputs, &is_over));
             let outcome = faults(&mut members);
@@ -64,6 +56,28 @@ impl Pipeline<'_> {
         })?;
         members.finish()?;
         check_outputs(self.kafka, ORDERS)
+    }
+
+    pub(crate) fn create_topics(&self) -> Result<()> {
+        let topics = [ORDERS, OUTPUTS[0], OUTPUTS[1], DEAD_LETTERS];
+        let in_sync = self.replicas.min(2).to_string();
+        for (topic, partitions) in topics.into_iter().zip([INPUT_PARTITIONS, 5, 3, 2]) {
+            let configs = [("min.insync.replicas", in_sync.as_str())];
+            self.kafka
+                .create_topic(topic, partitions, self.replicas, &configs)?;
+        }
+        Ok(())
+    }
+
+    /// Returns empty slots. `inputs` counts the inputs produced so far.
+    pub(crate) fn members<'a>(&'a self, inputs: &'a AtomicU64) -> Members<'a> {
+        Members {
+            pipeline: self,
+            inputs,
+            settings: Vec::new(),
+            running: BTreeMap::new(),
+            started: 0,
+        }
     }
 
     fn produce(&self, inputs: &AtomicU64, is_over: &AtomicBool) -> Result<()> {
@@ -100,6 +114,7 @@ impl Pipeline<'_> {
 pub(crate) struct Members<'a> {
     pipeline: &'a Pipeline<'a>,
     inputs: &'a AtomicU64,
+    settings: Vec<&'static str>,
     running: BTreeMap<u8, Member>,
     started: usize,
 }
@@ -125,6 +140,11 @@ impl Member {
 }
 
 impl Members<'_> {
+    /// Sets further arguments for the members that start from now on.
+    pub(crate) fn configure(&mut self, settings: impl IntoIterator<Item = &'static str>) {
+        self.settings = settings.into_iter().collect();
+    }
+
     /// Starts a member, after sending SIGKILL to the slot's previous one.
     pub(crate) fn start(&mut self, slot: u8) -> Result<()> {
         self.check()?;
@@ -140,6 +160,7 @@ impl Members<'_> {
         command
             .args([bootstrap_servers, ORDERS, ORDERS, "pipeline=exactly-once"])
             .args(["transaction.timeout.ms=3000", "request.timeout.ms=5000"])
+            .args(&self.settings)
             .arg(format!("group.protocol={protocol}"))
             .arg(format!(
                 "compression.type={}",
@@ -177,6 +198,36 @@ impl Members<'_> {
             .wait(LIMIT)?
             .context("a member ignores SIGTERM")?;
         ensure!(status.success(), member.stopped());
+        Ok(())
+    }
+
+    pub(crate) fn stop_all(&mut self) -> Result<()> {
+        while let Some(&slot) = self.running.keys().next() {
+            self.stop(slot)?;
+        }
+        Ok(())
+    }
+
+    /// Sends SIGKILL, and requires that the member dies of it.
+    pub(crate) fn kill(&mut self, slot: u8) -> Result<()> {
+        self.check()?;
+        let mut member = self.running.remove(&slot).context("an empty slot")?;
+        member.process.signal("KILL")?;
+        let status = member.process.wait(LIMIT)?;
+        ensure!(
+            status.and_then(|status| status.code()) == Some(KILLED),
+            member.stopped()
+        );
+        Ok(())
+    }
+
+    /// Waits until all members have exited by themselves, and requires that they succeeded.
+    pub(crate) fn await_success(&mut self) -> Result<()> {
+        while let Some((slot, mut member)) = self.running.pop_first() {
+            let status = member.process.wait(LIMIT)?;
+            let status = status.with_context(|| format!("slot {slot} does not finish"))?;
+            ensure!(status.success(), member.stopped());
+        }
         Ok(())
     }
 
@@ -240,7 +291,7 @@ impl Members<'_> {
     }
 
     /// Fails if a member has stopped by itself, for example because it took a timeout for fencing.
-    fn check(&mut self) -> Result<()> {
+    pub(crate) fn check(&mut self) -> Result<()> {
         for member in self.running.values_mut() {
             ensure!(member.process.ended()?.is_none(), member.stopped());
         }
@@ -248,7 +299,7 @@ impl Members<'_> {
     }
 
     /// Waits until all inputs are committed, stops the members, and waits until no transaction is open.
-    fn finish(mut self) -> Result<()> {
+    pub(crate) fn finish(mut self) -> Result<()> {
         let (pipeline, begin) = (self.pipeline, Instant::now());
         let ends = pipeline.kafka.end_offsets(ORDERS)?;
         loop {
@@ -265,9 +316,7 @@ impl Members<'_> {
             );
             sleep(Duration::from_millis(300));
         }
-        while let Some(&slot) = self.running.keys().next() {
-            self.stop(slot)?;
-        }
+        self.stop_all()?;
         // The transaction of a killed member stays open until its timeout.
         let begin = Instant::now();
         let mut topics = vec![OUTPUTS[0], OUTPUTS[1], DEAD_LETTERS];

@@ -34,6 +34,10 @@ mod groups {
 mod kfake;
 mod mock;
 #[path = "../chaos/pipeline.rs"]
+#[expect(
+    dead_code,
+    reason = "only the suite `chaos` kills members and runs jobs"
+)]
 mod pipeline;
 
 use integration_tests::kafka::{Builder, Cluster};

@@ -12,6 +12,7 @@
 //! With `share.events=FILE` it joins a share group; see [`share`].
 //! With `service.delay.ms=MILLISECONDS` it runs the processor of the README; see [`service`].
 //! With `pipeline=exactly-once` it writes outputs in transactions; see [`pipeline`].
+//! With `pipeline.until.end=true` as well it is a job, and `pipeline.rate=N` limits it to N records per second.
 //! With `partition.streams=true` it prints each partition's records in a task of its own, and commits only automatically or on revocation.
 
 mod events;
@@ -60,7 +61,7 @@ async fn main() -> Result<()> {
             "processor.sink" => is_sink = value.parse()?,
             "share.events" => share_events = Some(value),
             "service.delay.ms" => delay = Some(Duration::from_millis(value.parse()?)),
-            "pipeline" | "partition.streams" => {}
+            "pipeline" | "pipeline.until.end" | "pipeline.rate" | "partition.streams" => {}
             _ => builder = builder.set(key, value),
         }
     }
@@ -77,7 +78,9 @@ async fn main() -> Result<()> {
         builder = builder.auto_offset_reset(OffsetReset::Earliest);
     }
     if setting("pipeline=") == Some("exactly-once") {
-        return pipeline::run(builder, topic, end.recv()).await;
+        let is_job = setting("pipeline.until.end=") == Some("true");
+        let rate = setting("pipeline.rate=").map(str::parse).transpose()?;
+        return pipeline::run(builder, topic, is_job, rate, end.recv()).await;
     }
     if let Some(delay) = delay {
         return service::run(builder, topic, delay, end.recv()).await;

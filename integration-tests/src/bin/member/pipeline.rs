@@ -11,9 +11,17 @@ use tokio::time::sleep;
 pub(crate) async fn run(
     builder: ConsumerBuilder,
     topic: &str,
+    is_job: bool,
+    rate: Option<u32>,
     shutdown: impl Future,
 ) -> Result<()> {
-    let processor = processor(builder, topic).shutdown_on(shutdown);
+    let mut processor = processor(builder, topic).shutdown_on(shutdown);
+    if is_job {
+        processor = processor.until_end();
+    }
+    if let Some(rate) = rate {
+        processor = processor.rate_limit(rate, Duration::from_secs(1));
+    }
     tokio::spawn(print_commits(processor.handle()));
     Ok(processor.run_transform(transform).await?)
 }
