@@ -1,5 +1,6 @@
 //! The state of the consumer as a whole, which each poll checks.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
@@ -41,7 +42,23 @@ struct Usage {
     mode: Mode,
     /// The time at which the mode last left [`Mode::Idle`].
     active_since: Option<Instant>,
-    subscription: Option<Subscription>,
+    inputs: Option<Arc<Inputs>>,
+}
+
+/// A subscription, and the topics in it that the application has named. A router merges its names into its pattern.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Inputs {
+    pub(crate) subscription: Subscription,
+    pub(crate) named: BTreeSet<Arc<str>>,
+}
+
+impl Inputs {
+    pub(crate) fn names(named: BTreeSet<Arc<str>>) -> Self {
+        Self {
+            subscription: Subscription::Topics(named.clone()),
+            named,
+        }
+    }
 }
 
 impl Status {
@@ -94,7 +111,7 @@ impl Status {
     /// There is a manual assignment.
     pub(crate) fn subscribe<T>(
         &self,
-        subscription: &Subscription,
+        inputs: Arc<Inputs>,
         notify: impl FnOnce() -> T,
     ) -> Result<T, Error> {
         let mut usage = self.usage();
@@ -104,7 +121,7 @@ impl Status {
         *usage = Usage {
             mode: Mode::Subscribed,
             active_since: Some(usage.active_since.unwrap_or_else(actor_kit::now)),
-            subscription: Some(subscription.clone()),
+            inputs: Some(inputs),
         };
         Ok(notify())
     }
@@ -125,7 +142,11 @@ impl Status {
     }
 
     pub(crate) fn subscription(&self) -> Option<Subscription> {
-        self.usage().subscription.clone()
+        Some(self.inputs()?.subscription.clone())
+    }
+
+    pub(crate) fn inputs(&self) -> Option<Arc<Inputs>> {
+        self.usage().inputs.clone()
     }
 
     fn usage(&self) -> std::sync::MutexGuard<'_, Usage> {

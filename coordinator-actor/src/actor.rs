@@ -36,7 +36,7 @@ use crate::lasting_failure::LastingFailure;
 use crate::machine::CoordinatorMachine;
 use crate::messages::{
     Close, Committed, Confirm, EnforceRebalance, FetchCommitted, GetGroupCounts, GetGroupMetadata,
-    GroupFailed, Rebalance, Subscribe, Unsubscribe, UsePartitionStreams,
+    GroupFailed, Rebalance, Subscribe, SubscribeNamed, Unsubscribe, UsePartitionStreams,
 };
 use crate::model::{CallId, Connection, Effect, LeaveOption, Note, Request, RequestId, Response};
 use crate::poll_clock::PollClock;
@@ -491,6 +491,16 @@ impl Handler<Subscribe> for CoordinatorActor {
     fn handle(&mut self, message: Subscribe, ctx: &mut Context<Self>) -> Self::Result {
         self.run(ctx, |machine, now, effects| {
             machine.subscribe(now, message.0, effects)
+        })
+    }
+}
+
+impl Handler<SubscribeNamed> for CoordinatorActor {
+    type Result = Result<(), GroupError>;
+
+    fn handle(&mut self, message: SubscribeNamed, ctx: &mut Context<Self>) -> Self::Result {
+        self.run(ctx, |machine, now, effects| {
+            machine.subscribe_named(now, message.subscription, message.named, effects)
         })
     }
 }

@@ -51,7 +51,7 @@ mod requests;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -382,9 +382,21 @@ impl CoordinatorMachine {
         subscription: Subscription,
         effects: &mut Vec<Effect>,
     ) -> Result<(), GroupError> {
+        let named = subscription.named();
+        self.subscribe_named(now, subscription, named, effects)
+    }
+
+    /// Like [`subscribe`](Self::subscribe), with the topics that the application has named. A pattern may cover them.
+    pub(crate) fn subscribe_named(
+        &mut self,
+        now: Instant,
+        subscription: Subscription,
+        named: BTreeSet<Arc<str>>,
+        effects: &mut Vec<Effect>,
+    ) -> Result<(), GroupError> {
         self.note_alive(now);
         self.handle(now, effects, |parts, context| {
-            parts.member.subscribe(subscription, context)?;
+            parts.member.subscribe(subscription, named, context)?;
             parts.recover(context);
             Ok(())
         })?;

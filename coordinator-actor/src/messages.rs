@@ -3,7 +3,7 @@
 //! Each description begins with the sender and the recipient. A message is one-way unless it has a result or a `reply`
 //! channel.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,6 +24,29 @@ use crate::stats::GroupCounts;
 #[derive(Debug, Message)]
 #[rtype(result = "Result<(), GroupError>")]
 pub struct Subscribe(pub Subscription);
+
+/// Handle -> Coordinator: like [`Subscribe`], for a pattern that also covers topics that the application has named. Those keep
+/// the errors and the health of a subscription by name.
+#[doc(hidden)]
+#[derive(Debug, Message)]
+#[rtype(result = "Result<(), GroupError>")]
+#[non_exhaustive]
+pub struct SubscribeNamed {
+    /// What the group learns.
+    pub subscription: Subscription,
+    /// All topics that the application has named.
+    pub named: BTreeSet<Arc<str>>,
+}
+
+impl SubscribeNamed {
+    /// Creates the message. `subscription` must cover `named`.
+    pub const fn new(subscription: Subscription, named: BTreeSet<Arc<str>>) -> Self {
+        Self {
+            subscription,
+            named,
+        }
+    }
+}
 
 /// Handle -> Coordinator: revokes all partitions and leaves the group.
 #[derive(Debug, Message)]

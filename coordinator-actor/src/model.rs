@@ -52,6 +52,14 @@ pub enum Subscription {
 }
 
 impl Subscription {
+    /// The topics that are subscribed by name.
+    pub(crate) fn named(&self) -> BTreeSet<Arc<str>> {
+        match self {
+            Self::Topics(names) => names.clone(),
+            Self::Pattern(_) => BTreeSet::new(),
+        }
+    }
+
     /// Validates a pattern for client-side evaluation under the classic protocol.
     ///
     /// # Errors

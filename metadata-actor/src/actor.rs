@@ -24,7 +24,7 @@ use kafka_wire::fetch::IsolationLevel;
 use tokio::sync::oneshot;
 use tracing::{debug, warn};
 
-pub use self::calls::{AskPartitions, ListOffsets, ListTopics};
+pub use self::calls::{AskPartitions, ListOffsets, ListTopics, NameTopics};
 use super::listing::ListingResult;
 use super::machine::{Effect, MetadataConfig, MetadataMachine};
 use super::partition_counts::PartitionsUnknown;

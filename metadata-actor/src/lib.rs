@@ -25,7 +25,7 @@ mod watch;
 
 pub use actor::MetadataActor;
 #[doc(hidden)]
-pub use actor::{AskPartitions, ListOffsets, ListTopics, Neighbours, Options, Status};
+pub use actor::{AskPartitions, ListOffsets, ListTopics, NameTopics, Neighbours, Options, Status};
 #[doc(hidden)]
 pub use failure::report_interval;
 #[doc(hidden)]

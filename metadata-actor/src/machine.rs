@@ -250,10 +250,13 @@ impl MetadataMachine {
         let former = self.watch.topics();
         let (starts_listing, stops_listing) =
             (topics.all && !former.all, former.all && !topics.all);
+        // Named topics go first, because a request that also has the topics of a pattern must not create any.
+        let may_request_names = !starts_listing || !self.watch.named.is_empty();
+        if may_request_names && !topics.names.is_subset(&former.names) {
+            self.requests.want(Kind::Names);
+        }
         if starts_listing {
             self.requests.want(Kind::All);
-        } else if !topics.names.is_subset(&former.names) {
-            self.requests.want(Kind::Names);
         }
         if *former != topics {
             self.subscription_stalls.clear();
@@ -267,6 +270,11 @@ impl MetadataMachine {
         }
         self.publish(next, effects);
         self.send_requests(now, effects);
+    }
+
+    /// Records which topics of the next subscription the application has named.
+    pub(super) fn name_topics(&mut self, named: BTreeSet<Arc<str>>) {
+        self.watch.named = named;
     }
 
     /// Requests a metadata refresh, because leaders, broker addresses or topic ids may have changed.

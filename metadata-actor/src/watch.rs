@@ -1,7 +1,7 @@
 //! Tracks the topics that the consumer's group needs metadata for, whether or not they are assigned, and the Metadata
 //! errors that brokers return for them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -12,6 +12,8 @@ use crate::messages::WatchTopics;
 #[derive(Debug, Clone, Default)]
 pub(super) struct Watch {
     topics: WatchTopics,
+    /// The topics that the application has named. Beside a pattern, `topics` does not distinguish them from the matching ones.
+    pub(super) named: BTreeSet<Arc<str>>,
     /// The topics that the group needs and for which the latest Metadata response had an error.
     failing: BTreeMap<Arc<str>, TopicFailure>,
 }
@@ -41,7 +43,8 @@ impl Watch {
 
     /// Whether the application named the topic, in a subscription or a manual assignment. Other topics were matched by a pattern.
     pub(super) fn is_named(&self, topic: &str) -> bool {
-        self.is_empty() || (!self.topics.all && self.topics.names.contains(topic))
+        let is_matched = self.topics.all && !self.named.contains(topic);
+        self.is_empty() || (!is_matched && self.topics.names.contains(topic))
     }
 
     /// Clears the recorded error of a topic, because a Metadata response returned the topic without one.

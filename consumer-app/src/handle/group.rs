@@ -8,7 +8,7 @@ use actix::Addr;
 use buffer_actor::messages::Assign;
 use coordinator_actor::messages::{
     AreCommitsHeld, CommitBound, Committed, Confirm, EnforceRebalance, FetchCommitted,
-    GetGroupMetadata, Selection, Subscribe, Unsubscribe,
+    GetGroupMetadata, Selection, SubscribeNamed, Unsubscribe,
 };
 use coordinator_actor::{
     BoundOffset, BoundOffsets, CommitOutcome, CoordinatorActor, EventId, GroupError, GroupMetadata,
@@ -16,6 +16,7 @@ use coordinator_actor::{
 };
 use futures_util::future::Either;
 use kafka_types::TopicPartition;
+use metadata_actor::NameTopics;
 use share_actor::ShareError;
 use share_actor::messages::ShareCommand;
 use tokio::sync::oneshot;
@@ -24,7 +25,7 @@ use super::ConsumerHandle;
 use crate::config::GroupProtocol;
 use crate::error::{Error, Result};
 use crate::handle::topics::check_subscribed_name;
-use crate::status::Mode;
+use crate::status::{Inputs, Mode};
 
 impl ConsumerHandle {
     /// Subscribes to these topics as a group member, replacing any earlier subscription; an empty list unsubscribes. The
@@ -58,10 +59,10 @@ impl ConsumerHandle {
             // As in Java, an empty subscription unsubscribes.
             Ok(None)
         } else {
-            Ok(Some(Subscription::Topics(topics)))
+            Ok(Some(Inputs::names(topics)))
         };
-        let sent = subscribed.and_then(|subscription| match subscription {
-            Some(subscription) => self.send_subscription(subscription).map(Either::Left),
+        let sent = subscribed.and_then(|inputs| match inputs {
+            Some(inputs) => self.send_subscription(inputs).map(Either::Left),
             None => Ok(Either::Right(self.unsubscribe())),
         });
         async move { sent?.await }
@@ -83,13 +84,25 @@ impl ConsumerHandle {
         &self,
         pattern: &str,
     ) -> impl Future<Output = Result<()>> + Send + 'static + use<> {
-        let sent = self.send_subscription(Subscription::Pattern(pattern.into()));
+        self.subscribe_covering(pattern, BTreeSet::new())
+    }
+
+    /// Subscribes to a pattern that also matches the `named` topics, which keep the errors and the health of a subscription by name.
+    pub(crate) fn subscribe_covering(
+        &self,
+        pattern: &str,
+        named: BTreeSet<Arc<str>>,
+    ) -> impl Future<Output = Result<()>> + Send + 'static + use<> {
+        let sent = self.send_subscription(Inputs {
+            subscription: Subscription::Pattern(pattern.into()),
+            named,
+        });
         async move { sent?.await }
     }
 
     fn send_subscription(
         &self,
-        subscription: Subscription,
+        inputs: Inputs,
     ) -> Result<impl Future<Output = Result<()>> + Send + 'static + use<>> {
         let coordinator = self.coordinator()?;
         if self.ports.status.has_failed() {
@@ -97,10 +110,12 @@ impl ConsumerHandle {
         }
         // An invalid pattern must fail before the status records the subscription.
         if self.config.group_protocol() == GroupProtocol::Classic {
-            subscription.check()?;
+            inputs.subscription.check()?;
         }
-        let response = self.ports.status.subscribe(&subscription, || {
-            self.command(coordinator, Subscribe(subscription.clone()))
+        let subscribe = SubscribeNamed::new(inputs.subscription.clone(), inputs.named.clone());
+        let response = self.ports.status.subscribe(Arc::new(inputs), || {
+            (self.ports.metadata).do_send(NameTopics::new(subscribe.named.clone()));
+            self.command(coordinator, subscribe)
         })?;
         Ok(async move { Ok(response.await??) })
     }

@@ -88,6 +88,7 @@ pub(super) async fn subscribe(consumer: &ConsumerHandle, routes: &[RouteSettings
         return consumer.subscribe(names).await;
     }
     // A dot is the only character of a topic name with a meaning in a pattern.
-    choices.extend(names.map(|name| name.replace('.', r"\.")));
-    consumer.subscribe_pattern(&choices.join("|")).await
+    choices.extend(names.clone().map(|name| name.replace('.', r"\.")));
+    let named = names.map(|name| name.as_str().into()).collect();
+    consumer.subscribe_covering(&choices.join("|"), named).await
 }

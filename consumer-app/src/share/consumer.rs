@@ -21,7 +21,8 @@ use crate::config::{ShareAcknowledgementMode, ShareAcquireMode};
 use crate::facade::reader_options;
 use crate::handle::topics::check_subscribed_name;
 use crate::reader::HeldToken;
-use crate::{Consumer, ConsumerHandle, Error, Result, Subscription};
+use crate::status::Inputs;
+use crate::{Consumer, ConsumerHandle, Error, Result};
 
 /// Keeps a deadline from overflowing.
 const LONGEST_POLL: Duration = Duration::from_secs(u32::MAX as u64);
@@ -113,8 +114,8 @@ impl ShareConsumer {
             self.stop_reading();
             return self.base.unsubscribe().await;
         }
-        let subscription = Subscription::Topics(topics.clone());
-        self.base.ports.status.subscribe(&subscription, || {
+        let inputs = Arc::new(Inputs::names(topics.clone()));
+        self.base.ports.status.subscribe(inputs, || {
             self.base.send_to_share(ShareCommand::Subscribe(topics))
         })
     }

@@ -213,9 +213,10 @@ impl Membership for Classic {
     fn subscribe(
         &mut self,
         subscription: Wanted,
+        named: BTreeSet<Arc<str>>,
         context: &mut Context<'_>,
     ) -> Result<(), GroupError> {
-        let mut topics = Topics::of(subscription)?;
+        let mut topics = Topics::of(&subscription, named)?;
         topics.match_pattern(context.cluster, context.config.exclude_internal_topics);
         let reason = match &self.topics {
             Some(former)
@@ -282,10 +283,8 @@ impl Membership for Classic {
     }
 
     fn named(&self) -> BTreeSet<Arc<str>> {
-        let topics = self.topics.as_ref().filter(|topics| !topics.is_pattern());
-        topics
-            .map(|topics| topics.names().clone())
-            .unwrap_or_default()
+        let named = self.topics.iter().flat_map(Topics::named);
+        named.cloned().collect()
     }
 
     fn is_subscribed(&self) -> bool {

@@ -51,6 +51,8 @@ pub(super) struct Consumer {
     remote_assignor: Option<Arc<str>>,
     /// The current subscription, if any.
     subscription: Option<Subscription>,
+    /// The topics of the latest subscription that the application has named.
+    named: BTreeSet<Arc<str>>,
     /// The member id. The client generates it (KIP-1082), and replaces it if a heartbeat response carries a different
     /// id.
     member_id: Arc<str>,
@@ -109,6 +111,7 @@ impl Consumer {
         Self {
             remote_assignor,
             subscription: None,
+            named: BTreeSet::new(),
             member_id,
             epoch: JOIN,
             ownership: Ownership::default(),
@@ -192,7 +195,7 @@ impl Consumer {
         let is_excluded = |name: &str| {
             config.exclude_internal_topics
                 && cluster.topics.get(name).is_some_and(|topic| topic.internal)
-                && !matches!(&self.subscription, Some(Subscription::Topics(named)) if named.contains(name))
+                && !self.named.contains(name)
         };
         if self.reconciliation == Reconciliation::None {
             // The member does not start to apply the target assignment while a heartbeat is in flight. That heartbeat
@@ -363,6 +366,7 @@ impl Membership for Consumer {
     fn subscribe(
         &mut self,
         subscription: Subscription,
+        named: BTreeSet<Arc<str>>,
         context: &mut Context<'_>,
     ) -> Result<(), GroupError> {
         if let Some(Leaving::InFlight(_)) = self.leaving {
@@ -373,6 +377,7 @@ impl Membership for Consumer {
         self.leaving = None;
         self.ownership.resubscribed();
         self.subscription = Some(subscription);
+        self.named = named;
         self.needs_heartbeat = true;
         // If the application unsubscribes and subscribes again before the member has left, the coordinator does not
         // resend the target assignment. The member therefore applies the last target that it received, to regain the
@@ -399,8 +404,8 @@ impl Membership for Consumer {
 
     fn named(&self) -> BTreeSet<Arc<str>> {
         match &self.subscription {
-            Some(Subscription::Topics(topics)) => topics.clone(),
-            Some(Subscription::Pattern(_)) | None => BTreeSet::new(),
+            Some(_) => self.named.clone(),
+            None => BTreeSet::new(),
         }
     }
 

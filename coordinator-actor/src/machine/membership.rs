@@ -28,10 +28,11 @@ pub(super) trait Membership: fmt::Debug {
 
     fn watched(&self) -> WatchTopics;
 
-    /// Replaces the subscription.
+    /// Replaces the subscription, which covers the topics in `named`.
     fn subscribe(
         &mut self,
         subscription: Subscription,
+        named: BTreeSet<Arc<str>>,
         context: &mut Context<'_>,
     ) -> Result<(), GroupError>;
 
@@ -43,7 +44,7 @@ pub(super) trait Membership: fmt::Debug {
 
     fn is_subscribed(&self) -> bool;
 
-    /// The topics that the application subscribed to by name; empty for a pattern.
+    /// The topics that the application subscribed to by name, also beside a pattern.
     fn named(&self) -> BTreeSet<Arc<str>>;
 
     /// Whether the member has no subscription, and has finished revoking and leaving.

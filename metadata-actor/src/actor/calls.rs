@@ -1,6 +1,6 @@
 //! The messages with which the application requests partition counts, offsets and the topic list, and their handlers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use actix::{Context, Handler, ResponseFuture};
@@ -84,5 +84,26 @@ impl Handler<ListTopics> for MetadataActor {
             let list = receiver.await.unwrap_or(Err(None))?;
             Ok(Arc::unwrap_or_clone(list))
         })
+    }
+}
+
+/// The message with which a `ConsumerHandle` reports, before each subscription, the topics that the application has named.
+#[derive(Debug, actix::Message)]
+#[rtype(result = "()")]
+#[non_exhaustive]
+pub struct NameTopics(BTreeSet<Arc<str>>);
+
+impl NameTopics {
+    /// Creates the message.
+    pub const fn new(named: BTreeSet<Arc<str>>) -> Self {
+        Self(named)
+    }
+}
+
+impl Handler<NameTopics> for MetadataActor {
+    type Result = ();
+
+    fn handle(&mut self, message: NameTopics, ctx: &mut Context<Self>) {
+        self.run(ctx, |machine, _, _| machine.name_topics(message.0));
     }
 }

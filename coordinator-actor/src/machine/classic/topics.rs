@@ -13,21 +13,30 @@ use crate::model::{Subscription, matcher};
 #[derive(Debug)]
 pub(super) struct Topics {
     pattern: Option<Regex>,
+    /// The topics that the application has named. They are subscribed even while they are missing.
+    named: BTreeSet<Arc<str>>,
+    /// The named and the matching topics.
     names: BTreeSet<Arc<str>>,
 }
 
 impl Topics {
-    pub(super) fn of(subscription: Subscription) -> Result<Self, GroupError> {
-        match subscription {
-            Subscription::Topics(names) => Ok(Self {
-                pattern: None,
-                names,
-            }),
-            Subscription::Pattern(pattern) => Ok(Self {
-                pattern: Some(matcher(&pattern)?),
-                names: BTreeSet::new(),
-            }),
-        }
+    pub(super) fn of(
+        subscription: &Subscription,
+        named: BTreeSet<Arc<str>>,
+    ) -> Result<Self, GroupError> {
+        let pattern = match subscription {
+            Subscription::Topics(_) => None,
+            Subscription::Pattern(pattern) => Some(matcher(pattern)?),
+        };
+        Ok(Self {
+            pattern,
+            names: named.clone(),
+            named,
+        })
+    }
+
+    pub(super) const fn named(&self) -> &BTreeSet<Arc<str>> {
+        &self.named
     }
 
     pub(super) const fn is_pattern(&self) -> bool {
@@ -50,7 +59,8 @@ impl Topics {
         let matching = cluster.topics.iter().filter(|(name, topic)| {
             pattern.is_match(name) && !(exclude_internal && topic.internal)
         });
-        let names = matching.map(|(name, _)| Arc::clone(name)).collect();
+        let names = matching.map(|(name, _)| name).chain(&self.named);
+        let names = names.cloned().collect();
         let differs = self.names != names;
         self.names = names;
         differs
