@@ -24,7 +24,9 @@ use kafka_wire::fetch::IsolationLevel;
 use tokio::sync::oneshot;
 use tracing::{debug, warn};
 
-pub use self::calls::{AskPartitions, ListOffsets, ListTopics, NameTopics};
+pub use self::calls::{
+    AskPartitions, ListAvailableOffsets, ListOffsets, ListTopics, NameTopics, SurveyTopics,
+};
 use super::listing::ListingResult;
 use super::machine::{Effect, MetadataConfig, MetadataMachine};
 use super::partition_counts::PartitionsUnknown;

@@ -19,7 +19,7 @@ use kafka_types::{Address, ErrorCode, NodeId};
 use kafka_wire::fetch::IsolationLevel;
 use uuid::Uuid;
 
-use super::lookups::{PartitionLookup, Wanted};
+use super::lookups::{Api, PartitionLookup, Wanted};
 use super::machine::{End, Offset};
 use super::request_queue::Topics;
 use super::view::{PartitionView, TopicView, View};
@@ -165,7 +165,12 @@ fn nodes(ids: &[BrokerId]) -> Vec<NodeId> {
 /// Returns the first version of ListOffsets that supports this lookup.
 const fn first_version(wanted: Wanted) -> i16 {
     match wanted {
-        Wanted::Offset(OffsetSpec::Earliest | OffsetSpec::Latest | OffsetSpec::Timestamp(_))
+        Wanted::Offset(
+            OffsetSpec::Earliest
+            | OffsetSpec::Latest
+            | OffsetSpec::HighWatermark
+            | OffsetSpec::Timestamp(_),
+        )
         | Wanted::Since(_) => 1,
         Wanted::Offset(OffsetSpec::MaxTimestamp) => 7,
         Wanted::Offset(OffsetSpec::EarliestLocal) => 8,
@@ -178,7 +183,7 @@ const fn first_version(wanted: Wanted) -> i16 {
 /// Returns the value of the ListOffsets `timestamp` field for a lookup. `now` is the Unix time in milliseconds.
 fn timestamp(wanted: Wanted, now: i64) -> Option<i64> {
     Some(match wanted {
-        Wanted::Offset(OffsetSpec::Latest) => -1,
+        Wanted::Offset(OffsetSpec::Latest | OffsetSpec::HighWatermark) => -1,
         Wanted::Offset(OffsetSpec::Earliest) => -2,
         Wanted::Offset(OffsetSpec::MaxTimestamp) => -3,
         Wanted::Offset(OffsetSpec::EarliestLocal) => -4,
@@ -223,6 +228,10 @@ pub(super) fn offsets_request(
                 .with_partitions(partitions)
         })
         .collect();
+    let isolation = match requested.first().map(|first| first.wanted.api()) {
+        Some(Api::ListHighWatermarks) => IsolationLevel::ReadUncommitted,
+        _ => isolation,
+    };
     let request = ListOffsetsRequest::default()
         .with_replica_id(BrokerId(-1))
         .with_isolation_level(isolation as i8)

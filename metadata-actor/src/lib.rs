@@ -25,9 +25,14 @@ mod watch;
 
 pub use actor::MetadataActor;
 #[doc(hidden)]
-pub use actor::{AskPartitions, ListOffsets, ListTopics, NameTopics, Neighbours, Options, Status};
+pub use actor::{
+    AskPartitions, ListAvailableOffsets, ListOffsets, ListTopics, NameTopics, Neighbours, Options,
+    Status, SurveyTopics,
+};
 #[doc(hidden)]
 pub use failure::report_interval;
+#[doc(hidden)]
+pub use listing::Listing;
 #[doc(hidden)]
 pub use machine::{MetadataConfig, MetadataReport};
 pub use model::{ListedOffset, OffsetSpec, PartitionInfo, TopicInfo};

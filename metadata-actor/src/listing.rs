@@ -6,6 +6,7 @@ use std::time::Instant;
 
 use kafka_types::ErrorCode;
 use kafka_wire::WireError;
+use uuid::Uuid;
 
 use super::queries::QueryId;
 use super::view::TopicView;
@@ -14,8 +15,18 @@ use crate::model::{PartitionInfo, TopicInfo};
 /// Topics by name.
 pub(crate) type TopicList = BTreeMap<Arc<str>, TopicInfo>;
 
+/// A Metadata response for all topics.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Listing {
+    /// The topics without an error.
+    pub topics: TopicList,
+    /// Each topic's id, or its error.
+    pub ids: BTreeMap<Arc<str>, Result<Uuid, ErrorCode>>,
+}
+
 /// The result of a `list_topics` call: the topics, or the cause of the failure if one is known.
-pub(crate) type ListingResult = Result<Arc<TopicList>, Option<WireError>>;
+pub(crate) type ListingResult = Result<Arc<Listing>, Option<WireError>>;
 
 #[derive(Debug, Default)]
 pub(super) struct Listings {
@@ -65,8 +76,19 @@ impl Listings {
     }
 }
 
+pub(super) fn list(topics: &[TopicView]) -> Listing {
+    let ids = topics.iter().map(|topic| {
+        let id = topic.error.is_ok().then_some(topic.id).ok_or(topic.error);
+        (topic.name.as_str().into(), id)
+    });
+    Listing {
+        topics: describe(topics),
+        ids: ids.collect(),
+    }
+}
+
 /// Converts a response to the result of `list_topics`. Topics with an error are omitted, as in the Java client.
-pub(super) fn list(topics: &[TopicView]) -> TopicList {
+fn describe(topics: &[TopicView]) -> TopicList {
     let described = topics.iter().filter(|topic| topic.error == ErrorCode::NONE);
     described
         .map(|topic| {

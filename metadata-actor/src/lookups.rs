@@ -92,13 +92,15 @@ pub(crate) enum Wanted {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Api {
     ListOffsets,
+    /// ListOffsets with `read_uncommitted`. The isolation level applies to a whole request, so these lookups need their own.
+    ListHighWatermarks,
     OffsetForLeaderEpoch,
 }
 
 impl Api {
     const fn key(self) -> ApiKey {
         match self {
-            Self::ListOffsets => ApiKey::ListOffsets,
+            Self::ListOffsets | Self::ListHighWatermarks => ApiKey::ListOffsets,
             Self::OffsetForLeaderEpoch => ApiKey::OffsetForLeaderEpoch,
         }
     }
@@ -107,6 +109,7 @@ impl Api {
 impl Wanted {
     pub(super) const fn api(self) -> Api {
         match self {
+            Self::Offset(OffsetSpec::HighWatermark) => Api::ListHighWatermarks,
             Self::Offset(_) | Self::Since(_) => Api::ListOffsets,
             Self::EpochEnd(_) => Api::OffsetForLeaderEpoch,
         }

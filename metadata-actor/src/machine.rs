@@ -41,7 +41,7 @@ use kafka_wire::WireError;
 
 pub use self::report::MetadataReport;
 use super::listing::{ListingResult, Listings};
-use super::lookups::{Api, Lookups, PartitionLookup, Requester, Wanted};
+use super::lookups::{Api, Lookups, PartitionLookup};
 use super::partition_counts::{PartitionCounts, PartitionsUnknown};
 use super::queries::{Ended, Listed, OffsetsUnknown, Queries, QueryId};
 use super::refresh::Refresh;
@@ -51,7 +51,7 @@ use super::unavailable::{REPORT_AFTER, UnavailablePartitions};
 use super::view::View;
 use super::watch::Watch;
 use crate::messages::WatchTopics;
-use crate::model::{ListedOffset, OffsetSpec};
+use crate::model::ListedOffset;
 
 /// The settings of the metadata state machine, with the Java client's keys.
 #[derive(Debug, Clone)]
@@ -331,30 +331,6 @@ impl MetadataMachine {
         self.send_requests(now, effects);
     }
 
-    /// Starts the application's `list_offsets` call. `wanted` must not be empty.
-    pub(super) fn list_offsets(
-        &mut self,
-        now: Instant,
-        id: QueryId,
-        wanted: BTreeMap<TopicPartition, OffsetSpec>,
-        effects: &mut Vec<Effect>,
-    ) {
-        let until = now + self.config.api_timeout;
-        self.queries.begin(id, until, wanted.keys().cloned());
-        for (name, spec) in wanted {
-            self.lookups.insert(
-                now,
-                PartitionLookup {
-                    requester: Requester::Query(id),
-                    name,
-                    wanted: Wanted::Offset(spec),
-                    leader_epoch: -1,
-                },
-            );
-        }
-        self.send_requests(now, effects);
-    }
-
     /// Starts the application's `list_topics` call.
     pub(super) fn list_topics(&mut self, now: Instant, id: QueryId, effects: &mut Vec<Effect>) {
         self.listings.begin(id, now + self.config.api_timeout);
@@ -487,7 +463,9 @@ impl MetadataMachine {
                     address: address.clone(),
                 };
                 effects.push(match api {
-                    Api::ListOffsets => Effect::RequestOffsets { peer, requested },
+                    Api::ListOffsets | Api::ListHighWatermarks => {
+                        Effect::RequestOffsets { peer, requested }
+                    }
                     Api::OffsetForLeaderEpoch => Effect::RequestEpochs { peer, requested },
                 });
             }
@@ -535,6 +513,8 @@ impl MetadataMachine {
     /// not recreate it.
     fn may_create(&self, topics: &Topics) -> bool {
         match topics {
+            // A KIP-848 member with a pattern and no partitions watches nothing, but may look up the ends of the pattern's topics.
+            Topics::Names(_) if self.watch.is_empty() && self.queries.has_partial() => false,
             Topics::Names(names) => names.iter().all(|name| self.watch.is_named(name)),
             Topics::Ids(_) | Topics::All => false,
         }

@@ -19,6 +19,8 @@ pub enum OffsetSpec {
     EarliestLocal,
     /// The last offset in tiered storage (KIP-1005, brokers from 3.9).
     LatestTiered,
+    /// The high watermark, whatever the `isolation.level`. Committed records can lie between the last stable offset and it.
+    HighWatermark,
 }
 
 /// The result of an offset lookup.

@@ -37,6 +37,8 @@ struct Query {
     until: Instant,
     missing: BTreeMap<TopicPartition, Missing>,
     found: Listed,
+    /// From this time on, the call ends as soon as any partition has its offset.
+    partial_from: Option<Instant>,
 }
 
 /// The state of one partition of a `list_offsets` call whose offset has not been found yet.
@@ -88,8 +90,19 @@ impl Queries {
             until,
             missing: partitions.map(|name| (name, Missing::default())).collect(),
             found: Listed::new(),
+            partial_from: None,
         };
         self.0.insert(id, query);
+    }
+
+    pub(super) fn accept_partial(&mut self, id: QueryId, from: Instant) {
+        if let Some(query) = self.0.get_mut(&id) {
+            query.partial_from = Some(from);
+        }
+    }
+
+    pub(super) fn has_partial(&self) -> bool {
+        self.0.values().any(|query| query.partial_from.is_some())
     }
 
     /// Records the offset of one partition of a `list_offsets` call. Returns the call's result if all its partitions
@@ -153,13 +166,16 @@ impl Queries {
             .collect()
     }
 
-    /// Fails and returns the `list_offsets` calls whose deadline has passed. A call whose partitions have no error of
+    /// Ends and returns the `list_offsets` calls whose deadline has passed. A call whose partitions have no error of
     /// their own fails with the connection error `outage`, if there is one.
     pub(super) fn overdue(&mut self, now: Instant, outage: Option<&WireError>) -> Vec<Ended> {
         let is_over = |query: &Query| query.deadline() <= now;
         let over = self.0.extract_if(.., |_, query| is_over(query));
-        over.map(|(id, query)| (id, Err(query.reason(outage))))
-            .collect()
+        let end = |query: Query| match query.partial_at() {
+            Some(_) => Ok(query.found),
+            None => Err(query.reason(outage)),
+        };
+        over.map(|(id, query)| (id, end(query))).collect()
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
@@ -168,12 +184,18 @@ impl Queries {
 }
 
 impl Query {
+    fn partial_at(&self) -> Option<Instant> {
+        self.partial_from.filter(|_| !self.found.is_empty())
+    }
+
     fn deadline(&self) -> Instant {
         let unknown = self
             .missing
             .values()
             .filter_map(|missing| missing.unknown_until);
-        unknown.fold(self.until, Instant::min)
+        unknown
+            .chain(self.partial_at())
+            .fold(self.until, Instant::min)
     }
 
     /// Returns the error for a `list_offsets` call that has reached its deadline.

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Instant;
 
 use actix::{Context, Handler, ResponseFuture};
 use kafka_types::{ErrorCode, TopicPartition};
@@ -9,15 +10,42 @@ use kafka_wire::WireError;
 use tokio::sync::oneshot;
 
 use super::MetadataActor;
-use crate::listing::TopicList;
+use crate::listing::{Listing, TopicList};
+use crate::machine::{Effect, MetadataMachine};
 use crate::model::OffsetSpec;
 use crate::partition_counts::PartitionsUnknown;
 use crate::queries::{Listed, OffsetsUnknown, QueryId};
+
+type StartLookup = fn(
+    &mut MetadataMachine,
+    Instant,
+    QueryId,
+    BTreeMap<TopicPartition, OffsetSpec>,
+    &mut Vec<Effect>,
+);
 
 impl MetadataActor {
     fn new_query(&mut self) -> QueryId {
         let next = QueryId(self.next_query.0.wrapping_add(1));
         std::mem::replace(&mut self.next_query, next)
+    }
+
+    fn list_offsets(
+        &mut self,
+        wanted: BTreeMap<TopicPartition, OffsetSpec>,
+        start: StartLookup,
+        ctx: &mut Context<Self>,
+    ) -> ResponseFuture<Result<Listed, OffsetsUnknown>> {
+        let (sender, receiver) = oneshot::channel();
+        let query = self.new_query();
+        self.queries.insert(query, sender);
+        // The application receives the fallback error `stopped` only if the actor stops before it has sent a result.
+        let partitions = wanted.keys().cloned().collect();
+        let stopped = OffsetsUnknown::Refused(partitions, ErrorCode::REQUEST_TIMED_OUT);
+        self.run(ctx, |machine, now, effects| {
+            start(machine, now, query, wanted, effects);
+        });
+        Box::pin(async move { receiver.await.unwrap_or(Err(stopped)) })
     }
 }
 
@@ -52,16 +80,28 @@ impl Handler<ListOffsets> for MetadataActor {
     type Result = ResponseFuture<Result<Listed, OffsetsUnknown>>;
 
     fn handle(&mut self, message: ListOffsets, ctx: &mut Context<Self>) -> Self::Result {
-        let (sender, receiver) = oneshot::channel();
-        let query = self.new_query();
-        self.queries.insert(query, sender);
-        // The application receives the fallback error `stopped` only if the actor stops before it has sent a result.
-        let partitions = message.0.keys().cloned().collect();
-        let stopped = OffsetsUnknown::Refused(partitions, ErrorCode::REQUEST_TIMED_OUT);
-        self.run(ctx, |machine, now, effects| {
-            machine.list_offsets(now, query, message.0, effects);
-        });
-        Box::pin(async move { receiver.await.unwrap_or(Err(stopped)) })
+        self.list_offsets(message.0, MetadataMachine::list_offsets, ctx)
+    }
+}
+
+/// Like [`ListOffsets`], but the result omits partitions that take much longer than the first. It has at least one.
+#[derive(Debug, actix::Message)]
+#[rtype(result = "Result<Listed, OffsetsUnknown>")]
+#[non_exhaustive]
+pub struct ListAvailableOffsets(BTreeMap<TopicPartition, OffsetSpec>);
+
+impl ListAvailableOffsets {
+    /// Creates the message. `wanted` must not be empty.
+    pub const fn new(wanted: BTreeMap<TopicPartition, OffsetSpec>) -> Self {
+        Self(wanted)
+    }
+}
+
+impl Handler<ListAvailableOffsets> for MetadataActor {
+    type Result = ResponseFuture<Result<Listed, OffsetsUnknown>>;
+
+    fn handle(&mut self, message: ListAvailableOffsets, ctx: &mut Context<Self>) -> Self::Result {
+        self.list_offsets(message.0, MetadataMachine::list_available_offsets, ctx)
     }
 }
 
@@ -74,16 +114,28 @@ impl Handler<ListTopics> for MetadataActor {
     type Result = ResponseFuture<Result<TopicList, Option<WireError>>>;
 
     fn handle(&mut self, _: ListTopics, ctx: &mut Context<Self>) -> Self::Result {
+        let listing = self.handle(SurveyTopics, ctx);
+        Box::pin(async move { Ok(Arc::unwrap_or_clone(listing.await?).topics) })
+    }
+}
+
+/// Like [`ListTopics`], with the topics' ids and errors.
+#[derive(Debug, Default, actix::Message)]
+#[rtype(result = "Result<Arc<Listing>, Option<WireError>>")]
+#[non_exhaustive]
+pub struct SurveyTopics;
+
+impl Handler<SurveyTopics> for MetadataActor {
+    type Result = ResponseFuture<Result<Arc<Listing>, Option<WireError>>>;
+
+    fn handle(&mut self, _: SurveyTopics, ctx: &mut Context<Self>) -> Self::Result {
         let (sender, receiver) = oneshot::channel();
         let query = self.new_query();
         self.listings.insert(query, sender);
         self.run(ctx, |machine, now, effects| {
             machine.list_topics(now, query, effects)
         });
-        Box::pin(async move {
-            let list = receiver.await.unwrap_or(Err(None))?;
-            Ok(Arc::unwrap_or_clone(list))
-        })
+        Box::pin(async move { receiver.await.unwrap_or(Err(None)) })
     }
 }
 

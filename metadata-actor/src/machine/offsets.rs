@@ -1,18 +1,70 @@
-//! Passes the results of ListOffsets requests to the buffer and to the application's pending `list_offsets` calls.
+//! Starts the application's `list_offsets` calls, and passes the results of ListOffsets requests to them and to the buffer.
 
-use std::time::Instant;
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
-use kafka_types::ErrorCode;
+use kafka_types::{ErrorCode, TopicPartition};
 use kafka_wire::WireError;
 
 use super::super::failure::Failure;
 use super::super::lookups::{PartitionLookup, Requester, Wanted};
+use super::super::queries::QueryId;
 use super::super::request_queue::Kind;
 use super::super::view::lookup_error;
 use super::{Effect, MetadataMachine, Offset};
 use crate::model::OffsetSpec;
 
+/// How long a lookup that accepts a partial result waits for all its partitions.
+const PARTIAL_AFTER: Duration = Duration::from_millis(500);
+
 impl MetadataMachine {
+    /// Starts the application's `list_offsets` call. `wanted` must not be empty.
+    pub(crate) fn list_offsets(
+        &mut self,
+        now: Instant,
+        id: QueryId,
+        wanted: BTreeMap<TopicPartition, OffsetSpec>,
+        effects: &mut Vec<Effect>,
+    ) {
+        self.begin_query(now, id, wanted);
+        self.send_requests(now, effects);
+    }
+
+    /// Like [`list_offsets`](Self::list_offsets), but the call may return only some offsets, so that a partition without a leader
+    /// does not delay the others.
+    pub(crate) fn list_available_offsets(
+        &mut self,
+        now: Instant,
+        id: QueryId,
+        wanted: BTreeMap<TopicPartition, OffsetSpec>,
+        effects: &mut Vec<Effect>,
+    ) {
+        self.begin_query(now, id, wanted);
+        self.queries.accept_partial(id, now + PARTIAL_AFTER);
+        self.send_requests(now, effects);
+    }
+
+    fn begin_query(
+        &mut self,
+        now: Instant,
+        id: QueryId,
+        wanted: BTreeMap<TopicPartition, OffsetSpec>,
+    ) {
+        let until = now + self.config.api_timeout;
+        self.queries.begin(id, until, wanted.keys().cloned());
+        for (name, spec) in wanted {
+            self.lookups.insert(
+                now,
+                PartitionLookup {
+                    requester: Requester::Query(id),
+                    name,
+                    wanted: Wanted::Offset(spec),
+                    leader_epoch: -1,
+                },
+            );
+        }
+    }
+
     /// Handles the result of a ListOffsets request.
     pub(crate) fn offsets(
         &mut self,

@@ -223,7 +223,7 @@ fn list_topics_does_not_reuse_a_metadata_request_that_was_sent_before_the_call()
         let listed = effects.iter().filter_map(|effect| match effect {
             Effect::Topics(calls, list) => {
                 let calls = calls.iter().map(|call| call.0).collect();
-                Some((calls, list.as_ref().unwrap().len()))
+                Some((calls, list.as_ref().unwrap().topics.len()))
             }
             _ => None,
         });
