@@ -149,8 +149,8 @@ impl ConsumerBuilder {
         self.set_flag("enable.partition.eof", is_enabled)
     }
 
-    /// `ready.when.caught.up`: whether [readiness](crate::ConsumerHandle::health) waits until the records that the assigned
-    /// partitions held at the start are processed. It waits only once, so a later backlog does not fail the probe.
+    /// `ready.when.caught.up`: whether [readiness](crate::ConsumerHandle::health) waits until the records that the subscribed
+    /// topics or assigned partitions held at the start are processed. It waits only once, so a later backlog does not fail the probe.
     ///
     /// ```
     /// # use consumer_app::{Consumer, OffsetReset};

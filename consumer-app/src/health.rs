@@ -8,6 +8,7 @@ mod catch_up;
 mod partition;
 mod processor;
 mod reports;
+mod rest;
 mod share;
 mod snapshot;
 mod verdict;

@@ -113,6 +113,7 @@ pub mod share;
 #[cfg(feature = "test-util")]
 pub mod testing;
 
+mod backlog;
 mod builder;
 mod consumer;
 mod decode;

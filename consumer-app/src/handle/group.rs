@@ -112,6 +112,7 @@ impl ConsumerHandle {
         if self.config.group_protocol() == GroupProtocol::Classic {
             inputs.subscription.check()?;
         }
+        self.survey_for_readiness();
         let subscribe = SubscribeNamed::new(inputs.subscription.clone(), inputs.named.clone());
         let response = self.ports.status.subscribe(Arc::new(inputs), || {
             (self.ports.metadata).do_send(NameTopics::new(subscribe.named.clone()));

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::future::Future;
 
 use kafka_types::TopicPartition;
-use metadata_actor::{ListOffsets, ListedOffset, OffsetSpec, OffsetsUnknown};
+use metadata_actor::{ListAvailableOffsets, ListOffsets, ListedOffset, OffsetSpec, OffsetsUnknown};
 
 use super::ConsumerHandle;
 use crate::error::{Error, Result};
@@ -53,6 +53,21 @@ impl ConsumerHandle {
                 Some(request) => Ok(request.await.map_err(|_| status.gone())??),
             }
         }
+    }
+
+    /// Looks up one offset of each partition. The result omits partitions that take much longer than the first.
+    pub(crate) async fn available_offsets(
+        &self,
+        partitions: &[TopicPartition],
+        spec: OffsetSpec,
+    ) -> Result<BTreeMap<TopicPartition, i64>> {
+        let wanted = partitions.iter().map(|name| (name.clone(), spec));
+        let request = (self.ports.metadata).send(ListAvailableOffsets::new(wanted.collect()));
+        let listed = request.await.map_err(|_| self.ports.status.gone())??;
+        let found = listed.into_iter();
+        Ok(found
+            .filter_map(|(name, listed)| Some((name, listed?.offset)))
+            .collect())
     }
 
     /// The first offset of each partition; Java's `beginningOffsets`.

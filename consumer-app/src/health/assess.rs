@@ -8,6 +8,9 @@ use super::{Health, MemorySnapshot, PartitionSnapshot, PartitionStatus, Problem,
 use crate::Error;
 use crate::status::Mode;
 
+/// A handover, and a few commit intervals of another member, take less.
+const LASTING_JOB_WAIT: Duration = Duration::from_secs(20);
+
 pub(super) fn assess(
     reports: &Reports,
     partitions: &[PartitionSnapshot],
@@ -22,6 +25,7 @@ pub(super) fn assess(
         problems.extend(super::processor::problems(&reports.handlers));
         problems.extend(stalls(reports, partitions));
         problems.extend(reports.catching_up.clone());
+        problems.extend(job(reports));
         problems.extend(held_memory(memory));
     }
     Health::new(problems)
@@ -139,6 +143,14 @@ fn stalls<'a>(
             severity,
             message,
         ))
+    })
+}
+
+fn job(reports: &Reports) -> Option<Problem> {
+    let (reason, since) = reports.job_wait.as_ref()?;
+    (reports.now.saturating_duration_since(*since) >= LASTING_JOB_WAIT).then(|| {
+        let message = format!("the job cannot end yet: {reason}");
+        Problem::new(ProblemKind::WaitingForEnd, Degraded, message)
     })
 }
 

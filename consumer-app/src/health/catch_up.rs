@@ -9,6 +9,7 @@ use kafka_types::TopicPartition;
 use super::HealthStatus::NotReady;
 use super::reports::Reports;
 use super::{Problem, ProblemKind};
+use crate::backlog::{END, open_transaction};
 
 /// A joining member has no partitions until the others have handed them over. One that stays without is a standby.
 const STANDBY_AFTER: Duration = Duration::from_secs(30);
@@ -26,6 +27,7 @@ pub(super) struct Progress {
     /// With a processor, the records before it have reached the scheduler.
     processed: Option<i64>,
     end: Option<i64>,
+    open_transaction: Option<String>,
 }
 
 impl Progress {
@@ -35,9 +37,14 @@ impl Progress {
             partition: state.name().clone(),
             // A processor forgets the unfinished records of a revoked partition.
             processed: state.processed_end().filter(|_| !state.is_revoked()),
-            end: state.known_end(limit),
+            end: state.known_end(END),
+            open_transaction: open_transaction(state, limit),
         });
         progress.collect()
+    }
+
+    pub(super) const fn partition(&self) -> &TopicPartition {
+        &self.partition
     }
 }
 
@@ -46,16 +53,23 @@ impl CatchUp {
         self.is_done
     }
 
-    pub(super) fn check(&mut self, reports: &Reports, progress: &[Progress]) -> Option<Problem> {
+    /// `rest` is what the partitions that are not assigned still lack.
+    pub(super) fn check(
+        &mut self,
+        reports: &Reports,
+        progress: &[Progress],
+        rest: Option<String>,
+    ) -> Option<Problem> {
         if self.is_done {
             return None;
         }
         let previous = std::mem::take(&mut self.targets);
-        let (mut behind, mut offsets) = (0, 0_i64);
+        let (mut behind, mut offsets, mut blocked) = (0, 0_i64, None);
         for Progress {
             partition,
             processed,
             end,
+            open_transaction,
         } in progress
         {
             // A truncation can put the end below the target.
@@ -67,17 +81,21 @@ impl CatchUp {
             let missing = target.zip(handled).map(|(target, next)| target - next);
             if missing.is_none_or(|missing| missing > 0) {
                 behind += 1;
+                blocked = blocked.or(open_transaction.as_ref());
                 offsets = offsets.saturating_add(missing.unwrap_or(0));
             }
         }
         let group = reports.group.as_ref();
         let message = if behind > 0 {
             let assigned = progress.len();
+            let cause = blocked.map_or_else(String::new, |cause| format!("; {cause}"));
             format!(
-                "catching up in {behind} of {assigned} partitions; at least {offsets} offsets remain"
+                "catching up in {behind} of {assigned} partitions; at least {offsets} offsets remain{cause}"
             )
         } else if group.is_some_and(|group| !group.missing_topics.is_empty()) {
             "cannot catch up while a subscribed topic is unavailable".to_owned()
+        } else if let Some(rest) = rest {
+            rest
         } else if progress.is_empty() {
             let change = group.and_then(|group| group.changes.iter().map(|change| change.at).max());
             let unchanged = change.map_or(reports.active, |at| {

@@ -18,6 +18,7 @@ use share_actor::ShareReport;
 
 use super::Problem;
 use super::catch_up::{CatchUp, Progress};
+use crate::backlog::SharedBacklog;
 use crate::facade::read_limit;
 use crate::processor::ProcessorMetrics;
 use crate::status::Mode;
@@ -71,6 +72,10 @@ pub(crate) struct Registry {
     lanes: Mutex<Vec<WeakAddr<SessionActor>>>,
     handlers: OnceLock<Weak<dyn Handlers>>,
     catch_up: Mutex<CatchUp>,
+    /// For `ready.when.caught.up`; set by the first subscription.
+    pub(super) backlog: OnceLock<SharedBacklog>,
+    /// What keeps a job from ending, and since when.
+    job_wait: Mutex<Option<(String, Instant)>>,
 }
 
 impl Registry {
@@ -85,7 +90,22 @@ impl Registry {
         self.handlers.get_or_init(|| handlers);
     }
 
-    fn catch_up(&self) -> MutexGuard<'_, CatchUp> {
+    /// Records what keeps a job from ending. Returns for how long that has been unchanged.
+    pub(crate) fn set_job_wait(&self, reason: Option<String>) -> Duration {
+        let (mut wait, now) = (self.job_wait(), actor_kit::now());
+        if wait.as_ref().map(|(known, _)| known) != reason.as_ref() {
+            *wait = reason.map(|reason| (reason, now));
+        }
+        (wait.as_ref()).map_or(Duration::ZERO, |(_, since)| {
+            now.saturating_duration_since(*since)
+        })
+    }
+
+    fn job_wait(&self) -> MutexGuard<'_, Option<(String, Instant)>> {
+        self.job_wait.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn catch_up(&self) -> MutexGuard<'_, CatchUp> {
         self.catch_up.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -111,6 +131,7 @@ pub(super) struct Reports {
     pub(super) handlers: HandlerReport,
     /// Present until a consumer with `ready.when.caught.up` has caught up.
     pub(super) catching_up: Option<Problem>,
+    pub(super) job_wait: Option<(String, Instant)>,
 }
 
 impl Reports {
@@ -166,9 +187,12 @@ impl Reports {
                 .map(|handlers| handlers.report())
                 .unwrap_or_default(),
             catching_up: None,
+            job_wait: ports.registry.job_wait().clone(),
         };
-        reports.catching_up =
-            progress.and_then(|progress| ports.registry.catch_up().check(&reports, &progress));
+        reports.catching_up = progress.and_then(|progress| {
+            let rest = super::rest::obstacle(handle, &reports, &progress);
+            ports.registry.catch_up().check(&reports, &progress, rest)
+        });
         Ok(reports)
     }
 

@@ -91,6 +91,8 @@ pub enum ProblemKind {
     TransactionsAborting,
     /// An exactly-once processor cannot obtain its producer id, or can neither commit nor abort a transaction.
     TransactionsStalled,
+    /// A job with `until_end` has made no progress for a while, because it waits for another member, a topic or an open transaction.
+    WaitingForEnd,
 }
 
 impl Health {

@@ -56,11 +56,12 @@ impl<S> Processor<S> {
         self
     }
 
-    /// Shuts down with `Ok` once each assigned partition is finished and committed up to the end offset that it had when it was
-    /// assigned. Later records are left for the next run. A member that is assigned nothing waits for 15 s. It needs a consumer group.
+    /// Shuts down with `Ok` once the group has finished and committed every record that the topics held at the start. The member
+    /// reads each assigned partition up to the high watermark that it had when it was assigned, and leaves later records for the next
+    /// run. It needs a consumer group.
     ///
-    /// With `group.protocol=consumer`, a crashed member keeps its partitions until its session expires. While the group has unfinished
-    /// partitions, a member therefore stays until 75 s after it has joined.
+    /// A member waits for the partitions of other members, for open transactions and for unavailable topics. It fails if a named topic
+    /// is denied, or is missing for `default.api.timeout.ms`. A member that is assigned nothing stays for at least 15 s.
     ///
     /// ```
     /// # use consumer_app::processor::{BoxError, Delivery};

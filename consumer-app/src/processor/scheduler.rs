@@ -35,7 +35,7 @@ use slab::Slab;
 use self::admission::Overdraft;
 pub(super) use self::admission::{Arrival, Oversized};
 pub(super) use self::breaker::Blame;
-pub(super) use self::ends::Progress;
+pub(super) use self::ends::{Cut, Progress};
 use self::outage::Topic;
 use self::partition::Partition;
 use self::rate::Limiter;

@@ -15,7 +15,16 @@ pub(super) enum End {
     Unbounded,
     /// The partition takes no records yet.
     Unknown(Lookup),
-    At(i64, Lookup),
+    At(i64, Lookup, Cut),
+}
+
+/// What happens to the records after the end that the last poll has delivered.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::processor) enum Cut {
+    /// They are dropped, so the end cannot be raised.
+    Final,
+    /// They are processed, so the partition can continue to a later end.
+    Provisional,
 }
 
 /// How far a partition is from its end. Later variants are closer.
@@ -35,7 +44,11 @@ impl<T> Partition<T> {
     }
 
     pub(super) fn has_ended(&self) -> bool {
-        matches!(self.end, End::At(end, _) if self.position() >= Some(end) && self.deferred.is_none())
+        matches!(self.end, End::At(end, ..) if self.position() >= Some(end) && self.deferred.is_none())
+    }
+
+    fn is_beyond_end(&self) -> bool {
+        matches!(self.end, End::At(end, ..) if self.position() > Some(end))
     }
 
     pub(super) fn may_read(&self) -> bool {
@@ -45,8 +58,8 @@ impl<T> Partition<T> {
     /// The offset at which it takes no more records.
     pub(super) const fn bound(&self) -> i64 {
         match self.end {
-            End::At(end, _) => end,
-            End::Unbounded | End::Unknown(_) => i64::MAX,
+            End::At(end, _, Cut::Final) => end,
+            End::Unbounded | End::Unknown(_) | End::At(_, _, Cut::Provisional) => i64::MAX,
         }
     }
 }
@@ -60,6 +73,15 @@ impl<T> Scheduler<T> {
         }
     }
 
+    /// Forgets the provisional ends, so that they are looked up again.
+    pub(in crate::processor) fn reset_provisional_ends(&mut self) {
+        for id in Vec::from_iter(self.partitions.iter().map(|(id, _)| id)) {
+            if matches!(self.partitions[id].end, End::At(_, _, Cut::Provisional)) {
+                self.reset_end(id);
+            }
+        }
+    }
+
     /// The partitions whose end is unknown, and those that the consumer has read to the log end before it: their log has shrunk.
     pub(in crate::processor) fn ends_to_look_up(
         &self,
@@ -68,7 +90,7 @@ impl<T> Scheduler<T> {
         let wanted = self.partitions.iter().filter_map(|(_, partition)| {
             let lookup = match partition.end {
                 End::Unknown(lookup) => lookup,
-                End::At(_, lookup) if partition.may_read() && is_at_log_end(&partition.name) => {
+                End::At(_, lookup, _) if partition.may_read() && is_at_log_end(&partition.name) => {
                     lookup
                 }
                 End::Unbounded | End::At(..) => return None,
@@ -84,21 +106,24 @@ impl<T> Scheduler<T> {
         name: &TopicPartition,
         lookup: Lookup,
         end: i64,
+        cut: Cut,
     ) {
-        if let Some(&id) = self.by_name.get(name)
-            && let partition = &mut self.partitions[id]
-            && matches!(partition.end, End::Unknown(own) | End::At(_, own) if own == lookup)
-        {
-            partition.end = End::At(end.min(partition.bound()), lookup);
-            self.refresh(id);
-        }
+        let Some(&id) = self.by_name.get(name) else {
+            return;
+        };
+        self.partitions[id].end = match self.partitions[id].end {
+            End::Unknown(own) if own == lookup => End::At(end, lookup, cut),
+            End::At(known, own, cut) if own == lookup => End::At(end.min(known), lookup, cut),
+            _ => return,
+        };
+        self.refresh(id);
     }
 
     pub(in crate::processor) fn progress(&self, name: &TopicPartition) -> Progress {
         match self.get(name).filter(|partition| partition.has_ended()) {
             None => Progress::Reading,
             Some(partition) if partition.jobs + partition.stage.count() > 0 => Progress::Handling,
-            Some(partition) if partition.position() > Some(partition.bound()) => Progress::Beyond,
+            Some(partition) if partition.is_beyond_end() => Progress::Beyond,
             Some(_) => Progress::Finished,
         }
     }

@@ -123,13 +123,7 @@ fn it_waits_for_failing_records_and_brokers_and_needs_no_partition() {
             })
         });
         sleep(SECOND * 100).await;
-        assert_eq!(
-            members
-                .iter()
-                .filter(|member| member.task.is_finished())
-                .count(),
-            1
-        );
+        assert!(members.iter().all(|member| !member.task.is_finished()));
         broker.remove_fault(fault);
         for member in members {
             complete(member).await;
@@ -174,7 +168,7 @@ fn a_job_that_is_restarted_after_crashes_finishes_the_partitions_of_its_predeces
 }
 
 #[test]
-fn a_member_waits_for_the_partitions_of_others_only_until_a_session_would_have_expired() {
+fn a_member_waits_for_the_partitions_of_others_and_takes_them_over() {
     for is_stuck in [false, true] {
         run(async {
             let broker = keyed(1, 10, 10);
@@ -183,12 +177,15 @@ fn a_member_waits_for_the_partitions_of_others_only_until_a_session_would_have_e
                     .set("group.protocol", "consumer")
                     .processor(["t"])
             };
-            let _owner = Service::start(processor(), move |_| hang_if(is_stuck));
+            let owner = Service::start(processor(), move |_| hang_if(is_stuck));
             sleep(SECOND * 10).await;
             let job = Service::start(processor().until_end(), succeed);
             sleep(SECOND * 30).await;
             assert_eq!(job.task.is_finished(), !is_stuck);
-            assert_eq!(complete(job).await.len(), 0);
+            sleep(SECOND * 300).await;
+            assert_eq!(job.task.is_finished(), !is_stuck);
+            owner.stop().await;
+            assert_eq!(complete(job).await.len(), if is_stuck { 10 } else { 0 });
         });
     }
 }
