@@ -107,7 +107,8 @@ impl Subscription {
 pub struct Assignment {
     /// The assigned partitions.
     pub partitions: Vec<TopicPartition>,
-    /// Data for the member's assignor. Built-in assignors send none.
+    /// Data for the member's assignor. This client's leader sends only hashes of the assignment's inputs, to static
+    /// members.
     pub user_data: Option<Bytes>,
 }
 

@@ -5,6 +5,7 @@
 //! four requests, and the assignments and revocations that go through [`Ownership`]. A rebalance passes through the
 //! states `Joining`, `Assigning`, `Syncing` and `Stable`, and an error returns the member to `Unjoined`.
 
+mod basis;
 mod beating;
 mod heartbeat;
 mod joining;
@@ -46,6 +47,8 @@ pub(super) struct Classic {
     rebalances: RebalanceProtocol,
     /// The subscribed topics; `None` without a subscription.
     topics: Option<Topics>,
+    /// For a pattern, the time until which a static member's first JoinGroup request waits for the list of topics.
+    lists_until: Option<Instant>,
     state: State,
     member_id: Arc<str>,
     generation: i32,
@@ -107,6 +110,7 @@ impl Classic {
             assignors,
             session_timeout,
             topics: None,
+            lists_until: None,
             state: State::Unjoined,
             member_id: "".into(),
             generation: -1,
@@ -242,6 +246,9 @@ impl Membership for Classic {
         }
         self.leaving = None;
         self.ownership.resubscribed();
+        self.lists_until = topics
+            .is_pattern()
+            .then(|| context.now + self.session_timeout / 4);
         self.topics = Some(topics);
         if let Some(reason) = reason {
             self.want_rejoin(reason);
@@ -430,6 +437,7 @@ impl Membership for Classic {
         [
             self.ownership.due(context),
             retry,
+            self.listing_due(context),
             assigning,
             heartbeat,
             poll,

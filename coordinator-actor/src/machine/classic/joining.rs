@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use kafka_types::{ErrorCode, TopicPartition};
@@ -10,6 +10,7 @@ use kafka_types::{ErrorCode, TopicPartition};
 use super::super::context::Context;
 use super::super::finder::rejection_error;
 use super::super::membership::Membership;
+use super::basis::{Basis, hash_subscription};
 use super::leader::Leader;
 use super::topics::Topics;
 use super::{Classic, State};
@@ -29,7 +30,7 @@ impl Classic {
         };
         self.ownership.revoke(revoked, false, context);
         let is_busy = self.ownership.is_handing_over() || self.ownership.is_announcing();
-        if is_busy || !self.retry.is_due(context.now) {
+        if is_busy || !self.retry.is_due(context.now) || self.listing_due(context).is_some() {
             return;
         }
         let protocols = match self.protocols(context) {
@@ -212,10 +213,14 @@ impl Classic {
     }
 
     pub(super) fn synced(&mut self, assignment: Bytes, context: &mut Context<'_>) {
-        let assigned: BTreeSet<TopicPartition> = match Assignment::decode(&assignment) {
+        let (assigned, basis): (BTreeSet<_>, _) = match Assignment::decode(&assignment) {
             Ok(assignment) => {
                 let partitions = assignment.partitions.into_iter();
-                partitions.filter(|name| name.partition() >= 0).collect()
+                let basis = assignment.user_data.as_deref().and_then(Basis::decode);
+                (
+                    partitions.filter(|name| name.partition() >= 0).collect(),
+                    basis,
+                )
             }
             Err(error) => {
                 self.start_over(unwritable(context, &error), context);
@@ -231,6 +236,14 @@ impl Classic {
         if self.topics.is_none() {
             // The application has unsubscribed and the member is about to leave, so it ignores the assignment in the
             // SyncGroup response.
+            return;
+        }
+        if self.may_be_restart(context) && self.is_stale(&assigned, basis, context) {
+            // The generation makes the next JoinGroup request differ from the last. The coordinator would otherwise
+            // return the same assignment to a follower again, without a rebalance.
+            self.assigned.generation = Some(self.generation);
+            self.assigned.partitions = assigned.into_iter().collect();
+            self.want_rejoin("the static member's assignment is for other topics or partitions");
             return;
         }
         let topics = self.topics.as_ref();
@@ -258,6 +271,37 @@ impl Classic {
             self.want_rejoin("partitions were revoked");
         }
         self.ownership.assign(new, context);
+    }
+
+    /// Whether this is a static member before its first assignment, which may be that of its previous process.
+    pub(super) const fn may_be_restart(&self, context: &Context<'_>) -> bool {
+        context.config.instance_id.is_some() && self.assigned.generation.is_none()
+    }
+
+    /// Whether the assignment may have been computed for another subscription or other partitions.
+    fn is_stale(
+        &self,
+        assigned: &BTreeSet<TopicPartition>,
+        basis: Option<Basis>,
+        context: &Context<'_>,
+    ) -> bool {
+        let names = self.topics.iter().flat_map(Topics::names);
+        if let Some(basis) = basis {
+            return basis.subscription != hash_subscription(names)
+                || self.leader.has_outgrown(basis);
+        }
+        // Another client's leader sends no basis. A topic that the assignment lacks may then be new, and one needless
+        // rebalance is better than a topic that no member reads.
+        let assigned: BTreeSet<_> = assigned.iter().map(TopicPartition::topic).collect();
+        let existing = names.filter(|topic| !context.cluster.missing.contains_key(*topic));
+        assigned != existing.map(|topic| &**topic).collect()
+    }
+
+    /// The end of the wait for a pattern's topics, while that wait lasts. A static member that joined before it knew
+    /// them would change its subscription, and so cause a rebalance at each restart.
+    pub(super) fn listing_due(&self, context: &Context<'_>) -> Option<Instant> {
+        let until = self.lists_until.filter(|until| *until > context.now);
+        until.filter(|_| context.cluster.topics.is_empty() && self.may_be_restart(context))
     }
 }
 

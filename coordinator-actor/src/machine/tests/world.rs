@@ -100,11 +100,16 @@ impl World {
     /// Creates a test harness whose member has joined the group and received these partitions, and whose application
     /// has handled the assignment.
     pub(super) fn member(config: GroupConfig, names: &[&str]) -> Self {
+        let is_static = config.instance_id.is_some();
         let mut world = Self::new(config);
         world.cluster(&["t", "u"]);
         world.subscribe(&["t", "u"]);
         world.find();
         world.join(1, names);
+        if is_static && world.is_in_flight("JoinGroup") {
+            // The assignment is another client's and lacks the topic `u`, so a static member rejoins once.
+            world.join(1, names);
+        }
         world.confirm();
         if world.is_in_flight("ConsumerHeartbeat") {
             world.respond("ConsumerHeartbeat", heartbeat_response(1, None));

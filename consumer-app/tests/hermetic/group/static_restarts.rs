@@ -1,0 +1,146 @@
+//! Static members that restart within their session. The coordinator of a classic group returns the old assignment.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use consumer_app::ConsumerHandle;
+use test_broker::{ApiKey, Fault, TestBroker};
+use tokio::task::spawn_local;
+use tokio::time::sleep;
+
+use super::support::{Protocol, automatic, each_of, joins};
+use crate::support::broker;
+
+/// Longer than a rebalance.
+const WHILE: Duration = Duration::from_secs(20);
+
+#[derive(Debug, Clone, Copy)]
+enum By {
+    Names,
+    Pattern,
+}
+
+/// The group's leader `a` and its follower `b`.
+struct Group {
+    broker: TestBroker,
+    protocol: Protocol,
+    by: By,
+    members: Vec<ConsumerHandle>,
+}
+
+impl Group {
+    /// The topics `t` and `u` have two partitions, and `v` has one.
+    async fn of(protocol: Protocol, by: By, topics: &[&str]) -> Self {
+        let broker = broker(2);
+        broker.create_topic("u", 2).unwrap();
+        broker.create_topic("v", 1).unwrap();
+        let members = Vec::new();
+        let mut group = Self {
+            broker,
+            protocol,
+            by,
+            members,
+        };
+        for index in 0..2 {
+            let member = group.start(index, topics).await;
+            group.members.push(member);
+        }
+        group
+    }
+
+    async fn start(&self, index: usize, topics: &[&str]) -> ConsumerHandle {
+        let builder = automatic(&self.broker, self.protocol);
+        let builder = builder.set("group.instance.id", ["a", "b"][index]);
+        let mut consumer = builder.spawn_local().unwrap();
+        match self.by {
+            By::Names => consumer.subscribe(topics.to_vec()).await.unwrap(),
+            By::Pattern => consumer.subscribe_pattern(&topics.join("|")).await.unwrap(),
+        }
+        let handle = consumer.handle();
+        spawn_local(async move { while consumer.poll(WHILE).await.is_ok() {} });
+        sleep(WHILE).await;
+        handle
+    }
+
+    /// Returns the number of rebalances that the restart has caused.
+    async fn restart(&mut self, index: usize, topics: &[&str]) -> i32 {
+        let before = self.generation();
+        self.members[index].close(WHILE).await.unwrap();
+        // JoinGroup must not overtake the topics of a pattern.
+        let delay = Fault::delay(Duration::from_secs(1));
+        self.broker.inject(delay.on(ApiKey::Metadata).times(2));
+        self.broker.clear_requests();
+        self.members[index] = self.start(index, topics).await;
+        sleep(WHILE * 3).await;
+        assert!(joins(&self.broker) <= 5, "{}", joins(&self.broker));
+        self.generation() - before
+    }
+
+    fn generation(&self) -> i32 {
+        self.broker.group("g").unwrap().generation
+    }
+
+    /// Each member's number of partitions of the topic.
+    fn shares(&self, topic: &str) -> Vec<usize> {
+        let share = |member: &ConsumerHandle| {
+            let assigned = member.assignment().into_iter();
+            assigned.filter(|name| name.topic() == topic).count()
+        };
+        self.members.iter().map(share).collect()
+    }
+}
+
+fn each_case(test: impl AsyncFn(Protocol, By, usize)) {
+    for by in [By::Names, By::Pattern] {
+        for index in 0..2 {
+            println!("{by:?}, member {index}");
+            each_of(&Protocol::CLASSIC, |protocol| test(protocol, by, index));
+        }
+    }
+}
+
+#[test]
+fn a_topic_that_is_added_across_a_restart_is_assigned() {
+    each_case(async |protocol, by, index| {
+        let mut group = Group::of(protocol, by, &["t"]).await;
+        assert!(group.restart(index, &["t", "u"]).await > 0);
+        assert_eq!(group.shares("u")[index], 2);
+        // The topic has an owner by now, and the second member is still due its share.
+        assert!(group.restart(1 - index, &["t", "u"]).await > 0);
+        let (t, u) = (group.shares("t"), group.shares("u"));
+        assert_eq!([t[0] + u[0], t[1] + u[1]], [2, 2]);
+    });
+}
+
+#[test]
+fn a_topic_that_is_removed_across_a_restart_moves_to_the_other_member() {
+    each_case(async |protocol, by, index| {
+        let mut group = Group::of(protocol, by, &["t", "u"]).await;
+        group.restart(index, &["t"]).await;
+        assert_eq!(group.shares("u")[1 - index], 2);
+        assert_eq!(group.shares("t").iter().sum::<usize>(), 2);
+    });
+}
+
+/// One of the members has no partition of `v`.
+#[test]
+fn an_unchanged_restart_causes_no_rebalance() {
+    each_case(async |protocol, by, index| {
+        let mut group = Group::of(protocol, by, &["t", "v"]).await;
+        let before = BTreeSet::from_iter(group.members[index].assignment());
+        assert_eq!(group.restart(index, &["t", "v"]).await, 0);
+        let after = BTreeSet::from_iter(group.members[index].assignment());
+        assert_eq!(after, before);
+    });
+}
+
+#[test]
+fn partitions_that_are_added_while_the_leader_restarts_are_assigned() {
+    each_of(&Protocol::CLASSIC, async |protocol| {
+        let mut group = Group::of(protocol, By::Names, &["t"]).await;
+        group.members[0].close(WHILE).await.unwrap();
+        group.broker.add_partitions("t", 4).unwrap();
+        group.restart(0, &["t"]).await;
+        assert_eq!(group.shares("t"), [2, 2]);
+    });
+}
