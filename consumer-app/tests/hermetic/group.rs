@@ -16,6 +16,7 @@ mod pace;
 mod partition_streams;
 mod recreated_topics;
 mod sessions;
+pub(crate) mod slow_close;
 mod static_restarts;
 mod store;
 mod subscription;

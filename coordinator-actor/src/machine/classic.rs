@@ -17,6 +17,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use kafka_protocol::messages::ApiKey;
 use kafka_types::{ErrorCode, TopicPartition};
 use kafka_wire::WireError;
@@ -24,6 +25,7 @@ use metadata_actor::messages::WatchTopics;
 
 use self::heartbeat::Heartbeat;
 use self::leader::Leader;
+use self::leaving::LastJoin;
 use self::topics::Topics;
 use super::context::{Context, Retry};
 use super::finder::{is_transient, rejection_error};
@@ -39,6 +41,9 @@ use crate::model::{
 
 /// The longest join reason that brokers accept (KIP-800).
 const LONGEST_REASON: usize = 255;
+
+/// Each assignor's name and encoded subscription.
+type Protocols = Vec<(Arc<str>, Bytes)>;
 
 #[derive(Debug)]
 pub(super) struct Classic {
@@ -56,6 +61,8 @@ pub(super) struct Classic {
     ownership: Ownership,
     /// The reason to send in the next JoinGroup request (KIP-800); `None` if the member does not need to rejoin.
     rejoin: Option<Arc<str>>,
+    /// The protocols of the last JoinGroup request, if it listed owned partitions and no assignment has followed.
+    unfinished_join: Option<Protocols>,
     retry: Retry,
     heartbeat: Heartbeat,
     leader: Leader,
@@ -93,8 +100,7 @@ enum Leaving {
         /// If the coordinator is still unknown at this time, the leaving member stops looking for it and sends no
         /// LeaveGroup request.
         until: Instant,
-        /// At this time the leaving member abandons a JoinGroup or SyncGroup exchange that is still in progress.
-        joins_until: Instant,
+        join: LastJoin,
     },
     InFlight(RequestId),
 }
@@ -117,6 +123,7 @@ impl Classic {
             assigned: Assigned::default(),
             ownership: Ownership::default(),
             rejoin: None,
+            unfinished_join: None,
             retry: Retry::default(),
             heartbeat: Heartbeat::new(heartbeat_interval, session_timeout),
             leader: Leader::default(),
@@ -179,6 +186,7 @@ impl Classic {
     /// since other members may own them by now.
     fn forget_generation(&mut self, context: &mut Context<'_>) {
         self.generation = -1;
+        self.unfinished_join = None;
         self.state = State::Unjoined;
         self.heartbeat.end();
         self.leader = Leader::default();
@@ -262,23 +270,10 @@ impl Membership for Classic {
             self.ownership.revoke_for_unsubscribe(context);
         }
         if !matches!(self.leaving, Some(Leaving::InFlight(_))) {
-            // If a join is in progress, the member lets it finish before leaving. A cooperative member may have offsets
-            // to commit (KIP-429), and once all members have joined, the broker accepts commits only in the new
-            // generation. Committing then is safe, because this member's partitions are not reassigned before it
-            // leaves. The member waits at most two heartbeat intervals, which is enough for the other members to learn
-            // of the rebalance and join.
-            let max_wait = if self.awaits_member_id(context) {
-                context.config.request_timeout
-            } else {
-                2 * self.heartbeat.interval()
-            };
-            let at_most = context
-                .closes_at
-                .map(|at| at.duration_since(context.now) / 2);
             self.leaving = Some(Leaving::Wanted {
                 option,
                 until: context.now + self.session_timeout,
-                joins_until: context.now + at_most.map_or(max_wait, |most| most.min(max_wait)),
+                join: self.last_join(context),
             });
         }
     }
@@ -334,7 +329,7 @@ impl Membership for Classic {
             // While LeaveGroup is in flight, commits wait. Afterwards the consumer is outside the group, and sends them
             // without a member id.
             Some(Leaving::InFlight(_)) => true,
-            Some(Leaving::Wanted { .. }) => self.is_joining(),
+            Some(Leaving::Wanted { join, .. }) => self.is_joining() || join.is_due(),
             // A cooperative member keeps its partitions while it rejoins, so its commits wait and are then sent in the
             // new generation.
             None => {
@@ -348,6 +343,14 @@ impl Membership for Classic {
                         State::Joining(_) | State::Assigning(..) | State::Syncing(_) => true,
                     }
             }
+        }
+    }
+
+    fn rejoin_to_commit(&mut self, now: Instant) -> bool {
+        let can_resume = self.unfinished_join.is_some();
+        match &mut self.leaving {
+            Some(Leaving::Wanted { join, .. }) if can_resume => join.resume(now),
+            _ => false,
         }
     }
 
@@ -429,7 +432,9 @@ impl Membership for Classic {
         let heartbeat = beats.then(|| self.heartbeat.due(has_coordinator)).flatten();
         let poll = self.poll_due(context);
         let leave = match self.leaving {
-            Some(Leaving::Wanted { joins_until, .. }) if self.is_joining() => Some(joins_until),
+            Some(Leaving::Wanted { join, .. }) if self.is_joining() || join.is_due() => {
+                Some(join.next_timer(context.now))
+            }
             Some(Leaving::Wanted { until, .. }) if !has_coordinator => Some(until),
             _ => None,
         };

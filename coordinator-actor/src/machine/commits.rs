@@ -20,6 +20,7 @@ use std::time::Instant;
 use kafka_types::{ClusterSnapshot, TopicPartition};
 use kafka_wire::WireError;
 
+pub(super) use self::response::is_between_generations;
 use self::size::{SizeLimit, Split};
 use self::topics::MissingPartitions;
 use super::context::{Context, Retry};

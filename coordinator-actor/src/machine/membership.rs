@@ -61,6 +61,12 @@ pub(super) trait Membership: fmt::Debug {
         false
     }
 
+    /// Reports that the broker has rejected the generation because of a rebalance. Returns whether the member, which is
+    /// leaving, finishes that rebalance first, so that a retry of its commit can succeed.
+    fn rejoin_to_commit(&mut self, _now: Instant) -> bool {
+        false
+    }
+
     /// Whether a classic member is joining or has to rejoin, and so has no assignment for the current generation yet.
     /// Always false under KIP-848.
     fn is_rejoining(&self) -> bool {

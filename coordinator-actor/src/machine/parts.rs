@@ -53,9 +53,15 @@ impl Parts<'_> {
         } else if self.commits.awaits(id) {
             let failed = response.as_ref().err().cloned();
             let identity = self.identity(context);
-            let code =
-                self.commits
-                    .handle_response(response, identity.as_ref(), self.ended, context);
+            let rejoins = commits::is_between_generations(&response)
+                && self.member.rejoin_to_commit(context.now);
+            let code = self.commits.handle_response(
+                response,
+                identity.as_ref(),
+                rejoins,
+                self.ended,
+                context,
+            );
             self.apply_error(code, failed, context);
             self.member.ownership().inspect(context);
         } else if self.committed.awaits(id) {

@@ -64,7 +64,9 @@ impl Classic {
         if error == ErrorCode::ILLEGAL_GENERATION && matches!(self.state, State::Unjoined) {
             // A member that already has to rejoin ignores ILLEGAL_GENERATION in a heartbeat response. The error then
             // means only that a JoinGroup response with the new generation was lost, and the next JoinGroup request
-            // obtains the current generation.
+            // obtains the current generation. A leaving member must send that request too, or its session would expire
+            // while its listener is running.
+            self.rejoin_to_commit(context.now);
             return;
         }
         self.handle_group_error(error, String::new(), context);

@@ -13,7 +13,7 @@ use super::super::membership::Membership;
 use super::basis::{Basis, hash_subscription};
 use super::leader::Leader;
 use super::topics::Topics;
-use super::{Classic, State};
+use super::{Classic, Protocols, State};
 use crate::assign::{AssignError, Assignment, Assignor, RebalanceProtocol, Subscription, verified};
 use crate::error::GroupError;
 use crate::model::{JoinGroup, Joined, Note, Request, SyncGroup};
@@ -40,30 +40,45 @@ impl Classic {
                 return;
             }
         };
-        let request = Request::JoinGroup(JoinGroup {
-            member_id: Arc::clone(&self.member_id),
-            session_timeout: self.session_timeout,
-            rebalance_timeout: context.config.max_poll_interval,
-            protocols,
-            reason: self.rejoin.clone().unwrap_or_default(),
-        });
-        let max_wait = context.config.max_poll_interval.saturating_add(JOIN_MARGIN);
-        let limit = context.config.request_timeout.max(max_wait);
-        if let Some(id) = context.send_within(request, limit) {
+        let claims = (!self.ownership.owned().is_empty()).then(|| protocols.clone());
+        if self.send_join(protocols, self.rejoin.clone().unwrap_or_default(), context) {
             if let Some(reason) = &self.rejoin
                 && self.is_member()
             {
                 context.log(Note::Rejoins(Arc::clone(reason)));
             }
             self.rejoin = None;
-            if self.ownership.owned().is_empty() {
-                self.heartbeat.end();
-            } else {
-                self.heartbeat.abandon();
-            }
-            self.leader = Leader::default();
-            self.state = State::Joining(id);
+            self.unfinished_join = claims;
         }
+    }
+
+    /// Sends JoinGroup. Returns false if the coordinator is unknown.
+    pub(super) fn send_join(
+        &mut self,
+        protocols: Protocols,
+        reason: Arc<str>,
+        context: &mut Context<'_>,
+    ) -> bool {
+        let request = Request::JoinGroup(JoinGroup {
+            member_id: Arc::clone(&self.member_id),
+            session_timeout: self.session_timeout,
+            rebalance_timeout: context.config.max_poll_interval,
+            protocols,
+            reason,
+        });
+        let max_wait = context.config.max_poll_interval.saturating_add(JOIN_MARGIN);
+        let limit = context.config.request_timeout.max(max_wait);
+        let Some(id) = context.send_within(request, limit) else {
+            return false;
+        };
+        if self.ownership.owned().is_empty() {
+            self.heartbeat.end();
+        } else {
+            self.heartbeat.abandon();
+        }
+        self.leader = Leader::default();
+        self.state = State::Joining(id);
+        true
     }
 
     /// The owned partitions of topics that are no longer subscribed.
@@ -76,7 +91,7 @@ impl Classic {
         owned.filter(|name| !is_read(name)).cloned().collect()
     }
 
-    fn protocols(&self, context: &Context<'_>) -> Result<Vec<(Arc<str>, Bytes)>, AssignError> {
+    fn protocols(&self, context: &Context<'_>) -> Result<Protocols, AssignError> {
         let topics = self.topics.iter().flat_map(Topics::names);
         let topics: Vec<Arc<str>> = topics.cloned().collect();
         let assigned = &self.assigned;
@@ -229,6 +244,7 @@ impl Classic {
         };
         self.retry.succeeded();
         self.state = State::Stable;
+        self.unfinished_join = None;
         context.log(Note::Joined {
             generation: self.generation,
             member_id: Arc::clone(&self.member_id),

@@ -1,24 +1,118 @@
 //! Leaves a classic group after `unsubscribe` or `close`.
+//!
+//! A cooperative member may have offsets to commit while a rebalance is in progress (KIP-429). The broker accepts the old
+//! generation until all members have joined, then nothing until the leader has sent the assignment, and then only the new
+//! generation. The member therefore finishes the rebalance if it must. Committing afterwards is safe, because its
+//! JoinGroup request lists the partitions as owned, so they are not reassigned before it leaves.
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use super::super::context::Context;
 use super::{Assigned, Classic, Leaving, State};
 use crate::model::{LeaveOption, Request};
 
+/// The end of a close's timeout that is kept for LeaveGroup, without which the group waits for the session to expire.
+const LEAVE_RESERVE: Duration = Duration::from_secs(1);
+
+/// How a leaving member treats the rebalance that it is in.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct LastJoin {
+    step: Step,
+    /// At this time the member abandons the rebalance for good.
+    until: Instant,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Step {
+    /// From this time on, a commit does not wait for the JoinGroup response. The group is probably waiting for a dead or
+    /// busy member, and so still accepts the old generation.
+    Interruptible(Instant),
+    /// The broker has rejected a commit because the rebalance has moved on, so the member must send JoinGroup again.
+    Due,
+    Resumed,
+}
+
+impl LastJoin {
+    pub(super) const fn is_due(self) -> bool {
+        matches!(self.step, Step::Due)
+    }
+
+    /// Returns false if no time is left to join again.
+    pub(super) fn resume(&mut self, now: Instant) -> bool {
+        let has_time = now < self.until;
+        if has_time {
+            self.step = Step::Due;
+        }
+        has_time
+    }
+
+    pub(super) fn next_timer(self, now: Instant) -> Instant {
+        match self.step {
+            Step::Interruptible(at) if at > now => at,
+            _ => self.until,
+        }
+    }
+}
+
 impl Classic {
+    /// Sets the limits for a member that begins to leave.
+    pub(super) fn last_join(&self, context: &Context<'_>) -> LastJoin {
+        let timeout = context.closes_at.map(|at| at.duration_since(context.now));
+        // Two heartbeat intervals are enough for the other members to learn of the rebalance and join.
+        let brief = if self.awaits_member_id(context) {
+            context.config.request_timeout
+        } else {
+            2 * self.heartbeat.interval()
+        };
+        let brief = timeout.map_or(brief, |timeout| brief.min(timeout / 2));
+        let longest = match timeout {
+            // The member owned no partitions when it joined, so the new generation would save no commit.
+            _ if self.unfinished_join.is_none() => brief,
+            Some(timeout) => timeout.saturating_sub(LEAVE_RESERVE),
+            None => context.config.api_timeout,
+        };
+        LastJoin {
+            step: Step::Interruptible(context.now + brief),
+            until: context.now + longest.max(brief),
+        }
+    }
+
+    /// Repeats the unfinished JoinGroup request, to which the coordinator responds with the current generation.
+    fn resume_join(&mut self, is_wanted: bool, context: &mut Context<'_>) {
+        let is_pending = match self.unfinished_join.clone() {
+            Some(protocols) if is_wanted && matches!(self.state, State::Unjoined) => {
+                let reason = "the member must commit before it leaves";
+                !self.send_join(protocols, reason.into(), context)
+            }
+            _ => false,
+        };
+        if let Some(Leaving::Wanted { join, .. }) = &mut self.leaving
+            && !is_pending
+        {
+            join.step = Step::Resumed;
+        }
+    }
+
     pub(super) fn leave(&mut self, context: &mut Context<'_>) {
         let Some(Leaving::Wanted {
             option,
             until,
-            joins_until,
+            join,
         }) = self.leaving
         else {
             return;
         };
         let is_busy = self.ownership.is_handing_over() || !context.may_leave;
+        let has_time = context.now < join.until;
+        if join.is_due() {
+            self.resume_join(is_busy && has_time, context);
+        }
         if self.is_joining() {
-            if (is_busy || self.awaits_member_id(context)) && context.now < joins_until {
+            let is_interrupted = matches!(self.state, State::Joining(_))
+                && !context.may_leave
+                && matches!(join.step, Step::Interruptible(at) if at <= context.now);
+            if (is_busy || self.awaits_member_id(context)) && has_time && !is_interrupted {
                 self.assign(context);
                 self.beat(context);
                 return;

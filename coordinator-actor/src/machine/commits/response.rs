@@ -27,14 +27,28 @@ enum Fate {
     Failed(GroupError),
 }
 
+const fn is_about_the_generation(code: ErrorCode) -> bool {
+    matches!(
+        code,
+        ErrorCode::REBALANCE_IN_PROGRESS | ErrorCode::ILLEGAL_GENERATION
+    )
+}
+
+/// Whether a classic group has rejected the commit because a rebalance has passed its join phase.
+pub(in crate::machine) fn is_between_generations(response: &Result<Response, WireError>) -> bool {
+    matches!(response, Ok(Response::OffsetCommit(codes)) if codes.values().copied().any(is_about_the_generation))
+}
+
 impl Commits {
     /// Handles the response to the OffsetCommit request in flight, and returns its most severe error code for the
     /// caller to act on. `identity` is the member's current id and generation. If they have changed since the request
-    /// was sent, a membership error such as ILLEGAL_GENERATION is outdated, and `NONE` is returned instead.
+    /// was sent, a membership error such as ILLEGAL_GENERATION is outdated, and `NONE` is returned instead. `rejoins`
+    /// means that a leaving member obtains the new generation for a retry.
     pub(in crate::machine) fn handle_response(
         &mut self,
         response: Result<Response, WireError>,
         identity: Option<&Identity>,
+        rejoins: bool,
         ended: &mut Vec<Ended>,
         context: &mut Context<'_>,
     ) -> ErrorCode {
@@ -96,6 +110,7 @@ impl Commits {
                                 None => Fate::Failed(error),
                             }
                         }
+                        _ if rejoins && is_about_the_generation(code) => Fate::Retried(error),
                         ErrorCode::STALE_MEMBER_EPOCH if is_member && epoch_moved => {
                             Fate::Retried(error)
                         }
