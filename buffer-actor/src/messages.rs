@@ -209,6 +209,24 @@ pub struct Seek {
     pub to: SeekTo,
 }
 
+/// Handle -> Buffer, *call*: a [`Seek`] that cannot undo another. It applies only if the partition is still in the data
+/// epoch in which the caller chose the target, and returns whether it did.
+#[doc(hidden)]
+#[derive(Debug, Message)]
+#[rtype(result = "bool")]
+#[non_exhaustive]
+pub struct SeekInEpoch {
+    pub(crate) seek: Seek,
+    pub(crate) data_epoch: FetchEpoch,
+}
+
+impl SeekInEpoch {
+    /// Makes `seek` depend on `data_epoch`.
+    pub const fn new(seek: Seek, data_epoch: FetchEpoch) -> Self {
+        Self { seek, data_epoch }
+    }
+}
+
 /// The target of a [`Seek`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SeekTo {

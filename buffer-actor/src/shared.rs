@@ -7,6 +7,7 @@ mod lease;
 mod progress;
 mod topic_id;
 mod unbuffered;
+mod unstored;
 
 mod notices;
 
@@ -25,6 +26,7 @@ use kafka_types::NodeId;
 pub use self::jump::{Jump, JumpCause};
 pub use self::lease::SharedLease;
 use self::progress::Progress;
+use self::unstored::Unstored;
 use crate::consumed::{Consumed, ConsumedByTopic, Portion};
 use crate::ids::FetchEpoch;
 use crate::model::Completed;
@@ -49,7 +51,8 @@ pub struct Offsets {
     /// The consumed position: the next offset to deliver. `None` while it is being looked up.
     #[doc(alias = "position")]
     pub given: Option<i64>,
-    /// The next offset that the application has not processed: the position when the current poll began.
+    /// The next offset that the application has not processed: the position when it last requested records, or an offset
+    /// that it has stored since.
     pub processed: Option<i64>,
     /// The leader epoch of the last record before `given`, if known. It comes from the last delivered record or the
     /// committed offset.
@@ -309,6 +312,7 @@ impl SharedState {
         progress.report_jump(cause);
         if cause == JumpCause::NewTopic {
             progress.inherited = None;
+            progress.unstored = Unstored::NONE;
         }
         match (progress.offsets.given, progress.committed) {
             (Some(_), _) => progress.has_foreign_epochs = true,
@@ -349,7 +353,7 @@ impl SharedState {
         state
             .inspect(|state| {
                 let mut progress = state.lock();
-                progress.report_jump(JumpCause::Seek);
+                progress.begin_seek();
                 progress.jump(RETIRED, offset, leader_epoch);
             })
             .is_some()

@@ -9,7 +9,6 @@ mod driver;
 mod handover;
 mod signals;
 mod slot;
-mod unprocessed;
 
 use std::pin::Pin;
 use std::sync::Arc;

@@ -8,7 +8,7 @@ use tokio::sync::oneshot;
 use super::BufferActor;
 use crate::ids::{FetchEpoch, PartitionId};
 use crate::machine::NotAssigned;
-use crate::messages::{AwaitPosition, NoPosition, Seek, SeekTo};
+use crate::messages::{AwaitPosition, NoPosition, Seek, SeekInEpoch, SeekTo};
 
 impl BufferActor {
     pub(super) fn position(
@@ -54,6 +54,16 @@ impl Handler<AwaitPosition> for BufferActor {
                 Err(_) => Err(NoPosition::TimedOut(name)),
             }
         })
+    }
+}
+
+impl Handler<SeekInEpoch> for BufferActor {
+    type Result = bool;
+
+    fn handle(&mut self, message: SeekInEpoch, ctx: &mut Context<Self>) -> bool {
+        let state = self.shared.get(&message.seek.partition);
+        state.is_some_and(|state| state.offsets().data_epoch == message.data_epoch)
+            && Handler::<Seek>::handle(self, message.seek, ctx).is_ok()
     }
 }
 

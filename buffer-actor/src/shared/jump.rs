@@ -48,7 +48,7 @@ impl PartitionState {
     /// Records that the coming change of the position is caused by a seek, so that it is reported as a seek and not as
     /// an offset lookup. It must be called before the position moves.
     pub(crate) fn begin_seek(&self) {
-        self.lock().report_jump(JumpCause::Seek);
+        self.lock().begin_seek();
     }
 }
 

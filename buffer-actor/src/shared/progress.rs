@@ -1,8 +1,13 @@
-//! The application's progress in a partition, which determines the offset that a commit may carry.
+//! The application's progress in a partition, from which commits, readiness and the lag are derived.
+//!
+//! A delivered record is *processed* once its receiver requests more, with the next poll or the next item of the
+//! partition's stream, or once its offset is stored. Transaction markers, aborted records and gaps need no processing:
+//! they count as soon as the records before them do.
 
 use std::ops::Range;
 
 use super::topic_id::TopicIds;
+use super::unstored::Unstored;
 use super::{JumpCause, Offsets, PartitionState};
 use crate::ids::FetchEpoch;
 use crate::model::CommittedOffset;
@@ -19,6 +24,7 @@ pub(super) struct Progress {
     /// Delivered records that no acknowledged commit covers.
     uncommitted: Range<i64>,
     store: Store,
+    pub(super) unstored: Unstored,
     /// The first offsets of batches that the application received undecoded and has not finished decoding. Automatic
     /// commits do not pass them, because such a batch may still prove corrupt.
     undecoded: Vec<i64>,
@@ -60,6 +66,7 @@ impl Progress {
             is_revoked: false,
             uncommitted: 0..0,
             store: Store::Automatic,
+            unstored: Unstored::NONE,
             undecoded: Vec::new(),
             is_blocked: false,
             has_foreign_epochs: false,
@@ -82,6 +89,7 @@ impl Progress {
         offset: Option<i64>,
         leader_epoch: Option<i32>,
     ) {
+        self.unstored.jump(self.offsets.given, offset);
         self.epoch = epoch;
         self.offsets = Offsets {
             data_epoch: epoch,
@@ -94,6 +102,11 @@ impl Progress {
         self.has_foreign_epochs = false;
         self.report_jump(JumpCause::Lookup);
         self.rewind();
+    }
+
+    pub(super) fn begin_seek(&mut self) {
+        self.report_jump(JumpCause::Seek);
+        self.unstored.begin_seek();
     }
 
     pub(super) fn report_jump(&mut self, cause: JumpCause) {
@@ -111,6 +124,32 @@ impl Progress {
             && stored.offset > limit
         {
             self.store = Store::Manual(position);
+        }
+    }
+
+    fn process(&mut self) {
+        self.offsets.processed = self.offsets.given;
+        if let (Store::Automatic, Some(position)) = (self.store, self.offsets.given) {
+            self.unstored.store(position);
+        }
+    }
+
+    /// Stores the position if only markers and aborted records separate it from the stored offset. The application
+    /// never sees those, so their lag would otherwise remain until the next record.
+    fn store_markers(&mut self) {
+        if let (Store::Manual(_), Some(position)) = (self.store, self.position())
+            && self.unstored.pass_markers(position.offset)
+        {
+            self.store = Store::Manual(Some(position));
+        }
+    }
+
+    fn processed_end(&self) -> Option<i64> {
+        let processed = self.offsets.processed?;
+        if self.unstored.is_after_records(processed) {
+            self.offsets.given
+        } else {
+            Some(processed)
         }
     }
 
@@ -142,9 +181,11 @@ impl PartitionState {
                 progress.uncommitted.start = progress.offsets.given.unwrap_or(0);
             }
             progress.uncommitted.end = end;
+            progress.unstored.deliver(end);
         }
         progress.offsets.given = Some(next);
         progress.offsets.leader_epoch = leader_epoch;
+        progress.store_markers();
         true
     }
 
@@ -168,6 +209,7 @@ impl PartitionState {
             offsets.processed = offsets.processed.map(back);
             offsets.leader_epoch = None;
             progress.is_blocked = true;
+            progress.unstored.rewind(position);
             progress.rewind();
         }
     }
@@ -190,11 +232,11 @@ impl PartitionState {
         }
     }
 
-    /// Marks all delivered records as processed, at the start of a poll. Returns the updated offsets.
+    /// Marks all delivered records as processed, because their receiver requests more. Returns the updated offsets.
     pub fn process(&self) -> Offsets {
-        let offsets = &mut self.lock().offsets;
-        offsets.processed = offsets.given;
-        *offsets
+        let mut progress = self.lock();
+        progress.process();
+        progress.offsets
     }
 
     /// Makes commits carry only stored offsets, beginning with the one that an automatic commit would carry now.
@@ -210,22 +252,42 @@ impl PartitionState {
         if progress.offsets.given < Some(next.offset) {
             return false;
         }
-        match &mut progress.store {
-            Store::Automatic => {
-                progress.offsets.processed = progress.offsets.processed.max(Some(next.offset))
-            }
-            Store::Manual(stored) => *stored = Some(next),
+        progress.offsets.processed = progress.offsets.processed.max(Some(next.offset));
+        if let Store::Manual(stored) = &mut progress.store {
+            *stored = Some(next);
         }
+        progress.unstored.store(next.offset);
+        progress.store_markers();
         true
     }
 
-    /// Returns the offset for a manual commit. It also marks all delivered records as processed, so that the next
-    /// automatic commit does not commit a lower offset.
+    /// Returns the position if only markers, aborted records and gaps lie between `next` and it, and otherwise `next`.
+    #[doc(hidden)]
+    pub fn after_markers(&self, next: CommittedOffset) -> CommittedOffset {
+        let progress = self.lock();
+        let passes = |position: &CommittedOffset| {
+            position.offset > next.offset && progress.unstored.is_after_records(next.offset)
+        };
+        progress.position().filter(passes).unwrap_or(next)
+    }
+
+    /// The partition's offsets, and the offset from which a repetition covers the delivered records that are not
+    /// stored. Records that a seek or a reset has passed do not count.
+    #[doc(hidden)]
+    pub fn first_unstored(&self) -> (Offsets, Option<i64>) {
+        let progress = self.lock();
+        (progress.offsets, progress.unstored.first())
+    }
+
+    /// Returns the offset for a manual commit. Unless offsets are stored manually, it also marks all delivered records as
+    /// processed, so that the next automatic commit does not commit a lower offset.
     pub fn begin_commit(&self) -> Option<CommittedOffset> {
         let mut progress = self.lock();
-        progress.offsets.processed = progress.offsets.given;
         match progress.store {
-            Store::Automatic => progress.position(),
+            Store::Automatic => {
+                progress.process();
+                progress.position()
+            }
             Store::Manual(stored) => stored,
         }
     }
@@ -282,17 +344,22 @@ impl PartitionState {
         progress.committed.or(progress.inherited)
     }
 
+    /// The offset from which the committed lag counts. It is the [group's offset](Self::group_offset), unless there is
+    /// none yet or the position has moved back since; then it is the first record that is uncommitted or unprocessed.
+    #[doc(hidden)]
+    pub fn backlog_start(&self) -> Option<i64> {
+        let progress = self.lock();
+        let uncommitted = (!progress.uncommitted.is_empty()).then_some(progress.uncommitted.start);
+        let committed = progress.committed.or(progress.inherited);
+        let starts = [committed, uncommitted, progress.processed_end()];
+        starts.into_iter().flatten().min()
+    }
+
     /// The offset before which every record is processed. Unlike [`Offsets::processed`], it includes the transaction
-    /// markers and gaps that the current poll has passed.
+    /// markers and gaps after the last processed record.
     #[doc(hidden)]
     pub fn processed_end(&self) -> Option<i64> {
-        let progress = self.lock();
-        let processed = progress.offsets.processed?;
-        if processed < progress.uncommitted.end {
-            Some(processed)
-        } else {
-            progress.offsets.given
-        }
+        self.lock().processed_end()
     }
 
     /// Whether a record before the current position has been delivered since the partition was assigned.

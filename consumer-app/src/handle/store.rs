@@ -14,7 +14,8 @@ use crate::status::Mode;
 impl ConsumerHandle {
     /// Marks `record` and all earlier records of its partition as processed, like rdkafka's `store_offset_from_message`. The next
     /// commit, automatic or manual, carries the offset after it. Requires `enable.auto.offset.store=false`. Sends no request and does
-    /// not allocate. The last call for a partition wins, so store its records in order.
+    /// not allocate. The last call for a partition wins, so store its records in order. Once the last delivered record
+    /// is stored, commits also pass the transaction markers and aborted records after it.
     ///
     /// ```no_run
     /// # async fn example(mut consumer: consumer_app::Consumer) -> consumer_app::Result<()> {
@@ -119,6 +120,9 @@ impl ConsumerHandle {
             offset: record.offset().saturating_add(1),
             leader_epoch: record.leader_epoch(),
         };
+        let next = state
+            .as_ref()
+            .map_or(next, |state| state.after_markers(next));
         self.store(partition, state, next).map(|()| next)
     }
 

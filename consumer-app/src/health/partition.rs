@@ -42,7 +42,8 @@ pub struct PartitionSnapshot {
     /// Offsets from the position to the end of the log for this isolation level.
     pub lag: Option<i64>,
     /// Offsets from the group's committed offset, also an earlier owner's, to that end: what the group's lag monitors show. It
-    /// includes the records that are being processed, and those after a stuck one.
+    /// includes the records that are being processed, and those after a stuck one. Until the group has an offset, and after a
+    /// seek back, it counts from the first uncommitted record. `None` without a group.
     pub committed_lag: Option<i64>,
     /// Bytes that are prefetched.
     pub buffered_bytes: u64,
@@ -178,7 +179,7 @@ impl PartitionSnapshot {
     pub(super) fn new(reports: &Reports, state: &PartitionState, fetch: &FetchReport) -> Self {
         let name = state.name();
         // In ascending order, so that concurrent progress cannot make a lower offset overtake a higher one.
-        let (committed, group_offset) = (state.last_committed(), state.group_offset());
+        let (committed, backlog_start) = (state.last_committed(), state.backlog_start());
         let position = state.offsets().given;
         let known = |offset: i64| (offset >= 0).then_some(offset);
         let log_start_offset = known(state.log_start_offset());
@@ -208,7 +209,7 @@ impl PartitionSnapshot {
             last_stable_offset,
             high_watermark,
             lag: lag_of(position),
-            committed_lag: lag_of(group_offset),
+            committed_lag: lag_of(backlog_start.filter(|_| reports.group.is_some())),
             buffered_bytes: fetch.buffered_bytes,
         }
     }
@@ -345,9 +346,15 @@ impl Evidence<'_> {
             None => (PartitionStatus::Starting, None),
             Some(true) if has_open_transaction => PartitionStatus::OpenTransaction
                 .because(format_args!("a transaction is open at offset {stable}")),
-            Some(true) if self.unfinished.is_none() => (PartitionStatus::CaughtUp, None),
+            Some(true) if !self.is_processing() => (PartitionStatus::CaughtUp, None),
             Some(_) => (PartitionStatus::Consuming, None),
         }
+    }
+
+    /// Whether a handler or the partition's stream is still working on delivered records.
+    fn is_processing(&self) -> bool {
+        self.unfinished.is_some()
+            || (self.reports.has_partition_streams && self.state.processed_end() < self.position)
     }
 
     const fn awaits_lookup(&self) -> bool {

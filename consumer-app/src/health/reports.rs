@@ -119,6 +119,7 @@ pub(super) struct Reports {
     pub(super) now: Instant,
     pub(super) mode: Mode,
     pub(super) read_limit: ReadLimit,
+    pub(super) has_partition_streams: bool,
     /// The time since consumption began.
     pub(super) active: Duration,
     /// The time since the last poll ended, or since consumption began if that is later.
@@ -173,6 +174,7 @@ impl Reports {
             now,
             mode: status.mode(),
             read_limit,
+            has_partition_streams: ports.streams.is_in_use(),
             active,
             poll_idle: ports
                 .application

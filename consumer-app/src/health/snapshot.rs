@@ -27,7 +27,7 @@ pub struct Snapshot {
     pub bytes_consumed: u64,
     /// The sum of the known lags of the partitions.
     pub lag: i64,
-    /// The sum of their committed lags. A partition without a committed offset counts with its lag.
+    /// The sum of their committed lags. Without a group, a partition counts from its first unprocessed record.
     pub committed_lag: i64,
     /// The time that the application has gone without polling; zero during a poll.
     #[serde(rename = "poll_idle_ms", serialize_with = "millis")]
@@ -159,6 +159,17 @@ impl Snapshot {
             .iter()
             .map(|(_, counts)| counts.read(now).total)
             .chain([expired]);
+        let committed_lag = if reports.group.is_some() {
+            let lags = partitions
+                .iter()
+                .filter_map(|partition| partition.committed_lag);
+            lags.fold(0, i64::saturating_add)
+        } else {
+            let states = reports.buffer.partitions.iter();
+            states
+                .filter_map(|(state, _)| state.lag_from(state.processed_end()?, reports.read_limit))
+                .fold(0, i64::saturating_add)
+        };
         let brokers = reports.metadata.cluster.brokers.iter();
         Self {
             client_id: config.client_id().to_owned(),
@@ -169,10 +180,7 @@ impl Snapshot {
                 .iter()
                 .filter_map(|partition| partition.lag)
                 .fold(0, i64::saturating_add),
-            committed_lag: partitions
-                .iter()
-                .filter_map(|partition| partition.committed_lag.or(partition.lag))
-                .fold(0, i64::saturating_add),
+            committed_lag,
             poll_idle: reports.poll_idle,
             memory,
             group: reports

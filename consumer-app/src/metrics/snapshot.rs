@@ -90,7 +90,8 @@ pub struct Metrics {
 pub struct PartitionMetrics {
     /// Offsets from the position to the log end for this isolation level, at least 0. `None` while either is unknown.
     pub lag: Option<i64>,
-    /// Offsets from the group's committed offset to that end, at least 0. `None` while either is unknown.
+    /// Offsets from the group's committed offset to that end, at least 0. Until the group has an offset, and after a seek
+    /// back, it counts from the first uncommitted record. `None` without a group, and while either is unknown.
     pub committed_lag: Option<i64>,
     /// Offsets from the log start to the position, at least 0. `None` while either is unknown.
     pub lead: Option<i64>,
@@ -103,8 +104,8 @@ pub struct PartitionMetrics {
 }
 
 impl PartitionMetrics {
-    fn read(state: &PartitionState, limit: ReadLimit, now: Instant) -> Self {
-        let committed = state.group_offset();
+    fn read(state: &PartitionState, limit: ReadLimit, has_group: bool, now: Instant) -> Self {
+        let committed = state.backlog_start().filter(|_| has_group);
         let position = state.offsets().given;
         let start = state.log_start_offset();
         let recent = state.lags(now);
@@ -224,7 +225,8 @@ impl Sources {
                 .collect(),
             partitions: partitions
                 .map(|state| {
-                    let metrics = PartitionMetrics::read(&state, self.read_limit, now);
+                    let metrics =
+                        PartitionMetrics::read(&state, self.read_limit, group.is_some(), now);
                     (state.name().clone(), metrics)
                 })
                 .collect(),

@@ -10,7 +10,7 @@ use super::{Polled, Reader};
 use crate::error::Result;
 use crate::records::Records;
 
-/// The receivers of [`Reader::poll_split`].
+/// The receivers of [`Reader::poll_split`]. Each marks its own records as processed; the next poll does not.
 pub(crate) trait Outlets {
     /// Whether the partition's receiver can take records. It must remain so until [`deliver`](Self::deliver).
     fn is_waiting(&self, partition: &Arc<PartitionState>) -> bool;
@@ -85,8 +85,8 @@ impl Reader {
                 &self.memory,
             );
         }
-        if part.has_delivered() {
-            self.delivered.push(Arc::clone(part.state()));
+        if let Some(ends) = self.ends.as_ref().filter(|_| part.has_delivered()) {
+            ends.check(part.state());
         }
         if !records.is_empty() {
             outlets.deliver(part.state(), records, before, now);

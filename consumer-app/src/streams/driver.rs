@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use buffer_actor::messages::{GetStatus, Pause};
+use buffer_actor::messages::{GetStatus, Pause, Seek, SeekInEpoch, SeekTo};
 use buffer_actor::{Offsets, PartitionEof, PartitionState};
 use coordinator_actor::messages::UsePartitionStreams;
 use kafka_types::TopicPartition;
@@ -174,7 +174,6 @@ impl Driver {
         let mut slots: Vec<_> = self.slots.lock().values().cloned().collect();
         slots.retain(|slot| slot.is_assigned(&shared));
         for slot in &slots {
-            slot.follow_position();
             slot.store_if_idle(&shared);
             if slot
                 .dropped_at()
@@ -198,30 +197,26 @@ impl Driver {
         let (ports, partition) = (&self.consumer.ports, dropped.partition());
         let is_unwanted =
             partition.is_paused() && !ports.streams.stalled().contains(partition.name());
-        let now = partition.offsets();
-        // The result of a pending reset shows whether the unprocessed records still exist.
-        let awaits_reset = now.given.is_none() && dropped.has_unprocessed();
-        // A seek to the position itself repeats the end-of-partition signal. It fails only if the partition is no longer assigned.
+        let (now, unstored) = partition.first_unstored();
+        // The result of a pending reset shows whether the unstored records still exist.
+        let awaits_reset = now.given.is_none() && unstored.is_some();
+        if is_unwanted || awaits_reset || ports.status.is_closed() {
+            return;
+        }
+        // A seek to the position itself repeats the end-of-partition signal.
         let position = now
             .given
             .filter(|_| self.consumer.config().enable_partition_eof());
-        let first = dropped.first_unprocessed(now).or(position);
-        // A queued command may be a seek of the application, which the seek below would undo.
-        let is_sought = !ports.shared.commands().is_idle() || !partition.is_valid(now.data_epoch);
-        if is_unwanted || awaits_reset || is_sought || ports.status.is_closed() {
-            return;
-        }
-        if let Some(first) = first {
+        if let Some(first) = unstored.or(position) {
             // A seek discards a pending truncation. With the last record's leader epoch, it finds that truncation again.
-            let sought = match now.leader_epoch.filter(|_| !partition.has_foreign_epochs()) {
-                Some(epoch) => {
-                    self.consumer
-                        .seek_with_epoch(partition.name(), first, epoch)
-                        .await
-                }
-                None => self.consumer.seek(partition.name(), first).await,
+            let to = match now.leader_epoch.filter(|_| !partition.has_foreign_epochs()) {
+                Some(epoch) => SeekTo::Behind(first, epoch),
+                None => SeekTo::Offset(first),
             };
-            if sought.is_err() {
+            let partition = partition.name().clone();
+            // If another thread's seek or a reset comes first, the next review starts from its result.
+            let seek = SeekInEpoch::new(Seek { partition, to }, now.data_epoch);
+            if !matches!(self.consumer.command(&ports.buffer, seek).await, Ok(true)) {
                 return;
             }
         }

@@ -12,7 +12,6 @@ use kafka_types::TopicPartition;
 use tokio::sync::SetOnce;
 
 use super::Signals;
-use super::unprocessed::Unprocessed;
 use crate::ConsumerConfig;
 use crate::reader::Polled;
 use crate::records::Records;
@@ -30,7 +29,7 @@ impl Slots {
 pub(super) struct Slot {
     partition: Arc<PartitionState>,
     signals: Arc<Signals>,
-    /// Whether a request marks the previous item as processed.
+    /// Whether a request also stores the offset after the previous item.
     stores_offsets: bool,
     state: Mutex<State>,
     /// The time at which the application dropped the stream.
@@ -41,7 +40,6 @@ struct State {
     phase: Phase,
     /// The next item, and the data epoch in which it was made. A seek or an unassignment makes it stale.
     item: Option<(Records, FetchEpoch)>,
-    unprocessed: Unprocessed,
 }
 
 enum Phase {
@@ -68,7 +66,6 @@ impl Slot {
             state: Mutex::new(State {
                 phase: Phase::Busy(actor_kit::now()),
                 item: None,
-                unprocessed: Unprocessed::new(has_group),
             }),
             dropped: SetOnce::new(),
         }
@@ -98,9 +95,8 @@ impl Slot {
             state.phase,
             Phase::Busy(_) | Phase::Ended { is_received: true }
         );
-        if !has_records && is_received && self.stores_offsets {
-            state.unprocessed.clear();
-            self.store_position();
+        if !has_records && is_received {
+            self.store(self.partition.process());
         }
         if let Phase::Ended { is_received } = &mut state.phase {
             *is_received = false;
@@ -128,7 +124,9 @@ impl Slot {
     /// Passes records to a waiting stream. `before` are the partition's offsets before their delivery.
     pub(super) fn deliver(&self, records: Records, before: Offsets, now: Instant) {
         let mut state = self.lock();
-        state.unprocessed.add(&self.partition, before);
+        // Without this, a task that hangs in its first item would leave the group without an offset, and with
+        // `auto.offset.reset=latest` the next owner would skip the item.
+        self.store(before);
         state.item = Some((records, before.data_epoch));
         state.wake(Phase::Busy(now));
     }
@@ -154,8 +152,8 @@ impl Slot {
     /// Stores the position of a waiting stream, which a lookup, a seek or a transaction marker may have moved.
     pub(super) fn store_if_idle(&self, shared: &SharedState) {
         // In this order: a stream that has discarded a revoked partition's item is waiting too.
-        if self.stores_offsets && self.is_waiting() && self.is_assigned(shared) {
-            self.store_position();
+        if self.is_waiting() && self.is_assigned(shared) {
+            self.store(self.partition.offsets());
         }
     }
 
@@ -183,31 +181,12 @@ impl Slot {
         self.dropped.wait().await;
     }
 
-    /// Notices position changes that came without records.
-    pub(super) fn follow_position(&self) {
-        let now = self.partition.offsets();
-        self.lock().unprocessed.follow(&self.partition, now);
-    }
-
-    pub(super) fn has_unprocessed(&self) -> bool {
-        !self.lock().unprocessed.is_empty()
-    }
-
-    /// The offset from which a replacement must repeat records, if any. `now` are the partition's offsets.
-    pub(super) fn first_unprocessed(&self, now: Offsets) -> Option<i64> {
-        self.lock().unprocessed.first(&self.partition, now)
-    }
-
-    fn store_position(&self) {
-        let Offsets {
-            given,
-            leader_epoch,
-            ..
-        } = self.partition.offsets();
-        if let Some(offset) = given {
+    /// Stores a position before which the stream has processed all records, unless the application stores offsets.
+    fn store(&self, offsets: Offsets) {
+        if let Some(offset) = offsets.given.filter(|_| self.stores_offsets) {
             self.partition.store(CommittedOffset {
                 offset,
-                leader_epoch,
+                leader_epoch: offsets.leader_epoch,
             });
         }
     }

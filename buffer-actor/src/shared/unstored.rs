@@ -1,0 +1,96 @@
+//! Which of a partition's delivered records the application has not stored yet.
+//!
+//! Each delivery and each jump is applied as it happens, under the partition's lock. Samples of the position could not
+//! distinguish a truncation from a reset that moves forward.
+
+/// The unstored records lie in `start..records_end`. From `records_end` to the position, there are only transaction
+/// markers, aborted records and gaps.
+#[derive(Debug)]
+pub(super) struct Unstored {
+    start: i64,
+    records_end: i64,
+    /// The target of the last seek or forward reset. A late store of an earlier record must not undo that jump.
+    floor: i64,
+    next_jump: NextJump,
+    /// A seek has moved forward, and nothing after its target is stored. A marker must not commit the skipped records.
+    has_skipped: bool,
+}
+
+#[derive(Debug, Clone, Copy)]
+enum NextJump {
+    /// A lookup or a truncation. While a lookup is pending, the value is the position before it.
+    Lookup(Option<i64>),
+    /// The application's seek, which discards the unstored records.
+    Seek,
+}
+
+impl Unstored {
+    pub(super) const NONE: Self = Self {
+        start: 0,
+        records_end: 0,
+        floor: 0,
+        next_jump: NextJump::Lookup(None),
+        has_skipped: false,
+    };
+
+    /// The offset from which a repetition covers all unstored records, if there are any.
+    pub(super) fn first(&self) -> Option<i64> {
+        (self.start < self.records_end).then_some(self.start)
+    }
+
+    /// Whether no delivered record lies at or after `offset`.
+    pub(super) const fn is_after_records(&self, offset: i64) -> bool {
+        offset >= self.records_end
+    }
+
+    pub(super) const fn deliver(&mut self, records_end: i64) {
+        self.records_end = records_end;
+    }
+
+    pub(super) fn store(&mut self, next: i64) {
+        self.start = next.max(self.floor);
+        self.has_skipped = next < self.floor;
+    }
+
+    /// Moves to `position` if all records before it are stored. Returns whether that has passed any offset.
+    pub(super) const fn pass_markers(&mut self, position: i64) -> bool {
+        let passes =
+            self.start < position && self.is_after_records(self.start) && !self.has_skipped;
+        if passes {
+            self.start = position;
+        }
+        passes
+    }
+
+    pub(super) const fn begin_seek(&mut self) {
+        self.next_jump = NextJump::Seek;
+    }
+
+    /// Applies a change of the position. `None` is a position that is being looked up.
+    pub(super) fn jump(&mut self, from: Option<i64>, to: Option<i64>) {
+        match std::mem::replace(&mut self.next_jump, NextJump::Lookup(None)) {
+            NextJump::Seek => {
+                self.has_skipped |= to.is_none_or(|to| to > self.start);
+                self.restart(to.unwrap_or(0));
+            }
+            NextJump::Lookup(earlier) => match (from.or(earlier), to) {
+                (from, None) => self.next_jump = NextJump::Lookup(from),
+                // The records before a truncation remain.
+                (Some(from), Some(to)) if to <= from => self.rewind(to),
+                // A reset that moves forward has passed only deleted records.
+                (_, Some(to)) => self.restart(to),
+            },
+        }
+    }
+
+    /// Forgets the records from `position` on, which will be delivered again.
+    pub(super) fn rewind(&mut self, position: i64) {
+        self.start = self.start.min(position);
+        self.records_end = self.records_end.min(position);
+        self.floor = self.floor.min(position);
+    }
+
+    const fn restart(&mut self, position: i64) {
+        (self.start, self.records_end, self.floor) = (position, position, position);
+    }
+}
