@@ -297,7 +297,11 @@ async fn round(
         Some(_) => Round::Aborted,
     };
     let awaited = &shared.transactions.awaited;
-    drop(shared.with(|state| awaited.observe(state, |state| end(state, parts, error.as_ref()))));
+    drop(
+        shared.with(|state| {
+            awaited.observe(state, |state| end(shared, state, parts, error.as_ref()))
+        }),
+    );
     match error {
         None => {}
         Some(error @ TransactionError::Fatal(_)) => return Err(cannot_write(error)),
@@ -432,6 +436,7 @@ fn reject(shared: &Arc<Shared>, parts: &mut [Part], failure: &SendFailure) {
 
 /// Applies a transaction's outcome. Returns what it has finished, to be freed outside the lock.
 fn end(
+    shared: &Shared,
     state: &mut State,
     parts: Vec<Part>,
     error: Option<&TransactionError>,
@@ -466,6 +471,10 @@ fn end(
             .for_each(|record| *record.how.total(&mut state.totals) += 1);
         finished.push(state.scheduler.committed(selection));
         if is_owned {
+            // The consumer does not see a transaction's commit, and would count its lag from an older offset.
+            if let Some(owned) = shared.consumer.ports.shared.owned(&partition) {
+                owned.acknowledge(next.offset);
+            }
             state.commits.stored.insert(partition, next);
         }
     }

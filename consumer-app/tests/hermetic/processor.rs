@@ -20,6 +20,7 @@ mod operator;
 mod outages;
 mod pipeline;
 mod positions;
+mod progress;
 mod rebalances;
 mod replays;
 mod routes;
