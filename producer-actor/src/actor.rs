@@ -135,6 +135,9 @@ impl ProducerActor {
             Effect::RetryingCoordinator(error) => {
                 tracing::warn!(%error, "transaction request failed; retrying with backoff");
             }
+            Effect::Aborting(error) => {
+                tracing::warn!(%error, "transaction request failed permanently; aborting the transaction");
+            }
             Effect::IdempotenceUnavailable(code) => tracing::warn!(
                 error = %code,
                 "producing without idempotence, so a retry may write a record twice; idempotence needs message format 2 \

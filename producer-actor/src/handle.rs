@@ -103,7 +103,8 @@ impl Producer {
     ///
     /// # Errors
     /// After a failure, the producer aborts the transaction and obtains a new epoch. It returns only when that has succeeded
-    /// or failed permanently.
+    /// or failed permanently. After a fatal error it waits no longer than the transaction timeout or the request timeout,
+    /// whichever is shorter. If the abort has not succeeded by then, all later calls fail with that error too.
     pub async fn transact(&self, transaction: Transaction) -> Result<(), TransactionError> {
         let id = self.next_id();
         let (reply, result) = oneshot::channel();

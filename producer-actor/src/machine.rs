@@ -91,6 +91,8 @@ pub(crate) enum Effect {
     Retrying(ProduceError),
     /// The same for a coordinator.
     RetryingCoordinator(WireError),
+    /// A transaction's first fatal error, for the log. The call's result follows the abort.
+    Aborting(FatalError),
     /// The producer continues without idempotence, for the log.
     IdempotenceUnavailable(ErrorCode),
 }

@@ -9,7 +9,8 @@
 //! Protocol version 2 skips the two `Add` steps. The writer sends its batches from the end of `AddPartitions` on, and the
 //! offsets follow them. Every failure ends with InitProducerId, which succeeds only when the transaction is settled, and
 //! whose new epoch fences delayed requests. The abort comes first because older coordinators fence a producer whose own
-//! InitProducerId finds its transaction open. `Probe` is described at `Transactions::fenced`.
+//! InitProducerId finds its transaction open. `Probe` is described at `Transactions::fenced`. These steps are retried
+//! indefinitely, unless there has been a fatal error.
 
 mod failure;
 mod requests;
@@ -70,6 +71,8 @@ struct Active {
     is_flushed: bool,
     /// The first failure.
     error: Option<TransactionError>,
+    /// The first fatal error, and when it becomes the result although the transaction has not been settled.
+    fatal: Option<(FatalError, Instant)>,
     evidence: Evidence,
 }
 
@@ -106,7 +109,8 @@ pub(super) struct Transactions {
     needs_init: bool,
     /// InitProducerId must not name the session's epoch, which the coordinator has rejected.
     is_epoch_stale: bool,
-    is_fenced: bool,
+    /// The producer was fenced or has abandoned an abort, so every later call fails with this error.
+    stopped_by: Option<FatalError>,
     coordinator: Option<Peer>,
     group_coordinator: Option<(Arc<str>, Peer)>,
     in_flight: Option<Call>,
@@ -126,7 +130,7 @@ impl Transactions {
             session: None,
             needs_init: true,
             is_epoch_stale: false,
-            is_fenced: false,
+            stopped_by: None,
             coordinator: None,
             group_coordinator: None,
             in_flight: None,
@@ -161,8 +165,12 @@ impl Transactions {
         next.filter(|_| self.in_flight.is_none())
     }
 
-    /// When the running transaction is aborted. A missing topic has its own deadline, whose error names it.
+    /// When the running transaction is aborted, or the abort after a fatal error is abandoned. A missing topic has its own deadline,
+    /// whose error names it.
     fn deadline(&self, writer: &Writer) -> Option<Instant> {
+        if let Some((_, deadline)) = self.fatal() {
+            return Some(*deadline);
+        }
         if !self.step.is_running() || (self.step == Step::Route && writer.awaits_topic()) {
             return None;
         }
@@ -172,10 +180,37 @@ impl Transactions {
             .checked_add(self.config.timeout)
     }
 
+    fn fatal(&self) -> Option<&(FatalError, Instant)> {
+        self.active.as_ref()?.fatal.as_ref()
+    }
+
+    /// Limits the time that is left for settling the transaction, if `error` is its first fatal one. The cause of such an error may
+    /// also block the abort, as a downgrade of `transaction.version` does. The coordinator then aborts at its own timeout.
+    fn limit_if_fatal(&mut self, now: Instant, writer: &mut Writer, error: &TransactionError) {
+        if let (Some(active), TransactionError::Fatal(error)) = (&mut self.active, error)
+            && active.fatal.is_none()
+        {
+            let limit = self.config.timeout.min(writer.config.request_timeout);
+            active.fatal = Some((error.clone(), now + limit));
+            writer.effects.push(Effect::Aborting(error.clone()));
+        }
+    }
+
+    /// Ends what has reached its [`deadline`](Self::deadline).
+    fn expire(&mut self, writer: &mut Writer) {
+        match self.fatal().cloned() {
+            Some((error, _)) => self.stop_permanently(writer, error),
+            None => {
+                let cause = AbortCause::Transient(self.timeout_cause(writer));
+                self.fail(writer, TransactionError::Aborted(cause));
+            }
+        }
+    }
+
     pub(super) fn advance(&mut self, now: Instant, writer: &mut Writer) {
         self.retry_at.take_if(|at| *at <= now);
         loop {
-            self.take_output_results(writer);
+            self.take_output_results(now, writer);
             if self.in_flight.is_some() {
                 return;
             }
@@ -183,8 +218,7 @@ impl Transactions {
                 .deadline(writer)
                 .is_some_and(|deadline| deadline <= now)
             {
-                let cause = AbortCause::Transient(self.timeout_cause(writer));
-                self.fail(writer, TransactionError::Aborted(cause));
+                self.expire(writer);
             }
             if !self.take_step(now, writer) {
                 return;
@@ -193,7 +227,14 @@ impl Transactions {
     }
 
     pub(super) fn retried_error(&self, writer: &Writer) -> Option<RetriedError> {
-        let own = self.last_error.clone().map(RetriedError::Coordinator);
+        // The failures of the abort must not hide its cause from a caller that stops waiting.
+        let own = match self.fatal() {
+            Some((FatalError::Produce(error), _)) => Some(RetriedError::Produce(error.clone())),
+            Some((FatalError::Other { source }, _)) => {
+                Some(RetriedError::Coordinator(source.clone()))
+            }
+            _ => self.last_error.clone().map(RetriedError::Coordinator),
+        };
         own.or_else(|| writer.last_error().cloned().map(RetriedError::Produce))
     }
 
@@ -215,7 +256,7 @@ impl Transactions {
         }
     }
 
-    fn take_output_results(&mut self, writer: &mut Writer) {
+    fn take_output_results(&mut self, now: Instant, writer: &mut Writer) {
         let Some(active) = &mut self.active else {
             return;
         };
@@ -227,7 +268,9 @@ impl Transactions {
         match writer.results.pop() {
             Some((_, Ok(()))) => active.is_flushed = true,
             Some((_, Err(failure))) => {
-                self.fail(writer, failure::of_output(&self.config.id, failure))
+                let error = failure::of_output(&self.config.id, failure);
+                self.limit_if_fatal(now, writer, &error);
+                self.fail(writer, error);
             }
             None => {}
         }
@@ -316,14 +359,20 @@ impl Transactions {
             self.send(now, writer, Request::Init(current, self.config.timeout));
             return false;
         }
-        if self.needs_init && !self.is_fenced && !self.calls.is_empty() {
+        if self.needs_init && self.stopped_by.is_none() && !self.calls.is_empty() {
             return self.enter(Step::Init);
         }
         let Some((call, transaction)) = self.calls.pop_front() else {
             return false;
         };
+        if let Some(error) = self.stopped_by.clone() {
+            let result = Err(TransactionError::Fatal(error));
+            writer
+                .effects
+                .push(Effect::CompleteTransaction(call, result));
+            return true;
+        }
         let result = match transaction {
-            _ if self.is_fenced => Err(TransactionError::Fatal(FatalError::Fenced)),
             None => Ok(()),
             // The group coordinator would accept these as the values of a consumer outside the group.
             Some(Transaction { member, .. })
@@ -350,6 +399,7 @@ impl Transactions {
                     started: now,
                     is_flushed: false,
                     error: None,
+                    fatal: None,
                     evidence: Evidence::default(),
                 });
                 return self.enter(Step::Route);

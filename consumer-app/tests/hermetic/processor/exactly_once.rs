@@ -1,5 +1,6 @@
 //! Transactions under faults. `docs/decisions/transactions.md` defines the hazards T01 to T20.
 
+mod fatal_errors;
 mod field_reports;
 mod recovery;
 

@@ -14,6 +14,9 @@ use crate::machine::writer::Writer;
 use crate::machine::{CONCURRENT_BACKOFF, Effect, Protocol, Session};
 use crate::{FatalError, TransactionError};
 
+/// CONCURRENT_TRANSACTIONS is logged after this many retries, which take a few seconds. Fewer are normal between two transactions.
+const LASTING_CONCURRENCY: u32 = 200;
+
 impl Transactions {
     pub(in crate::machine) fn responded(
         &mut self,
@@ -73,6 +76,9 @@ impl Transactions {
                 }
             }
         };
+        if let Some(Failure::End(error)) = &failure {
+            self.limit_if_fatal(now, writer, error);
+        }
         match failure {
             None => self.succeeded(writer),
             Some(Failure::Retry(error)) => self.back_off(now, writer, &call, error),
@@ -233,17 +239,23 @@ impl Transactions {
                 return self.start_init();
             }
         }
-        self.is_fenced = true;
-        self.stop(writer, TransactionError::Fatal(FatalError::Fenced));
+        self.stop_permanently(writer, FatalError::Fenced);
+    }
+
+    /// Like [`stop`](Self::stop), and also fails all later calls.
+    pub(super) fn stop_permanently(&mut self, writer: &mut Writer, error: FatalError) {
+        self.stopped_by = Some(error.clone());
+        self.stop(writer, TransactionError::Fatal(error));
     }
 
     /// Fails every call, because the producer cannot obtain a session.
     fn stop(&mut self, writer: &mut Writer, error: TransactionError) {
-        // A transaction without an error has committed.
+        // A transaction without an error has committed. An earlier fatal error is kept, because it may have caused this one.
         if let Some(first) = self
             .active
             .as_mut()
             .and_then(|active| active.error.as_mut())
+            && !matches!(first, TransactionError::Fatal(_))
         {
             *first = error.clone();
         }
@@ -263,6 +275,9 @@ impl Transactions {
             } => {
                 if let Some(active) = &mut self.active {
                     active.evidence.blocked = Some(call.request.api());
+                }
+                if self.failures == LASTING_CONCURRENCY {
+                    writer.effects.push(Effect::RetryingCoordinator(error));
                 }
                 CONCURRENT_BACKOFF
             }

@@ -1,0 +1,79 @@
+//! A fatal error ends the processor, also if the transaction cannot be aborted.
+
+use super::*;
+
+/// Returns the error that ends the processor within the transaction timeout, and a little more.
+async fn error_after(version: i16, faults: [Fault; 2]) -> String {
+    let broker = versioned(version, 1, 10);
+    let service = start(pipeline(member(&broker)), succeed);
+    complete(&broker, 1, 10).await;
+    for fault in faults {
+        broker.inject(fault);
+    }
+    extend(&broker, 0, 10..20);
+    let error = timeout(SECOND * 15, service.error()).await;
+    assert_outputs(&broker, 1, 0..10);
+    error.expect("the processor is still running").to_string()
+}
+
+#[test]
+fn a_fatal_error_is_the_result_whatever_follows_it() {
+    let later = [
+        Fault::error(ResponseError::ConcurrentTransactions),
+        Fault::error(ResponseError::CoordinatorNotAvailable),
+        Fault::error(ResponseError::TransactionalIdAuthorizationFailed),
+        Fault::delay(SECOND * 3600),
+        Fault::close(),
+    ];
+    for version in VERSIONS {
+        for first in [ApiKey::Produce, ApiKey::TxnOffsetCommit] {
+            for step in [ApiKey::EndTxn, ApiKey::InitProducerId] {
+                for (index, later) in later.iter().enumerate() {
+                    println!("version {version}, {first:?}, {step:?}, fault {index}");
+                    let fatal = Fault::error(ResponseError::UnsupportedVersion).on(first);
+                    let faults = [fatal.times(1), later.clone().on(step)];
+                    let error = run(error_after(version, faults));
+                    assert!(error.contains("UNSUPPORTED_VERSION"), "{error}");
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn a_fatal_error_of_the_abort_itself_ends_the_processor() {
+    run(async {
+        let broker = versioned(2, 1, 10);
+        let service = start(pipeline(member(&broker)), succeed);
+        complete(&broker, 1, 10).await;
+        for (api, code) in [
+            (ApiKey::TxnOffsetCommit, ResponseError::IllegalGeneration),
+            (ApiKey::EndTxn, ResponseError::UnsupportedVersion),
+            (
+                ApiKey::InitProducerId,
+                ResponseError::ConcurrentTransactions,
+            ),
+        ] {
+            broker.inject(Fault::error(code).on(api));
+        }
+        extend(&broker, 0, 10..20);
+        let error = service.error().await.to_string();
+        assert!(error.contains("UNSUPPORTED_VERSION"), "{error}");
+    });
+}
+
+#[test]
+fn a_shutdown_that_does_not_outlast_the_abort_names_the_fatal_error() {
+    run(async {
+        let broker = versioned(2, 1, 10);
+        let fatal =
+            broker.inject(Fault::error(ResponseError::UnsupportedVersion).on(ApiKey::Produce));
+        broker.inject(Fault::error(ResponseError::ConcurrentTransactions).on(ApiKey::EndTxn));
+        let processor = pipeline(member(&broker)).drain_timeout(SECOND);
+        let service = start(processor, succeed);
+        until(|| broker.fault_hits(fatal) > 0).await;
+        drop(service.stop);
+        let error = service.task.await.unwrap().unwrap_err().to_string();
+        assert!(error.contains("UNSUPPORTED_VERSION"), "{error}");
+    });
+}
