@@ -1,6 +1,7 @@
 //! One handler call: its start, its timeout and its cancellation. [`failure`] decides what follows an error.
 
 mod failure;
+mod named;
 mod outputs;
 
 use std::future::poll_fn;

@@ -118,6 +118,9 @@ impl BadRecords {
     }
 
     /// **The records that are not named count as finished,** as with a bulk API that reports on each item.
+    ///
+    /// Those that the [`order`](Processor::order) puts after a retried record are written again after it, so that an upsert keeps the
+    /// newest value. With [`Order::Unordered`](super::Order::Unordered), none is.
     pub const fn others_written() -> Self {
         Self::new(true)
     }

@@ -29,6 +29,7 @@ mod share_group;
 mod short_calls;
 mod simulated_faults;
 mod sink;
+mod sink_order;
 mod transform;
 mod write_failures;
 

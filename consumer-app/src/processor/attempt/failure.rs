@@ -1,11 +1,11 @@
 //! Decides what follows a failed call: a retry, a skip, a dead letter or a stop.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tracing::warn;
 
 use super::Attempt;
+use super::named::errors_by_index;
 use crate::processor::dead_letter::{Destination, summary};
 use crate::processor::error::Mark;
 use crate::processor::outage_log::Line;
@@ -112,85 +112,13 @@ impl Attempt {
         }
     }
 
-    /// Settles each record of a sink's write by itself.
-    fn fail_named(
-        mut self,
-        mut errors: BTreeMap<usize, Failure>,
-        are_others_written: bool,
-        error: &str,
-    ) {
-        let is_outage = errors
-            .values()
-            .any(|error| error.mark() == Some(Mark::Outage));
-        if is_outage {
-            self.log_outage(error, false);
-        } else {
-            self.log(error, "retrying or giving up the records that it names");
-        }
-        let Some(mut work) = self.work.take() else {
-            return;
-        };
-        let (shared, now) = (&self.shared, actor_kit::now());
-        // A record that stops the processor must not be overtaken by later ones of its key, so it is written alone first.
-        let may_give_up = !matches!(
-            shared.settings.policy_of(work.route()).last_resort(),
-            LastResort::Stop
-        );
-        let marks: BTreeMap<_, _> = errors
-            .iter()
-            .map(|(index, error)| (*index, error.mark()))
-            .collect();
-        let delay = errors.values().filter_map(Failure::delay).max();
-        work.set_retry(delay.map_or(Retry::Backoff, Retry::After));
-        let outcome = match (is_outage, are_others_written) {
-            (true, _) => Outcome::Outage,
-            (false, true) => Outcome::Succeeded,
-            (false, false) => Outcome::Failed,
-        };
-        let given_up = shared.with(|state| {
-            state.totals.retries += 1;
-            state.scheduler.note_error(&work, error);
-            let mut given_up = Vec::new();
-            for (index, single) in state
-                .scheduler
-                .divide(work, outcome, now)
-                .into_iter()
-                .enumerate()
-            {
-                match marks.get(&index) {
-                    None if are_others_written => state.finish(single, Finish::Succeeded, now),
-                    None | Some(Some(Mark::Outage)) => {
-                        state.scheduler.settle(single, Outcome::Abandoned, now)
-                    }
-                    // Unless it holds its key, later records of the key could be written before its dead letter.
-                    Some(Some(Mark::Permanent))
-                        if may_give_up && (are_others_written || single.first.holds_key) =>
-                    {
-                        given_up.push((index, single))
-                    }
-                    Some(_) => state.scheduler.settle(single, Outcome::Named, now),
-                }
-            }
-            given_up
-        });
-        let given_up = given_up
-            .into_iter()
-            .map(|(index, work)| (index, Self::new(shared, work)));
-        for (index, attempt) in Vec::from_iter(given_up) {
-            if let Some(failure) = errors.remove(&index) {
-                let error = summary(&failure);
-                attempt.give_up(failure, &error);
-            }
-        }
-    }
-
-    fn log(&self, error: &str, action: &str) {
+    pub(super) fn log(&self, error: &str, action: &str) {
         let (received, attempt) = (&self.first.received, self.first.attempt);
         let (partition, offset) = (&received.assignment.partition, received.offset());
         warn!(%partition, offset, attempt, error, "handler failed; {action}");
     }
 
-    fn log_outage(&self, error: &str, is_breaker: bool) {
+    pub(super) fn log_outage(&self, error: &str, is_breaker: bool) {
         let received = &self.first.received;
         match self
             .shared
@@ -237,6 +165,18 @@ impl Attempt {
     }
 
     fn give_up(self, failure: Failure, error: &str) {
+        let runtime = self.shared.runtime.clone();
+        if let Some(letter) = self.begin_to_give_up(failure, error) {
+            runtime.spawn(letter);
+        }
+    }
+
+    /// Returns the write of the record's dead letter, if that is its last resort.
+    pub(super) fn begin_to_give_up(
+        self,
+        failure: Failure,
+        error: &str,
+    ) -> Option<impl Future<Output = bool> + use<>> {
         let received = &self.first.received;
         match self
             .shared
@@ -257,10 +197,11 @@ impl Attempt {
             }),
             LastResort::DeadLetter(destination) => {
                 self.log(error, "writing a dead letter");
-                let (destination, runtime) = (destination.clone(), self.shared.runtime.clone());
-                runtime.spawn(self.write_dead_letter(destination, failure));
+                let destination = destination.clone();
+                return Some(self.write_dead_letter(destination, failure));
             }
         }
+        None
     }
 
     /// Returns whether the letter was written, or staged for a transaction.
@@ -291,14 +232,4 @@ impl Attempt {
         }
         false
     }
-}
-
-/// `None` unless the error names at least one record, and only records of the write.
-fn errors_by_index(named: &Named, records: usize) -> Option<BTreeMap<usize, Failure>> {
-    let errors = named.errors.iter().map(|(index, error)| {
-        (*index < records).then(|| (*index, Failure::Error(Box::new(Arc::clone(error)))))
-    });
-    errors
-        .collect::<Option<BTreeMap<_, _>>>()
-        .filter(|errors| !errors.is_empty())
 }

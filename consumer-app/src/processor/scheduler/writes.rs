@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use kafka_types::TopicPartition;
 
-use super::work::{Call, Owner, Purpose, Stage};
+use super::work::{Call, Purpose};
 use super::{Outcome, Retry, RouteId, Scheduler, Work};
 use crate::processor::queue::{Batch, Room, UNLIMITED};
 
@@ -204,26 +204,6 @@ impl<T> Scheduler<T> {
         let mut work = Work::new(call, owner, batch);
         work.others.extend(parts);
         Some(work)
-    }
-
-    /// Ends a write whose records have different outcomes, and returns them singly, to be settled before the next start.
-    pub(in crate::processor) fn divide(
-        &mut self,
-        mut work: Work<T>,
-        outcome: Outcome,
-        now: Instant,
-    ) -> Vec<Work<T>> {
-        let mut call = work.call;
-        self.end_call(&mut work.call, outcome, now);
-        (call.records, call.stage) = (1, Stage::WithoutSlot);
-        let mut singles = Vec::with_capacity(work.len());
-        for (owner, batch) in work.into_parts() {
-            let Owner { partition, .. } = owner;
-            self.partitions[partition].running += batch.len() - 1;
-            let jobs = batch.into_jobs();
-            singles.extend(jobs.map(|job| Work::new(call, owner, Batch::single(job))));
-        }
-        singles
     }
 
     /// Returns the records of a write to their queue. Gives the batch back if it is a single record that backs off as usual.

@@ -8,8 +8,8 @@ use crate::TopicPartition;
 use crate::processor::ProcessorMetrics;
 use crate::processor::queue::OrderKey;
 use crate::processor::scheduler::{
-    Arrival, Limits, Outcome, Oversized, RouteId, RouteLimits, Scheduler, Withdrawal, Work,
-    WriteLimits,
+    Arrival, Limits, Outcome, Oversized, RouteId, RouteLimits, Scheduler, Verdict, Withdrawal,
+    Work, WriteLimits,
 };
 use crate::processor::tracker::{Position, Tracker};
 
@@ -207,11 +207,7 @@ impl Model {
             .running
             .swap_remove(self.rng.usize(..self.running.len()));
         if self.limits.writes.is_some() && self.failures == 2 && self.rng.u8(..5) == 0 {
-            for single in self.scheduler.divide(work, Outcome::Failed, self.now) {
-                let outcome = [Outcome::Named, Outcome::Abandoned][self.rng.usize(..2)];
-                self.scheduler.settle(single, outcome, self.now);
-            }
-            return;
+            return self.settle_each(work);
         }
         if self.rng.u8(..10) < self.failures {
             let outcomes = [
@@ -229,6 +225,30 @@ impl Model {
             return self.scheduler.settle(work, outcome, self.now);
         }
         self.finish(work, Outcome::Succeeded);
+    }
+
+    fn settle_each(&mut self, work: Work<Item>) {
+        use Verdict::{Faulty, Hopeless, Unwritten, Written};
+        let choices = [Written, Written, Written, Unwritten, Faulty, Hopeless];
+        let verdicts = Vec::from_iter((0..work.len()).map(|_| choices[self.rng.usize(..6)]));
+        let remains = (self.scheduler).settle_each(work, Outcome::Failed, verdicts, self.now);
+        let chained = remains
+            .chains
+            .into_iter()
+            .flatten()
+            .map(|(_, single)| single);
+        for single in remains.finished.into_iter().chain(chained) {
+            let (item, key) = (single.first.record, single.first.key);
+            let log = &self.logs[item.partition];
+            let mut earlier = log.unfinished.range(..item.offset);
+            assert!(
+                item.assignment != log.assignment
+                    || !earlier.any(|offset| key.is_some_and(|key| log.keys[offset] == key)),
+                "seed {}: finished before an earlier record of its key",
+                self.seed
+            );
+            self.finish(single, Outcome::Succeeded);
+        }
     }
 
     fn give_up(&mut self, partition: usize) {

@@ -1,0 +1,115 @@
+//! Acts on a sink's error that names the bad records of its write.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+
+use super::Attempt;
+use crate::processor::Failure;
+use crate::processor::dead_letter::summary;
+use crate::processor::error::Mark;
+use crate::processor::scheduler::{Outcome, Retry, Verdict};
+use crate::processor::settings::LastResort;
+use crate::processor::shared::Finish;
+use crate::processor::sink::Named;
+
+/// A record that needs no further write, with its error unless the sink has written it.
+type Link = (Attempt, Option<Failure>);
+
+impl Attempt {
+    /// Settles each record of a sink's write by itself.
+    pub(super) fn fail_named(
+        mut self,
+        mut errors: BTreeMap<usize, Failure>,
+        are_others_written: bool,
+        error: &str,
+    ) {
+        let is_outage = errors
+            .values()
+            .any(|error| error.mark() == Some(Mark::Outage));
+        if is_outage {
+            self.log_outage(error, false);
+        } else {
+            self.log(error, "retrying or giving up the records that it names");
+        }
+        let Some(mut work) = self.work.take() else {
+            return;
+        };
+        let (shared, now) = (&self.shared, actor_kit::now());
+        // A record that stops the processor must not be overtaken by later ones of its key, so it is written alone first.
+        let may_give_up = !matches!(
+            shared.settings.policy_of(work.route()).last_resort(),
+            LastResort::Stop
+        );
+        let verdicts = (0..work.len()).map(|index| match errors.get(&index).map(Failure::mark) {
+            None if are_others_written => Verdict::Written,
+            None | Some(Some(Mark::Outage)) => Verdict::Unwritten,
+            Some(Some(Mark::Permanent)) if may_give_up => Verdict::Hopeless,
+            Some(_) => Verdict::Faulty,
+        });
+        let verdicts = Vec::from_iter(verdicts);
+        let delay = errors.values().filter_map(Failure::delay).max();
+        work.set_retry(delay.map_or(Retry::Backoff, Retry::After));
+        let outcome = match (is_outage, are_others_written) {
+            (true, _) => Outcome::Outage,
+            (false, true) => Outcome::Succeeded,
+            (false, false) => Outcome::Failed,
+        };
+        let chains = shared.with(|state| {
+            state.totals.retries += 1;
+            state.scheduler.note_error(&work, error);
+            let remains = state.scheduler.settle_each(work, outcome, verdicts, now);
+            for single in remains.finished {
+                state.finish(single, Finish::Succeeded, now);
+            }
+            remains.chains
+        });
+        for chain in chains {
+            let links = chain
+                .into_iter()
+                .map(|(index, work)| (Self::new(shared, work), errors.remove(&index)));
+            shared.runtime.spawn(finish_chain(links.collect()));
+        }
+    }
+}
+
+/// Gives up the records that have an error, and only then finishes the others. If a dead letter is not written, the records that
+/// remain are dropped, which returns them to the queue.
+async fn finish_chain(mut chain: Vec<Link>) {
+    // The last record holds the key, so it ends last.
+    let Some(last) = chain.pop() else { return };
+    let (failed, written): (Vec<_>, Vec<_>) =
+        chain.into_iter().partition(|(_, error)| error.is_some());
+    let results = join_all(failed.into_iter().map(finish_link)).await;
+    if results.contains(&false) {
+        drop((written, last));
+        return;
+    }
+    for link in written.into_iter().chain([last]) {
+        finish_link(link).await;
+    }
+}
+
+/// Returns whether the record has finished.
+async fn finish_link((attempt, failure): Link) -> bool {
+    let Some(failure) = failure else {
+        attempt.finish(Finish::Succeeded);
+        return true;
+    };
+    let error = summary(&failure);
+    match attempt.begin_to_give_up(failure, &error) {
+        Some(letter) => letter.await,
+        None => true,
+    }
+}
+
+/// `None` unless the error names at least one record, and only records of the write.
+pub(super) fn errors_by_index(named: &Named, records: usize) -> Option<BTreeMap<usize, Failure>> {
+    let errors = named.errors.iter().map(|(index, error)| {
+        (*index < records).then(|| (*index, Failure::Error(Box::new(Arc::clone(error)))))
+    });
+    errors
+        .collect::<Option<BTreeMap<_, _>>>()
+        .filter(|errors| !errors.is_empty())
+}

@@ -1,0 +1,149 @@
+//! After a write that has failed in part, the last write of a key is still that of its highest offset.
+
+use consumer_app::processor::{BadRecords, Order, Outage, Permanent, RetryAfter};
+use test_broker::{ApiKey, Fault};
+
+use super::*;
+use crate::support::run;
+
+type Rejection = fn() -> BoxError;
+
+const RETRIED: [Rejection; 3] = [
+    || Outage::new("too many requests").into(),
+    || "version conflict".into(),
+    || RetryAfter::new("locked", SECOND * 5).into(),
+];
+const MALFORMED: Rejection = || Permanent::new("malformed").into();
+
+/// Runs a sink whose store writes each row unless `reject` returns an error for its offset.
+fn bulk(
+    rows: &Journal,
+    processor: Processor,
+    reject: impl Fn(i64) -> Option<BoxError> + Send + Sync + 'static,
+) -> Service {
+    let (stop, stopped) = oneshot::channel();
+    let (handle, written) = (processor.handle(), rows.clone());
+    let write = move |batch: Vec<Delivery>| {
+        let mut bad = BadRecords::others_written();
+        for (index, row) in batch.iter().enumerate() {
+            match reject(row.offset()) {
+                Some(error) => bad = bad.with(index, error),
+                None => written.add(row),
+            }
+        }
+        std::future::ready(bad.into_result())
+    };
+    let processor = processor.local().shutdown_on(stopped);
+    Service {
+        journal: rows.clone(),
+        handle,
+        stop,
+        task: spawn_local(processor.run_sink(100, SECOND, write)),
+    }
+}
+
+fn once(offset: i64, error: Rejection) -> impl Fn(i64) -> Option<BoxError> + Send + Sync {
+    let calls = Counter::default();
+    move |row| (calls.count_if(row == offset) && calls.get() == 1).then(error)
+}
+
+#[test]
+fn the_records_that_are_ordered_after_a_retried_one_are_written_again() {
+    for (order, has_keys, again) in [
+        (Order::Key, true, &[2, 4][..]),
+        (Order::Key, false, &[2, 3, 4, 5]),
+        (Order::Partition, true, &[2, 3, 4, 5]),
+        (Order::Unordered, true, &[2]),
+    ] {
+        for (error, concurrency) in RETRIED
+            .into_iter()
+            .flat_map(|error| [(error, 1), (error, 4)])
+        {
+            run(async {
+                let (broker, rows) = (broker(1), Journal::default());
+                let records = (0..6).map(|offset| match has_keys {
+                    true => ProducerRecord::new("v").key((offset % 2).to_string()),
+                    false => ProducerRecord::new("v"),
+                });
+                broker.produce("t", 0, records).unwrap();
+                let sink = processor(&broker).order(order).concurrency(concurrency);
+                let service = bulk(&rows, sink, once(2, error));
+                until(|| committed(&broker, 0) == 6).await;
+                assert_eq!(rows.offsets(0), [&[0, 1, 3, 4, 5], again].concat());
+                assert_eq!(service.handle.metrics().succeeded, 6);
+            });
+        }
+    }
+}
+
+#[test]
+fn the_same_key_in_another_partition_is_not_written_again() {
+    run(async {
+        let (broker, rows) = (keyed(2, 2, 1), Journal::default());
+        let _service = bulk(&rows, processor(&broker), once(1, RETRIED[0]));
+        until(|| (0..2).all(|partition| committed(&broker, partition) == 2)).await;
+        assert_eq!([rows.offsets(0), rows.offsets(1)], [[0, 1], [0, 1]]);
+    });
+}
+
+#[test]
+fn a_restart_before_the_retry_writes_the_later_records_of_the_key_again() {
+    for error in RETRIED.into_iter().chain([MALFORMED]) {
+        run(async {
+            let (broker, rows) = (keyed(1, 6, 2), Journal::default());
+            let sink = processor(&broker).max_attempts(1000);
+            let service = bulk(&rows, sink, move |row| (row == 2).then(error));
+            sleep(SECOND * 20).await;
+            drop(service.stop);
+            // A permanent error has stopped the processor by now.
+            drop(service.task.await.unwrap());
+            assert_eq!(finish(&broker, 6).await, [2, 4]);
+        });
+    }
+}
+
+#[test]
+fn a_record_that_is_given_up_at_once_repeats_no_other() {
+    for has_letters in [false, true] {
+        run(async {
+            let (broker, rows) = (with_dead_letters(keyed(1, 6, 1)), Journal::default());
+            let sink = match has_letters {
+                true => processor(&broker).dead_letter_topic("dead"),
+                false => processor(&broker).skip_failed(),
+            };
+            let _service = bulk(&rows, sink, |row| (row % 3 == 1).then(MALFORMED));
+            until(|| committed(&broker, 0) == 6).await;
+            assert_eq!(rows.offsets(0), [0, 2, 3, 5]);
+            assert_eq!(letters(&broker), 2 * i64::from(has_letters));
+        });
+    }
+}
+
+#[test]
+fn a_record_that_is_given_up_after_its_retries_is_followed_by_the_later_ones() {
+    run(async {
+        let (broker, rows) = (with_dead_letters(keyed(1, 3, 1)), Journal::default());
+        let sink = processor(&broker).dead_letter_topic("dead");
+        let _service = bulk(&rows, sink, |row| (row == 1).then(RETRIED[1]));
+        until(|| committed(&broker, 0) == 3).await;
+        assert_eq!((rows.offsets(0), letters(&broker)), (vec![0, 2, 2], 1));
+    });
+}
+
+/// The next owner may succeed in writing the record, and must then write the newer values over it.
+#[test]
+fn later_records_of_a_key_stay_unfinished_until_the_dead_letter_is_written() {
+    for first_write in [2, 3] {
+        run(async {
+            let broker = with_dead_letters(keyed(1, first_write, 1));
+            broker.inject(Fault::delay(SECOND * 3600).on(ApiKey::Produce));
+            let sink = processor(&broker).dead_letter_topic("dead");
+            let service = bulk(&Journal::default(), sink, |row| (row == 1).then(MALFORMED));
+            sleep(SECOND * 10).await;
+            append(&broker, 0, (first_write..4).map(|_| 0), 1);
+            sleep(SECOND * 10).await;
+            service.stop().await;
+            assert_eq!(finish(&broker, 4).await, [1, 2, 3]);
+        });
+    }
+}
