@@ -115,6 +115,8 @@ pub(super) struct Queue<T> {
     /// Failed calls whose backoff has ended.
     retries: VecDeque<Batch<T>>,
     retried_records: usize,
+    /// The first record of each of those calls, by its sequence number.
+    retries_by_age: BTreeMap<u64, Receipt>,
     blocked: BTreeMap<(OrderKey, u64), Job<T>>,
     /// Keys with a job that is ready, running or in backoff.
     held_keys: Keys,
@@ -130,6 +132,7 @@ impl<T> Queue<T> {
             fresh: SortedMap::default(),
             retries: VecDeque::new(),
             retried_records: 0,
+            retries_by_age: BTreeMap::new(),
             blocked: BTreeMap::new(),
             held_keys: Keys::default(),
             sink_bytes: is_sink.then_some(0),
@@ -167,6 +170,7 @@ impl<T> Queue<T> {
 
     pub(super) fn push_retry(&mut self, batch: Batch<T>) {
         self.retried_records += batch.len();
+        (self.retries_by_age).insert(batch.first.sequence, batch.first.receipt);
         self.retries.push_back(batch);
     }
 
@@ -178,9 +182,7 @@ impl<T> Queue<T> {
     pub(super) fn take_containing(&mut self, offset: i64) -> Option<Batch<T>> {
         let is_wanted = |job: &Job<T>| job.receipt.offset == offset;
         if let Some(index) = (self.retries.iter()).position(|batch| batch.jobs().any(is_wanted)) {
-            let batch = self.retries.remove(index)?;
-            self.retried_records -= batch.len();
-            return Some(batch);
+            return self.take_retry(index);
         }
         let index = self.fresh.iter().position(|(_, job)| is_wanted(job));
         let job = match index {
@@ -205,8 +207,25 @@ impl<T> Queue<T> {
     }
 
     pub(super) fn pop_retry(&mut self) -> Option<Batch<T>> {
-        let batch = self.retries.pop_front()?;
+        self.take_retry(0)
+    }
+
+    /// The record that was admitted first among the retries.
+    pub(super) fn oldest_retry(&self) -> Option<Receipt> {
+        self.retries_by_age.values().next().copied()
+    }
+
+    /// Takes the call of the [`oldest_retry`](Self::oldest_retry). This takes linear time.
+    pub(super) fn pop_oldest_retry(&mut self) -> Option<Batch<T>> {
+        let oldest = *self.retries_by_age.keys().next()?;
+        let index = (self.retries.iter()).position(|batch| batch.first.sequence == oldest)?;
+        self.take_retry(index)
+    }
+
+    fn take_retry(&mut self, index: usize) -> Option<Batch<T>> {
+        let batch = self.retries.remove(index)?;
         self.retried_records -= batch.len();
+        self.retries_by_age.remove(&batch.first.sequence);
         if self.retries.capacity() > 16 + 4 * self.retries.len() {
             self.retries.shrink_to_fit();
         }
@@ -272,6 +291,7 @@ impl<T> Queue<T> {
     /// Removes all waiting jobs. Their keys stay held until they are released.
     pub(super) fn take_all(&mut self) -> impl Iterator<Item = Job<T>> + use<T> {
         self.retried_records = 0;
+        self.retries_by_age.clear();
         self.sink_bytes = self.sink_bytes.map(|_| 0);
         let mut fresh = std::mem::take(&mut self.fresh);
         let retries = std::mem::take(&mut self.retries);

@@ -11,6 +11,7 @@
 mod admission;
 mod breaker;
 mod ends;
+mod gates;
 mod outage;
 mod partition;
 mod pauses;
@@ -37,6 +38,7 @@ use self::admission::Overdraft;
 pub(super) use self::admission::{Arrival, Oversized};
 pub(super) use self::breaker::Blame;
 pub(super) use self::ends::{Cut, Progress};
+use self::gates::{Gate, Gates};
 use self::outage::Topic;
 use self::partition::Partition;
 use self::rate::Limiter;
@@ -90,6 +92,7 @@ pub(super) struct Scheduler<T> {
     rounds: BTreeSet<(Instant, usize)>,
     jitter: Jitter,
     budget: Budget,
+    gates: Gates,
     overdraft: Option<Overdraft>,
     /// The partitions to pause (`true`) and to resume (`false`).
     pauses: Vec<(TopicPartition, bool)>,
@@ -124,6 +127,7 @@ impl<T> Scheduler<T> {
             rounds: BTreeSet::new(),
             jitter,
             budget: Budget::new(limits.bytes, &[]),
+            gates: Gates::default(),
             overdraft: None,
             pauses: Vec::new(),
             sequence: 0,
@@ -291,6 +295,7 @@ impl<T> Scheduler<T> {
 
     pub(super) fn start(&mut self, route: RouteId, now: Instant) -> Option<Work<T>> {
         self.end_waits(route, now);
+        self.check_next_gate(route);
         if !self.can_start(route) {
             return None;
         }
@@ -441,16 +446,16 @@ impl<T> Scheduler<T> {
     /// Updates what is derived from a partition's state. Every change of a partition ends with this.
     fn refresh(&mut self, id: usize) {
         let is_exempt = self.holds_overdraft(id);
-        let is_short = self.partitions[id].stage.count() > 0
-            && (self.waits_for_commit(id) || self.is_full(id));
+        self.refresh_gate(id);
+        let partition = &self.partitions[id];
+        let is_short =
+            partition.gate != Gate::Open || (partition.stage.count() > 0 && self.is_full(id));
         self.is_waiting_for_commit |= is_short && self.staged_bytes > 0;
-        let waits_for_commit = is_short && self.waits_for_commit(id);
         let partition = &mut self.partitions[id];
-        partition.waits_for_commit = waits_for_commit;
         let fresh = partition.startable_fresh(is_exempt);
         let route = &mut self.routes[partition.route.0];
         route.fresh = route.fresh - std::mem::replace(&mut partition.counted_fresh, fresh) + fresh;
-        partition.is_ready = partition.is_open && (fresh > 0 || partition.queue.has_retry());
+        partition.is_ready = partition.is_open && (fresh > 0 || partition.has_startable_retry());
         let is_expected = self.request_records(id);
 
         let partition = &mut self.partitions[id];

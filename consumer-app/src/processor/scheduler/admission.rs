@@ -96,7 +96,10 @@ impl<T> Scheduler<T> {
         } else {
             0
         };
-        (self.budget.reserved(self.partitions[id].bytes), pool)
+        let held = self.partitions[id]
+            .bytes
+            .saturating_add(self.promised_bytes(id));
+        (self.budget.reserved(held), pool)
     }
 
     pub(super) fn fits(&self, id: usize, bytes: u64) -> bool {

@@ -8,6 +8,7 @@ use kafka_types::TopicPartition;
 use super::RouteId;
 use super::admission::{Backlog, Deferred};
 use super::ends::End;
+use super::gates::Gate;
 use super::outage::Brake;
 use super::staging::Stage;
 use super::work::Purpose;
@@ -67,7 +68,9 @@ pub(super) struct Partition<T> {
     /// Its place in its route's [`Turns`](super::turns::Turns).
     pub(super) turn: Option<usize>,
     pub(super) is_ready: bool,
-    pub(super) waits_for_commit: bool,
+    pub(super) gate: Gate,
+    /// It counts in `Gates::repaying`.
+    pub(super) is_repaying: bool,
     /// It has a turn or a running call.
     pub(super) is_active: bool,
     /// Its part of `Route::fresh`.
@@ -107,7 +110,8 @@ impl<T> Partition<T> {
             prefers_retry: false,
             turn: None,
             is_ready: false,
-            waits_for_commit: false,
+            gate: Gate::Open,
+            is_repaying: false,
             is_active: false,
             counted_fresh: 0,
             collected: Collected::default(),
@@ -145,13 +149,18 @@ impl<T> Partition<T> {
 
     /// The first attempts that may start. With `is_exempt`, the brake does not apply.
     pub(super) fn startable_fresh(&self, is_exempt: bool) -> usize {
-        match &self.brake {
-            _ if self.waits_for_commit => 0,
-            Some(brake) if brake.is_engaged() && !is_exempt => {
+        match (self.gate, &self.brake) {
+            (Gate::Open, Some(brake)) if brake.is_engaged() && !is_exempt => {
                 brake.probes().min(self.queue.fresh())
             }
-            _ => self.queue.fresh(),
+            (Gate::Open, _) => self.queue.fresh(),
+            (Gate::OldestFresh, _) => 1,
+            (Gate::OldestRetry | Gate::Closed, _) => 0,
         }
+    }
+
+    pub(super) const fn has_startable_retry(&self) -> bool {
+        matches!(self.gate, Gate::Open | Gate::OldestRetry) && self.queue.has_retry()
     }
 
     /// Takes the records of the next call.
@@ -161,6 +170,12 @@ impl<T> Partition<T> {
         is_exempt: bool,
         jitter: &mut Jitter,
     ) -> Option<(Batch<T>, Purpose)> {
+        match self.gate {
+            Gate::Open => {}
+            Gate::OldestFresh => return Some((self.queue.pop_nth(0)?, Purpose::FirstAttempt)),
+            Gate::OldestRetry => return Some((self.queue.pop_oldest_retry()?, Purpose::Retry)),
+            Gate::Closed => return None,
+        }
         self.prefers_retry = !self.prefers_retry;
         if self.queue.has_retry() && (self.prefers_retry || self.startable_fresh(is_exempt) == 0) {
             return Some((self.queue.pop_retry()?, Purpose::Retry));

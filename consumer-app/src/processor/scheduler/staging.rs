@@ -40,8 +40,9 @@ pub(super) struct Stage<T> {
     records: SortedMap<i64, Staged<T>>,
     /// Including those in the open transaction.
     count: usize,
-    /// The highest offset that was staged since `count` was last zero.
-    highest: i64,
+    /// The lowest record that is not staged, if the latest selection could take none of those before it. The first failure time of
+    /// that record can displace a range from full commit metadata.
+    awaited: Option<i64>,
     /// The broker has rejected these records' outputs. Later records wait until they have been given up.
     rejected: BTreeSet<i64>,
     /// Each transaction starts a new one, so that its commit frees whole buffers.
@@ -53,7 +54,7 @@ impl<T> Default for Stage<T> {
         Self {
             records: SortedMap::default(),
             count: 0,
-            highest: i64::MIN,
+            awaited: None,
             rejected: BTreeSet::new(),
             packer: Packer::default(),
         }
@@ -67,6 +68,19 @@ impl<T> Stage<T> {
 
     pub(super) fn contains(&self, offset: i64) -> bool {
         self.records.get(offset).is_some()
+    }
+
+    /// The offset of the record whose staging is certain to let a transaction free some of the partition's memory.
+    pub(super) fn needed(&self, tracker: &Tracker) -> Option<i64> {
+        self.awaited.or_else(|| Some(tracker.oldest()?.0))
+    }
+
+    /// Whether the open transaction or the next one frees memory, even if no further record finishes.
+    pub(super) fn can_commit(&self, tracker: &Tracker) -> bool {
+        self.count > self.records.len()
+            || self
+                .needed(tracker)
+                .is_some_and(|offset| self.contains(offset))
     }
 }
 
@@ -82,14 +96,6 @@ pub(in crate::processor) struct Selection<T> {
 impl<T> Selection<T> {
     pub(in crate::processor) fn bytes(&self) -> u64 {
         self.records.iter().map(|record| record.job.bytes).sum()
-    }
-}
-
-impl<T> Partition<T> {
-    /// Whether its next first attempt comes after all staged records, so that none of them can be waiting for it.
-    pub(super) fn is_ahead_of_stage(&self) -> bool {
-        let next = self.queue.first_fresh().map(|job| job.receipt.offset);
-        self.stage.count > 0 && next > Some(self.stage.highest)
     }
 }
 
@@ -125,6 +131,7 @@ impl<T> Scheduler<T> {
         let bytes = work.first.bytes
             + overdraft.map_or(0, |record| record.bytes)
             + output::memory(outputs).max(INLINE_OUTPUT);
+        self.gates.staged(bytes - work.first.bytes);
         self.end_call(&mut work.call, how.outcome(), now);
         let (call, mut job) = (work.call, work.first);
         self.end_part(id, 1, &call, now);
@@ -138,11 +145,6 @@ impl<T> Scheduler<T> {
         self.staged_bytes += bytes;
         partition.advance(offset, now);
         let stage = &mut partition.stage;
-        stage.highest = if stage.count == 0 {
-            offset
-        } else {
-            stage.highest.max(offset)
-        };
         stage.count += 1;
         stage.rejected.remove(&offset);
         let outputs = outputs
@@ -162,14 +164,6 @@ impl<T> Scheduler<T> {
 
     pub(in crate::processor) const fn begin_transaction(&mut self) {
         (self.staged_bytes, self.is_waiting_for_commit) = (0, false);
-    }
-
-    /// Whether outputs have used up the partition's memory. Only a commit can free it, so the partition starts no further record.
-    pub(super) fn waits_for_commit(&self, id: usize) -> bool {
-        let partition = &self.partitions[id];
-        partition.is_ahead_of_stage()
-            && self.budget.reserved(partition.bytes) == 0
-            && self.budget.pool_free() == 0
     }
 
     /// Takes the most staged records whose checkpoint `encode` accepts, and returns its result. With `is_in_order`, it takes none after
@@ -206,7 +200,7 @@ impl<T> Scheduler<T> {
             false => staged.clone().count(),
         };
         let commit = |count| encode(tracker.checkpoint_after(staged.clone().take(count))?);
-        let (count, commit) = commit(most).map(|commit| (most, commit)).or_else(|| {
+        let best = commit(most).map(|commit| (most, commit)).or_else(|| {
             // More records usually need more ranges, and any count that fits is correct.
             let (mut low, mut high, mut best) = (0, most, commit(0).map(|commit| (0, commit)));
             while low + 1 < high {
@@ -217,7 +211,14 @@ impl<T> Scheduler<T> {
                 }
             }
             best
-        })?;
+        });
+        let is_stalled = most > 0 && best.as_ref().is_none_or(|(count, _)| *count == 0);
+        let mut unfinished = tracker.unfinished();
+        stage.awaited = is_stalled
+            .then(|| unfinished.find(|offset| !stage.contains(*offset)))
+            .flatten();
+        drop(unfinished);
+        let (count, commit) = best?;
         let records = stage.records.take_first(count);
         stage.packer = Packer::default();
         // The partition must outlive its selection, as it outlives a running call.
@@ -314,6 +315,7 @@ impl<T> Scheduler<T> {
             }
         }
         let Partition { tracker, stage, .. } = &mut self.partitions[id];
+        stage.awaited = None;
         match tracker {
             Some(tracker) => {
                 (stage.rejected).retain(|offset| tracker.received_at(*offset).is_some())
@@ -336,6 +338,7 @@ impl<T> Scheduler<T> {
 
     /// The pool may have room again for partitions that were not in the transaction.
     pub(in crate::processor) fn end_transaction(&mut self) {
+        self.relax_gates();
         for id in Vec::from_iter(self.partitions.iter().map(|(id, _)| id)) {
             self.refresh(id);
         }

@@ -2,6 +2,7 @@
 
 mod fatal_errors;
 mod field_reports;
+mod memory;
 mod recovery;
 
 use consumer_app::OffsetReset;
