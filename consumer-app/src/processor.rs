@@ -47,6 +47,7 @@ mod metrics;
 mod outage_log;
 mod output;
 mod queue;
+mod renewal;
 mod route;
 mod scheduler;
 mod settings;

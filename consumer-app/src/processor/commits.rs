@@ -12,16 +12,13 @@ use tracing::warn;
 
 use super::intake::synchronise;
 use super::metadata::MAX_LENGTH;
+use super::renewal::{self, Renewal};
 use super::shared::{Shared, State};
 use super::tracker::Checkpoint;
 use crate::{Error, ErrorCode, GroupError, OffsetAndMetadata, Result, TopicPartition};
 
 /// Commits overlap, so that a partition whose commit is being retried does not delay the others. The coordinator keeps their order.
 const MAX_PENDING: usize = 64;
-
-/// Unchanged offsets are committed again this often, as by Java's automatic commits. Under KIP-848 the broker counts an offset's
-/// retention from its last commit.
-const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A lowered metadata limit doubles after this time, since the broker's limit may have been raised.
 const RECOVERY_INTERVAL: Duration = Duration::from_secs(60);
@@ -36,6 +33,7 @@ pub(super) struct CommitState {
     limits: BTreeMap<TopicPartition, (usize, Instant)>,
     /// Under transactions, what the group has stored for each partition.
     pub(super) stored: BTreeMap<TopicPartition, OffsetAndMetadata>,
+    pub(super) renewal: Renewal,
 }
 
 impl CommitState {
@@ -43,6 +41,7 @@ impl CommitState {
         self.sent.remove(partition);
         self.limits.remove(partition);
         self.stored.remove(partition);
+        self.renewal.forget(partition);
     }
 
     pub(super) fn metadata_limit(&self, partition: &TopicPartition) -> usize {
@@ -68,6 +67,8 @@ type Failures = BTreeMap<TopicPartition, GroupError>;
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Scope {
     Changed,
+    /// The last commit again, so that only `commit_interval` decides when progress is committed.
+    Renewal,
     All,
 }
 
@@ -75,19 +76,15 @@ pub(super) async fn commit_periodically(shared: &Shared) -> Infallible {
     let mut ticks = interval(shared.settings.commit_interval());
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut pending = FuturesUnordered::new();
-    let mut refreshed = Instant::now();
     loop {
         tokio::select! {
             biased;
             Some(result) = pending.next() => report(shared, result),
-            now = ticks.tick(), if pending.len() < MAX_PENDING => {
-                let scope = if now < refreshed + REFRESH_INTERVAL {
-                    Scope::Changed
-                } else {
-                    refreshed = now;
-                    Scope::All
-                };
-                pending.push(commit(shared, shared.assigned(), scope, None));
+            _ = ticks.tick(), if pending.len() < MAX_PENDING => {
+                pending.push(commit(shared, shared.assigned(), Scope::Changed, None));
+            }
+            () = renewal::until_due(shared), if pending.len() < MAX_PENDING => {
+                pending.push(commit(shared, renewal::take_due(shared), Scope::Renewal, None));
             }
         }
     }
@@ -214,16 +211,30 @@ async fn commit(
 }
 
 fn collect(shared: &Shared, partitions: &[TopicPartition], scope: Scope) -> BoundOffsets {
+    let now = Instant::now();
     let offsets = partitions.iter().filter_map(|partition| {
         // The id is read before the position, so that a checkpoint of a deleted topic never gets the id of its successor.
-        let topic_id = shared.consumer.ports.shared.owned(partition)?.topic_id();
-        synchronise(shared, partition).then_some(())?;
+        let owned = shared.consumer.ports.shared.owned(partition)?;
+        let (topic_id, has_offset) = (owned.topic_id(), owned.group_offset().is_some());
+        let has_position = synchronise(shared, partition);
         shared.with(|state| {
-            let (next, _) = encode(state, partition)?;
-            let next = BoundOffset::new(topic_id, next);
-            let previous = state.commits.sent.insert(partition.clone(), next.clone());
-            (scope == Scope::All || previous.as_ref() != Some(&next))
-                .then(|| (partition.clone(), next))
+            let previous = state.commits.sent.get(partition).cloned();
+            // The position of a new assignment may still be unknown.
+            if scope == Scope::Renewal && previous.is_none() && !has_position {
+                state.commits.renewal.failed(now);
+            }
+            let mut current = || {
+                let (next, _) = has_position.then(|| encode(state, partition))??;
+                Some(BoundOffset::new(topic_id, next))
+            };
+            let next = match scope {
+                Scope::Changed => current().filter(|next| previous.as_ref() != Some(next)),
+                Scope::Renewal => previous.or_else(|| has_offset.then(current)?),
+                Scope::All => current(),
+            }?;
+            state.commits.sent.insert(partition.clone(), next.clone());
+            state.commits.renewal.committed(partition, now);
+            Some((partition.clone(), next))
         })
     });
     offsets.collect()

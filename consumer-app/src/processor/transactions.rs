@@ -3,6 +3,9 @@
 //! Periodic and final commits are rounds of the same loop, so outputs and offsets always come from one selection. The producer
 //! settles each transaction before it returns. If it cannot tell the outcome, the group's committed offsets do.
 
+mod rebalances;
+mod renewals;
+
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::{Arc, OnceLock};
@@ -11,13 +14,14 @@ use std::time::Duration;
 use actor_kit::Backoff;
 use metadata_actor::messages::LeaderUnknown;
 use producer_actor::{
-    AbortCause, InputOffset, Member, Producer, RetriedError, SendFailure, Transaction,
-    TransactionError, TransientCause,
+    AbortCause, FatalError, InputOffset, Member, Message, Producer, RetriedError, SendFailure,
+    Transaction, TransactionError, TransientCause,
 };
 use tokio::sync::{Mutex, Notify, watch};
-use tokio::time::{Instant, sleep, sleep_until, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{debug, warn};
 
+pub(super) use self::rebalances::{commit_finally, revoke, settled};
 use super::attempt::Attempt;
 use super::awaited::AwaitedRecords;
 use super::delivery::Received;
@@ -26,13 +30,10 @@ use super::scheduler::Selection;
 use super::settings::Guarantee;
 use super::shared::{Finish, Shared, State};
 use super::tracker::Checkpoint;
-use super::{Failure, Permanent, ProcessorError, fence};
+use super::{Failure, Permanent, ProcessorError, renewal};
 use crate::config::GroupProtocol;
 use crate::health::TransactionWait;
-use crate::{ErrorCode, GroupError, OffsetAndMetadata, TopicPartition};
-
-/// Unchanged offsets are committed again this often, so that they do not expire; see `commits`. Kafka keeps them for 7 days by default.
-const REFRESH_INTERVAL: Duration = Duration::from_secs(6 * 3600);
+use crate::{ErrorCode, OffsetAndMetadata, TopicPartition};
 
 /// For how long transactions omit a partition whose topic the coordinator does not know, so that the others can commit.
 const UNKNOWN_TOPIC_BACKOFF: Duration = Duration::from_secs(5);
@@ -188,32 +189,37 @@ async fn commit_until_failure(shared: &Arc<Shared>) -> Result<Infallible, Proces
         .wait_for(wait, producer.init_transactions());
     started.await.map_err(cannot_write)?;
     drop(starting);
-    let (mut began, mut refreshed, mut failures) = (Instant::now(), Instant::now(), 0_u32);
+    let (mut next_round, mut failures) =
+        (Instant::now() + shared.settings.commit_interval(), 0_u32);
     let (mut restrictions, mut check) = (Restrictions::default(), TopicIdCheck::default());
     loop {
-        match failures.checked_sub(1) {
-            Some(attempt) => sleep(BACKOFF.delay(attempt, fastrand::u64(..))).await,
-            None => timeout_at(began + shared.settings.commit_interval(), wanted.notified())
-                .await
-                .unwrap_or_default(),
-        }
+        let is_round_due = tokio::select! {
+            biased;
+            () = wanted.notified(), if failures == 0 => true,
+            () = sleep_until(next_round) => true,
+            () = renewal::until_due(shared) => false,
+        };
         let _turn = turn.lock().await;
-        began = Instant::now();
+        // The renewal comes first, because outputs that cannot be written hold a transaction until its timeout.
+        renewals::renew_if_due(shared, producer, failures > 0).await?;
+        if !is_round_due {
+            continue;
+        }
+        next_round = Instant::now() + shared.settings.commit_interval();
         rounds.send_modify(|rounds| rounds.begun += 1);
-        let is_refresh = began >= refreshed + REFRESH_INTERVAL;
-        match round(shared, producer, &mut restrictions, &mut check, is_refresh).await? {
+        match round(shared, producer, &mut restrictions, &mut check).await? {
             Round::Complete => {
                 rounds.send_modify(|rounds| rounds.complete = rounds.begun);
                 failures = 0;
-                if is_refresh {
-                    refreshed = began;
-                }
             }
             Round::Unfinished => {
                 failures = 0;
                 wanted.notify_one();
             }
-            Round::Aborted => failures = failures.saturating_add(1),
+            Round::Aborted => {
+                next_round = Instant::now() + BACKOFF.delay(failures, fastrand::u64(..));
+                failures = failures.saturating_add(1);
+            }
         }
     }
 }
@@ -245,12 +251,9 @@ async fn round(
     producer: &Producer,
     restrictions: &mut Restrictions,
     check: &mut TopicIdCheck,
-    is_refresh: bool,
 ) -> Result<Round, ProcessorError> {
-    // The identity is read before the selection. A newer generation could otherwise commit a partition that was lost in between,
-    // since the broker checks only the generation.
-    let member = shared.consumer.group_metadata().await?;
-    let mut parts = select(shared, restrictions, is_refresh);
+    let member = identity(shared).await?;
+    let mut parts = select(shared, restrictions);
     if check.is_due(!parts.is_empty(), Instant::now()) {
         shared.consumer.ports.metadata.do_send(LeaderUnknown);
     }
@@ -260,26 +263,9 @@ async fn round(
     let records = parts.iter().flat_map(|part| &part.selection.records);
     let mut messages = Vec::with_capacity(records.clone().map(|record| record.outputs.len()).sum());
     records.for_each(|record| messages.extend_from_slice(&record.outputs));
-    let offsets = parts.iter().map(
-        |Part {
-             partition, next, ..
-         }| {
-            (
-                partition.clone(),
-                InputOffset::new(next.offset, next.leader_epoch, next.metadata.clone()),
-            )
-        },
-    );
-    let member = Member::new(
-        member.group_id,
-        member.generation_id,
-        member.member_id,
-        member.group_instance_id,
-    );
+    let offsets = parts.iter().map(|part| (&part.partition, &part.next));
     let began = Instant::now();
-    let call = producer.transact(Transaction::new(messages, member, offsets.collect()));
-    let wait = TransactionWait::Outcome(began.into_std());
-    let result = shared.transactions.wait_for(wait, call).await;
+    let result = transact(shared, producer, messages, member, offsets).await;
     let error = match result {
         Err(TransactionError::Unknown) if has_committed(shared, &parts).await => None,
         result => result.err(),
@@ -302,6 +288,44 @@ async fn round(
             awaited.observe(state, |state| end(shared, state, parts, error.as_ref()))
         }),
     );
+    // A missing or denied output topic stops every run, which must not cost the offsets.
+    if let Some(TransactionError::Fatal(FatalError::Produce(_))) = error {
+        renewals::renew_before_failing(shared, producer).await;
+    }
+    report(shared, error)?;
+    Ok(round)
+}
+
+/// `member` must have been read before the offsets were chosen. A newer generation could otherwise commit a partition that was lost in
+/// between, since the broker checks only the generation.
+async fn transact(
+    shared: &Shared,
+    producer: &Producer,
+    messages: Vec<Message>,
+    member: Member,
+    offsets: impl Iterator<Item = (&TopicPartition, &OffsetAndMetadata)>,
+) -> Result<(), TransactionError> {
+    let offsets = offsets.map(|(partition, next)| {
+        let next = InputOffset::new(next.offset, next.leader_epoch, next.metadata.clone());
+        (partition.clone(), next)
+    });
+    let call = producer.transact(Transaction::new(messages, member, offsets.collect()));
+    let wait = TransactionWait::Outcome(actor_kit::now());
+    shared.transactions.wait_for(wait, call).await
+}
+
+async fn identity(shared: &Shared) -> crate::Result<Member> {
+    let member = shared.consumer.group_metadata().await?;
+    Ok(Member::new(
+        member.group_id,
+        member.generation_id,
+        member.member_id,
+        member.group_instance_id,
+    ))
+}
+
+/// Logs an abort, and returns a fatal error.
+fn report(shared: &Shared, error: Option<TransactionError>) -> Result<(), ProcessorError> {
     match error {
         None => {}
         Some(error @ TransactionError::Fatal(_)) => return Err(cannot_write(error)),
@@ -315,10 +339,10 @@ async fn round(
             warn!(group = shared.group(), %error, "the transaction did not commit; retrying its records")
         }
     }
-    Ok(round)
+    Ok(())
 }
 
-fn select(shared: &Shared, restrictions: &mut Restrictions, is_refresh: bool) -> Vec<Part> {
+fn select(shared: &Shared, restrictions: &mut Restrictions) -> Vec<Part> {
     let is_in_order = shared.settings.guarantee == Guarantee::ExactlyOnceInOrder;
     shared.with(|state| state.scheduler.begin_transaction());
     let (mut partitions, now) = (shared.assigned(), Instant::now());
@@ -355,7 +379,7 @@ fn select(shared: &Shared, restrictions: &mut Restrictions, is_refresh: bool) ->
                 .stored
                 .get(&partition)
                 .is_some_and(|stored| is_same(stored, &next));
-            if selection.records.is_empty() && is_stored && !is_refresh {
+            if selection.records.is_empty() && is_stored {
                 state.scheduler.aborted(selection);
                 return None;
             }
@@ -446,7 +470,7 @@ fn end(
         Some(TransactionError::Aborted(AbortCause::Offsets(rejections))) => rejections,
         _ => &no_rejections,
     };
-    let mut finished = Vec::new();
+    let (mut finished, now) = (Vec::new(), Instant::now());
     for Part {
         partition,
         next,
@@ -475,10 +499,16 @@ fn end(
             if let Some(owned) = shared.consumer.ports.shared.owned(&partition) {
                 owned.acknowledge(next.offset);
             }
+            state.commits.renewal.committed(&partition, now);
             state.commits.stored.insert(partition, next);
         }
     }
     state.scheduler.end_transaction();
+    count(state, error);
+    finished
+}
+
+fn count(state: &mut State, error: Option<&TransactionError>) {
     let totals = state.totals.transactions.get_or_insert_default();
     match error {
         None => (totals.commits, totals.consecutive_aborts) = (totals.commits + 1, 0),
@@ -492,70 +522,4 @@ fn end(
             totals.last_abort = Some(error.to_string());
         }
     }
-    finished
-}
-
-/// Waits until the producer has started, and has settled any transaction that may hold offsets of an earlier assignment.
-pub(super) async fn settled(shared: &Shared) {
-    drop(shared.transactions.turn.lock().await);
-}
-
-/// Keeps a transaction that has outlasted a revocation from committing. The broker would not always reject it: under KIP-848, a member
-/// that must revoke further partitions keeps its epoch, and the current epoch may commit any partition.
-pub(super) async fn revoke(shared: &Shared) {
-    if let Some(TransactionWait::Outcome(_)) = shared.transactions.wait()
-        && let Ok(producer) = shared.producer().await
-    {
-        producer.revoke().await;
-    }
-}
-
-/// Commits all that has been staged and can be listed. What remains is handled again by the partition's next owner. At a shutdown, a
-/// timeout with a known cause becomes the processor's result instead of this function's.
-pub(super) async fn commit_finally(
-    shared: &Shared,
-    partitions: &[TopicPartition],
-    deadline: Instant,
-) -> crate::Result<()> {
-    let mut rounds = shared.transactions.rounds.subscribe();
-    let next = rounds.borrow().begun + 1;
-    // The close revokes partitions that have been released, after the loop has ended.
-    if partitions
-        .iter()
-        .all(|partition| shared.assignment(partition).is_none())
-    {
-        return Ok(());
-    }
-    shared.transactions.wanted.notify_one();
-    // A failure of the loop has already become the processor's result.
-    let committed = rounds.wait_for(|rounds| rounds.complete >= next || rounds.has_failed);
-    let group = shared.group().into();
-    let error = tokio::select! {
-        biased;
-        _ = committed => return Ok(()),
-        // The member cannot rejoin, and no transaction can commit, until this returns.
-        () = fence::removal(shared) => GroupError::CommitFailed { group, error: ErrorCode::UNKNOWN_MEMBER_ID },
-        () = sleep_until(deadline) => GroupError::TimedOut { group, last: None },
-    };
-    let is_shutdown = shared.stopping.initialized() && !shared.consumer.ports.status.is_closed();
-    if matches!(error, GroupError::TimedOut { .. })
-        && is_shutdown
-        && let Some(cause) = last_failure(shared)
-    {
-        let error = format!(
-            "the final transaction timed out, and uncommitted records will be redelivered; last error: {cause}"
-        );
-        shared.fail(ProcessorError::CannotWrite(error.into()));
-        return Ok(());
-    }
-    Err(error.in_final_commit(partitions.to_vec()).into())
-}
-
-/// Why no transaction has committed lately.
-fn last_failure(shared: &Shared) -> Option<String> {
-    let retried = shared.transactions.retried_error();
-    retried.map(|error| error.to_string()).or_else(|| {
-        let totals = shared.with(|state| state.totals.transactions.clone())?;
-        totals.last_abort.filter(|_| totals.consecutive_aborts > 0)
-    })
 }

@@ -22,6 +22,7 @@ mod pipeline;
 mod positions;
 mod progress;
 mod rebalances;
+mod renewal;
 mod replays;
 mod routes;
 mod share_attempts;
