@@ -116,7 +116,7 @@ impl CoordinatorActor {
     ) -> Result<Self, AssignError> {
         Ok(Self {
             machine: CoordinatorMachine::new(config.clone(), now(), member_id, seed)?,
-            holdings: Holdings::new(Arc::clone(&config.group_id), shared.clone()),
+            holdings: Holdings::new(&config, shared.clone()),
             config: Arc::new(config),
             link_options,
             neighbours,
@@ -241,7 +241,7 @@ impl CoordinatorActor {
             }
             Effect::Watch(watched) => self.neighbours.watch.do_send(watched),
             Effect::Collect(partitions) => {
-                let offsets = self.holdings.processed(partitions.as_deref());
+                let offsets = self.holdings.processed(partitions.as_deref(), now);
                 self.machine
                     .collected(now, partitions.as_deref(), offsets, more);
             }
@@ -361,8 +361,10 @@ impl CoordinatorActor {
                 if let Some((_, link)) = actor.in_flight.remove(&id).zip(kept) {
                     actor.pool_of(connection).keep(now(), link);
                 }
-                if let Err(error) = &response {
-                    debug!(%error, "coordinator request failed");
+                match &response {
+                    Ok(Response::OffsetFetch(Ok(fetched))) => actor.holdings.found(fetched),
+                    Ok(_) => {}
+                    Err(error) => debug!(%error, "coordinator request failed"),
                 }
                 actor.run(ctx, |machine, now, effects| {
                     machine.handle_response(now, id, response, effects);

@@ -1,15 +1,20 @@
 //! Tracks the member's assigned and revoked partitions, to decide which offsets may be committed.
 
+mod renewals;
+
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
+use std::time::Instant;
 
 use buffer_actor::{CommittedOffset, PartitionState, SharedState};
 use kafka_types::{ErrorCode, TopicPartition};
 
+use self::renewals::Renewals;
 use crate::commit::{BoundOffset, BoundOffsets};
+use crate::config::{GroupConfig, GroupProtocol};
 use crate::error::GroupError;
 use crate::messages::Selection;
-use crate::model::{CallId, Offsets, RebalanceEvent};
+use crate::model::{CallId, Fetched, Offsets, RebalanceEvent};
 
 /// The longest commit metadata, in bytes, that fits a Kafka protocol string. Longer metadata is rejected locally,
 /// because a broker may close the connection on a request that it cannot decode.
@@ -30,17 +35,21 @@ pub(crate) struct Holdings {
     /// when the commit began. If those records are still uncommitted when the commit ends, it fails with
     /// `PartitionsRevoked`.
     accounts: HashMap<CallId, Vec<Arc<PartitionState>>>,
+    /// `None` in a classic group, whose offsets do not expire while it has members.
+    renewals: Option<Renewals>,
 }
 
 impl Holdings {
-    pub(crate) fn new(group: Arc<str>, shared: SharedState) -> Self {
+    pub(crate) fn new(config: &GroupConfig, shared: SharedState) -> Self {
+        let is_classic = matches!(config.protocol, GroupProtocol::Classic { .. });
         Self {
-            group,
+            group: Arc::clone(&config.group_id),
             shared,
             assigned: BTreeSet::new(),
             leaving: BTreeMap::new(),
             released: BTreeMap::new(),
             accounts: HashMap::new(),
+            renewals: (!is_classic).then(Renewals::default),
         }
     }
 
@@ -63,6 +72,9 @@ impl Holdings {
     pub(crate) fn release(&mut self, partitions: &[TopicPartition], reports: bool) {
         for name in partitions {
             self.shared.release(name);
+            if let Some(renewals) = &mut self.renewals {
+                renewals.forget(name);
+            }
             if let Some(state) = self.leaving.remove(name)
                 && state.has_uncommitted()
             {
@@ -83,6 +95,9 @@ impl Holdings {
     /// Records that the coordinator has stored these offsets.
     pub(crate) fn acknowledge(&self, offsets: &BoundOffsets) {
         for (name, offset) in offsets {
+            if (self.renewals.as_ref()).is_some_and(|renewals| renewals.is_renewal(name, offset)) {
+                continue;
+            }
             self.shared.committed(name);
             let assigned = self.shared.get(name);
             let states = [
@@ -168,7 +183,11 @@ impl Holdings {
     }
 
     /// The offsets for an automatic commit of these partitions, or of all assigned ones if `None`.
-    pub(crate) fn processed(&self, partitions: Option<&[TopicPartition]>) -> BoundOffsets {
+    pub(crate) fn processed(
+        &mut self,
+        partitions: Option<&[TopicPartition]>,
+        now: Instant,
+    ) -> BoundOffsets {
         let states = match partitions {
             None => {
                 // Revoked partitions are left out of the automatic commit. They can still appear in the state shared
@@ -186,14 +205,61 @@ impl Holdings {
                 states.collect()
             }
         };
-        BoundOffset::read(&states, PartitionState::auto_commit_offset)
+        let mut offsets = BoundOffset::read(&states, PartitionState::auto_commit_offset);
+        self.renew(&mut offsets, &states, now);
+        offsets
+    }
+
+    /// Notes the group's offsets in an OffsetFetch response.
+    pub(crate) fn found(&mut self, fetched: &Fetched) {
+        let Some(renewals) = &mut self.renewals else {
+            return;
+        };
+        for (name, result) in fetched {
+            if let (true, Ok(Some(next))) = (self.assigned.contains(name), result) {
+                let topic_id = self.shared.owned(name).and_then(|state| state.topic_id());
+                renewals.found(name, BoundOffset::new(topic_id, next.clone()));
+            }
+        }
+    }
+
+    /// Notes the offsets of a commit, and adds the [renewals] that are due among `states`.
+    fn renew(&mut self, offsets: &mut BoundOffsets, states: &[Arc<PartitionState>], now: Instant) {
+        let Some(renewals) = &mut self.renewals else {
+            return;
+        };
+        for (name, offset) in &*offsets {
+            if self.assigned.contains(name) || self.leaving.contains_key(name) {
+                renewals.sent(name, offset, now);
+            }
+        }
+        renewals.add_to(offsets, states, now);
     }
 
     /// Turns a commit call (explicit offsets, or all delivered records) into the offsets to send.
     ///
     /// # Errors
     /// The application chose a partition that this member does not own, or metadata that is too long for a request.
-    pub(crate) fn to_commit(
+    pub(crate) fn commit(
+        &mut self,
+        wanted: Selection,
+        is_subscribed: bool,
+        now: Instant,
+    ) -> Result<BoundOffsets, GroupError> {
+        let mut states = Vec::new();
+        if self.renewals.is_some() && !matches!(wanted, Selection::Chosen(_)) {
+            states.extend(
+                self.assigned
+                    .iter()
+                    .filter_map(|name| self.shared.owned(name)),
+            );
+        }
+        let mut offsets = self.to_commit(wanted, is_subscribed)?;
+        self.renew(&mut offsets, &states, now);
+        Ok(offsets)
+    }
+
+    fn to_commit(
         &self,
         wanted: Selection,
         is_subscribed: bool,

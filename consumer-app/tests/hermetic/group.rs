@@ -15,6 +15,7 @@ mod metrics;
 mod pace;
 mod partition_streams;
 mod recreated_topics;
+mod renewal;
 mod sessions;
 pub(crate) mod slow_close;
 mod static_restarts;

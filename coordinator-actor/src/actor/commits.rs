@@ -52,13 +52,14 @@ impl CoordinatorActor {
         ctx: &mut Context<Self>,
     ) {
         let is_chosen = matches!(selection, Selection::Chosen(_));
-        let offsets = match self
-            .holdings
-            .to_commit(selection, self.machine.is_subscribed())
-        {
-            Ok(offsets) => offsets,
-            Err(error) => return reply.send(CommitOutcome::default().abort([], error)),
-        };
+        let offsets =
+            match self
+                .holdings
+                .commit(selection, self.machine.is_subscribed(), actor_kit::now())
+            {
+                Ok(offsets) => offsets,
+                Err(error) => return reply.send(CommitOutcome::default().abort([], error)),
+            };
         let call = self.next_call();
         self.commits.insert(call, Call { reply, is_chosen });
         if !is_chosen {

@@ -1,0 +1,111 @@
+//! Repeats the group's offset for a partition that has nothing stored, so that it does not expire.
+//!
+//! Under KIP-848 the broker counts an offset's retention from its last commit. A commit of positions has an offset for every partition,
+//! but one of stored offsets, which partition streams use too, would omit a quiet partition indefinitely.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use buffer_actor::PartitionState;
+use kafka_types::TopicPartition;
+
+use crate::commit::{BoundOffset, BoundOffsets};
+
+/// An offset that was committed this recently is not repeated, so frequent commits do not each carry all partitions.
+const RECENT: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Source {
+    /// An OffsetFetch response.
+    Inherited,
+    Committed,
+}
+
+#[derive(Debug)]
+struct Last {
+    offset: BoundOffset,
+    source: Source,
+    sent_at: Option<Instant>,
+    /// Its latest commit was a renewal.
+    is_renewal: bool,
+}
+
+/// The latest offset of each owned partition, with its metadata.
+#[derive(Debug, Default)]
+pub(super) struct Renewals(BTreeMap<TopicPartition, Last>);
+
+impl Renewals {
+    /// A response may be older than a commit of this member, so it never replaces one.
+    pub(super) fn found(&mut self, name: &TopicPartition, offset: BoundOffset) {
+        if self.0.get(name).is_none_or(|last| last.sent_at.is_none()) {
+            let (source, sent_at) = (Source::Inherited, None);
+            self.0.insert(
+                name.clone(),
+                Last {
+                    offset,
+                    source,
+                    sent_at,
+                    is_renewal: false,
+                },
+            );
+        }
+    }
+
+    /// Notes a commit when it begins, so that no renewal of an earlier offset can follow it.
+    pub(super) fn sent(&mut self, name: &TopicPartition, offset: &BoundOffset, now: Instant) {
+        let (offset, source, sent_at) = (offset.clone(), Source::Committed, Some(now));
+        self.0.insert(
+            name.clone(),
+            Last {
+                offset,
+                source,
+                sent_at,
+                is_renewal: false,
+            },
+        );
+    }
+
+    pub(super) fn forget(&mut self, name: &TopicPartition) {
+        self.0.remove(name);
+    }
+
+    /// Whether an acknowledgement is that of a renewal, which must not cover records that a seek has delivered again.
+    pub(super) fn is_renewal(&self, name: &TopicPartition, offset: &BoundOffset) -> bool {
+        (self.0.get(name)).is_some_and(|last| last.is_renewal && last.offset == *offset)
+    }
+
+    /// Adds the offsets that are due for those of these partitions that the commit lacks.
+    pub(super) fn add_to(
+        &mut self,
+        offsets: &mut BoundOffsets,
+        states: &[Arc<PartitionState>],
+        now: Instant,
+    ) {
+        for state in states {
+            let name = state.name();
+            if !offsets.contains_key(name)
+                && let Some(last) = self.0.get_mut(name)
+            {
+                // The OffsetFetch response can precede the topic's first metadata.
+                last.offset.topic_id = last.offset.topic_id.or(state.topic_id());
+                if last.is_due(state, now) {
+                    (last.is_renewal, last.sent_at) = (true, Some(now));
+                    offsets.insert(name.clone(), last.offset.clone());
+                }
+            }
+        }
+    }
+}
+
+impl Last {
+    fn is_due(&self, state: &PartitionState, now: Instant) -> bool {
+        // An application that receives records and commits none may commit them elsewhere, such as in its own transactions.
+        let may_be_outdated = self.source == Source::Inherited && state.has_delivered();
+        !may_be_outdated
+            && self.sent_at.is_none_or(|at| at + RECENT <= now)
+            && self.offset.topic_id == state.topic_id()
+            && state.group_offset() == Some(self.offset.next.offset)
+            && state.offsets().given.is_some()
+    }
+}
