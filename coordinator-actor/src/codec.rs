@@ -2,6 +2,7 @@
 //! supports.
 
 mod commit;
+mod describe;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -74,6 +75,7 @@ pub(crate) async fn send(
         Request::FindCoordinator => find_coordinator(client, &config.group_id, limit)
             .await
             .map(Response::Coordinator),
+        Request::DescribeGroups => describe::send(client, config, limit).await,
         Request::JoinGroup(join) => join_group(client, join, config, limit).await,
         Request::SyncGroup(sync) => sync_group(client, sync, config, limit).await,
         Request::Heartbeat(identity) => heartbeat(client, &identity, config, limit).await,

@@ -164,6 +164,7 @@ pub(crate) struct Identity {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Request {
     FindCoordinator,
+    DescribeGroups,
     JoinGroup(JoinGroup),
     SyncGroup(SyncGroup),
     Heartbeat(Identity),
@@ -196,6 +197,7 @@ impl Request {
     pub(crate) const fn api(&self) -> ApiKey {
         match self {
             Self::FindCoordinator => ApiKey::FindCoordinator,
+            Self::DescribeGroups => ApiKey::DescribeGroups,
             Self::JoinGroup(_) => ApiKey::JoinGroup,
             Self::SyncGroup(_) => ApiKey::SyncGroup,
             Self::Heartbeat(_) => ApiKey::Heartbeat,
@@ -243,6 +245,8 @@ pub(crate) struct ConsumerHeartbeat {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Response {
     Coordinator(Result<Peer, ErrorCode>),
+    /// The description is `None` if the broker does not support or allow the request.
+    DescribeGroups(Result<Option<Description>, ErrorCode>),
     JoinGroup(Result<Joined, (ErrorCode, Arc<str>)>),
     SyncGroup(Result<Bytes, ErrorCode>),
     /// The response to Heartbeat or LeaveGroup.
@@ -258,6 +262,7 @@ impl Response {
     pub(crate) fn error(&self) -> Option<ErrorCode> {
         match self {
             Self::Coordinator(Err(code))
+            | Self::DescribeGroups(Err(code))
             | Self::JoinGroup(Err((code, _)))
             | Self::SyncGroup(Err(code))
             | Self::ConsumerHeartbeat(Err((code, _)))
@@ -268,11 +273,39 @@ impl Response {
                 .values()
                 .find_map(|offset| offset.as_ref().err().copied()),
             Self::Coordinator(Ok(_))
+            | Self::DescribeGroups(Ok(_))
             | Self::JoinGroup(Ok(_))
             | Self::SyncGroup(Ok(_))
             | Self::ConsumerHeartbeat(Ok(_)) => None,
         }
     }
+}
+
+/// A classic group, as its coordinator describes it. A group that does not exist has no members.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(crate) struct Description {
+    pub(crate) phase: Phase,
+    pub(crate) members: Vec<DescribedMember>,
+}
+
+/// How far a classic group's latest rebalance has come.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) enum Phase {
+    /// The group has no members, or waits for their JoinGroup requests.
+    #[default]
+    Joining,
+    /// The group waits for the leader's assignment.
+    Syncing,
+    Stable,
+}
+
+/// A member of a [`Description`]. Its encoded subscription and assignment are valid only in a stable group.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct DescribedMember {
+    /// Whether the member has this consumer's `group.instance.id`.
+    pub(crate) is_this_instance: bool,
+    pub(crate) subscription: Bytes,
+    pub(crate) assignment: Bytes,
 }
 
 /// Each partition's committed offset, if it has one, or its error code.

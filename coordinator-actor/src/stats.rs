@@ -99,7 +99,10 @@ impl GroupStats {
             Request::JoinGroup(_) => Kind::Join,
             Request::SyncGroup(_) => Kind::Sync,
             Request::OffsetCommit { .. } => Kind::Commit,
-            Request::FindCoordinator | Request::LeaveGroup { .. } | Request::OffsetFetch { .. } => {
+            Request::FindCoordinator
+            | Request::DescribeGroups
+            | Request::LeaveGroup { .. }
+            | Request::OffsetFetch { .. } => {
                 return;
             }
         };

@@ -21,8 +21,8 @@ mod transactions;
 pub use cluster::{API_VERSIONS, LIST_OFFSETS, METADATA, OFFSET_FOR_LEADER_EPOCH};
 pub use groups::{
     CONSUMER_GROUP_HEARTBEAT, CONSUMER_PROTOCOL_ASSIGNMENT, CONSUMER_PROTOCOL_SUBSCRIPTION,
-    FIND_COORDINATOR, HEARTBEAT, JOIN_GROUP, LEAVE_GROUP, LIST_GROUPS, OFFSET_COMMIT, OFFSET_FETCH,
-    SASL_AUTHENTICATE, SASL_HANDSHAKE, SYNC_GROUP,
+    DESCRIBE_GROUPS, FIND_COORDINATOR, HEARTBEAT, JOIN_GROUP, LEAVE_GROUP, LIST_GROUPS,
+    OFFSET_COMMIT, OFFSET_FETCH, SASL_AUTHENTICATE, SASL_HANDSHAKE, SYNC_GROUP,
 };
 pub use produce::PRODUCE;
 pub use schema::Schema;
@@ -56,6 +56,7 @@ pub fn response(api: ApiKey) -> Option<&'static Schema> {
         ApiKey::EndTxn => Some(&END_TXN),
         ApiKey::Metadata => Some(&METADATA),
         ApiKey::ListGroups => Some(&LIST_GROUPS),
+        ApiKey::DescribeGroups => Some(&DESCRIBE_GROUPS),
         ApiKey::ListOffsets => Some(&LIST_OFFSETS),
         ApiKey::OffsetForLeaderEpoch => Some(&OFFSET_FOR_LEADER_EPOCH),
         ApiKey::FindCoordinator => Some(&FIND_COORDINATOR),

@@ -107,8 +107,7 @@ impl Subscription {
 pub struct Assignment {
     /// The assigned partitions.
     pub partitions: Vec<TopicPartition>,
-    /// Data for the member's assignor. This client's leader sends only hashes of the assignment's inputs, to static
-    /// members.
+    /// Data for the member's assignor. Built-in assignors send none.
     pub user_data: Option<Bytes>,
 }
 

@@ -2,15 +2,16 @@
 //! LeaveGroup.
 //!
 //! This module implements [`Membership`], which documents its inputs and the caller's duties. The effects are these
-//! four requests, and the assignments and revocations that go through [`Ownership`]. A rebalance passes through the
-//! states `Joining`, `Assigning`, `Syncing` and `Stable`, and an error returns the member to `Unjoined`.
+//! four requests, a static member's DescribeGroups, and the assignments and revocations that go through [`Ownership`].
+//! A rebalance passes through the states `Joining`, `Assigning`, `Syncing` and `Stable`, and an error returns the
+//! member to `Unjoined`.
 
-mod basis;
 mod beating;
 mod heartbeat;
 mod joining;
 mod leader;
 mod leaving;
+mod restart;
 mod topics;
 
 use std::collections::BTreeSet;
@@ -26,6 +27,7 @@ use metadata_actor::messages::WatchTopics;
 use self::heartbeat::Heartbeat;
 use self::leader::Leader;
 use self::leaving::LastJoin;
+use self::restart::Restart;
 use self::topics::Topics;
 use super::context::{Context, Retry};
 use super::finder::{is_transient, rejection_error};
@@ -54,6 +56,7 @@ pub(super) struct Classic {
     topics: Option<Topics>,
     /// For a pattern, the time until which a static member's first JoinGroup request waits for the list of topics.
     lists_until: Option<Instant>,
+    restart: Restart,
     state: State,
     member_id: Arc<str>,
     generation: i32,
@@ -117,6 +120,7 @@ impl Classic {
             session_timeout,
             topics: None,
             lists_until: None,
+            restart: Restart::NEW,
             state: State::Unjoined,
             member_id: "".into(),
             generation: -1,
@@ -411,6 +415,7 @@ impl Membership for Classic {
         if self.topics.is_none() || self.is_late {
             return;
         }
+        self.check_coverage(context);
         if matches!(self.state, State::Unjoined | State::Stable) && self.rejoin.is_some() {
             self.join(context);
         }
@@ -459,6 +464,7 @@ impl Membership for Classic {
             State::Unjoined | State::Assigning(..) | State::Stable => false,
         };
         sent || self.heartbeat.awaits(id)
+            || self.restart.awaits(id)
             || matches!(self.leaving, Some(Leaving::InFlight(sent)) if sent == id)
     }
 
@@ -472,6 +478,10 @@ impl Membership for Classic {
             // The outcome of LeaveGroup is ignored: if the request failed, the coordinator removes the member when its
             // session expires.
             self.finish_leaving(context);
+            return;
+        }
+        if self.restart.awaits(id) {
+            self.described(response, context);
             return;
         }
         if self.heartbeat.awaits(id) && self.heartbeat.connection() == Some(Connection::Spare) {

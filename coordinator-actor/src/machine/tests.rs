@@ -218,6 +218,7 @@ fn lost() -> WireError {
 const fn kind(request: &Request) -> &'static str {
     match request {
         Request::FindCoordinator => "FindCoordinator",
+        Request::DescribeGroups => "DescribeGroups",
         Request::JoinGroup(_) => "JoinGroup",
         Request::SyncGroup(_) => "SyncGroup",
         Request::Heartbeat(_) => "Heartbeat",
@@ -257,6 +258,7 @@ fn heartbeat_response(epoch: i32, assignment: Option<&[&str]>) -> Response {
 fn error(request: &Request, code: ErrorCode) -> Response {
     match request {
         Request::FindCoordinator => Response::Coordinator(Err(code)),
+        Request::DescribeGroups => Response::DescribeGroups(Err(code)),
         Request::JoinGroup(_) => Response::JoinGroup(Err((code, "m-new".into()))),
         Request::SyncGroup(_) => Response::SyncGroup(Err(code)),
         Request::Heartbeat(_) | Request::LeaveGroup { .. } => Response::Done(code),

@@ -266,6 +266,43 @@ pub static CONSUMER_PROTOCOL_ASSIGNMENT: Schema = Schema {
     ],
 };
 
+/// DescribeGroupsResponse, v0 to v6.
+pub static DESCRIBE_GROUPS: Schema = Schema {
+    name: "DescribeGroupsResponse",
+    versions: (0, 6),
+    flexible_since: 5,
+    fields: &[
+        Field::new("throttle_time_ms", INT32).since(1),
+        Field::new(
+            "groups",
+            Kind::Array(&Kind::Struct(&[
+                Field::new("error_code", INT16),
+                Field::new("error_message", Kind::String)
+                    .since(6)
+                    .nullable_since(6),
+                Field::new("group_id", Kind::String),
+                Field::new("group_state", Kind::String),
+                Field::new("protocol_type", Kind::String),
+                Field::new("protocol_data", Kind::String),
+                Field::new(
+                    "members",
+                    Kind::Array(&Kind::Struct(&[
+                        Field::new("member_id", Kind::String),
+                        Field::new("group_instance_id", Kind::String)
+                            .since(4)
+                            .nullable_since(4),
+                        Field::new("client_id", Kind::String),
+                        Field::new("client_host", Kind::String),
+                        Field::new("member_metadata", Kind::Bytes),
+                        Field::new("member_assignment", Kind::Bytes),
+                    ])),
+                ),
+                Field::new("authorized_operations", INT32).since(3),
+            ])),
+        ),
+    ],
+};
+
 /// ListGroupsResponse, v0 to v5.
 pub static LIST_GROUPS: Schema = Schema {
     name: "ListGroupsResponse",

@@ -45,7 +45,7 @@ pub(crate) fn cases() -> impl Iterator<Item = Case> {
     CASES.into_iter().chain(crate::telemetry::cases())
 }
 
-const CASES: [Case; 26] = [
+const CASES: [Case; 27] = [
     crate::transactions::INIT_PRODUCER_ID,
     crate::transactions::ADD_PARTITIONS_TO_TXN,
     crate::transactions::ADD_OFFSETS_TO_TXN,
@@ -61,6 +61,7 @@ const CASES: [Case; 26] = [
         versions: VersionRange { min: 1, max: 1 },
     },
     case!(ListGroupsResponse, LIST_GROUPS, list_groups),
+    case!(DescribeGroupsResponse, DESCRIBE_GROUPS, describe_groups),
     case!(ProduceResponse, PRODUCE, produce),
     case!(ApiVersionsResponse, API_VERSIONS, api_versions),
     case!(MetadataResponse, METADATA, metadata),
@@ -485,6 +486,26 @@ fn produce(random: &mut Random, version: i16) -> ProduceResponse {
         });
     }
     response
+}
+
+fn describe_groups(random: &mut Random, version: i16) -> DescribeGroupsResponse {
+    use kafka_protocol::messages::describe_groups_response::*;
+    let member = |random: &mut Random| {
+        DescribedGroupMember::default()
+            .with_member_id(random.text())
+            .with_group_instance_id(random.maybe(Random::text).filter(|_| version >= 4))
+            .with_member_metadata(random.bytes())
+            .with_member_assignment(random.bytes())
+            .with_unknown_tagged_fields(random.tags())
+    };
+    DescribeGroupsResponse::default().with_groups(random.list(|random| {
+        DescribedGroup::default()
+            .with_error_code(random.i16())
+            .with_error_message(random.maybe(Random::text).filter(|_| version >= 6))
+            .with_group_state(random.text())
+            .with_members(random.list(member))
+            .with_unknown_tagged_fields(random.tags())
+    }))
 }
 
 fn list_groups(random: &mut Random, _: i16) -> ListGroupsResponse {

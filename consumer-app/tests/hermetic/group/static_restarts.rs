@@ -1,14 +1,16 @@
 //! Static members that restart within their session. The coordinator of a classic group returns the old assignment.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use consumer_app::ConsumerHandle;
-use test_broker::{ApiKey, Fault, TestBroker};
+use test_broker::{ApiKey, Fault, ResponseError, TestBroker};
+use tokio::sync::Semaphore;
 use tokio::task::spawn_local;
 use tokio::time::sleep;
 
-use super::support::{Protocol, automatic, each_of, joins};
+use super::support::{Listener, Protocol, automatic, each_of, joins};
 use crate::support::broker;
 
 /// Longer than a rebalance.
@@ -25,6 +27,8 @@ struct Group {
     broker: TestBroker,
     protocol: Protocol,
     by: By,
+    /// The API whose responses are late during a restart.
+    late: ApiKey,
     members: Vec<ConsumerHandle>,
 }
 
@@ -39,6 +43,7 @@ impl Group {
             broker,
             protocol,
             by,
+            late: ApiKey::Metadata,
             members,
         };
         for index in 0..2 {
@@ -66,9 +71,9 @@ impl Group {
     async fn restart(&mut self, index: usize, topics: &[&str]) -> i32 {
         let before = self.generation();
         self.members[index].close(WHILE).await.unwrap();
-        // JoinGroup must not overtake the topics of a pattern.
+        // The result must not depend on whether the coordinator or the topics of a pattern are known first.
         let delay = Fault::delay(Duration::from_secs(1));
-        self.broker.inject(delay.on(ApiKey::Metadata).times(2));
+        self.broker.inject(delay.on(self.late).times(2));
         self.broker.clear_requests();
         self.members[index] = self.start(index, topics).await;
         sleep(WHILE * 3).await;
@@ -143,4 +148,66 @@ fn partitions_that_are_added_while_the_leader_restarts_are_assigned() {
         group.restart(0, &["t"]).await;
         assert_eq!(group.shares("t"), [2, 2]);
     });
+}
+
+#[test]
+fn a_changed_pattern_is_applied_whichever_response_comes_first() {
+    for late in [ApiKey::Metadata, ApiKey::FindCoordinator] {
+        for index in 0..2 {
+            each_of(&Protocol::CLASSIC, async |protocol| {
+                let mut group = Group::of(protocol, By::Pattern, &["t"]).await;
+                group.late = late;
+                assert_eq!(group.restart(index, &["t"]).await, 0);
+                group.restart(index, &["t", "u"]).await;
+                assert_eq!(group.shares("u")[index], 2);
+                group.restart(index, &["v"]).await;
+                assert_eq!(group.shares("v")[index], 1);
+                assert_eq!(group.shares("t")[1 - index], 2);
+            });
+        }
+    }
+}
+
+/// The member `a` is stopped in its listener, after the first round has left a partition without an owner.
+#[test]
+fn a_restart_between_the_rounds_of_a_cooperative_rebalance_leaves_no_partition_unowned() {
+    for (is_leader, is_described) in [(true, true), (false, true), (false, false)] {
+        println!("leader: {is_leader}, described: {is_described}");
+        each_of(&[Protocol::Cooperative], async |protocol| {
+            let mut group = Group {
+                broker: broker(2),
+                protocol,
+                by: By::Names,
+                late: ApiKey::Metadata,
+                members: Vec::new(),
+            };
+            let builder = || automatic(&group.broker, protocol);
+            let mut leader = builder().spawn_local().unwrap();
+            if !is_leader {
+                leader.subscribe(["other"]).await.unwrap();
+                spawn_local(async move { while leader.poll(WHILE).await.is_ok() {} });
+                sleep(WHILE).await;
+            }
+            let listener = Listener {
+                gate: Some(Arc::new(Semaphore::new(1))),
+                ..Listener::default()
+            };
+            let builder = builder().set("group.instance.id", "a");
+            let mut first = builder.rebalance_listener(listener).spawn_local().unwrap();
+            first.subscribe(["t"]).await.unwrap();
+            group.members.push(first.handle());
+            spawn_local(async move { while first.poll(WHILE).await.is_ok() {} });
+            sleep(WHILE).await;
+            let second = group.start(1, &["t"]).await;
+            group.members.push(second);
+            assert_eq!(group.shares("t"), [1, 0]);
+            let _ = group.members[0].close(Duration::from_secs(1)).await;
+            if !is_described {
+                let rejection = Fault::error(ResponseError::GroupAuthorizationFailed);
+                group.broker.inject(rejection.on(ApiKey::DescribeGroups));
+            }
+            group.members[0] = group.start(0, &["t"]).await;
+            assert_eq!(group.shares("t"), [1, 1]);
+        });
+    }
 }

@@ -10,10 +10,9 @@ use kafka_types::{ErrorCode, TopicPartition};
 use super::super::context::Context;
 use super::super::finder::rejection_error;
 use super::super::membership::Membership;
-use super::basis::{Basis, hash_subscription};
 use super::leader::Leader;
 use super::topics::Topics;
-use super::{Classic, Protocols, State};
+use super::{Classic, Protocols, Restart, State};
 use crate::assign::{AssignError, Assignment, Assignor, RebalanceProtocol, Subscription, verified};
 use crate::error::GroupError;
 use crate::model::{JoinGroup, Joined, Note, Request, SyncGroup};
@@ -33,6 +32,9 @@ impl Classic {
         if is_busy || !self.retry.is_due(context.now) || self.listing_due(context).is_some() {
             return;
         }
+        if self.describe_before_joining(context) {
+            return;
+        }
         let protocols = match self.protocols(context) {
             Ok(protocols) => protocols,
             Err(error) => {
@@ -48,6 +50,7 @@ impl Classic {
                 context.log(Note::Rejoins(Arc::clone(reason)));
             }
             self.rejoin = None;
+            self.restart.rejoins();
             self.unfinished_join = claims;
         }
     }
@@ -215,6 +218,10 @@ impl Classic {
         if joined.is_leader {
             self.leader.remember(context.cluster);
         }
+        if computes {
+            // The assignment is new, because this member has computed it.
+            self.restart = Restart::Settled;
+        }
         let request = Request::SyncGroup(SyncGroup {
             identity: self.current_identity(),
             protocol: Arc::clone(&joined.protocol),
@@ -228,14 +235,10 @@ impl Classic {
     }
 
     pub(super) fn synced(&mut self, assignment: Bytes, context: &mut Context<'_>) {
-        let (assigned, basis): (BTreeSet<_>, _) = match Assignment::decode(&assignment) {
+        let assigned: BTreeSet<_> = match Assignment::decode(&assignment) {
             Ok(assignment) => {
                 let partitions = assignment.partitions.into_iter();
-                let basis = assignment.user_data.as_deref().and_then(Basis::decode);
-                (
-                    partitions.filter(|name| name.partition() >= 0).collect(),
-                    basis,
-                )
+                partitions.filter(|name| name.partition() >= 0).collect()
             }
             Err(error) => {
                 self.start_over(unwritable(context, &error), context);
@@ -249,23 +252,22 @@ impl Classic {
             generation: self.generation,
             member_id: Arc::clone(&self.member_id),
         });
-        if self.topics.is_none() {
+        let Some(topics) = &self.topics else {
             // The application has unsubscribed and the member is about to leave, so it ignores the assignment in the
             // SyncGroup response.
             return;
-        }
-        if self.may_be_restart(context) && self.is_stale(&assigned, basis, context) {
+        };
+        if self.restart.rejects(&assigned, topics.names()) {
             // The generation makes the next JoinGroup request differ from the last. The coordinator would otherwise
             // return the same assignment to a follower again, without a rebalance.
             self.assigned.generation = Some(self.generation);
             self.assigned.partitions = assigned.into_iter().collect();
-            self.want_rejoin("the static member's assignment is for other topics or partitions");
+            self.want_rejoin("the static member's assignment may be for other topics");
             return;
         }
-        let topics = self.topics.as_ref();
         let foreign: Vec<_> = assigned
             .iter()
-            .filter(|name| topics.is_none_or(|topics| !topics.names().contains(name.topic())))
+            .filter(|name| !topics.names().contains(name.topic()))
             .cloned()
             .collect();
         if !foreign.is_empty() {
@@ -289,35 +291,20 @@ impl Classic {
         self.ownership.assign(new, context);
     }
 
-    /// Whether this is a static member before its first assignment, which may be that of its previous process.
-    pub(super) const fn may_be_restart(&self, context: &Context<'_>) -> bool {
-        context.config.instance_id.is_some() && self.assigned.generation.is_none()
-    }
-
-    /// Whether the assignment may have been computed for another subscription or other partitions.
-    fn is_stale(
-        &self,
-        assigned: &BTreeSet<TopicPartition>,
-        basis: Option<Basis>,
-        context: &Context<'_>,
-    ) -> bool {
-        let names = self.topics.iter().flat_map(Topics::names);
-        if let Some(basis) = basis {
-            return basis.subscription != hash_subscription(names)
-                || self.leader.has_outgrown(basis);
-        }
-        // Another client's leader sends no basis. A topic that the assignment lacks may then be new, and one needless
-        // rebalance is better than a topic that no member reads.
-        let assigned: BTreeSet<_> = assigned.iter().map(TopicPartition::topic).collect();
-        let existing = names.filter(|topic| !context.cluster.missing.contains_key(*topic));
-        assigned != existing.map(|topic| &**topic).collect()
-    }
-
     /// The end of the wait for a pattern's topics, while that wait lasts. A static member that joined before it knew
     /// them would change its subscription, and so cause a rebalance at each restart.
     pub(super) fn listing_due(&self, context: &Context<'_>) -> Option<Instant> {
         let until = self.lists_until.filter(|until| *until > context.now);
-        until.filter(|_| context.cluster.topics.is_empty() && self.may_be_restart(context))
+        let topics = self.topics.as_ref()?;
+        let mut known = context.cluster.topics.keys();
+        let lacks_list = if self.restart.had_other_topics(topics.names()) {
+            // The metadata of the topics that are named beside the pattern arrives before the list.
+            known.all(|name| topics.named().contains(name))
+        } else {
+            context.cluster.topics.is_empty()
+        };
+        let is_first = context.config.instance_id.is_some() && self.assigned.generation.is_none();
+        until.filter(|_| is_first && lacks_list)
     }
 }
 

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kafka_types::{ClusterSnapshot, NodeId};
 
-use super::basis::{Basis, hash_partitions, hash_subscription};
 use crate::assign::{
     AssignError, Assignment, Assignor, Member, PartitionMetadata, RebalanceProtocol, Subscription,
     TopicsMetadata, verified,
@@ -62,24 +61,14 @@ impl Leader {
         cluster: &ClusterSnapshot,
     ) -> Result<Vec<(Arc<str>, Bytes)>, AssignError> {
         let mut topics = TopicsMetadata::default();
-        let shape = self.shape(cluster, &cluster.racks);
-        let counts = hash_counts(&shape);
-        for (name, partitions) in shape {
+        for (name, partitions) in self.shape(cluster, &cluster.racks) {
             topics.insert(name, partitions);
         }
         let assigned = verified::assign(assignor, rebalances, &topics, &self.members)?;
         let members = self.members.iter().zip(assigned);
         members
             .map(|(member, partitions)| {
-                let mut assignment = Assignment::new(partitions);
-                if member.instance_id.is_some() {
-                    let basis = Basis {
-                        subscription: hash_subscription(&member.subscription.topics),
-                        partitions: counts,
-                    };
-                    assignment.user_data = Some(basis.encode());
-                }
-                let assignment = assignment.encode(Assignment::VERSION)?;
+                let assignment = Assignment::new(partitions).encode(Assignment::VERSION)?;
                 Ok((member.id.as_str().into(), assignment))
             })
             .collect()
@@ -88,13 +77,6 @@ impl Leader {
     /// Records the metadata on which the current assignment is based.
     pub(super) fn remember(&mut self, cluster: &ClusterSnapshot) {
         self.last_inputs = Some(self.assignment_inputs(cluster));
-    }
-
-    /// Whether this member is the leader, and the partitions of the group's topics differ from those of `basis`. No
-    /// other member watches them while a static leader restarts.
-    pub(super) fn has_outgrown(&self, basis: Basis) -> bool {
-        let inputs = self.last_inputs.as_ref();
-        inputs.is_some_and(|inputs| hash_counts(inputs) != basis.partitions)
     }
 
     /// The metadata whose change requires a rebalance: the partitions of the group's topics. Replica racks are included
@@ -147,12 +129,4 @@ impl Leader {
             })
             .collect()
     }
-}
-
-fn hash_counts(topics: &BTreeMap<Arc<str>, Vec<PartitionMetadata>>) -> u64 {
-    hash_partitions(
-        topics
-            .iter()
-            .map(|(name, partitions)| (name, partitions.len())),
-    )
 }

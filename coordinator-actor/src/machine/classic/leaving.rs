@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::super::context::Context;
-use super::{Assigned, Classic, Leaving, State};
+use super::{Assigned, Classic, Leaving, Restart, State};
 use crate::model::{LeaveOption, Request};
 
 /// The end of a close's timeout that is kept for LeaveGroup, without which the group waits for the session to expire.
@@ -174,6 +174,7 @@ impl Classic {
         self.rejoin = None;
         self.member_id = "".into();
         self.assigned = Assigned::default();
+        self.restart = Restart::NEW;
         self.forget_generation(context);
     }
 }

@@ -406,22 +406,6 @@ fn f025_the_group_leader_rejoins_only_if_a_metadata_update_changes_the_groups_pa
     assert_eq!(world.count("JoinGroup"), 2);
 }
 
-/// The assignment of another client's leader does not show the subscription for which it was computed.
-#[test]
-fn a_static_member_rejoins_once_if_another_clients_assignment_lacks_a_topic() {
-    let mut world = World::new(static_member(cooperative()));
-    world.cluster(&["t", "u"]);
-    world.subscribe(&["t", "u"]);
-    world.find();
-    let first = join_metadata(&world);
-    world.join(1, &["t-0"]);
-    assert!(world.assigned.is_empty());
-    assert_ne!(join_metadata(&world), first);
-    world.join(2, &["t-0"]);
-    world.confirm();
-    assert_eq!((world.count("JoinGroup"), world.assigned.len()), (2, 1));
-}
-
 /// A static group leader that restarts does not compute an assignment (KIP-814), but still requests the metadata of all
 /// members' topics. It must not mistake the arrival of that metadata for a change of partitions.
 #[test]

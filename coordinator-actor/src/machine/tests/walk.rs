@@ -184,6 +184,7 @@ impl Walk {
         }
         let response = match &request {
             Request::FindCoordinator => Response::Coordinator(Ok(coordinator())),
+            Request::DescribeGroups => Response::DescribeGroups(Ok(None)),
             Request::JoinGroup(_) => {
                 self.generation += i32::from(is_awaited);
                 let Response::JoinGroup(Ok(mut response)) = joined(self.generation) else {

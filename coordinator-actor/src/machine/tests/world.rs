@@ -100,16 +100,11 @@ impl World {
     /// Creates a test harness whose member has joined the group and received these partitions, and whose application
     /// has handled the assignment.
     pub(super) fn member(config: GroupConfig, names: &[&str]) -> Self {
-        let is_static = config.instance_id.is_some();
         let mut world = Self::new(config);
         world.cluster(&["t", "u"]);
         world.subscribe(&["t", "u"]);
         world.find();
         world.join(1, names);
-        if is_static && world.is_in_flight("JoinGroup") {
-            // The assignment is another client's and lacks the topic `u`, so a static member rejoins once.
-            world.join(1, names);
-        }
         world.confirm();
         if world.is_in_flight("ConsumerHeartbeat") {
             world.respond("ConsumerHeartbeat", heartbeat_response(1, None));
@@ -141,6 +136,16 @@ impl World {
 
     pub(super) fn perform(&mut self, effect: Effect, more: &mut Vec<Effect>) {
         match effect {
+            // The group has no member with this instance id yet. The hermetic tests cover restarts.
+            Effect::SendRequest {
+                id,
+                request: Request::DescribeGroups,
+                ..
+            } => {
+                let group =
+                    Response::DescribeGroups(Ok(Some(crate::model::Description::default())));
+                self.machine.handle_response(self.now, id, Ok(group), more);
+            }
             Effect::SendRequest {
                 id, request, peer, ..
             } => {
