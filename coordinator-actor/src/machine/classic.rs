@@ -376,7 +376,7 @@ impl Membership for Classic {
 
     /// Rejoins the group if the new metadata changes which topics match the subscription pattern or, if this member is
     /// the group leader, the partitions of any member's topics.
-    fn cluster_changed(&mut self, context: &Context<'_>) {
+    fn cluster_changed(&mut self, context: &mut Context<'_>) {
         let exclude_internal = context.config.exclude_internal_topics;
         let Some(topics) = &mut self.topics else {
             return;

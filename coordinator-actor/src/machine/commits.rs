@@ -23,6 +23,7 @@ use kafka_wire::WireError;
 pub(super) use self::response::is_between_generations;
 use self::size::{SizeLimit, Split};
 use self::topics::MissingPartitions;
+pub(super) use self::topics::is_replaced;
 use super::context::{Context, Retry};
 use crate::commit::{BoundOffset, BoundOffsets, CommitOutcome};
 use crate::error::GroupError;
@@ -287,6 +288,28 @@ impl Commits {
             None => topics::deleted_since(name, before, context),
         };
         self.cancel_in_flight(error);
+        self.fail_queued(error, ended);
+    }
+
+    /// Fails the queued offsets of partitions that were lost with their deleted topic. A position that was kept under
+    /// `auto.offset.reset=latest` has the id of the new topic, and would overwrite the commits of that topic's owner.
+    pub(super) fn drop_lost_with_topic(
+        &mut self,
+        partitions: &BTreeSet<&TopicPartition>,
+        ended: &mut Vec<Ended>,
+        context: &Context<'_>,
+    ) {
+        if partitions.is_empty() {
+            return;
+        }
+        let error = |name: &TopicPartition, _: &BoundOffset| {
+            partitions
+                .contains(name)
+                .then(|| GroupError::TopicRecreated {
+                    group: context.group(),
+                    partition: name.clone(),
+                })
+        };
         self.fail_queued(error, ended);
     }
 

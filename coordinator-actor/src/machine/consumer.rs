@@ -466,9 +466,15 @@ impl Membership for Consumer {
     }
 
     /// Schedules a reconciliation, because the new metadata may supply the names of topics that the target assignment
-    /// lists by id.
-    fn cluster_changed(&mut self, _: &Context<'_>) {
+    /// lists by id. The partitions of a recreated topic are lost at once, because the buffer follows the new topic,
+    /// which the coordinator assigns without waiting for this member.
+    fn cluster_changed(&mut self, context: &mut Context<'_>) {
         self.is_unsettled = true;
+        let deleted = self
+            .names
+            .recreated(self.ownership.owned(), context.cluster);
+        self.needs_heartbeat |= !deleted.is_empty();
+        self.ownership.lose_deleted(deleted, context);
     }
 
     fn abandon_membership(&mut self, context: &mut Context<'_>) {

@@ -80,7 +80,7 @@ pub(super) trait Membership: fmt::Debug {
     fn id_and_generation(&self) -> (Arc<str>, i32);
 
     /// Reacts to a new metadata snapshot.
-    fn cluster_changed(&mut self, context: &Context<'_>);
+    fn cluster_changed(&mut self, context: &mut Context<'_>);
 
     /// Ends the membership after a fatal error, and reports all partitions as lost.
     fn abandon_membership(&mut self, context: &mut Context<'_>);

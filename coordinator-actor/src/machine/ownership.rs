@@ -64,6 +64,8 @@ enum Kind {
     Revoked,
     /// The partitions are lost: the member was removed from the group, so other members may already own them.
     Lost,
+    /// The partitions are lost with their topic, and other members may already own those of its successor.
+    Deleted,
     /// The partitions are newly assigned. The assignment is queued behind earlier revocations, so that the listener
     /// sees those first.
     Assigned,
@@ -151,6 +153,27 @@ impl Ownership {
         lost: bool,
         context: &mut Context<'_>,
     ) {
+        let kind = if lost { Kind::Lost } else { Kind::Revoked };
+        self.give_up(kind, partitions, context);
+    }
+
+    /// Reports the partitions of a deleted topic as lost. The commits of other partitions are not affected.
+    pub(super) fn lose_deleted(
+        &mut self,
+        partitions: Vec<TopicPartition>,
+        context: &mut Context<'_>,
+    ) {
+        self.give_up(Kind::Deleted, partitions, context);
+    }
+
+    /// The partitions that were lost with their topic, and whose handover has not ended.
+    pub(super) fn deleted(&self) -> impl Iterator<Item = &TopicPartition> {
+        let handovers = self.handovers.iter();
+        let deleted = handovers.filter(|handover| handover.kind == Kind::Deleted);
+        deleted.flat_map(|handover| &handover.partitions)
+    }
+
+    fn give_up(&mut self, kind: Kind, partitions: Vec<TopicPartition>, context: &mut Context<'_>) {
         if partitions.is_empty() {
             return;
         }
@@ -158,16 +181,15 @@ impl Ownership {
         for partition in &partitions {
             self.owned.remove(partition);
         }
-        if lost {
+        if kind == Kind::Lost {
             self.relinquished.extend(partitions.iter().cloned());
         }
-        let event = if lost {
-            RebalanceEvent::Lost
-        } else {
+        let event = if kind == Kind::Revoked {
             RebalanceEvent::Revoked
+        } else {
+            RebalanceEvent::Lost
         };
         self.history.record(context.now, event, &partitions);
-        let kind = if lost { Kind::Lost } else { Kind::Revoked };
         self.queue(kind, partitions, context);
         context.push(Effect::Assign(self.owned.iter().cloned().collect()));
         self.advance(context);
@@ -355,7 +377,7 @@ impl Ownership {
         let mut has_released = false;
         while let Some(first) = self.handovers.front()
             && first.stage == Stage::Drain
-            && (first.kind == Kind::Lost || !is_committing(&first.partitions))
+            && (first.kind != Kind::Revoked || !is_committing(&first.partitions))
         {
             self.end_first(context);
             self.advance(context);
@@ -460,7 +482,7 @@ impl Ownership {
                     }
                     self.inspect(context);
                 }
-                Kind::Revoked | Kind::Lost => self.call_listener(context),
+                Kind::Revoked | Kind::Lost | Kind::Deleted => self.call_listener(context),
                 Kind::Assigned => {
                     let Some(assigned) = self.handovers.pop_front() else {
                         return;
@@ -491,7 +513,7 @@ impl Ownership {
         }
         let partitions = handover.partitions.clone();
         let event = match handover.kind {
-            Kind::Lost => RebalanceEvent::Lost(partitions),
+            Kind::Lost | Kind::Deleted => RebalanceEvent::Lost(partitions),
             Kind::Revoked | Kind::Assigned => RebalanceEvent::Revoked(partitions),
         };
         let id = self.emit(event, context);

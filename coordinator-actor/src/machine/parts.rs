@@ -161,6 +161,9 @@ impl Parts<'_> {
             self.commits
                 .cancel_partitions(&relinquished, cause, self.ended, context);
         }
+        let deleted = self.member.ownership().deleted().collect();
+        self.commits
+            .drop_lost_with_topic(&deleted, self.ended, context);
         let identity = !self.member.is_identity_pending();
         let identity = identity.then(|| self.member.identity(context));
         self.commits.act(identity, self.ended, context);

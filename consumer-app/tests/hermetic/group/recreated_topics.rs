@@ -6,8 +6,10 @@ use consumer_app::Consumer;
 use test_broker::{ApiKey, Fault, ResponseError, TestBroker};
 use tokio::time::sleep;
 
-use super::support::{Listener, Protocol, automatic, committed, each, manual, request_count};
-use crate::support::{older_broker, produce, read, tp};
+use super::support::{
+    Listener, Protocol, Tally, automatic, committed, each, each_of, manual, request_count,
+};
+use crate::support::{broker, older_broker, produce, read, tp};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -162,4 +164,53 @@ fn only_a_commit_by_name_costs_a_metadata_request() {
         );
         assert_eq!(committed(&broker, 0), Some(10));
     });
+}
+
+/// Under KIP-848 the coordinator assigns the new topic at once, because no member owns a partition with its id.
+#[test]
+fn a_member_neither_reads_nor_commits_a_recreated_topic_before_it_is_assigned() {
+    for (reset, is_pattern) in [("earliest", false), ("earliest", true), ("latest", false)] {
+        println!("{reset}, pattern: {is_pattern}");
+        each_of(&[Protocol::Consumer], async |protocol| {
+            let broker = broker(1);
+            let listener = Listener {
+                commits_on_revoke: true,
+                ..Listener::default()
+            };
+            let builder = manual(&broker, protocol).set("auto.offset.reset", reset);
+            let builder = builder.rebalance_listener(listener.clone());
+            let mut consumer = builder.spawn_local().unwrap();
+            if is_pattern {
+                consumer.subscribe_pattern("t").await.unwrap();
+            } else {
+                consumer.subscribe(["t"]).await.unwrap();
+            }
+            consumer.poll(SECOND * 10).await.unwrap();
+            produce(&broker, 0, 10);
+            read(&mut consumer, 10).await;
+            listener.calls();
+            let loading = Fault::error(ResponseError::CoordinatorLoadInProgress);
+            broker.inject(loading.on(ApiKey::ConsumerGroupHeartbeat));
+            recreate(&broker);
+            for _ in 0..10 {
+                // Under `latest`, one poll reports the new id.
+                if let Ok(records) = consumer.poll(SECOND).await {
+                    assert!(records.is_empty());
+                }
+            }
+            assert_eq!(listener.calls(), [("lost", vec![0])]);
+            assert_eq!(committed(&broker, 0), None);
+
+            broker.clear_faults();
+            consumer.poll(Duration::ZERO).await.unwrap();
+            let mut tally = Tally::default();
+            for _ in 0..20 {
+                tally.take(&consumer.poll(SECOND).await.unwrap());
+            }
+            produce(&broker, 0, 1);
+            tally.take(&consumer.poll(SECOND * 5).await.unwrap());
+            let expected = if reset == "latest" { 1 } else { 16 };
+            assert_eq!((tally.different(), tally.repeated()), (expected, vec![]));
+        });
+    }
 }

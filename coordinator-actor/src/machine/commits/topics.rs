@@ -52,7 +52,7 @@ pub(super) fn obsolete(
     topic_id: Option<Uuid>,
     context: &Context<'_>,
 ) -> Option<GroupError> {
-    if is_replaced(name, topic_id?, context.cluster) {
+    if is_replaced(name.topic(), topic_id?, context.cluster) {
         return Some(GroupError::TopicRecreated {
             group: context.group(),
             partition: name.clone(),
@@ -69,12 +69,13 @@ pub(super) fn deleted_since(
     context: &Context<'_>,
 ) -> Option<GroupError> {
     let id = before.topics.get(name.topic())?.topic.id;
-    (is_replaced(name, id, context.cluster) || is_deleted(name, context.cluster))
+    (is_replaced(name.topic(), id, context.cluster) || is_deleted(name, context.cluster))
         .then(|| commit_error(name, DELETED, context))
 }
 
-fn is_replaced(name: &TopicPartition, id: Uuid, cluster: &ClusterSnapshot) -> bool {
-    let current = cluster.topics.get(name.topic()).map(|known| known.topic.id);
+/// Whether the name `topic` now belongs to another topic than `id`.
+pub(in crate::machine) fn is_replaced(topic: &str, id: Uuid, cluster: &ClusterSnapshot) -> bool {
+    let current = cluster.topics.get(topic).map(|known| known.topic.id);
     !id.is_nil() && current.is_some_and(|current| !current.is_nil() && current != id)
 }
 

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use kafka_types::{ClusterSnapshot, TopicPartition};
 use uuid::Uuid;
 
+use crate::machine::commits::is_replaced;
+
 /// A cache of the names and ids of the assigned topics. A deleted topic disappears from the metadata, but the member
 /// still needs its name and id to revoke its partitions and to report them in heartbeats.
 #[derive(Debug, Default)]
@@ -18,7 +20,8 @@ pub(super) struct TopicNames {
 
 impl TopicNames {
     /// Translates an assignment from topic ids to topic names, and returns its partitions. Topics whose names are not
-    /// known yet are omitted, and are reconciled when their metadata arrives.
+    /// known yet are omitted, and are reconciled when their metadata arrives. So are deleted topics whose name belongs
+    /// to a new topic.
     pub(super) fn resolve(
         &mut self,
         assignment: &[(Uuid, Vec<i32>)],
@@ -38,13 +41,29 @@ impl TopicNames {
         }
         let mut partitions = BTreeSet::new();
         for (id, indexes) in assignment {
-            if let Some(name) = self.names.get(id).filter(|name| !is_excluded(name)) {
+            let name = self.names.get(id);
+            if let Some(name) =
+                name.filter(|name| !is_excluded(name) && !is_replaced(name, *id, cluster))
+            {
                 self.ids.insert(Arc::clone(name), *id);
                 let named = indexes.iter().filter(|index| **index >= 0);
                 partitions.extend(named.map(|index| TopicPartition::new(Arc::clone(name), *index)));
             }
         }
         partitions
+    }
+
+    /// The `owned` partitions whose topic has another id in the metadata than the coordinator has assigned.
+    pub(super) fn recreated(
+        &self,
+        owned: &BTreeSet<TopicPartition>,
+        cluster: &ClusterSnapshot,
+    ) -> Vec<TopicPartition> {
+        let is_recreated = |partition: &&TopicPartition| {
+            let id = self.ids.get(partition.topic());
+            id.is_some_and(|id| is_replaced(partition.topic(), *id, cluster))
+        };
+        owned.iter().filter(is_recreated).cloned().collect()
     }
 
     /// Groups partitions by topic id, as a heartbeat lists them.
