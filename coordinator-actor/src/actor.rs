@@ -251,6 +251,7 @@ impl CoordinatorActor {
                     .inspected(now, &partitions, has_uncommitted, more);
             }
             Effect::Acknowledged(offsets) => self.holdings.acknowledge(&offsets),
+            Effect::Abandon(partitions) => self.holdings.abandon(&partitions),
             Effect::Release(partitions) => self.holdings.release(
                 &partitions,
                 self.machine.is_subscribed() || self.closing.is_some(),

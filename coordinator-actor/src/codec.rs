@@ -3,6 +3,7 @@
 
 mod commit;
 mod describe;
+mod topic_ids;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -85,6 +86,7 @@ pub(crate) async fn send(
         Request::ConsumerHeartbeat(heartbeat) => {
             consumer_heartbeat(client, heartbeat, config, limit).await
         }
+        Request::TopicIds(names) => topic_ids::send(client, &names, limit).await,
         Request::OffsetCommit { identity, offsets } => {
             let turn = unconstrained(turnstile.lock()).await;
             commit::send(client, turn, identity.as_ref(), offsets, config, limit).await

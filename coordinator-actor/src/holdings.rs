@@ -66,6 +66,13 @@ impl Holdings {
         self.assigned = assigned;
     }
 
+    /// Forgets the uncommitted records of these revoked partitions.
+    pub(crate) fn abandon(&self, partitions: &[TopicPartition]) {
+        for state in partitions.iter().filter_map(|name| self.leaving.get(name)) {
+            state.abandon_uncommitted();
+        }
+    }
+
     /// Ends the revocation of these partitions, so that the application can start no more commits for them. If they
     /// have delivered, uncommitted records, a later commit reports that as `PartitionsRevoked`. After an unsubscribe
     /// the caller passes `reports = false`, which suppresses that error.

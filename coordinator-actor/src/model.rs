@@ -173,6 +173,8 @@ pub(crate) enum Request {
         reason: &'static str,
     },
     ConsumerHeartbeat(ConsumerHeartbeat),
+    /// A Metadata request for the current ids of these topics.
+    TopicIds(Vec<Arc<str>>),
     OffsetCommit {
         identity: Option<Identity>,
         offsets: BoundOffsets,
@@ -203,6 +205,7 @@ impl Request {
             Self::Heartbeat(_) => ApiKey::Heartbeat,
             Self::LeaveGroup { .. } => ApiKey::LeaveGroup,
             Self::ConsumerHeartbeat(_) => ApiKey::ConsumerGroupHeartbeat,
+            Self::TopicIds(_) => ApiKey::Metadata,
             Self::OffsetCommit { .. } => ApiKey::OffsetCommit,
             Self::OffsetFetch { .. } => ApiKey::OffsetFetch,
         }
@@ -252,6 +255,8 @@ pub(crate) enum Response {
     /// The response to Heartbeat or LeaveGroup.
     Done(ErrorCode),
     ConsumerHeartbeat(Result<ConsumerHeartbeatResponse, (ErrorCode, String)>),
+    /// The id of each requested topic that the broker knows.
+    TopicIds(BTreeMap<Arc<str>, Uuid>),
     /// The error code of each partition.
     OffsetCommit(BTreeMap<TopicPartition, ErrorCode>),
     OffsetFetch(Result<Fetched, ErrorCode>),
@@ -276,6 +281,7 @@ impl Response {
             | Self::DescribeGroups(Ok(_))
             | Self::JoinGroup(Ok(_))
             | Self::SyncGroup(Ok(_))
+            | Self::TopicIds(_)
             | Self::ConsumerHeartbeat(Ok(_)) => None,
         }
     }
@@ -363,6 +369,8 @@ pub(crate) enum Effect {
     /// The shell requests a metadata refresh, because the coordinator does not know this partition, whose topic may
     /// have been deleted or recreated.
     RefreshMetadata(TopicPartition),
+    /// The topic of these revoked partitions was deleted, so no commit must report their records as uncommitted.
+    Abandon(Vec<TopicPartition>),
     /// The revocation of these partitions is ending, so the shell must reject new commits for them.
     Release(Vec<TopicPartition>),
     /// The shell returns this outcome to the application call that started the commit.

@@ -101,6 +101,7 @@ impl GroupStats {
             Request::OffsetCommit { .. } => Kind::Commit,
             Request::FindCoordinator
             | Request::DescribeGroups
+            | Request::TopicIds(_)
             | Request::LeaveGroup { .. }
             | Request::OffsetFetch { .. } => {
                 return;

@@ -8,11 +8,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
-use kafka_protocol::messages::{MetadataRequest, OffsetCommitRequest, TopicName};
+use kafka_protocol::messages::{OffsetCommitRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use kafka_types::{ErrorCode, TopicPartition};
 use kafka_wire::WireError;
@@ -20,7 +19,7 @@ use kafka_wire::control::ControlClient;
 use tokio::sync::MutexGuard;
 use uuid::Uuid;
 
-use super::{group, instance_id, text};
+use super::{group, instance_id, text, topic_ids};
 use crate::commit::{BoundOffset, BoundOffsets};
 use crate::config::GroupConfig;
 use crate::model::{Identity, Response};
@@ -29,8 +28,6 @@ use crate::model::{Identity, Response};
 const LEADER_EPOCHS: i16 = 6;
 /// The first version of OffsetCommit that carries `group.instance.id` (KIP-345).
 const STATIC_MEMBERS: i16 = 7;
-/// The first version of Metadata that returns topic ids (KIP-516).
-const METADATA_WITH_IDS: i16 = 10;
 
 /// A topic's name, and the topic id for which the offsets to commit are valid, if it is known.
 type Topic = (Arc<str>, Option<Uuid>);
@@ -132,26 +129,10 @@ async fn mismatches<'a>(
     limit: Duration,
 ) -> Result<Vec<(Topic, ErrorCode)>, WireError> {
     let bound: Vec<_> = topics.filter(|(_, id)| id.is_some()).collect();
-    let version = client.version::<MetadataRequest>().ok();
-    let Some(version) =
-        version.filter(|version| *version >= METADATA_WITH_IDS && !bound.is_empty())
-    else {
+    let names = bound.iter().map(|(name, _)| name);
+    let Some(described) = topic_ids::describe(client, names, limit).await? else {
         return Ok(Vec::new());
     };
-    let names = bound
-        .iter()
-        .map(|(name, _)| MetadataRequestTopic::default().with_name(Some(TopicName(text(name)))));
-    let request = MetadataRequest::default()
-        .with_topics(Some(names.collect()))
-        .with_allow_auto_topic_creation(false);
-    let response = client.call_version(version, &request, limit).await?;
-    let described = response.topics.iter().filter_map(|topic| {
-        Some((
-            topic.name.as_ref()?.as_str(),
-            (ErrorCode(topic.error_code), topic.topic_id),
-        ))
-    });
-    let described: BTreeMap<_, _> = described.collect();
     let mismatches = bound.into_iter().filter_map(|topic| {
         let code = match described.get(&*topic.0).copied() {
             Some((ErrorCode::NONE, id)) if id.is_nil() || Some(id) == topic.1 => return None,

@@ -6,6 +6,7 @@
 //! revokes first, then assigns, then acknowledges.
 
 mod names;
+mod recreation;
 mod sent_fields;
 
 use std::collections::BTreeSet;
@@ -19,6 +20,7 @@ use metadata_actor::messages::WatchTopics;
 use uuid::Uuid;
 
 use self::names::TopicNames;
+use self::recreation::IdCheck;
 use self::sent_fields::SentFields;
 use super::context::{Context, Retry};
 use super::finder::{is_transient, rejection_error};
@@ -61,6 +63,7 @@ pub(super) struct Consumer {
     /// The target assignment; `None` until the coordinator sends one.
     target: Option<Vec<(Uuid, Vec<i32>)>>,
     names: TopicNames,
+    id_check: IdCheck,
     /// Whether the target assignment or the topic metadata has changed since the last reconciliation.
     is_unsettled: bool,
     /// Whether the coordinator has sent a new target assignment that no heartbeat has acknowledged yet (KIP-848). The
@@ -117,6 +120,7 @@ impl Consumer {
             ownership: Ownership::default(),
             target: None,
             names: TopicNames::default(),
+            id_check: IdCheck::Done,
             is_unsettled: false,
             is_unacknowledged: false,
             reconciliation: Reconciliation::None,
@@ -338,7 +342,10 @@ impl Consumer {
         self.next_heartbeat = context.now.checked_add(interval);
         if let Some(target) = response.assignment {
             let target = Some(target);
-            self.is_unacknowledged |= self.target != target;
+            if self.target != target {
+                self.is_unacknowledged = true;
+                self.id_check = IdCheck::Due;
+            }
             self.target = target;
             self.is_unsettled = true;
         }
@@ -466,15 +473,10 @@ impl Membership for Consumer {
     }
 
     /// Schedules a reconciliation, because the new metadata may supply the names of topics that the target assignment
-    /// lists by id. The partitions of a recreated topic are lost at once, because the buffer follows the new topic,
-    /// which the coordinator assigns without waiting for this member.
+    /// lists by id.
     fn cluster_changed(&mut self, context: &mut Context<'_>) {
         self.is_unsettled = true;
-        let deleted = self
-            .names
-            .recreated(self.ownership.owned(), context.cluster);
-        self.needs_heartbeat |= !deleted.is_empty();
-        self.ownership.lose_deleted(deleted, context);
+        self.lose_recreated(context);
     }
 
     fn abandon_membership(&mut self, context: &mut Context<'_>) {
@@ -500,7 +502,9 @@ impl Membership for Consumer {
         if self.subscription.is_none() || self.is_late {
             return;
         }
-        self.reconcile(context);
+        if self.check_topic_ids(context) {
+            self.reconcile(context);
+        }
         self.beat(context);
     }
 
@@ -532,6 +536,7 @@ impl Membership for Consumer {
 
     fn awaits(&self, id: RequestId) -> bool {
         self.heartbeat == Some(id)
+            || self.id_check == IdCheck::InFlight(id)
             || matches!(self.leaving, Some(Leaving::InFlight(sent)) if sent == id)
     }
 
@@ -545,6 +550,10 @@ impl Membership for Consumer {
             // The outcome of the leave heartbeat is ignored: if the request failed, the coordinator removes the member
             // when its session expires.
             self.finish_leaving(context);
+            return;
+        }
+        if self.id_check == IdCheck::InFlight(id) {
+            self.topic_ids_found(response, context);
             return;
         }
         self.heartbeat = None;

@@ -83,9 +83,9 @@ impl Health {
         context: &mut Context<'_>,
     ) {
         let cause = match (sent.api, response.as_ref().map(Response::error)) {
-            // Two outcomes count as neither success nor failure: a successful FindCoordinator or DescribeGroups, which
-            // is only a preliminary step, and a request that the client aborted because another request had failed.
-            (ApiKey::FindCoordinator | ApiKey::DescribeGroups, Ok(None))
+            // Two outcomes count as neither success nor failure: a successful FindCoordinator, DescribeGroups or
+            // Metadata, which is only a preliminary step, and a request that the client aborted because another had failed.
+            (ApiKey::FindCoordinator | ApiKey::DescribeGroups | ApiKey::Metadata, Ok(None))
             | (_, Err(WireError::ShutDown { .. })) => return,
             (ApiKey::JoinGroup, Ok(None)) => {
                 // JoinGroup blocked the connection while it waited for the other members, so failed requests could not

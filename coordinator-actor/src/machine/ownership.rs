@@ -7,9 +7,9 @@
 //! uncommitted records until those are committed or the next poll begins.
 //!
 //! The group protocol calls `assign` and `revoke`, and the handovers then run one at a time, in order. The effects are
-//! `Assign`, `Event`, `Collect`, `Inspect` and `Release`. The caller must report their results to `confirmed`,
-//! `committed` and `inspected`, call `inspect` after each commit response, and call `release` and `act` after each
-//! input and at the time that `due` returns.
+//! `Assign`, `Abandon`, `Event`, `Collect`, `Inspect` and `Release`. The caller must report their results to
+//! `confirmed`, `committed` and `inspected`, call `inspect` after each commit response, and call `release` and `act`
+//! after each input and at the time that `due` returns.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
@@ -190,8 +190,12 @@ impl Ownership {
             RebalanceEvent::Lost
         };
         self.history.record(context.now, event, &partitions);
+        let abandoned = (kind == Kind::Deleted).then(|| partitions.clone());
         self.queue(kind, partitions, context);
         context.push(Effect::Assign(self.owned.iter().cloned().collect()));
+        if let Some(partitions) = abandoned {
+            context.push(Effect::Abandon(partitions));
+        }
         self.advance(context);
     }
 

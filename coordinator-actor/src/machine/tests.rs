@@ -219,6 +219,7 @@ const fn kind(request: &Request) -> &'static str {
     match request {
         Request::FindCoordinator => "FindCoordinator",
         Request::DescribeGroups => "DescribeGroups",
+        Request::TopicIds(_) => "Metadata",
         Request::JoinGroup(_) => "JoinGroup",
         Request::SyncGroup(_) => "SyncGroup",
         Request::Heartbeat(_) => "Heartbeat",
@@ -259,6 +260,7 @@ fn error(request: &Request, code: ErrorCode) -> Response {
     match request {
         Request::FindCoordinator => Response::Coordinator(Err(code)),
         Request::DescribeGroups => Response::DescribeGroups(Err(code)),
+        Request::TopicIds(_) => Response::TopicIds(std::collections::BTreeMap::new()),
         Request::JoinGroup(_) => Response::JoinGroup(Err((code, "m-new".into()))),
         Request::SyncGroup(_) => Response::SyncGroup(Err(code)),
         Request::Heartbeat(_) | Request::LeaveGroup { .. } => Response::Done(code),

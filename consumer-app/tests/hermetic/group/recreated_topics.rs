@@ -214,3 +214,38 @@ fn a_member_neither_reads_nor_commits_a_recreated_topic_before_it_is_assigned() 
         });
     }
 }
+
+/// A transaction in `revoked` would commit the old position by topic name, and the new topic's owner would skip records.
+#[test]
+fn a_recreated_topic_is_lost_also_if_the_assignment_changes_before_the_metadata() {
+    each_of(&[Protocol::Consumer], async |protocol| {
+        let broker = broker(1);
+        produce(&broker, 0, 10);
+        let listener = Listener::default();
+        let builder = manual(&broker, protocol).rebalance_listener(listener.clone());
+        let mut consumer = builder.spawn_local().unwrap();
+        consumer.subscribe(["t"]).await.unwrap();
+        read_and_pause(&mut consumer).await;
+        listener.calls();
+        recreate(&broker);
+        assert_eq!(read(&mut consumer, 15).await, Vec::from_iter(0..15));
+        let mut calls = listener.calls();
+        calls.retain(|(_, partitions)| !partitions.is_empty());
+        assert_eq!(calls, [("lost", vec![0]), ("assigned", vec![0])]);
+    });
+}
+
+#[test]
+fn a_commit_succeeds_after_a_recreated_topic_was_lost_with_uncommitted_records() {
+    each_of(&[Protocol::Consumer], async |protocol| {
+        let broker = broker(1);
+        produce(&broker, 0, 10);
+        let mut consumer = manual(&broker, protocol).spawn_local().unwrap();
+        consumer.subscribe(["t"]).await.unwrap();
+        read_and_pause(&mut consumer).await;
+        recreate(&broker);
+        sleep(SECOND * 20).await;
+        consumer.commit().await.unwrap();
+        assert_nothing_skipped(&broker);
+    });
+}

@@ -53,17 +53,25 @@ impl TopicNames {
         partitions
     }
 
-    /// The `owned` partitions whose topic has another id in the metadata than the coordinator has assigned.
-    pub(super) fn recreated(
+    /// The id under which the coordinator has assigned the topic.
+    pub(super) fn id_of(&self, name: &str) -> Option<Uuid> {
+        self.ids.get(name).copied()
+    }
+
+    /// The topics of the `owned` partitions whose ids the target `assignment` lacks.
+    pub(super) fn dropped(
         &self,
+        assignment: &[(Uuid, Vec<i32>)],
         owned: &BTreeSet<TopicPartition>,
-        cluster: &ClusterSnapshot,
-    ) -> Vec<TopicPartition> {
-        let is_recreated = |partition: &&TopicPartition| {
-            let id = self.ids.get(partition.topic());
-            id.is_some_and(|id| is_replaced(partition.topic(), *id, cluster))
-        };
-        owned.iter().filter(is_recreated).cloned().collect()
+    ) -> Vec<Arc<str>> {
+        let kept = assignment.iter().filter(|(_, indexes)| !indexes.is_empty());
+        let kept: BTreeSet<Uuid> = kept.map(|(id, _)| *id).collect();
+        let topics: BTreeSet<&str> = owned.iter().map(TopicPartition::topic).collect();
+        let dropped = self
+            .ids
+            .iter()
+            .filter(|(name, id)| topics.contains(&***name) && !kept.contains(*id));
+        dropped.map(|(name, _)| Arc::clone(name)).collect()
     }
 
     /// Groups partitions by topic id, as a heartbeat lists them.

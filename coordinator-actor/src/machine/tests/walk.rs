@@ -229,7 +229,9 @@ impl Walk {
                 let found = partitions.iter().flatten();
                 Response::OffsetFetch(Ok(found.map(|name| (name.clone(), Ok(None))).collect()))
             }
-            Request::Heartbeat(_) | Request::LeaveGroup { .. } => error(&request, ErrorCode::NONE),
+            Request::Heartbeat(_) | Request::LeaveGroup { .. } | Request::TopicIds(_) => {
+                error(&request, ErrorCode::NONE)
+            }
         };
         self.world.complete(id, Ok(response));
     }

@@ -136,6 +136,15 @@ impl World {
 
     pub(super) fn perform(&mut self, effect: Effect, more: &mut Vec<Effect>) {
         match effect {
+            // No topic is recreated unnoticed. The hermetic tests cover that.
+            Effect::SendRequest {
+                id,
+                request: Request::TopicIds(_),
+                ..
+            } => {
+                let ids = Response::TopicIds(BTreeMap::new());
+                self.machine.handle_response(self.now, id, Ok(ids), more);
+            }
             // The group has no member with this instance id yet. The hermetic tests cover restarts.
             Effect::SendRequest {
                 id,
@@ -218,7 +227,7 @@ impl World {
                 self.failures.clear();
             }
             Effect::Closed => self.closed += 1,
-            Effect::Release(_) | Effect::Withdraw | Effect::Log(_) => {}
+            Effect::Abandon(_) | Effect::Release(_) | Effect::Withdraw | Effect::Log(_) => {}
         }
     }
 
