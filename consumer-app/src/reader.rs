@@ -449,8 +449,12 @@ impl Reader {
         }
     }
 
-    /// Adds a lease to the front of the queue, because its partitions were served least recently.
+    /// Adds a lease to the front of the queue, because its partitions were served least recently. An error that the
+    /// last poll has postponed stays first, or new records would hide it, and the partitions after it, indefinitely.
     fn hold(&mut self, items: Vec<LeasedItem>) {
+        let postponed = self
+            .parts
+            .pop_front_if(|first| matches!(first, Leased::Error(_)));
         for item in items.into_iter().rev() {
             self.parts.push_front(match item {
                 LeasedItem::Data { state, completed } => {
@@ -459,6 +463,9 @@ impl Reader {
                 }
                 LeasedItem::Error(error) => Leased::Error(error),
             });
+        }
+        if let Some(error) = postponed {
+            self.parts.push_front(error);
         }
     }
 

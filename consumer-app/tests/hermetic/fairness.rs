@@ -128,3 +128,32 @@ fn b033_a_partition_with_a_large_backlog_does_not_starve_the_others() {
         assert!(position >= 100, "{position}");
     });
 }
+
+/// An error waits for the next poll if this one has records already. New records must not get ahead of it again.
+#[test]
+fn a_partition_that_always_has_records_hides_neither_an_error_nor_the_partitions_after_it() {
+    run(async {
+        let broker = broker(3);
+        produce_each(&broker, 0..3, 1);
+        let mut consumer = reader_of(&broker, 3, &[("default.api.timeout.ms", "5000")]).await;
+        let second = std::time::Duration::from_secs(1);
+        let retried = consumer_app::TopicPartition::new("t", 2);
+        tokio::time::sleep(second).await;
+        broker.remove_leader("t", 0).unwrap();
+        let (mut counts, mut errors) = (BTreeMap::new(), 0);
+        for _ in 0..60 {
+            produce_each(&broker, 1..2, 1);
+            tokio::time::sleep(second / 2).await;
+            consumer.seek(&retried, 0).await.unwrap();
+            tokio::time::sleep(second / 2).await;
+            let records = loop {
+                match consumer.poll(second).await {
+                    Ok(records) => break records,
+                    Err(_) => errors += 1,
+                }
+            };
+            count(&records, &mut counts);
+        }
+        assert!(errors > 0 && counts[&1] > 40, "{errors} errors, {counts:?}");
+    });
+}
