@@ -54,8 +54,8 @@ pub(super) struct Classic {
     rebalances: RebalanceProtocol,
     /// The subscribed topics; `None` without a subscription.
     topics: Option<Topics>,
-    /// For a pattern, the time until which a static member's first JoinGroup request waits for the list of topics.
-    lists_until: Option<Instant>,
+    /// For a pattern, the time since which the first JoinGroup request may wait for the list of topics.
+    lists_since: Option<Instant>,
     restart: Restart,
     state: State,
     member_id: Arc<str>,
@@ -119,7 +119,7 @@ impl Classic {
             assignors,
             session_timeout,
             topics: None,
-            lists_until: None,
+            lists_since: None,
             restart: Restart::NEW,
             state: State::Unjoined,
             member_id: "".into(),
@@ -258,9 +258,7 @@ impl Membership for Classic {
         }
         self.leaving = None;
         self.ownership.resubscribed();
-        self.lists_until = topics
-            .is_pattern()
-            .then(|| context.now + self.session_timeout / 4);
+        self.lists_since = topics.is_pattern().then_some(context.now);
         self.topics = Some(topics);
         if let Some(reason) = reason {
             self.want_rejoin(reason);

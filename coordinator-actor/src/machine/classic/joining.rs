@@ -21,6 +21,9 @@ use crate::model::{JoinGroup, Joined, Note, Request, SyncGroup};
 /// have joined.
 const JOIN_MARGIN: Duration = Duration::from_secs(5);
 
+/// A cluster may have no topics but the named ones, and nothing else shows that the list has arrived.
+const LISTING_WAIT: Duration = Duration::from_secs(1);
+
 impl Classic {
     pub(super) fn join(&mut self, context: &mut Context<'_>) {
         let revoked = match self.rebalances {
@@ -292,19 +295,26 @@ impl Classic {
     }
 
     /// The end of the wait for a pattern's topics, while that wait lasts. A static member that joined before it knew
-    /// them would change its subscription, and so cause a rebalance at each restart.
+    /// them would change its subscription, and so cause a rebalance at each restart. A member with named topics beside
+    /// the pattern would begin on those, only to drain them for a second rebalance.
     pub(super) fn listing_due(&self, context: &Context<'_>) -> Option<Instant> {
-        let until = self.lists_until.filter(|until| *until > context.now);
+        let began = self.lists_since?;
         let topics = self.topics.as_ref()?;
         let mut known = context.cluster.topics.keys();
-        let lacks_list = if self.restart.had_other_topics(topics.names()) {
-            // The metadata of the topics that are named beside the pattern arrives before the list.
-            known.all(|name| topics.named().contains(name))
+        // The metadata of the topics that are named beside the pattern arrives before the list.
+        let has_only_named = known.all(|name| topics.named().contains(name));
+        let is_static = context.config.instance_id.is_some();
+        let lacks_old_topics = context.cluster.topics.is_empty()
+            || has_only_named && self.restart.had_other_topics(topics.names());
+        let limit = if is_static && lacks_old_topics {
+            self.session_timeout / 4
+        } else if has_only_named && !topics.named().is_empty() {
+            LISTING_WAIT
         } else {
-            context.cluster.topics.is_empty()
+            return None;
         };
-        let is_first = context.config.instance_id.is_some() && self.assigned.generation.is_none();
-        until.filter(|_| is_first && lacks_list)
+        let is_first = self.assigned.generation.is_none();
+        Some(began + limit).filter(|until| is_first && *until > context.now)
     }
 }
 
