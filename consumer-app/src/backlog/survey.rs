@@ -69,7 +69,8 @@ impl<'a> Survey<'a> {
         }
         let own = BTreeSet::from_iter(self.consumer.assignment());
         let others = || self.backlog.lock().select(|name, _| !own.contains(name));
-        if others().is_empty() {
+        // OffsetFetch would wait behind a classic member's JoinGroup request, and its timeout would abandon the join.
+        if others().is_empty() || self.consumer.are_commits_held().await {
             return Ok(());
         }
         let committed = self.consumer.committed(&others()).await;

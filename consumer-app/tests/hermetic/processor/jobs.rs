@@ -465,3 +465,44 @@ fn the_topic_of_a_named_route_is_created_beside_a_pattern_if_that_is_allowed() {
         assert!(broker.topic_id("orders").is_ok());
     });
 }
+
+#[test]
+fn a_waiting_member_sends_no_lookup_behind_a_join_that_lasts() {
+    run(async {
+        let (broker, protocol) = (keyed(2, 5, 5), PROTOCOLS[1]);
+        let _stuck = Service::start(of(&broker, protocol).processor(["t"]), |_| hang_if(true));
+        sleep(SECOND).await;
+        let builder = of(&broker, protocol).set("request.timeout.ms", "8000");
+        let job = Service::start(builder.processor(["t"]).until_end(), |_| hang_if(false));
+        sleep(SECOND * 40).await;
+        broker.inject(Fault::delay(SECOND * 25).on(ApiKey::JoinGroup).times(1));
+        let consumer = job.handle.consumer().await.unwrap();
+        broker.clear_requests();
+        consumer.enforce_rebalance("test").unwrap();
+        sleep(SECOND * 40).await;
+        // A lookup that times out closes the connection, and the join has to be repeated.
+        assert_eq!(broker.requests_of(ApiKey::JoinGroup).len(), 2);
+    });
+}
+
+#[test]
+fn named_routes_beside_a_pattern_start_with_one_rebalance() {
+    for protocol in &PROTOCOLS[..2] {
+        run(async {
+            let broker = two_topics(1);
+            broker.inject(Fault::delay(SECOND / 10).on(ApiKey::Metadata));
+            let handler = |_| std::future::ready(Ok::<(), BoxError>(()));
+            let router = of(&broker, *protocol).router().local();
+            let router =
+                (router.route(Route::topic("t", handler))).route(Route::pattern("u.*", handler));
+            let stopped = router.shutdown_on(sleep(SECOND * 30)).run_routes();
+            let generation = async {
+                sleep(SECOND * 20).await;
+                broker.group("g").unwrap().generation
+            };
+            let (result, generation) = tokio::join!(stopped, generation);
+            result.unwrap();
+            assert_eq!(generation, 1);
+        });
+    }
+}
