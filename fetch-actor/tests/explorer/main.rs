@@ -62,7 +62,6 @@ fn assert_sound(reports: &[Report]) {
 }
 
 #[test]
-#[ignore = "takes minutes of CPU time; run `.ci/full explorer`"]
 fn fetch_invariants_hold_in_every_event_order_of_the_bounded_scenarios() {
     let reports = search(ALL);
     assert_sound(&reports);
