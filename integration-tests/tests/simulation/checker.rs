@@ -2,11 +2,8 @@
 
 pub(crate) mod group;
 pub(crate) mod journal;
-pub(crate) mod log;
 pub(crate) mod order;
 mod owners;
-pub(crate) mod pipeline;
-pub(crate) mod processor;
 
 use self::journal::Journal;
 

@@ -1,11 +1,8 @@
 //! The members of one group join, leave, crash and are cut off while records are produced. No record may be lost, and
-//! no committed record may be redelivered. See [`GroupChecker`] for poll loops, [`processor`] for processors, and
-//! [`pipeline`] for processors that write to Kafka.
+//! no committed record may be redelivered. See [`GroupChecker`].
 
 mod churn;
 mod member;
-mod pipeline;
-mod processor;
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -101,10 +98,6 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn millis(range: std::ops::Range<u64>) -> Duration {
-    Duration::from_millis(fastrand::u64(range))
-}
-
 /// Runs `director`, and `member` with its slot and name whenever the director starts one.
 fn simulate<C: Checker + 'static>(
     setup: Setup,
@@ -151,14 +144,4 @@ fn b144_groups_lose_nothing_when_members_join_leave_crash_or_are_cut_off() {
         let checker = GroupChecker::new(PARTITIONS as usize, setup.is_graceful);
         simulate(setup, checker, member::run, churn::direct)
     });
-}
-
-#[test]
-fn processors_lose_reorder_and_starve_nothing() {
-    seeds::each_reaching("processors", 12, processor::SITUATIONS, processor::simulate);
-}
-
-#[test]
-fn pipelines_write_each_output_once() {
-    seeds::each_reaching("pipelines", 12, pipeline::SITUATIONS, pipeline::simulate);
 }

@@ -2,7 +2,6 @@
 
 use std::any::Any;
 use std::cell::Cell;
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,32 +10,18 @@ use std::sync::{Mutex, Once};
 /// One in this many seeds runs twice, to check that the simulation is deterministic.
 const REPEATED: u64 = 25;
 
-/// This many seeds must reach all situations that a simulation lists.
-const THOROUGH: u64 = 200;
-
 /// The result of one seed.
+#[derive(Default)]
 pub(crate) struct Outcome {
     /// All events, in order.
     pub(crate) trace: Vec<String>,
     /// The rules that the run broke.
     pub(crate) violations: Vec<String>,
-    /// The situations in which a rule was put to the test.
-    pub(crate) reached: BTreeSet<&'static str>,
 }
 
 /// Runs a simulation for the first `usual` seeds. `SEEDS=n` changes that number, and `SEEDS=m..n` selects a range.
 /// `SEED=n` runs only that seed, twice, and prints its trace.
 pub(crate) fn each(name: &str, usual: u64, simulate: fn(u64) -> Outcome) {
-    each_reaching(name, usual, &[], simulate);
-}
-
-/// Like [`each`]. A [thorough](THOROUGH) run also fails if no seed reaches one of the `situations`.
-pub(crate) fn each_reaching(
-    name: &str,
-    usual: u64,
-    situations: &[&'static str],
-    simulate: fn(u64) -> Outcome,
-) {
     if let Ok(seed) = std::env::var("SEED") {
         let seed = number(&seed);
         log_to_stderr();
@@ -50,44 +35,23 @@ pub(crate) fn each_reaching(
         }
         return;
     }
-    let seeds = std::env::var("SEEDS").map_or(0..usual, |seeds| range(&seeds));
+    let seeds = from_environment(usual);
     let count = seeds.end.saturating_sub(seeds.start);
-    let next = AtomicU64::new(seeds.start);
-    let reached = Mutex::new(BTreeMap::from_iter(
-        situations.iter().map(|name| (*name, 0)),
-    ));
     let failures = Mutex::new(Vec::new());
-    let threads = std::thread::available_parallelism().map_or(1, usize::from);
-    std::thread::scope(|scope| {
-        for _ in 0..threads {
-            scope.spawn(|| {
-                loop {
-                    let seed = next.fetch_add(1, Ordering::Relaxed);
-                    if seed >= seeds.end {
-                        return;
-                    }
-                    let first = run(seed, simulate);
-                    for situation in &first.reached {
-                        *reached.lock().unwrap().entry(*situation).or_default() += 1;
-                    }
-                    let failed = failure(seed, &first).or_else(|| {
-                        let again = seed.is_multiple_of(REPEATED);
-                        again
-                            .then(|| run(seed, simulate))
-                            .and_then(|second| difference(&first, &second))
-                    });
-                    if let Some(failed) = failed {
-                        println!("{name}, seed {seed}: {failed}");
-                        failures.lock().unwrap().push(seed);
-                    }
-                }
-            });
+    in_parallel(count, |index| {
+        let seed = seeds.start + index;
+        let first = run(seed, simulate);
+        let failed = failure(seed, &first).or_else(|| {
+            let again = seed.is_multiple_of(REPEATED);
+            again
+                .then(|| run(seed, simulate))
+                .and_then(|second| difference(&first, &second))
+        });
+        if let Some(failed) = failed {
+            println!("{name}, seed {seed}: {failed}");
+            failures.lock().unwrap().push(seed);
         }
     });
-    let reached: BTreeMap<_, u64> = reached.into_inner().unwrap();
-    for (situation, seeds) in &reached {
-        println!("{seeds:>5} of {count} seeds reached {situation}");
-    }
     let mut failures = failures.into_inner().unwrap();
     failures.sort_unstable();
     assert!(
@@ -96,10 +60,25 @@ pub(crate) fn each_reaching(
         failures.len(),
         failures[0],
     );
-    for (situation, seeds) in reached {
-        assert!(situations.contains(&situation), "{situation} is not listed");
-        assert!(seeds > 0 || count < THOROUGH, "no seed reached {situation}");
-    }
+}
+
+/// Calls `work` with each index below `count`, on all cores.
+pub(crate) fn in_parallel(count: u64, work: impl Fn(u64) + Sync) {
+    let next = AtomicU64::new(0);
+    let threads = std::thread::available_parallelism().map_or(1, usize::from);
+    std::thread::scope(|scope| {
+        for _ in 0..threads {
+            scope.spawn(|| {
+                let indexes = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
+                indexes.take_while(|index| *index < count).for_each(&work);
+            });
+        }
+    });
+}
+
+/// The seeds that `SEEDS` selects, or else the first `usual`.
+pub(crate) fn from_environment(usual: u64) -> Range<u64> {
+    std::env::var("SEEDS").map_or(0..usual, |seeds| range(&seeds))
 }
 
 fn range(text: &str) -> Range<u64> {
@@ -113,7 +92,7 @@ fn number(text: &str) -> u64 {
 }
 
 /// Prints the actors' log, filtered by `RUST_LOG`.
-fn log_to_stderr() {
+pub(crate) fn log_to_stderr() {
     let filter = tracing_subscriber::EnvFilter::from_default_env();
     let log = tracing_subscriber::fmt()
         .with_env_filter(filter)
@@ -138,20 +117,25 @@ fn count_panics() {
     });
 }
 
-fn run(seed: u64, simulate: fn(u64) -> Outcome) -> Outcome {
+/// Returns the result of `work` unless it panics, and a description of any panic on this thread, even one that was caught.
+pub(crate) fn catching_panics<T>(work: impl FnOnce() -> T) -> (Option<T>, Option<String>) {
     count_panics();
     PANICS.set(0);
+    match catch_unwind(AssertUnwindSafe(work)) {
+        Ok(result) => (
+            Some(result),
+            (PANICS.get() > 0).then(|| format!("{} panics", PANICS.get())),
+        ),
+        Err(panic) => (None, Some(message(&*panic).to_owned())),
+    }
+}
+
+fn run(seed: u64, simulate: fn(u64) -> Outcome) -> Outcome {
     // The crates under test draw their jitter and ids from this generator.
     fastrand::seed(seed);
-    let ended = catch_unwind(AssertUnwindSafe(|| simulate(seed)));
-    let mut outcome = ended.unwrap_or_else(|panic| Outcome {
-        trace: Vec::new(),
-        violations: vec![message(&*panic).to_owned()],
-        reached: BTreeSet::new(),
-    });
-    if PANICS.get() > 0 {
-        outcome.violations.push(format!("{} panics", PANICS.get()));
-    }
+    let (outcome, panic) = catching_panics(|| simulate(seed));
+    let mut outcome = outcome.unwrap_or_default();
+    outcome.violations.extend(panic);
     outcome
 }
 

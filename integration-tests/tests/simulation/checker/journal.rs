@@ -1,4 +1,3 @@
-use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::time::Duration;
 
@@ -11,7 +10,6 @@ use crate::seeds::Outcome;
 pub(crate) struct Journal {
     lines: Vec<String>,
     violations: Vec<String>,
-    reached: BTreeSet<&'static str>,
 }
 
 impl Journal {
@@ -27,15 +25,6 @@ impl Journal {
         self.violations.push(line.to_string());
     }
 
-    /// Records that the run has reached a situation which some seed must reach.
-    pub(crate) fn reach(&mut self, situation: &'static str) {
-        self.reached.insert(situation);
-    }
-
-    pub(crate) fn reach_if(&mut self, is_reached: bool, situation: &'static str) {
-        self.reached.extend(is_reached.then_some(situation));
-    }
-
     /// Appends the broker's request log after the events.
     pub(crate) fn requests(&mut self, broker: &TestBroker) {
         let requests = broker.requests();
@@ -47,7 +36,6 @@ impl Journal {
         Outcome {
             trace: self.lines,
             violations: self.violations,
-            reached: self.reached,
         }
     }
 }

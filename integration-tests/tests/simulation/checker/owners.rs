@@ -1,6 +1,6 @@
 //! Which member owns which partition, according to the rebalance listeners.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use consumer_app::TopicPartition;
 
@@ -10,8 +10,6 @@ use super::journal::Journal;
 pub(super) struct Owners<T> {
     /// No partition is lost or has two owners.
     is_exclusive: bool,
-    /// These are exempt, because a deleted topic and its successor are assigned separately under one name.
-    deleted_topics: BTreeSet<String>,
     owners: BTreeMap<TopicPartition, BTreeMap<String, T>>,
 }
 
@@ -19,13 +17,8 @@ impl<T> Owners<T> {
     pub(super) const fn new(is_exclusive: bool) -> Self {
         Self {
             is_exclusive,
-            deleted_topics: BTreeSet::new(),
             owners: BTreeMap::new(),
         }
-    }
-
-    pub(super) fn topic_deleted(&mut self, topic: &str) {
-        self.deleted_topics.insert(topic.to_owned());
     }
 
     pub(super) fn assigned(
@@ -37,10 +30,8 @@ impl<T> Owners<T> {
     ) {
         journal.note(format_args!("{member} is assigned {}", names(partitions)));
         for partition in partitions {
-            let is_exclusive =
-                self.is_exclusive && !self.deleted_topics.contains(partition.topic());
             let owners = self.owners.entry(partition.clone()).or_default();
-            if let Some(other) = owners.keys().next().filter(|_| is_exclusive) {
+            if let Some(other) = owners.keys().next().filter(|_| self.is_exclusive) {
                 journal.violation(format_args!(
                     "{member} is assigned {partition}, which {other} owns"
                 ));
@@ -85,13 +76,6 @@ impl<T> Owners<T> {
 
     pub(super) fn get_mut(&mut self, member: &str, partition: &TopicPartition) -> Option<&mut T> {
         self.owners.get_mut(partition)?.get_mut(member)
-    }
-
-    pub(super) fn of(&self, partition: &TopicPartition) -> impl Iterator<Item = &T> {
-        self.owners
-            .get(partition)
-            .into_iter()
-            .flat_map(BTreeMap::values)
     }
 }
 

@@ -90,22 +90,6 @@ pub(super) async fn start_members<C>(group: &Group<C>, net: &Net, count: usize) 
     }
 }
 
-/// Closes all members, and waits for their end.
-pub(super) async fn stop_members<C: Checker>(group: &Group<C>) -> turmoil::Result {
-    group.checker().journal().note("all members stop");
-    let have_stopped = || {
-        let mut members = group.members.borrow_mut();
-        for slot in members.are(State::Running) {
-            members.states[slot] = State::Leaving;
-        }
-        members.are(State::Free).len() == super::MEMBERS
-    };
-    if !within_limit(have_stopped).await {
-        return Err("the members have not stopped".into());
-    }
-    Ok(())
-}
-
 /// Waits for a condition, and returns whether it came to hold within the [`LIMIT`].
 pub(super) async fn within_limit(mut condition: impl FnMut() -> bool) -> bool {
     let wait = async {

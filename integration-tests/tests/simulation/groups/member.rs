@@ -41,8 +41,6 @@ pub(super) struct Members {
     pub(super) cut: [bool; MEMBERS],
     /// Whether each slot has been cut off since its member began to leave.
     pub(super) was_cut: [bool; MEMBERS],
-    /// The simulated time until which each slot's process is stopped. Only pipelines honour it.
-    pub(super) frozen_until: [Duration; MEMBERS],
     /// Set after the last fault, so that members skip their processing time.
     pub(super) hurry: bool,
 }
@@ -53,7 +51,6 @@ impl Members {
         (self.states[slot] == State::Wanted).then(|| {
             self.states[slot] = State::Running;
             self.counts[slot] += 1;
-            self.frozen_until[slot] = Duration::ZERO;
             format!("{slot}.{}", self.counts[slot])
         })
     }

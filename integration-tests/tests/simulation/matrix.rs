@@ -1,0 +1,260 @@
+//! Every way of consuming keeps the same eight promises, which `docs/limits.md` states. This test checks them in combinations.
+//!
+//! | file | job |
+//! |---|---|
+//! | [`axes`] | the values from which a scenario is made |
+//! | [`generator`] | which scenarios run |
+//! | [`director`] | the phases of a run: it starts [`members`], which run the [`application`], and adds [`traffic`] and [`trouble`] |
+//! | [`observer`], [`history`] | what is seen from outside |
+//! | [`promises`] | a checker for each promise |
+//! | [`limits`], [`expected`] | the exceptions, and the known faults |
+//! | [`mutations`] | the proof that each checker finds a fault |
+
+mod application;
+mod axes;
+mod director;
+mod expected;
+mod generator;
+mod handler;
+mod history;
+mod limits;
+mod members;
+mod mutations;
+mod observer;
+mod promises;
+mod scenario;
+mod traffic;
+mod trouble;
+mod world;
+
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+
+use self::axes::Scenario;
+use self::expected::EXPECTED;
+use self::history::{End, History};
+use self::promises::{Breach, Finding};
+use crate::seeds;
+
+/// With `SCENARIO=line`, runs only that scenario and prints its events.
+#[test]
+fn every_pair_of_values_keeps_the_promises() {
+    match std::env::var("SCENARIO") {
+        Ok(line) => {
+            let scenario = line
+                .parse()
+                .unwrap_or_else(|error| panic!("SCENARIO: {error}"));
+            seeds::log_to_stderr();
+            print(&director::run(scenario));
+            check_all(&[scenario]);
+        }
+        Err(_) => check_all(&generator::pairs()),
+    }
+}
+
+#[test]
+#[ignore = "long; .ci/full matrix runs it"]
+fn every_triple_with_the_api_keeps_the_promises() {
+    check_all(&generator::triples());
+}
+
+#[test]
+#[ignore = "long; .ci/full simulation runs it"]
+fn random_scenarios_keep_the_promises() {
+    let seeds = seeds::from_environment(200);
+    check_all(&generator::random(seeds.start + 1..seeds.end + 1));
+}
+
+#[test]
+fn refused_combinations_fail_at_the_start_with_their_reason() {
+    for (scenario, reason) in generator::refused() {
+        let history = director::try_start(scenario);
+        let end = &history.processes[0].end;
+        assert!(
+            matches!(end, Some((_, End::Failed(error))) if error.to_string().contains(reason))
+                && history.calls.is_empty(),
+            "{scenario} must be refused with {reason:?}, but has {end:?}"
+        );
+    }
+}
+
+#[test]
+fn every_expected_failure_still_occurs() {
+    let gone = Mutex::new(Vec::new());
+    seeds::in_parallel(EXPECTED.len() as u64, |index| {
+        let expected = &EXPECTED[index as usize];
+        let scenario = expected.example.parse().unwrap();
+        let is_own =
+            |finding: &Finding| !is_excused(finding) && expected.breaches[0] == finding.breach;
+        if !((expected.within)(&scenario) && findings(scenario).iter().any(is_own)) {
+            gone.lock().unwrap().push(expected.id);
+        }
+    });
+    let gone = gone.into_inner().unwrap();
+    assert!(
+        gone.is_empty(),
+        "{gone:?} no longer occur in their examples; remove them from expected.rs"
+    );
+}
+
+#[test]
+fn a_scenario_runs_the_same_way_twice() {
+    let line =
+        "api=ExactlyOnce,group=Cooperative,handler=Flaky,broker=FailingRequests,member=Churn";
+    let [first, second] = [(); 2].map(|()| director::run(line.parse().unwrap()));
+    assert_eq!(first.notes, second.notes);
+    assert_eq!(format!("{:?}", first.calls), format!("{:?}", second.calls));
+}
+
+fn findings(scenario: Scenario) -> Vec<Finding> {
+    let (findings, panic) = seeds::catching_panics(|| promises::check(&director::run(scenario)));
+    let panic = panic.map(|detail| Finding {
+        breach: Breach::Panic,
+        limit: None,
+        detail,
+    });
+    findings.into_iter().flatten().chain(panic).collect()
+}
+
+fn is_excused(finding: &Finding) -> bool {
+    (finding.limit.zip(finding.breach.promise()))
+        .is_some_and(|(limit, promise)| limit.excuses(promise))
+}
+
+/// The id of the exception or the known fault that covers the finding.
+fn tolerance(scenario: &Scenario, finding: &Finding) -> Option<&'static str> {
+    let excuse = finding.limit.filter(|_| is_excused(finding));
+    let mut known = EXPECTED
+        .iter()
+        .filter(|known| known.breaches.contains(&finding.breach));
+    (excuse.map(limits::Limit::id))
+        .or_else(|| Some(known.find(|known| (known.within)(scenario))?.id))
+}
+
+/// Returns to the default of each axis on which the finding does not depend.
+fn shrink(mut scenario: Scenario, mut finding: Finding) -> (Scenario, Finding) {
+    let rules = axes::rules();
+    for axis in (0..axes::AXES.len()).rev() {
+        let mut row = scenario.row();
+        if std::mem::take(&mut row[axis]) == 0 || rules.iter().any(|rule| rule.forbids(&row)) {
+            continue;
+        }
+        let simpler = Scenario::from_row(&row, scenario.seed);
+        let is_same = |other: &Finding| {
+            other.breach == finding.breach && tolerance(&simpler, other).is_none()
+        };
+        if let Some(same) = findings(simpler).into_iter().find(is_same) {
+            (scenario, finding) = (simpler, same);
+        }
+    }
+    (scenario, finding)
+}
+
+/// Prints the simplest scenario of each unexpected finding, and how often each exception and known fault has occurred.
+/// `WITHIN=line` selects the scenarios that have those values.
+fn check_all(scenarios: &[Scenario]) {
+    let within: Option<Scenario> = (std::env::var("WITHIN").ok()).map(|line| {
+        line.parse()
+            .unwrap_or_else(|error| panic!("WITHIN: {error}"))
+    });
+    let is_selected = |scenario: &&Scenario| within.is_none_or(|within| scenario.extends(&within));
+    let scenarios: Vec<_> = scenarios.iter().filter(is_selected).copied().collect();
+    assert!(!scenarios.is_empty(), "no scenario is selected");
+    let failures = Mutex::new(Vec::<(Breach, Scenario)>::new());
+    let tolerated = Mutex::new(BTreeMap::<_, u32>::new());
+    seeds::in_parallel(scenarios.len() as u64, |index| {
+        let scenario = scenarios[index as usize];
+        for finding in findings(scenario) {
+            if let Some(id) = tolerance(&scenario, &finding) {
+                *tolerated.lock().unwrap().entry(id).or_default() += 1;
+                continue;
+            }
+            let is_reported = |(breach, simple): &(Breach, Scenario)| {
+                *breach == finding.breach && scenario.extends(simple)
+            };
+            if failures.lock().unwrap().iter().any(is_reported) {
+                continue;
+            }
+            let (simple, finding) = match scenarios.len() {
+                1 => (scenario, finding),
+                _ => shrink(scenario, finding),
+            };
+            let promise = (finding.breach.promise())
+                .map_or_else(String::new, |number| format!("promise {number}, "));
+            println!(
+                "{promise}{:?}: {}\n  SCENARIO={simple} cargo test --workspace --test simulation every_pair_of -- --nocapture",
+                finding.breach, finding.detail
+            );
+            failures.lock().unwrap().push((finding.breach, simple));
+        }
+    });
+    println!(
+        "{} scenarios; tolerated findings: {:?}",
+        scenarios.len(),
+        tolerated.into_inner().unwrap()
+    );
+    let failures = failures.into_inner().unwrap();
+    assert!(
+        failures.is_empty(),
+        "{} findings; the output has a command for each",
+        failures.len()
+    );
+}
+
+fn print(history: &History) {
+    let mut lines = history.notes.clone();
+    for call in &history.calls {
+        let name = |id: &usize| {
+            format!(
+                "{:?}:{}",
+                history.records[*id].input, history.records[*id].offset
+            )
+        };
+        let (records, failed) = (call.records.iter().map(name), call.failed.iter().map(name));
+        let (records, failed) = (
+            records.collect::<Vec<_>>().join(" "),
+            failed.collect::<Vec<_>>().join(" "),
+        );
+        lines.push((
+            call.started,
+            format!(
+                "call of process {} until {:?}: {records}; failed: {failed}",
+                call.process, call.ended
+            ),
+        ));
+    }
+    for sample in &history.samples {
+        let partitions = sample
+            .partitions
+            .iter()
+            .map(|found| format!("{:?}/{:?}@{:?}", found.committed, found.end, found.owner));
+        let views = sample.views.iter().map(|view| {
+            let statuses: Vec<_> = view
+                .snapshot
+                .partitions
+                .iter()
+                .map(|found| found.status)
+                .collect();
+            format!(
+                "; process {} has {statuses:?}, and is {}",
+                view.process, view.snapshot.health
+            )
+        });
+        let line = partitions
+            .collect::<Vec<_>>()
+            .join(" ")
+            .replace("Some", "")
+            .replace("None", "-");
+        lines.push((
+            sample.at,
+            format!("committed/end@owner {line}{}", views.collect::<String>()),
+        ));
+    }
+    lines.sort_by_key(|(at, _)| *at);
+    lines
+        .iter()
+        .for_each(|(at, line)| println!("{:>8.3} {line}", at.as_secs_f64()));
+    promises::check(history)
+        .iter()
+        .for_each(|finding| println!("{finding:?}"));
+}

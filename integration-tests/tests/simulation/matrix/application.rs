@@ -1,0 +1,99 @@
+//! The application, written against the public API as the guide shows it.
+
+mod loops;
+mod processor;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use consumer_app::processor::ProcessorError;
+use consumer_app::{Consumer, ConsumerBuilder, OffsetReset};
+
+pub(super) use self::processor::route_name;
+use super::axes::{Api, Group, Identity, Life, Load, Start, Topic};
+use super::history::{EXTRA, LATE, MAIN, SIDE};
+use super::members::{Network, Process};
+use super::world::{GROUP, HEARTBEAT_INTERVAL, REQUEST_TIMEOUT, SECOND, SESSION_TIMEOUT, one_of};
+
+/// Runs until the process is signalled, its job is done or an error needs an operator.
+pub(super) async fn run(process: &Arc<Process>) -> Result<(), ProcessorError> {
+    let builder = builder(process);
+    match process.world.scenario.api {
+        Api::Poll => Ok(loops::poll(process, builder).await?),
+        Api::Streams | Api::StoringStreams => Ok(loops::streams(process, builder).await?),
+        Api::SharePoll => Ok(loops::share_poll(process, builder).await?),
+        _ => processor::run(process, builder).await,
+    }
+}
+
+fn topics(process: &Process) -> &'static [&'static str] {
+    let all = &[MAIN, SIDE, EXTRA, LATE];
+    if process.has_resubscribed {
+        all
+    } else {
+        &all[..3]
+    }
+}
+
+fn pattern(process: &Process) -> String {
+    topics(process).join("|")
+}
+
+fn builder(process: &Arc<Process>) -> ConsumerBuilder {
+    let (world, scenario) = (&process.world, process.world.scenario);
+    let millis = |time: Duration| time.as_millis().to_string();
+    let mut builder = Consumer::builder()
+        .bootstrap_servers(&world.broker.bootstrap_servers())
+        .connector(Arc::new(Network(Arc::downgrade(process))))
+        .group_id(GROUP)
+        .client_id(&process.id.to_string())
+        .set("allow.auto.create.topics", "false")
+        .set("enable.metrics.push", "false")
+        .set("buffer.memory", &scenario.budget().to_string())
+        .set("fetch.max.wait.ms", &millis(4 * SECOND))
+        .set("request.timeout.ms", &millis(REQUEST_TIMEOUT))
+        .set("default.api.timeout.ms", &millis(20 * SECOND))
+        .set("metadata.max.age.ms", &millis(6 * SECOND));
+    if scenario.life == Life::Ready {
+        builder = builder.ready_when_caught_up(true);
+    }
+    if scenario.start == Start::Resumed {
+        builder = builder.auto_offset_reset(OffsetReset::Latest);
+    } else if !scenario.api.is_share() {
+        builder = builder.auto_offset_reset(OffsetReset::Earliest);
+    }
+    if scenario.api.is_share() {
+        return builder;
+    }
+    if scenario.identity == Identity::Static {
+        builder = builder.set("group.instance.id", &format!("slot-{}", process.slot));
+    }
+    if scenario.api.has_outputs() {
+        // Compression would shrink the large outputs to nothing.
+        let is_sized = scenario.load == Load::FanOut || scenario.topic == Topic::RejectedOutputs;
+        builder = builder
+            .set(
+                "compression.type",
+                if is_sized {
+                    "none"
+                } else {
+                    one_of(["none", "gzip", "snappy", "lz4", "zstd"])
+                },
+            )
+            .set("max.request.size", "65536")
+            .set(
+                "transaction.timeout.ms",
+                &millis(scenario.transaction_timeout()),
+            );
+    }
+    let builder = builder.set("isolation.level", "read_committed");
+    let assignor = match scenario.group {
+        Group::Range => "range",
+        Group::Cooperative => "cooperative-sticky",
+        Group::Kip848 => return builder.set("group.protocol", "consumer"),
+    };
+    builder
+        .set("partition.assignment.strategy", assignor)
+        .set("session.timeout.ms", &millis(SESSION_TIMEOUT))
+        .set("heartbeat.interval.ms", &millis(HEARTBEAT_INTERVAL))
+}

@@ -1,0 +1,179 @@
+//! The application without a processor: a poll loop, a task per partition stream, and a share consumer.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use consumer_app::share::AcknowledgeType;
+use consumer_app::{
+    Consumer, ConsumerBuilder, PartitionStream, RebalanceContext, RebalanceListener, Result,
+    TopicPartition,
+};
+use futures_util::StreamExt;
+use tokio::task::spawn_local;
+use tokio::time::sleep;
+
+use super::{pattern, topics};
+use crate::matrix::axes::{Api, Subscription};
+use crate::matrix::history::RecordId;
+use crate::matrix::members::Process;
+use crate::matrix::traffic::id_of;
+use crate::matrix::world::{DRAIN_TIMEOUT, SECOND};
+
+const POLL_TIMEOUT: Duration = Duration::from_secs(2);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(20);
+
+async fn subscribed(process: &Process, builder: ConsumerBuilder) -> Result<Consumer> {
+    let consumer = builder.spawn_local()?;
+    process.consumer.get_or_init(|| consumer.handle());
+    match process.world.scenario.subscription {
+        Subscription::Pattern => consumer.subscribe_pattern(&pattern(process)).await?,
+        _ => consumer.subscribe(topics(process)).await?,
+    }
+    Ok(consumer)
+}
+
+/// Returns whether the records are stored. A shutdown abandons a call that takes longer than a processor's drain.
+async fn store(process: &Arc<Process>, records: Vec<RecordId>) -> bool {
+    tokio::select! {
+        biased;
+        result = process.call(records).store() => result.is_ok(),
+        () = async { Arc::clone(process).signalled().await; sleep(DRAIN_TIMEOUT).await } => false,
+    }
+}
+
+/// The result of a poll, or `None` after the signal.
+async fn unless_signalled<T>(process: &Arc<Process>, poll: impl Future<Output = T>) -> Option<T> {
+    tokio::select! {
+        biased;
+        () = Arc::clone(process).signalled() => None,
+        polled = poll => Some(polled),
+    }
+}
+
+struct CommitOnRevocation;
+
+impl RebalanceListener for CommitOnRevocation {
+    async fn revoked(&self, context: &RebalanceContext, _: &[TopicPartition]) {
+        drop(context.commit().await);
+    }
+}
+
+pub(super) async fn poll(process: &Arc<Process>, builder: ConsumerBuilder) -> Result<()> {
+    let builder = builder
+        .set("enable.auto.commit", "false")
+        .rebalance_listener(CommitOnRevocation);
+    let mut consumer = subscribed(process, builder).await?;
+    let mut result = Ok(());
+    while let Some(polled) = unless_signalled(process, consumer.poll(POLL_TIMEOUT)).await {
+        let records = match polled {
+            Ok(records) => records,
+            Err(error) if error.needs_operator() => {
+                result = Err(error);
+                break;
+            }
+            Err(_) => continue,
+        };
+        let mut has_failed = false;
+        for part in records.by_partition() {
+            let Some(first) = part.iter().next().map(|record| record.offset()) else {
+                continue;
+            };
+            if !store(
+                process,
+                part.iter().map(|record| id_of(record.value())).collect(),
+            )
+            .await
+            {
+                // This fails only for a partition that the member has lost, and can no longer commit.
+                drop(consumer.seek(part.topic_partition(), first).await);
+                has_failed = true;
+            }
+        }
+        // The next commit makes up for one that fails or is abandoned.
+        drop(unless_signalled(process, consumer.commit()).await);
+        if has_failed {
+            sleep(RETRY_DELAY).await;
+        }
+    }
+    let closed = consumer.close(8 * SECOND).await;
+    result.and(closed)
+}
+
+pub(super) async fn streams(process: &Arc<Process>, builder: ConsumerBuilder) -> Result<()> {
+    let stores = process.world.scenario.api == Api::StoringStreams;
+    let consumer = subscribed(process, builder.enable_auto_offset_store(!stores)).await?;
+    let (handle, signal) = (consumer.handle(), Arc::clone(process).signalled());
+    let closing = spawn_local(async move {
+        signal.await;
+        handle.close(CLOSE_TIMEOUT).await
+    });
+    let (handle, mut failure) = (consumer.handle(), None);
+    let mut partitions = consumer.into_partition_streams(DRAIN_TIMEOUT);
+    while let Some(partition) = partitions.next().await {
+        match partition {
+            Ok(partition) => drop(spawn_local(serve(Arc::clone(process), partition, stores))),
+            Err(error) if error.needs_operator() && failure.is_none() => {
+                failure = Some(error);
+                let handle = handle.clone();
+                spawn_local(async move { handle.close(CLOSE_TIMEOUT).await });
+            }
+            Err(_) => sleep(RETRY_DELAY / 10).await,
+        }
+    }
+    match failure {
+        Some(error) => Err(error),
+        None => closing.await.unwrap(),
+    }
+}
+
+/// After a failure the task drops its stream, whose replacement repeats the item.
+async fn serve(process: Arc<Process>, mut partition: PartitionStream, stores: bool) {
+    while let Some(records) = partition.next().await {
+        if !store(
+            &process,
+            records.iter().map(|record| id_of(record.value())).collect(),
+        )
+        .await
+        {
+            return;
+        }
+        if let Some(last) = records.iter().last().filter(|_| stores) {
+            // This fails once the partition has another owner.
+            drop(partition.store_next_offset(last.offset() + 1));
+        }
+    }
+}
+
+pub(super) async fn share_poll(process: &Arc<Process>, builder: ConsumerBuilder) -> Result<()> {
+    let builder = builder
+        .set("share.acknowledgement.mode", "explicit")
+        .renew_share_locks();
+    let mut consumer = builder.spawn_share_local()?;
+    process.consumer.get_or_init(|| consumer.handle());
+    consumer.subscribe(topics(process)).await?;
+    let mut result = Ok(());
+    while let Some(polled) =
+        unless_signalled(process, consumer.poll_at_most(20, POLL_TIMEOUT)).await
+    {
+        let records = match polled {
+            Ok(records) => records,
+            Err(error) if error.needs_operator() => {
+                result = Err(error);
+                break;
+            }
+            Err(_) => continue,
+        };
+        // The close releases the rest.
+        for record in records.iter().take_while(|_| process.is_working()) {
+            let kind = match store(process, vec![id_of(record.value())]).await {
+                true => AcknowledgeType::Accept,
+                false => AcknowledgeType::Release,
+            };
+            // This fails if the lock was lost, and the broker then delivers the record again.
+            drop(consumer.acknowledge(&record, kind));
+        }
+    }
+    let closed = consumer.close(8 * SECOND).await;
+    result.and(closed)
+}

@@ -1,0 +1,174 @@
+//! The application as a processor, through each of its entry points.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use consumer_app::ConsumerBuilder;
+use consumer_app::processor::{self, Delivery, Processor, ProcessorError, Route};
+use futures_util::StreamExt;
+use tokio::task::spawn_local;
+
+use super::{pattern, topics};
+use crate::matrix::axes::{Api, Controls, LastResort, Life, Order, Subscription};
+use crate::matrix::handler::{LetterTable, Running};
+use crate::matrix::history::SIDE;
+use crate::matrix::members::Process;
+use crate::matrix::traffic::{ORIGIN, id_of};
+use crate::matrix::world::{CONCURRENCY, DRAIN_TIMEOUT, LETTERS, RATE, RETRY_FOR, SECOND};
+
+const BATCH_RECORDS: usize = 20;
+
+pub(super) async fn run(
+    process: &Arc<Process>,
+    builder: ConsumerBuilder,
+) -> Result<(), ProcessorError> {
+    let scenario = process.world.scenario;
+    let processor = configure(process, subscribe(process, builder));
+    let handle = process.processor.get_or_init(|| processor.handle()).clone();
+    for pause in process
+        .world
+        .history()
+        .pauses
+        .iter()
+        .filter(|pause| pause.during.contains(&process.world.now()))
+    {
+        let scope = pause
+            .topic
+            .map(|topic| handle.route(&route_name(scenario.subscription, topic)));
+        scope.as_ref().unwrap_or(&handle).pause().unwrap();
+    }
+    let own = Arc::clone(process);
+    spawn_local(async move {
+        if let Some(consumer) = handle.consumer().await {
+            own.consumer.get_or_init(|| consumer);
+        }
+    });
+    let processor = processor.shutdown_on(Arc::clone(process).signalled());
+    let own = Arc::clone(process);
+    match scenario.api {
+        Api::Run | Api::ShareRun if scenario.subscription.has_routes() => {
+            processor.run_routes().await
+        }
+        Api::Run | Api::ShareRun => {
+            processor
+                .run(move |record| call(&own, &[record]).store())
+                .await
+        }
+        Api::Batches => {
+            (processor.run_batches(BATCH_RECORDS, move |records| call(&own, &records).store()))
+                .await
+        }
+        Api::Sink | Api::ShareSink => {
+            (processor.run_sink(BATCH_RECORDS, SECOND, move |records| {
+                call(&own, &records).store_in_bulk()
+            }))
+            .await
+        }
+        Api::Transform | Api::ExactlyOnce | Api::ExactlyOnceInOrder => {
+            (processor.run_transform(move |record| call(&own, &[record]).transform())).await
+        }
+        Api::Stream => {
+            let mut deliveries = processor.stream().await?;
+            while let Some(delivery) = deliveries.next().await {
+                let delivery = delivery?;
+                let work = call(process, std::slice::from_ref(&delivery)).store();
+                spawn_local(async move {
+                    let result = tokio::select! {
+                        biased;
+                        () = delivery.cancelled() => return,
+                        result = work => result,
+                    };
+                    match result {
+                        Ok(()) => delivery.ack(),
+                        Err(error) => delivery.fail(error),
+                    }
+                });
+            }
+            Ok(())
+        }
+        Api::Poll | Api::Streams | Api::StoringStreams | Api::SharePoll => {
+            unreachable!("not a processor")
+        }
+    }
+}
+
+fn call(process: &Arc<Process>, records: &[Delivery]) -> Running {
+    let ids: Vec<_> = records.iter().map(|record| id_of(record.value())).collect();
+    if process.world.scenario.life == Life::Redrive {
+        let wrong = (records.iter().zip(&ids))
+            .filter(|(record, id)| (record.topic(), record.offset()) != (ORIGIN, **id as i64));
+        let lines = wrong.map(|(record, id)| {
+            format!("the letter of {ORIGIN}-0 at {id} is delivered as {record:?}")
+        });
+        process.world.history().wrong_deliveries.extend(lines);
+    }
+    process.call(ids)
+}
+
+/// The topic or the pattern of the route that reads `topic`.
+pub(in crate::matrix) fn route_name(subscription: Subscription, topic: &str) -> String {
+    match (subscription, topic) {
+        (Subscription::RoutePatterns, _) | (Subscription::RouteBoth, SIDE) => format!("{topic}.*"),
+        _ => topic.to_owned(),
+    }
+}
+
+fn subscribe(process: &Arc<Process>, builder: ConsumerBuilder) -> Processor {
+    let subscription = process.world.scenario.subscription;
+    let route = |topic: &&str| {
+        let (own, name) = (Arc::clone(process), route_name(subscription, topic));
+        let handler = move |record| call(&own, &[record]).store();
+        if name == *topic {
+            Route::topic(&name, handler)
+        } else {
+            Route::pattern(&name, handler)
+        }
+    };
+    match subscription {
+        Subscription::Names => builder.processor(topics(process)),
+        Subscription::Pattern => builder.processor_matching(&pattern(process)),
+        Subscription::RouteNames | Subscription::RoutePatterns | Subscription::RouteBoth => {
+            (topics(process).iter().map(route)).fold(builder.router(), Processor::route)
+        }
+    }
+}
+
+fn configure(process: &Arc<Process>, processor: Processor) -> Processor {
+    let scenario = process.world.scenario;
+    let mut processor = (processor.local().drain_timeout(DRAIN_TIMEOUT))
+        .retry_backoff(Duration::from_millis(200), 10 * SECOND);
+    // One write at a time is a sink's default.
+    if !scenario.api.is_sink() {
+        processor = processor.concurrency(CONCURRENCY);
+    }
+    processor = match scenario.api {
+        Api::ExactlyOnce => processor.exactly_once(),
+        Api::ExactlyOnceInOrder => processor.exactly_once_in_order(),
+        Api::ShareRun | Api::ShareSink => processor.share_group(),
+        _ => processor,
+    };
+    processor = match scenario.life {
+        Life::Job | Life::JobOfThree => processor.until_end(),
+        Life::Redrive => processor.redrive(),
+        Life::Service | Life::Ready | Life::Restarts => processor,
+    };
+    processor = match scenario.order {
+        Order::Key => processor,
+        Order::Partition => processor.order(processor::Order::Partition),
+        Order::Unordered => processor.order(processor::Order::Unordered),
+    };
+    processor = match scenario.controls {
+        Controls::RateLimit => processor.rate_limit(RATE, SECOND),
+        Controls::RetryFor => processor.retry_for(RETRY_FOR),
+        Controls::HandlerTimeout => processor.handler_timeout(5 * SECOND),
+        Controls::Breaker => processor.circuit_breaker(),
+        Controls::BreakerAndRetryFor => processor.circuit_breaker().retry_for(RETRY_FOR),
+        Controls::None | Controls::Pause | Controls::RoutePause | Controls::BothPauses => processor,
+    };
+    match scenario.last_resort {
+        LastResort::LetterTopic => processor.dead_letter_topic(LETTERS),
+        LastResort::LetterSink => processor.dead_letter_sink(LetterTable(Arc::clone(process))),
+        LastResort::Skip => processor.skip_failed(),
+        LastResort::Stop => processor,
+    }
+}

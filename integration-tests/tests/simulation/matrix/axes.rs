@@ -1,0 +1,326 @@
+//! The axes of a scenario, and the pairs of values that do not combine.
+//!
+//! To add a value, name it here, give it its effect where the compiler asks for one, and add a rule if some API cannot express it. The
+//! generator then combines it with all other values. The first value of each axis is its default.
+
+use super::scenario::{Rule, axes, not, of};
+
+axes! {
+    /// How the application receives its records.
+    api: Api {
+        Run,
+        Batches,
+        Stream,
+        /// `run_sink`, whose store names the records that it cannot take for now.
+        Sink,
+        Transform,
+        ExactlyOnce,
+        ExactlyOnceInOrder,
+        /// A poll loop that commits after each poll, and seeks back after a failure.
+        Poll,
+        /// Partition streams, whose tasks drop their stream after a failure.
+        Streams,
+        /// The same with `enable.auto.offset.store=false`.
+        StoringStreams,
+        ShareRun,
+        ShareSink,
+        SharePoll,
+    }
+    subscription: Subscription {
+        Names,
+        Pattern,
+        RouteNames,
+        RoutePatterns,
+        /// Named routes beside a pattern route.
+        RouteBoth,
+    }
+    life: Life {
+        Service,
+        /// A service with `ready_when_caught_up`.
+        Ready,
+        Job,
+        JobOfThree,
+        Redrive,
+        /// The service restarts more often than any timer of the client fires.
+        Restarts,
+    }
+    group: Group { Range, Cooperative, Kip848, }
+    identity: Identity { Dynamic, Static, }
+    start: Start {
+        NewGroup,
+        /// The group has committed offsets, and `auto.offset.reset` is `latest`, which turns a lost offset into lost records.
+        Resumed,
+    }
+    order: Order { Key, Partition, Unordered, }
+    controls: Controls {
+        None,
+        RateLimit,
+        RetryFor,
+        HandlerTimeout,
+        /// The handler leaves it to the breaker to recognize an outage of all keys.
+        Breaker,
+        BreakerAndRetryFor,
+        Pause,
+        RoutePause,
+        /// The processor is paused and resumed while one of its routes is paused.
+        BothPauses,
+    }
+    last_resort: LastResort { LetterTopic, LetterSink, Skip, Stop, }
+    keys: Keys {
+        Even,
+        /// One key has nine records in ten.
+        Hot,
+        Null,
+    }
+    load: Load {
+        Light,
+        /// More records than a drain can finish.
+        Backlog,
+        /// One partition receives nothing after the start.
+        Quiet,
+        /// Committed and aborted transactions, and one that is open at the start.
+        Transactional,
+        Large,
+        /// Outputs that exceed the budget several times, and one input whose outputs nearly fill it.
+        FanOut,
+        /// The least `buffer.memory`, and bursts of large records.
+        SmallBudget,
+    }
+    cluster: Cluster {
+        Current,
+        /// `transaction.version` 1.
+        OldTransactions,
+        /// The producer epoch is exhausted after a few transactions.
+        LastEpochs,
+        /// `offset.metadata.max.bytes` has room for two ranges.
+        ShortMetadata,
+    }
+    handler: Handler {
+        None,
+        Poison,
+        PoisonRun,
+        /// Every fifth record fails once.
+        Flaky,
+        RetryAfter,
+        SomeKeysDown,
+        AllDown,
+        /// An outage in which every second record succeeds without the dependency.
+        Filtered,
+        Hang,
+        /// A few calls take longer than a drain.
+        Slow,
+    }
+    topic: Topic {
+        None,
+        InputMissing,
+        InputDenied,
+        InputLeaderless,
+        OutputMissing,
+        OutputDenied,
+        OutputLeaderless,
+        LettersMissing,
+        LettersDenied,
+        LettersLeaderless,
+        /// Every tenth output exceeds `max.message.bytes`.
+        RejectedOutputs,
+        DeletedRecords,
+        Recreated,
+    }
+    broker: Broker {
+        None,
+        Quota,
+        /// Every write takes half a second, throughout the run.
+        Slow,
+        /// SyncGroup and KIP-848 heartbeats are late.
+        SlowAssignment,
+        DamagedConnections,
+        /// Requests fail before or after they are applied, lose their responses, or arrive after their timeouts.
+        FailingRequests,
+        /// Brokers die, leaders and coordinators move, and transactional ids expire.
+        Failovers,
+        /// Offsets expire after a minute, and the group is idle for longer.
+        ShortRetention,
+    }
+    member: Member {
+        None,
+        Join,
+        Leave,
+        Crash,
+        /// After TxnOffsetCommit, with a transaction timeout that exceeds the session timeout.
+        CrashInTransaction,
+        /// For longer than the session and transaction timeouts.
+        Freeze,
+        /// The broker removes it from the group, and it continues until its next heartbeat.
+        Expelled,
+        /// All members restart with one more topic.
+        Resubscribe,
+        /// More members join than the range assignor has partitions for.
+        Standbys,
+        /// Members join and leave every few seconds.
+        Churn,
+    }
+    /// When the trouble begins.
+    onset: Onset { AtStart, Later, }
+    /// What an operator does shortly before the trouble ends.
+    remedy: Remedy { Wait, Skip, DeadLetter, Restart, }
+}
+
+pub(super) const TROUBLES: [&str; 4] = ["handler", "topic", "broker", "member"];
+
+#[rustfmt::skip]
+pub(super) fn rules() -> Vec<Rule> {
+    use Api::{Batches, ExactlyOnce, ExactlyOnceInOrder, Poll, Run, SharePoll, ShareRun, ShareSink, Sink, StoringStreams, Stream, Streams, Transform};
+    let plain = of([Poll, Streams, StoringStreams, SharePoll]);
+    let share = of([ShareRun, ShareSink, SharePoll]);
+    let share_processor = of([ShareRun, ShareSink]);
+    let routes = of([Subscription::RouteNames, Subscription::RoutePatterns, Subscription::RouteBoth]);
+    let jobs = of([Life::Job, Life::JobOfThree, Life::Redrive]);
+    let outputs = of([Topic::OutputMissing, Topic::OutputDenied, Topic::OutputLeaderless, Topic::RejectedOutputs]);
+    let letters = of([Topic::LettersMissing, Topic::LettersDenied, Topic::LettersLeaderless]);
+    let no_outputs = not([Transform, ExactlyOnce, ExactlyOnceInOrder]);
+    vec![
+        // The builder refuses these, and the matrix checks that it gives the reason.
+        Rule::refused(of([Batches, Stream, Sink, Transform, ExactlyOnce, ExactlyOnceInOrder, ShareSink]), routes, "routes begin with router() and end with run_routes()"),
+        Rule::refused(of([ShareRun]), routes, "a share group cannot acquire records for one route"),
+        Rule::refused(share_processor, of([Subscription::Pattern]), "a share group cannot subscribe to a pattern"),
+        Rule::refused(share_processor, jobs, "until_end and redrive need a consumer group"),
+        Rule::refused(share_processor, of([Order::Partition]), "a share group delivers in no order"),
+        Rule::refused(of([Stream]), of([Controls::HandlerTimeout]), "handler_timeout cannot cancel the work of a stream"),
+        Rule::refused(share, of([Life::Ready]), "a share group does not report the ends of its partitions"),
+        Rule::refused(share, of([Start::Resumed]), "set share.auto.offset.reset on the share group"),
+
+        // Only a processor has these settings.
+        Rule::meaningless(plain, routes),
+        Rule::meaningless(plain, jobs),
+        Rule::meaningless(plain, not([Order::Key])),
+        Rule::meaningless(plain, not([Controls::None])),
+        Rule::meaningless(plain, not([LastResort::LetterTopic])),
+        Rule::meaningless(plain, letters),
+        Rule::meaningless(plain, of([Handler::RetryAfter])),
+        Rule::meaningless(plain, of([Remedy::Skip, Remedy::DeadLetter])),
+        // A share group has one protocol, and neither offsets nor static members.
+        Rule::meaningless(of([SharePoll]), of([Subscription::Pattern])),
+        Rule::meaningless(share, not([Group::Range])),
+        Rule::meaningless(share, of([Identity::Static])),
+        Rule::meaningless(share, not([Cluster::Current])),
+        Rule::meaningless(share, of([Broker::ShortRetention, Broker::SlowAssignment])),
+        // Each of these needs the thing that it disturbs.
+        Rule::meaningless(no_outputs, outputs),
+        Rule::meaningless(no_outputs, of([Load::FanOut])),
+        Rule::meaningless(not([ExactlyOnce, ExactlyOnceInOrder]), of([Member::CrashInTransaction])),
+        Rule::meaningless(not([ExactlyOnce, ExactlyOnceInOrder]), of([Cluster::OldTransactions, Cluster::LastEpochs])),
+        Rule::meaningless(not([LastResort::LetterTopic]), letters),
+        Rule::meaningless(of([LastResort::Skip, LastResort::Stop]), of([Remedy::DeadLetter])),
+        Rule::meaningless(of([Subscription::Names, Subscription::Pattern]), of([Controls::RoutePause, Controls::BothPauses])),
+        Rule::meaningless(not([Run]), of([Controls::RoutePause, Controls::BothPauses])),
+        // A job would have ended by then.
+        Rule::meaningless(jobs, of([Onset::Later])),
+    ]
+}
+
+impl Api {
+    pub(super) const fn is_share(self) -> bool {
+        matches!(self, Self::ShareRun | Self::ShareSink | Self::SharePoll)
+    }
+
+    pub(super) const fn is_sink(self) -> bool {
+        matches!(self, Self::Sink | Self::ShareSink)
+    }
+
+    pub(super) const fn is_streams(self) -> bool {
+        matches!(self, Self::Streams | Self::StoringStreams)
+    }
+
+    pub(super) const fn is_processor(self) -> bool {
+        !self.is_streams() && !matches!(self, Self::Poll | Self::SharePoll)
+    }
+
+    pub(super) const fn is_exactly_once(self) -> bool {
+        matches!(self, Self::ExactlyOnce | Self::ExactlyOnceInOrder)
+    }
+
+    pub(super) const fn has_outputs(self) -> bool {
+        self.is_exactly_once() || matches!(self, Self::Transform)
+    }
+}
+
+impl Subscription {
+    pub(super) const fn has_routes(self) -> bool {
+        !matches!(self, Self::Names | Self::Pattern)
+    }
+
+    /// Whether the application names the topic that input trouble concerns. A pattern simply does not match a missing topic.
+    pub(super) const fn has_names(self) -> bool {
+        !matches!(self, Self::Pattern | Self::RoutePatterns)
+    }
+}
+
+impl Life {
+    pub(super) const fn is_job(self) -> bool {
+        matches!(self, Self::Job | Self::JobOfThree | Self::Redrive)
+    }
+}
+
+impl Controls {
+    pub(super) const fn has_breaker(self) -> bool {
+        matches!(self, Self::Breaker | Self::BreakerAndRetryFor)
+    }
+
+    pub(super) const fn has_deadline(self) -> bool {
+        matches!(self, Self::RetryFor | Self::BreakerAndRetryFor)
+    }
+}
+
+impl Handler {
+    pub(super) const fn is_poison(self) -> bool {
+        matches!(self, Self::Poison | Self::PoisonRun)
+    }
+
+    pub(super) const fn is_full_outage(self) -> bool {
+        matches!(self, Self::AllDown | Self::Filtered)
+    }
+
+    pub(super) const fn has_long_calls(self) -> bool {
+        matches!(self, Self::Hang | Self::Slow)
+    }
+}
+
+impl Topic {
+    /// The input topic is absent from the member's metadata.
+    pub(super) const fn hides_input(self) -> bool {
+        matches!(self, Self::InputMissing | Self::InputDenied)
+    }
+
+    pub(super) const fn blocks_outputs(self) -> bool {
+        matches!(
+            self,
+            Self::OutputMissing | Self::OutputDenied | Self::OutputLeaderless
+        )
+    }
+
+    pub(super) const fn blocks_letters(self) -> bool {
+        matches!(
+            self,
+            Self::LettersMissing | Self::LettersDenied | Self::LettersLeaderless
+        )
+    }
+}
+
+impl Broker {
+    /// Whether any request can fail or time out, including a final commit.
+    pub(super) const fn loses_requests(self) -> bool {
+        matches!(
+            self,
+            Self::DamagedConnections | Self::FailingRequests | Self::Failovers
+        )
+    }
+}
+
+impl Member {
+    pub(super) const fn is_graceful(self) -> bool {
+        !matches!(
+            self,
+            Self::Crash | Self::CrashInTransaction | Self::Freeze | Self::Expelled
+        )
+    }
+}

@@ -1,0 +1,251 @@
+//! The known faults, which the matrix expects. An entry whose example no longer fails is an error, and must be removed.
+//!
+//! None of them may excuse a lost record, a wrong order or a false success.
+
+use super::axes::{
+    Api, Broker, Cluster, Controls, Group, Handler, Identity, Life, Load, Member, Remedy, Scenario,
+    Topic,
+};
+use super::promises::Breach::{
+    self, BystanderStarved, Ended, GoodRecordGivenUp, Hangs, RebalanceUnexplained, RemedyFailed,
+    Repeated, SettingIgnored, SlowAfterTrouble, StallUnexplained, StandbyNotReady,
+    StoppedForOneTopic, TooManyFetches, TooManyWrites, TransactionsLeft, UnhealthyAfterTrouble,
+};
+
+pub(super) struct Expected {
+    pub(super) id: &'static str,
+    /// The example must show the first.
+    pub(super) breaches: &'static [Breach],
+    /// The scenarios in which it can occur.
+    pub(super) within: fn(&Scenario) -> bool,
+    pub(super) example: &'static str,
+}
+
+/// The health does not name the cause of a partition that waits behind another one.
+const STARVED: &[Breach] = &[BystanderStarved, StallUnexplained];
+
+#[rustfmt::skip]
+pub(super) const EXPECTED: &[Expected] = &[
+    // The records that a sink names with `Outage` stay the oldest, and fill every batch.
+    Expected {
+        id: "C04",
+        breaches: &[BystanderStarved, StallUnexplained, SlowAfterTrouble, UnhealthyAfterTrouble],
+        within: |s| s.api.is_sink() && matches!(s.handler, Handler::SomeKeysDown | Handler::Filtered),
+        example: "api=Sink,handler=SomeKeysDown",
+    },
+    // A sink's search for bad records precedes all other records.
+    Expected {
+        id: "C05",
+        breaches: STARVED,
+        within: |s| s.api.is_sink() && (s.handler.is_poison() || s.handler == Handler::Flaky),
+        example: "api=Sink,controls=Breaker,handler=PoisonRun",
+    },
+    // One record's `RetryAfter` holds the whole sink.
+    Expected {
+        id: "C06",
+        breaches: STARVED,
+        within: |s| s.api.is_sink() && s.handler == Handler::RetryAfter,
+        example: "api=Sink,handler=RetryAfter",
+    },
+    // A sink's drain starts writes until its timeout, and cancels the last.
+    Expected {
+        id: "C09",
+        breaches: &[Repeated],
+        within: |s| s.api.is_sink() && (s.load == Load::Backlog || s.handler != Handler::None),
+        example: "api=Sink,load=Backlog,member=Leave",
+    },
+    // Each classic rebalance restarts a standby's wait.
+    Expected {
+        id: "C14",
+        breaches: &[StandbyNotReady],
+        within: |s| s.life == Life::Ready && s.group != Group::Kip848,
+        example: "api=Run,life=Ready,member=Standbys",
+    },
+    // Resuming the processor resumes a route that was paused separately.
+    Expected {
+        id: "C18",
+        breaches: &[SettingIgnored],
+        within: |s| s.controls == Controls::BothPauses,
+        example: "api=Run,subscription=RouteNames,controls=BothPauses",
+    },
+    // The write of a dead letter keeps a sink's only slot.
+    Expected {
+        id: "C20",
+        breaches: STARVED,
+        within: |s| s.api.is_sink() && s.topic.blocks_letters(),
+        example: "api=Sink,handler=Poison,topic=LettersLeaderless",
+    },
+    // The breaker takes any success as proof that the dependency works.
+    Expected {
+        id: "C21",
+        breaches: &[GoodRecordGivenUp],
+        within: |s| s.controls.has_breaker() && s.handler == Handler::Filtered,
+        example: "api=Run,controls=Breaker,handler=Filtered",
+    },
+    // The wait for one revoked stream stops all others.
+    Expected {
+        id: "C23",
+        breaches: &[BystanderStarved],
+        within: |s| s.api.is_streams() && s.handler.has_long_calls() && (s.member != Member::None || s.topic != Topic::None),
+        example: "api=Streams,group=Cooperative,handler=Slow,member=Join",
+    },
+    // Each record behind a stuck key takes room in the commit metadata.
+    Expected {
+        id: "C25",
+        breaches: &[Repeated],
+        within: |s| s.cluster == Cluster::ShortMetadata && s.api.is_processor() && !s.api.is_exactly_once(),
+        example: "api=Run,cluster=ShortMetadata,handler=SomeKeysDown,member=Leave",
+    },
+    // One input whose outputs outlast the transaction timeout is retried without end.
+    Expected {
+        id: "X05",
+        breaches: &[Hangs, BystanderStarved, StallUnexplained, TooManyWrites, Ended],
+        within: |s| s.api.is_exactly_once() && s.broker == Broker::Slow && s.load == Load::FanOut,
+        example: "api=ExactlyOnce,load=FanOut,broker=Slow",
+    },
+    // After a timeout, transactions with a slow broker never grow again.
+    Expected {
+        id: "X04",
+        breaches: &[SlowAfterTrouble, BystanderStarved, StallUnexplained, UnhealthyAfterTrouble, Hangs],
+        within: |s| s.api.is_exactly_once() && s.broker == Broker::Slow && (s.topic.blocks_outputs() || s.topic.blocks_letters() || !s.member.is_graceful()),
+        example: "api=ExactlyOnce,load=SmallBudget,handler=SomeKeysDown,topic=OutputLeaderless,broker=Slow",
+    },
+    // Every transaction includes the output or the letter that cannot be written.
+    Expected {
+        id: "X06",
+        breaches: STARVED,
+        within: |s| s.api.is_exactly_once() && (s.topic.blocks_outputs() || s.topic.blocks_letters()),
+        example: "api=ExactlyOnce,topic=OutputLeaderless",
+    },
+    // One record for a missing topic stops the processor.
+    Expected {
+        id: "X07",
+        breaches: &[StoppedForOneTopic],
+        within: |s| s.topic == Topic::OutputMissing,
+        example: "api=ExactlyOnce,topic=OutputMissing",
+    },
+    // The wait for a crashed member's transaction stops the survivor's own partitions.
+    Expected {
+        id: "X08",
+        breaches: STARVED,
+        within: |s| s.member == Member::CrashInTransaction,
+        example: "api=ExactlyOnce,group=Kip848,member=CrashInTransaction,onset=Later",
+    },
+    // A record that waits for its transaction cannot be given up.
+    Expected {
+        id: "X09",
+        breaches: &[RemedyFailed],
+        within: |s| s.api.is_exactly_once() && matches!(s.remedy, Remedy::Skip | Remedy::DeadLetter),
+        example: "api=ExactlyOnce,topic=OutputLeaderless,remedy=Skip",
+    },
+    // Every start leaves a transactional id on the broker.
+    Expected {
+        id: "X12",
+        breaches: &[TransactionsLeft],
+        within: |s| s.api.is_exactly_once() && s.identity == Identity::Dynamic,
+        example: "api=ExactlyOnce,topic=InputDenied",
+    },
+    // A denied output topic, or a missing or denied dead-letter topic, stops the records that do not need it.
+    Expected {
+        id: "N01",
+        breaches: &[StoppedForOneTopic],
+        within: |s| matches!(s.topic, Topic::OutputDenied | Topic::LettersMissing | Topic::LettersDenied),
+        example: "api=Run,topic=LettersDenied",
+    },
+    // A sink writes one partition's whole backlog before any later record of the others.
+    Expected {
+        id: "N02",
+        breaches: &[BystanderStarved, StallUnexplained, SlowAfterTrouble],
+        within: |s| s.api.is_sink() && matches!(s.load, Load::Backlog | Load::SmallBudget),
+        example: "api=Sink,load=Backlog",
+    },
+    // The health does not report a partition stream that is stuck, or is dropped again and again.
+    Expected {
+        id: "N03",
+        breaches: &[StallUnexplained],
+        within: |s| s.api.is_streams() && s.handler != Handler::None,
+        example: "api=Streams,handler=Hang",
+    },
+    // In a share group, one partition's failing or numerous records take all slots, and the health does not report it.
+    Expected {
+        id: "N04",
+        breaches: &[BystanderStarved, StallUnexplained, SlowAfterTrouble],
+        within: |s| s.api.is_share() && (s.handler != Handler::None || s.load == Load::Backlog && s.topic != Topic::None),
+        example: "api=ShareRun,handler=SomeKeysDown",
+    },
+    // With little memory, the prefetched records of a stalled partition are dropped and fetched again and again.
+    Expected {
+        id: "N05",
+        breaches: &[TooManyFetches],
+        within: |s| s.load == Load::SmallBudget && (s.handler != Handler::None || s.topic != Topic::None || s.controls != Controls::None),
+        example: "api=Run,load=SmallBudget,handler=SomeKeysDown",
+    },
+    // The drain of a revoked partition stops the intake of those that stay.
+    Expected {
+        id: "N06",
+        breaches: &[BystanderStarved],
+        within: |s| s.api.is_processor() && s.group != Group::Range && (s.member != Member::None || s.life == Life::JobOfThree)
+            && (s.handler.has_long_calls() || s.topic.blocks_outputs() || s.topic.blocks_letters()),
+        example: "api=Run,group=Kip848,topic=LettersMissing,member=Standbys,seed=27",
+    },
+    // The health of a record whose output or letter cannot be written does not name that topic.
+    Expected {
+        id: "N07",
+        breaches: &[StallUnexplained],
+        within: |s| s.topic.blocks_outputs() || s.topic.blocks_letters(),
+        example: "api=Transform,topic=OutputLeaderless",
+    },
+    // A member stays `healthy` however long it waits for a rebalance.
+    Expected {
+        id: "N08",
+        breaches: &[RebalanceUnexplained],
+        within: |_| true,
+        example: "api=ExactlyOnce,topic=OutputLeaderless,member=Join",
+    },
+    // Without transactions, the records that wait for an unavailable output or dead-letter topic take all slots.
+    Expected {
+        id: "N09",
+        breaches: &[BystanderStarved],
+        within: |s| s.api == Api::Transform && s.topic.blocks_outputs() || s.handler == Handler::PoisonRun && s.topic.blocks_letters(),
+        example: "api=Transform,order=Unordered,topic=OutputLeaderless",
+    },
+    // The health omits the partitions that wait for a sink's write. After an outage, the backoffs of a sink and of its records add up.
+    Expected {
+        id: "N10",
+        breaches: &[StallUnexplained, UnhealthyAfterTrouble],
+        within: |s| s.api.is_sink() && s.handler != Handler::None,
+        example: "api=Sink,handler=Slow",
+    },
+    // `commit()` retries the offset of a deleted topic until its timeout, so a loop that awaits it stops.
+    Expected {
+        id: "N11",
+        breaches: &[BystanderStarved],
+        within: |s| s.api == Api::Poll && s.topic == Topic::InputMissing,
+        example: "api=Poll,group=Cooperative,topic=InputMissing,member=Crash,onset=Later,seed=47",
+    },
+    // The health times each cause separately, so it misses a stall whose cause changes.
+    Expected {
+        id: "N12",
+        breaches: &[StallUnexplained],
+        within: |s| s.broker.loses_requests(),
+        example: "api=ExactlyOnceInOrder,life=Redrive,last_resort=Stop,topic=RejectedOutputs,broker=FailingRequests,seed=294",
+    },
+    // A member that was removed from its group repeats its transaction until its next heartbeat.
+    Expected {
+        id: "N13",
+        breaches: &[TooManyWrites],
+        within: |s| s.api.is_exactly_once() && s.member == Member::Expelled,
+        example: "api=ExactlyOnce,topic=InputDenied,member=Expelled,seed=216",
+    },
+];
+
+#[test]
+fn no_known_fault_excuses_a_loss_a_wrong_order_or_a_false_success() {
+    for expected in EXPECTED {
+        let is_open = |breach: &Breach| {
+            !matches!(breach.promise(), Some(1 | 3 | 4))
+                && !matches!(breach, Breach::NotProven | Breach::Panic)
+        };
+        assert!(expected.breaches.iter().all(is_open), "{}", expected.id);
+    }
+}

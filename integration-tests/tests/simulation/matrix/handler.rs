@@ -1,0 +1,288 @@
+//! The application's work on its records, which is the same under every API, and the store that receives its effects.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use consumer_app::processor::{
+    BadRecords, BoxError, DeadLetter, DeadLetterSink, Outage, Output, Permanent, RetryAfter,
+};
+use tokio::time::sleep;
+
+use super::axes::{Controls, Handler, Load, Topic};
+use super::director::TROUBLE;
+use super::history::{Call, Effect, Finish, History, Input, RecordId};
+use super::members::Process;
+use super::traffic::id_of;
+use super::world::{MAX_OUTPUT_BYTES, OUTPUTS, SECOND, TROUBLED_OUTPUTS};
+
+const CALL_TIME: Duration = Duration::from_millis(50);
+const WRITE_TIME: Duration = Duration::from_millis(900);
+const SLOW_CALL_TIME: Duration = Duration::from_secs(30);
+pub(super) const FAN_OUT_BYTES: usize = 8_000;
+
+/// What the dependency does with one record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Verdict {
+    Ok,
+    Hang,
+    Slow,
+    Error,
+    Permanent,
+    Outage,
+    RetryAfter(Duration),
+}
+
+impl Verdict {
+    fn error(self) -> Option<BoxError> {
+        match self {
+            Self::Ok | Self::Hang | Self::Slow => None,
+            Self::Error => Some("rejected".into()),
+            Self::Permanent => Some(Permanent::new("malformed").into()),
+            Self::Outage => Some(Outage::new("unavailable").into()),
+            Self::RetryAfter(delay) => Some(RetryAfter::new("locked", delay).into()),
+        }
+    }
+
+    const fn is_failure(self) -> bool {
+        !matches!(self, Self::Ok | Self::Hang | Self::Slow)
+    }
+}
+
+/// The records that have been singled out. The first records that meet a trouble are chosen, so that no other trouble can hide it.
+#[derive(Default)]
+pub(super) struct Victims {
+    of_handler: Vec<RecordId>,
+    of_letters: Vec<RecordId>,
+}
+
+fn is_among(victims: &mut Vec<RecordId>, most: usize, id: RecordId) -> bool {
+    if victims.len() < most && !victims.contains(&id) {
+        victims.push(id);
+    }
+    victims.contains(&id)
+}
+
+fn verdict(history: &mut History, victims: &mut Victims, id: RecordId, now: Duration) -> Verdict {
+    let (scenario, trouble) = (history.scenario, history.handler_trouble);
+    let record = &mut history.records[id];
+    let is_troubled = record.input == Input::Troubled;
+    record.calls += 1;
+    // Trouble with the dead-letter topic brings its own bad record.
+    if scenario.topic.blocks_letters()
+        && is_troubled
+        && (history.topic_trouble.is_active() || victims.of_letters.contains(&id))
+        && !victims.of_handler.contains(&id)
+        && is_among(&mut victims.of_letters, 1, id)
+    {
+        record.is_bad = true;
+        history.topic_trouble.strike(now);
+        return Verdict::Permanent;
+    }
+    let mut is_victim = |most| is_troubled && is_among(&mut victims.of_handler, most, id);
+    let outage = if scenario.controls.has_breaker() {
+        Verdict::Error
+    } else {
+        Verdict::Outage
+    };
+    let verdict = match scenario.handler {
+        _ if !trouble.is_active() => Verdict::Ok,
+        Handler::Poison if is_victim(1) => Verdict::Error,
+        Handler::PoisonRun if is_victim(30) => Verdict::Error,
+        Handler::Flaky if is_troubled && record.offset % 5 == 1 && record.failures == 0 => {
+            Verdict::Error
+        }
+        Handler::RetryAfter if is_victim(1) => {
+            let end = trouble.began.unwrap_or(now) + TROUBLE;
+            Verdict::RetryAfter(end.saturating_sub(now).max(5 * SECOND))
+        }
+        Handler::SomeKeysDown if is_troubled && record.key.is_none_or(|key| key % 4 != 3) => {
+            Verdict::Outage
+        }
+        Handler::AllDown => outage,
+        Handler::Filtered if record.offset % 2 == 0 => outage,
+        Handler::Hang if is_victim(1) => Verdict::Hang,
+        Handler::Slow if is_victim(3) => Verdict::Slow,
+        _ => Verdict::Ok,
+    };
+    if verdict != Verdict::Ok {
+        record.is_bad |= scenario.handler.is_poison() || scenario.handler == Handler::RetryAfter;
+        if scenario.controls == Controls::HandlerTimeout && scenario.handler.has_long_calls() {
+            record.is_bad = true;
+            record.failures += 1;
+        }
+        history.handler_trouble.strike(now);
+    }
+    verdict
+}
+
+/// A running call. Dropping it records its end, also if the product cancels it.
+pub(super) struct Running {
+    process: Arc<Process>,
+    call: usize,
+    records: Vec<(RecordId, Verdict)>,
+}
+
+impl Process {
+    pub(super) fn call(self: &Arc<Self>, records: Vec<RecordId>) -> Running {
+        let (mut history, now) = (self.world.history(), self.world.now());
+        let mut victims = self.victims.lock().unwrap();
+        let mut judge = |id: &RecordId| (*id, verdict(&mut history, &mut victims, *id, now));
+        let verdicts: Vec<_> = records.iter().map(&mut judge).collect();
+        history.calls.push(Call {
+            process: self.id,
+            records,
+            started: now,
+            ended: None,
+            is_long: (verdicts.iter())
+                .any(|(_, verdict)| matches!(verdict, Verdict::Hang | Verdict::Slow)),
+            failed: Vec::new(),
+            delayed: None,
+        });
+        Running {
+            process: Arc::clone(self),
+            call: history.calls.len() - 1,
+            records: verdicts,
+        }
+    }
+}
+
+impl Running {
+    /// Stores all records or none.
+    pub(super) async fn store(self) -> Result<(), BoxError> {
+        self.write(CALL_TIME, |_| self.error().is_none()).await;
+        self.error().map_or(Ok(()), Err)
+    }
+
+    /// A sink's write. The store names the records that it cannot take for now, and rejects a batch with poison as a whole.
+    pub(super) async fn store_in_bulk(self) -> Result<(), BoxError> {
+        let handler = self.process.world.scenario.handler;
+        if handler.is_poison() || handler == Handler::AllDown {
+            self.write(WRITE_TIME, |_| self.error().is_none()).await;
+            return self.error().map_or(Ok(()), Err);
+        }
+        self.write(WRITE_TIME, |verdict| !verdict.is_failure())
+            .await;
+        let errors = (self.records.iter().enumerate())
+            .filter_map(|(index, (_, verdict))| Some((index, verdict.error()?)));
+        let named = errors.fold(BadRecords::others_written(), |named, (index, error)| {
+            named.with(index, error)
+        });
+        Ok(named.into_result()?)
+    }
+
+    /// The outputs name their record, their index and this call. The record is finished when a reader can see them.
+    pub(super) async fn transform(self) -> Result<Vec<Output>, BoxError> {
+        // Fast calls let a backlog pile up before a transaction.
+        let is_fast = self.process.world.scenario.load == Load::Backlog;
+        self.write(if is_fast { CALL_TIME / 50 } else { CALL_TIME }, |_| false)
+            .await;
+        if let Some(error) = self.error() {
+            return Err(error);
+        }
+        let (world, id) = (&self.process.world, self.records[0].0);
+        let history = &mut *world.history();
+        let (record, trouble) = (&mut history.records[id], &mut history.topic_trouble);
+        let is_troubled = record.input == Input::Troubled;
+        let mut bytes = if record.outputs > 1 {
+            FAN_OUT_BYTES
+        } else {
+            24
+        };
+        if is_troubled && world.scenario.topic.blocks_outputs() {
+            trouble.strike(world.now());
+        }
+        if is_troubled
+            && world.scenario.topic == Topic::RejectedOutputs
+            && trouble.is_active()
+            && record.offset % 10 == 3
+        {
+            trouble.strike(world.now());
+            (bytes, record.outputs, record.is_bad) = (MAX_OUTPUT_BYTES + 1, 1, true);
+            record.failures += 1;
+        }
+        let output = |index: usize| {
+            let mut value = [id, index, self.call].map(usize::to_be_bytes).concat();
+            value.resize(bytes, 0);
+            match is_troubled {
+                true => Output::to(TROUBLED_OUTPUTS).value(value).partition(0),
+                false => Output::to(OUTPUTS)
+                    .value(value)
+                    .partition(record.input as i32),
+            }
+        };
+        Ok((0..record.outputs).map(output).collect())
+    }
+
+    fn error(&self) -> Option<BoxError> {
+        self.records.iter().find_map(|(_, verdict)| verdict.error())
+    }
+
+    /// The store applies a write when it receives it, and responds after `time`. A cancelled call can therefore have had its effect.
+    async fn write(&self, time: Duration, is_stored: impl Fn(Verdict) -> bool) {
+        let world = &self.process.world;
+        let has = |wanted| self.records.iter().any(|(_, verdict)| *verdict == wanted);
+        let hold = if has(Verdict::Hang) {
+            Duration::from_secs(3_600)
+        } else if has(Verdict::Slow) {
+            SLOW_CALL_TIME
+        } else {
+            Duration::ZERO
+        };
+        world
+            .until(hold, SECOND, || {
+                !world.history().handler_trouble.is_active()
+            })
+            .await;
+        self.process.thawed().await;
+        let stored =
+            (self.records.iter()).filter_map(|(id, verdict)| is_stored(*verdict).then_some(*id));
+        let stored: Vec<_> = stored.collect();
+        for (sequence, id) in (self.process.next_sequences(stored.len())..).zip(&stored) {
+            world.history().records[*id].effects.push(Effect {
+                sequence,
+                call: self.call,
+            });
+        }
+        sleep(time).await;
+        self.process.thawed().await;
+        stored
+            .iter()
+            .for_each(|id| world.finish(*id, Finish::Handled));
+        let history = &mut *world.history();
+        for (id, verdict) in self
+            .records
+            .iter()
+            .filter(|(_, verdict)| verdict.is_failure())
+        {
+            history.calls[self.call].failed.push(*id);
+            history.records[*id].failures += u32::from(*verdict != Verdict::Outage);
+            if let Verdict::RetryAfter(delay) = verdict {
+                history.calls[self.call].delayed = Some((*id, world.now() + *delay));
+            }
+        }
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        let world = &self.process.world;
+        // A call of a crashed process can outlive the history.
+        if let Some(call) = world.history().calls.get_mut(self.call) {
+            call.ended = Some(world.now());
+        }
+    }
+}
+
+/// Stores dead letters outside Kafka.
+pub(super) struct LetterTable(pub(super) Arc<Process>);
+
+impl DeadLetterSink for LetterTable {
+    async fn write(&self, letter: DeadLetter) -> Result<(), BoxError> {
+        sleep(CALL_TIME).await;
+        self.0.thawed().await;
+        let (world, id) = (&self.0.world, id_of(letter.record.value()));
+        world.finish(id, Finish::GivenUp);
+        world.history().records[id].letters.push(world.now());
+        Ok(())
+    }
+}

@@ -1,0 +1,387 @@
+//! What a run has shown from outside. The checkers read nothing else.
+//!
+//! Times are on the paused clock, from the start of the run.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use consumer_app::health::Snapshot;
+use consumer_app::processor::{ControlError, ProcessorError};
+
+use super::axes::Scenario;
+
+pub(super) const MAIN: &str = "in-main";
+pub(super) const SIDE: &str = "in-side";
+pub(super) const EXTRA: &str = "in-extra";
+pub(super) const LATE: &str = "in-late";
+
+/// An input partition, named by its part in the scenario.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Input {
+    /// Its records meet the trouble of handlers, outputs and dead letters.
+    Troubled,
+    /// The bystander in the same topic.
+    Neighbour,
+    Quiet,
+    /// The bystander in another topic.
+    Side,
+    /// Its whole topic can be missing, denied or recreated.
+    Extra,
+    /// Only members that have resubscribed read it.
+    Late,
+}
+
+impl Input {
+    pub(super) const ALL: [Self; 6] = [
+        Self::Troubled,
+        Self::Neighbour,
+        Self::Quiet,
+        Self::Side,
+        Self::Extra,
+        Self::Late,
+    ];
+    pub(super) const BYSTANDERS: [Self; 2] = [Self::Neighbour, Self::Side];
+
+    pub(super) const fn topic(self) -> &'static str {
+        match self {
+            Self::Troubled | Self::Neighbour | Self::Quiet => MAIN,
+            Self::Side => SIDE,
+            Self::Extra => EXTRA,
+            Self::Late => LATE,
+        }
+    }
+
+    pub(super) const fn partition(self) -> i32 {
+        match self {
+            Self::Neighbour => 1,
+            // The assignors move the last partition first, so a new member takes the trouble over.
+            Self::Troubled => 2,
+            Self::Quiet | Self::Side | Self::Extra | Self::Late => 0,
+        }
+    }
+
+    pub(super) fn named(topic: &str, partition: i32) -> Option<Self> {
+        (Self::ALL.into_iter())
+            .find(|input| input.partition() == partition && input.topic() == topic)
+    }
+}
+
+pub(super) type RecordId = usize;
+pub(super) type ProcessId = usize;
+
+/// A produced record, and all that has happened to it.
+#[derive(Debug)]
+pub(super) struct Record {
+    pub(super) id: RecordId,
+    pub(super) input: Input,
+    pub(super) offset: i64,
+    pub(super) key: Option<u32>,
+    /// When it was written, or its transaction committed. `None` in an open or aborted transaction.
+    pub(super) committed: Option<Duration>,
+    /// When retention or an operator removed it.
+    pub(super) deleted: Option<Duration>,
+    /// The number of outputs that a transform returns for it.
+    pub(super) outputs: usize,
+    /// Its own fault makes it fail, so the last resort may apply.
+    pub(super) is_bad: bool,
+    pub(super) calls: u32,
+    /// The calls that have failed in a way that can use an attempt.
+    pub(super) failures: u32,
+    /// What the store or a `read_committed` reader has received for it.
+    pub(super) effects: Vec<Effect>,
+    /// When a letter was stored for it.
+    pub(super) letters: Vec<Duration>,
+    pub(super) finish: Option<(Duration, Finish)>,
+    /// When the group's progress was first seen after it although it was unfinished.
+    pub(super) passed: Option<(Duration, Passing)>,
+}
+
+impl Record {
+    pub(super) fn is_finished_by(&self, time: Duration) -> bool {
+        self.finish.is_some_and(|(at, _)| at <= time)
+    }
+
+    /// Whether it was in the log, for `read_committed` readers too, and unfinished.
+    pub(super) fn is_open_at(&self, time: Duration) -> bool {
+        self.committed.is_some_and(|at| at <= time)
+            && self.deleted.is_none_or(|at| at > time)
+            && !self.is_finished_by(time)
+    }
+}
+
+impl std::fmt::Display for Record {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(
+            f,
+            "{}-{} at {}",
+            self.input.topic(),
+            self.input.partition(),
+            self.offset
+        )
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Finish {
+    Handled,
+    /// By the last resort.
+    GivenUp,
+    ByOperator,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Passing {
+    Commit,
+    /// The broker has dropped it from a share group.
+    DeliveryLimit,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Effect {
+    /// Its position among all effects of its partition.
+    pub(super) sequence: usize,
+    /// The call that caused it.
+    pub(super) call: usize,
+}
+
+/// A call of the application's handler.
+#[derive(Debug)]
+pub(super) struct Call {
+    pub(super) process: ProcessId,
+    pub(super) records: Vec<RecordId>,
+    pub(super) started: Duration,
+    /// When it returned or was cancelled.
+    pub(super) ended: Option<Duration>,
+    /// It was held for longer than a drain waits.
+    pub(super) is_long: bool,
+    /// The records for which it has returned an error.
+    pub(super) failed: Vec<RecordId>,
+    /// The record that it has delayed with `RetryAfter`, and until when.
+    pub(super) delayed: Option<(RecordId, Duration)>,
+}
+
+/// One start of the application.
+#[derive(Debug)]
+pub(super) struct Process {
+    pub(super) started: Duration,
+    pub(super) has_resubscribed: bool,
+    pub(super) signalled: Option<Duration>,
+    pub(super) frozen: Option<Range<Duration>>,
+    pub(super) end: Option<(Duration, End)>,
+}
+
+impl Process {
+    pub(super) fn reads(&self, input: Input) -> bool {
+        input != Input::Late || self.has_resubscribed
+    }
+
+    pub(super) fn is_working_at(&self, time: Duration) -> bool {
+        self.started <= time
+            && self.signalled.is_none_or(|at| at > time)
+            && self.end.as_ref().is_none_or(|(at, _)| *at > time)
+            && !self
+                .frozen
+                .as_ref()
+                .is_some_and(|frozen| frozen.contains(&time))
+    }
+}
+
+#[derive(Debug)]
+pub(super) enum End {
+    Ok,
+    Failed(ProcessorError),
+    Crashed,
+}
+
+/// The cluster and the members at one moment. There is one for each second.
+#[derive(Debug)]
+pub(super) struct Sample {
+    pub(super) at: Duration,
+    pub(super) is_group_stable: bool,
+    /// By [`Input`].
+    pub(super) partitions: Vec<PartitionSample>,
+    pub(super) views: Vec<View>,
+}
+
+impl Sample {
+    pub(super) fn of(&self, input: Input) -> &PartitionSample {
+        &self.partitions[input as usize]
+    }
+
+    pub(super) fn view(&self, process: ProcessId) -> Option<&View> {
+        self.views.iter().find(|view| view.process == process)
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct PartitionSample {
+    /// `None` while the topic does not exist.
+    pub(super) end: Option<i64>,
+    pub(super) committed: Option<i64>,
+    /// An open transaction hides the outputs or letters that were committed after it began.
+    pub(super) has_hidden_results: bool,
+    /// The working process to which the broker has assigned it; the first of them in a share group.
+    pub(super) owner: Option<ProcessId>,
+}
+
+/// What a working process reports about itself.
+#[derive(Debug)]
+pub(super) struct View {
+    pub(super) process: ProcessId,
+    pub(super) snapshot: Snapshot,
+}
+
+impl View {
+    pub(super) fn of(&self, input: Input) -> Option<&consumer_app::health::PartitionSnapshot> {
+        (self.snapshot.partitions.iter())
+            .find(|found| found.partition == input.partition() && found.topic == input.topic())
+    }
+}
+
+/// The course of the trouble on one axis.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Trouble {
+    pub(super) began: Option<Duration>,
+    /// When the product first met it.
+    pub(super) struck: Option<Duration>,
+    pub(super) ended: Option<Duration>,
+}
+
+impl Trouble {
+    pub(super) const fn is_active(&self) -> bool {
+        self.began.is_some() && self.ended.is_none()
+    }
+
+    pub(super) fn is_active_at(&self, time: Duration) -> bool {
+        self.began.is_some_and(|at| at <= time) && self.ended.is_none_or(|at| time <= at)
+    }
+
+    pub(super) fn strike(&mut self, now: Duration) {
+        if self.is_active() {
+            self.struck.get_or_insert(now);
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Pause {
+    /// The topic of the paused route, or `None` for the processor.
+    pub(super) topic: Option<&'static str>,
+    pub(super) during: Range<Duration>,
+}
+
+/// An operator's `skip` or `dead_letter`.
+#[derive(Debug)]
+pub(super) struct Dismissal {
+    pub(super) record: RecordId,
+    /// `None` if the call did not return.
+    pub(super) result: Option<Result<(), ControlError>>,
+}
+
+/// The broker's counters at the end.
+#[derive(Debug, Default)]
+pub(super) struct Totals {
+    pub(super) produced_bytes: u64,
+    pub(super) fetched_bytes: u64,
+    /// The entries of the troubled output partition, including aborted records and markers.
+    pub(super) output_entries: u64,
+    pub(super) transactions: u64,
+    pub(super) transactional_ids: usize,
+    pub(super) open_transactions: usize,
+}
+
+#[derive(Debug)]
+pub(super) struct History {
+    pub(super) scenario: Scenario,
+    pub(super) records: Vec<Record>,
+    pub(super) calls: Vec<Call>,
+    pub(super) processes: Vec<Process>,
+    pub(super) samples: Vec<Sample>,
+    pub(super) handler_trouble: Trouble,
+    pub(super) topic_trouble: Trouble,
+    pub(super) broker_trouble: Trouble,
+    pub(super) member_trouble: Trouble,
+    /// The partitions of the member that has crashed within a transaction.
+    pub(super) in_open_transaction: Vec<Input>,
+    pub(super) pauses: Vec<Pause>,
+    pub(super) dismissals: Vec<Dismissal>,
+    /// The times at which all members of a job had returned `Ok`, each with the start of that job.
+    pub(super) jobs: Vec<Range<Duration>>,
+    /// When the burst that measures the recovery was written.
+    pub(super) burst: Option<Duration>,
+    /// When the traffic had stopped, and the members had been given time to finish and commit.
+    pub(super) settled: Duration,
+    pub(super) totals: Totals,
+    /// What the handlers have received although the settings rule it out.
+    pub(super) wrong_deliveries: Vec<String>,
+    /// The actions of the run, for a person to read.
+    pub(super) notes: Vec<(Duration, String)>,
+}
+
+impl History {
+    pub(super) fn new(scenario: Scenario) -> Self {
+        Self {
+            scenario,
+            records: Vec::new(),
+            calls: Vec::new(),
+            processes: Vec::new(),
+            samples: Vec::new(),
+            handler_trouble: Trouble::default(),
+            topic_trouble: Trouble::default(),
+            broker_trouble: Trouble::default(),
+            member_trouble: Trouble::default(),
+            in_open_transaction: Vec::new(),
+            pauses: Vec::new(),
+            dismissals: Vec::new(),
+            jobs: Vec::new(),
+            burst: None,
+            settled: Duration::ZERO,
+            totals: Totals::default(),
+            wrong_deliveries: Vec::new(),
+            notes: Vec::new(),
+        }
+    }
+
+    pub(super) fn records_of(&self, input: Input) -> impl Iterator<Item = &Record> + Clone {
+        self.records
+            .iter()
+            .filter(move |record| record.input == input)
+    }
+
+    pub(super) fn samples_in(&self, during: Range<Duration>) -> &[Sample] {
+        let after = |time| self.samples.partition_point(|sample| sample.at < time);
+        &self.samples[after(during.start)..after(during.end).max(after(during.start))]
+    }
+
+    /// The process that has owned the partition at all of these samples.
+    pub(super) fn steady_owner(&self, input: Input, during: Range<Duration>) -> Option<ProcessId> {
+        let samples = self.samples_in(during);
+        let owner = samples.first()?.of(input).owner?;
+        (samples
+            .iter()
+            .all(|sample| sample.of(input).owner == Some(owner)))
+        .then_some(owner)
+    }
+
+    pub(super) fn is_paused(&self, input: Input, during: &Range<Duration>) -> bool {
+        self.pauses.iter().any(|pause| {
+            pause.topic.is_none_or(|topic| topic == input.topic())
+                && pause.during.start < during.end
+                && during.start < pause.during.end
+        })
+    }
+
+    /// Whether the group reads this partition by the end of the run.
+    pub(super) fn is_subscribed(&self, input: Input) -> bool {
+        self.processes.last().is_some_and(|last| last.reads(input))
+    }
+
+    pub(super) const fn troubles(&self) -> [Trouble; 4] {
+        [
+            self.handler_trouble,
+            self.topic_trouble,
+            self.broker_trouble,
+            self.member_trouble,
+        ]
+    }
+}

@@ -1,0 +1,162 @@
+//! The checkers, one for each promise, and two for the run itself. Each is a function of the [`History`].
+
+mod bounded_cost;
+mod done;
+mod explained;
+mod isolation;
+mod no_loss;
+mod no_repeat;
+mod order;
+mod proof;
+mod recovery;
+mod settings;
+
+use std::fmt::Display;
+
+pub(super) use self::explained::STALL;
+pub(super) use self::recovery::BURST_TIME;
+use super::axes::{Start, Topic};
+use super::history::{History, Input, Record};
+use super::limits::Limit;
+
+/// A way to break a promise.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Breach {
+    CommitPassedRecord,
+    OffsetExpired,
+    Repeated,
+    Reordered,
+    JobEndedEarly,
+    ReadyEarly,
+    LagTooLow,
+    LagRemains,
+    BystanderStarved,
+    GoodRecordGivenUp,
+    /// Trouble with an output or a dead letter has stopped all work.
+    StoppedForOneTopic,
+    TooMuchMemory,
+    TooManyWrites,
+    TooManyFetches,
+    TransactionsLeft,
+    /// A process has ended with an error that needs no operator.
+    Ended,
+    /// Records stay unfinished, or a job does not end, although there is no trouble.
+    Hangs,
+    SlowAfterTrouble,
+    UnhealthyAfterTrouble,
+    StandbyNotReady,
+    StallUnexplained,
+    /// The member waits for its group.
+    RebalanceUnexplained,
+    RemedyFailed,
+    ShutdownLate,
+    SettingIgnored,
+    /// The scenario has not tested what it names.
+    NotProven,
+    Panic,
+}
+
+impl Breach {
+    /// The number of the promise in `docs/limits.md`.
+    pub(super) const fn promise(self) -> Option<u8> {
+        Some(match self {
+            Self::CommitPassedRecord | Self::OffsetExpired => 1,
+            Self::Repeated => 2,
+            Self::Reordered => 3,
+            Self::JobEndedEarly | Self::ReadyEarly | Self::LagTooLow | Self::LagRemains => 4,
+            Self::BystanderStarved | Self::GoodRecordGivenUp | Self::StoppedForOneTopic => 5,
+            Self::TooMuchMemory
+            | Self::TooManyWrites
+            | Self::TooManyFetches
+            | Self::TransactionsLeft => 6,
+            Self::Ended
+            | Self::Hangs
+            | Self::SlowAfterTrouble
+            | Self::UnhealthyAfterTrouble
+            | Self::StandbyNotReady => 7,
+            Self::StallUnexplained
+            | Self::RebalanceUnexplained
+            | Self::RemedyFailed
+            | Self::ShutdownLate => 8,
+            Self::SettingIgnored | Self::NotProven | Self::Panic => return None,
+        })
+    }
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Finding {
+    pub(super) breach: Breach,
+    /// The exception whose condition holds.
+    pub(super) limit: Option<Limit>,
+    /// The first case.
+    pub(super) detail: String,
+}
+
+/// At most one finding for each breach and exception.
+#[derive(Default)]
+pub(super) struct Findings(Vec<Finding>);
+
+impl Findings {
+    fn add(&mut self, breach: Breach, limit: Option<Limit>, detail: impl Display) {
+        if !self
+            .0
+            .iter()
+            .any(|found| (found.breach, found.limit) == (breach, limit))
+        {
+            self.0.push(Finding {
+                breach,
+                limit,
+                detail: detail.to_string(),
+            });
+        }
+    }
+}
+
+pub(super) fn check(history: &History) -> Vec<Finding> {
+    let mut findings = Findings::default();
+    for checker in [
+        no_loss::check,
+        no_repeat::check,
+        order::check,
+        done::check,
+        isolation::check,
+        bounded_cost::check,
+        recovery::check,
+        explained::check,
+        settings::check,
+        proof::check,
+    ] {
+        checker(history, &mut findings);
+    }
+    findings.0
+}
+
+/// Whether the group has yet to finish this record. The oracle is a plain consumer, which would deliver it however slow it is.
+pub(super) fn is_owed(history: &History, record: &Record) -> bool {
+    history.is_subscribed(record.input) && record.is_open_at(std::time::Duration::MAX)
+}
+
+/// The exception under which the group may start after this record, without having seen it.
+fn may_be_passed_over(history: &History, record: &Record) -> Option<Limit> {
+    let scenario = history.scenario;
+    let has_new_log = record.input == Input::Extra
+        && matches!(scenario.topic, Topic::InputMissing | Topic::Recreated);
+    let was_overtaken = record.input == Input::Troubled && scenario.topic == Topic::DeletedRecords;
+    // The position is reset at an unknown time before the burst.
+    let is_early = history
+        .burst
+        .is_none_or(|burst| record.committed < Some(burst));
+    // A member that has received a record of the new log has its position, and commits it unless it fails.
+    let is_unseen =
+        record.calls == 0 || !scenario.member.is_graceful() || scenario.broker.loses_requests();
+    // Under `latest` a member keeps its position in a recreated topic, and may commit it before a Fetch shows it to be out of range.
+    let is_handled = record.finish.is_some();
+    if is_early
+        && scenario.start == Start::Resumed
+        && (was_overtaken || has_new_log && (is_unseen || is_handled))
+    {
+        Some(Limit::ResetToLatest)
+    } else {
+        (is_early && has_new_log && scenario.api.is_exactly_once()).then_some(Limit::RecreatedInput)
+    }
+}

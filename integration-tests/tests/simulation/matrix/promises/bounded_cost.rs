@@ -1,0 +1,99 @@
+//! Promise 6: held bytes stay within the budget plus the calls that are running. Written bytes stay within 3 times the outputs, and
+//! fetched bytes within 1.5 times the delivered. A run leaves nothing behind on the broker.
+
+use consumer_app::health::RebalanceKind;
+
+use super::{Breach, Findings};
+use crate::matrix::axes::{Handler, Load, Member};
+use crate::matrix::handler::FAN_OUT_BYTES;
+use crate::matrix::history::{History, Input};
+use crate::matrix::members::SLOTS;
+use crate::matrix::world::{CONCURRENCY, MAX_OUTPUT_BYTES};
+
+pub(super) fn check(history: &History, findings: &mut Findings) {
+    let (scenario, totals) = (history.scenario, &history.totals);
+    let running = running_bytes(history);
+    for sample in &history.samples {
+        for view in &sample.views {
+            let (memory, processor) = (view.snapshot.memory, view.snapshot.processor.as_ref());
+            let held = memory.used - memory.reserved
+                + processor.map_or(0, |processor| processor.held_bytes);
+            if held > scenario.budget() + running {
+                let detail = format_args!(
+                    "process {} holds {held} bytes at {:?}, with a budget of {}",
+                    view.process,
+                    sample.at,
+                    scenario.budget()
+                );
+                findings.add(Breach::TooMuchMemory, None, detail);
+            }
+        }
+    }
+
+    let outputs: usize = (history.records_of(Input::Troubled))
+        .map(|record| record.effects.len().max(1) * record.outputs)
+        .sum();
+    // Each transaction adds at most one marker.
+    let written = totals.output_entries.saturating_sub(totals.transactions);
+    if written > 3 * outputs as u64 && !scenario.broker.loses_requests() {
+        findings.add(
+            Breach::TooManyWrites,
+            None,
+            format_args!("at least {written} records are written for {outputs} outputs"),
+        );
+    }
+
+    // A new owner, a lost response and the application's own seek each need another fetch.
+    let seeks = !scenario.api.is_processor()
+        && !matches!(
+            scenario.handler,
+            Handler::None | Handler::Hang | Handler::Slow
+        );
+    let groups = history
+        .samples
+        .iter()
+        .flat_map(|sample| &sample.views)
+        .filter_map(|view| view.snapshot.group.as_ref());
+    let has_rebalanced = groups
+        .flat_map(|group| &group.rebalances)
+        .any(|change| change.kind != RebalanceKind::Assigned);
+    let is_steady = history.processes.len() == 1
+        && !has_rebalanced
+        && scenario.member == Member::None
+        && !scenario.topic.hides_input()
+        && !scenario.broker.loses_requests();
+    if is_steady && !seeks && 2 * totals.fetched_bytes > 3 * totals.produced_bytes {
+        let detail = format_args!(
+            "{} bytes are fetched for a log of {}",
+            totals.fetched_bytes, totals.produced_bytes
+        );
+        findings.add(Breach::TooManyFetches, None, detail);
+    }
+
+    let has_ended_cleanly = scenario.member.is_graceful()
+        && !scenario.broker.loses_requests()
+        && scenario.member != Member::Churn;
+    if totals.transactional_ids > 2 * SLOTS || totals.open_transactions > 0 && has_ended_cleanly {
+        let detail = format_args!(
+            "{} transactional ids remain, {} of them open",
+            totals.transactional_ids, totals.open_transactions
+        );
+        findings.add(Breach::TransactionsLeft, None, detail);
+    }
+}
+
+/// The most that the running calls can add: their outputs, or the batch that a poll has returned.
+fn running_bytes(history: &History) -> u64 {
+    let scenario = history.scenario;
+    let mut outputs: Vec<_> = history
+        .records
+        .iter()
+        .map(|record| record.outputs * FAN_OUT_BYTES)
+        .collect();
+    outputs.sort_unstable_by(|one, other| other.cmp(one));
+    match scenario.load {
+        Load::FanOut => outputs.iter().take(CONCURRENCY).sum::<usize>() as u64,
+        _ if scenario.api.has_outputs() => (CONCURRENCY * MAX_OUTPUT_BYTES) as u64,
+        _ => 210_000,
+    }
+}

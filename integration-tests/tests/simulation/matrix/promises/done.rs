@@ -1,0 +1,189 @@
+//! Promise 4: if all members of a job return `Ok`, or a member is ready, every record that was committed to its topics before the
+//! start is processed. Lag is never below the unprocessed records, and reaches 0.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use super::{Breach, Findings, is_owed, may_be_passed_over};
+use crate::matrix::axes::{LastResort, Life};
+use crate::matrix::history::{EXTRA, History, Input, Process, Record, View};
+use crate::matrix::limits::Limit;
+use crate::matrix::world::{MAX_BACKOFF, SECOND};
+
+pub(super) fn check(history: &History, findings: &mut Findings) {
+    for job in &history.jobs {
+        let last = history
+            .processes
+            .iter()
+            .rfind(|process| process.started <= job.end)
+            .unwrap();
+        // Outputs and letters are seen only at the next sample.
+        let seen = job.end + SECOND;
+        all_done(
+            history,
+            findings,
+            Breach::JobEndedEarly,
+            last,
+            job.clone(),
+            seen,
+        );
+    }
+    if history.scenario.life == Life::Ready {
+        for (id, process) in history.processes.iter().enumerate() {
+            let is_ready = |view: &View| view.snapshot.health.is_ready();
+            if let Some(sample) =
+                (history.samples.iter()).find(|sample| sample.view(id).is_some_and(is_ready))
+            {
+                all_done(
+                    history,
+                    findings,
+                    Breach::ReadyEarly,
+                    process,
+                    process.started..sample.at,
+                    sample.at,
+                );
+            }
+        }
+    }
+    if !history.scenario.api.is_share() {
+        lag_covers_the_unprocessed(history, findings);
+        lag_reaches_zero(history, findings);
+    }
+}
+
+/// A skipped record counts as unfinished until its commit is seen.
+fn is_unprocessed(history: &History, record: &Record, time: Duration) -> bool {
+    let may_be_skipped = history.scenario.last_resort == LastResort::Skip && record.failures > 0;
+    record.is_open_at(time) && !may_be_skipped && record.passed.is_none_or(|(at, _)| at > time)
+}
+
+fn all_done(
+    history: &History,
+    findings: &mut Findings,
+    breach: Breach,
+    process: &Process,
+    Range { start, end }: Range<Duration>,
+    seen: Duration,
+) {
+    let scenario = history.scenario;
+    let trouble = history.topic_trouble;
+    let is_hidden = scenario.topic.hides_input() && trouble.is_active_at(start);
+    if is_hidden
+        && scenario.subscription.has_names()
+        && trouble.ended.is_none_or(|ended| ended > end)
+    {
+        findings.add(
+            breach,
+            None,
+            format_args!(
+                "success at {end:?}, although {EXTRA} has been unavailable since the start"
+            ),
+        );
+    }
+    for record in history
+        .records
+        .iter()
+        .filter(|record| process.reads(record.input))
+    {
+        if record.committed.is_some_and(|at| at <= start) && is_unprocessed(history, record, seen) {
+            let is_unmatched = scenario.topic.hides_input()
+                && record.input == Input::Extra
+                && !scenario.subscription.has_names();
+            let limit = is_unmatched.then_some(Limit::InputDenied);
+            let detail = format_args!(
+                "success at {end:?} after the start at {start:?}, although {record} is unprocessed"
+            );
+            findings.add(
+                breach,
+                limit.or(may_be_passed_over(history, record)),
+                detail,
+            );
+        }
+    }
+}
+
+/// The lag is measured up to the end that the member has last seen.
+fn lag_covers_the_unprocessed(history: &History, findings: &mut Findings) {
+    for input in Input::ALL {
+        let records: Vec<_> = history.records_of(input).collect();
+        for sample in &history.samples {
+            let Some(view) = sample
+                .of(input)
+                .owner
+                .and_then(|owner| sample.view(owner)?.of(input))
+            else {
+                continue;
+            };
+            let (Some(lag), Some(end)) = (
+                view.committed_lag.or(view.lag),
+                view.last_stable_offset.or(view.high_watermark),
+            ) else {
+                continue;
+            };
+            let unprocessed = records
+                .iter()
+                .filter(|record| record.offset < end && is_unprocessed(history, record, sample.at));
+            let count = unprocessed.clone().count() as i64;
+            if lag < count && !sample.of(input).has_hidden_results {
+                let limit = unprocessed
+                    .clone()
+                    .find_map(|record| may_be_passed_over(history, record));
+                let is_replaced = input == Input::Extra
+                    && records.iter().any(|record| {
+                        record
+                            .deleted
+                            .is_some_and(|at| sample.at < at + MAX_BACKOFF)
+                    });
+                if !is_replaced {
+                    findings.add(
+                        Breach::LagTooLow,
+                        limit,
+                        format_args!(
+                            "{count} records are unprocessed at {:?}: {view:?}",
+                            sample.at
+                        ),
+                    );
+                }
+            }
+        }
+    }
+}
+
+fn lag_reaches_zero(history: &History, findings: &mut Findings) {
+    let is_unfinished = history
+        .records
+        .iter()
+        .any(|record| is_owed(history, record) && record.passed.is_none());
+    if history.scenario.life.is_job() || is_unfinished {
+        return;
+    }
+    let Some(sample) = history.samples_in(history.settled..Duration::MAX).first() else {
+        return;
+    };
+    for input in Input::ALL
+        .into_iter()
+        .filter(|input| history.is_subscribed(*input))
+    {
+        if sample.of(input).committed != sample.of(input).end {
+            findings.add(
+                Breach::LagRemains,
+                None,
+                format_args!("all is processed, and {input:?} has {:?}", sample.of(input)),
+            );
+        }
+    }
+    for view in sample
+        .views
+        .iter()
+        .filter(|view| view.snapshot.committed_lag != 0)
+    {
+        findings.add(
+            Breach::LagRemains,
+            None,
+            format_args!(
+                "all is processed, and the lag is {}",
+                view.snapshot.committed_lag
+            ),
+        );
+    }
+}

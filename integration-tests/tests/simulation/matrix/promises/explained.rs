@@ -1,0 +1,224 @@
+//! Promise 8: after 30 s without progress, the health names the true cause, and `skip`, `dead_letter` and a shutdown work.
+
+use std::time::Duration;
+
+use consumer_app::health::{PartitionStatus, ProblemKind};
+use consumer_app::processor::ControlError;
+
+use super::{Breach, Findings};
+use crate::matrix::axes::{Api, Broker, Handler, LastResort, Member, Remedy, Topic};
+use crate::matrix::history::{EXTRA, History, Input, Sample, Trouble, View};
+use crate::matrix::limits::Limit;
+use crate::matrix::world::{DRAIN_TIMEOUT, LETTERS, MAX_BACKOFF, TROUBLED_OUTPUTS};
+
+pub(in crate::matrix) const STALL: Duration = Duration::from_secs(30);
+
+/// The processor looks for stuck records every 5 s, and a sample is taken every second.
+const DETECTION: Duration = Duration::from_secs(6);
+
+/// What the guide allows a shutdown beyond `drain_timeout`, and a millisecond for each of its timers.
+const SHUTDOWN_MARGIN: Duration = Duration::from_millis(10_010);
+
+pub(super) fn check(history: &History, findings: &mut Findings) {
+    let scenario = history.scenario;
+    for sample in history.samples_in(STALL + DETECTION..Duration::MAX) {
+        let since = sample.at - STALL - DETECTION;
+        // The cause of a stall is gone before the next retry finds that out.
+        let has_just_ended = |trouble: &Trouble| {
+            trouble
+                .ended
+                .is_some_and(|at| (at..at + MAX_BACKOFF).contains(&sample.at))
+        };
+        if history.troubles().iter().any(has_just_ended) {
+            continue;
+        }
+        for input in Input::ALL {
+            if let Some(view) = sample.of(input).owner.and_then(|owner| sample.view(owner))
+                && is_stalled(history, input, since, sample.at)
+                && history.steady_owner(input, since..sample.at) == Some(view.process)
+                && has_held(input, view, since, sample.at)
+                && !names_a_cause(history, sample, view, input)
+            {
+                let is_own_loop = matches!(scenario.api, Api::Poll | Api::SharePoll)
+                    && history.handler_trouble.is_active_at(since);
+                let detail = format_args!(
+                    "{input:?} has stalled since {since:?}: {:?}; {}",
+                    view.of(input).map(|found| found.status),
+                    view.snapshot.health
+                );
+                let is_delayed = input == Input::Troubled
+                    && scenario.handler == Handler::RetryAfter
+                    && history.handler_trouble.is_active_at(since);
+                let limit = (is_own_loop.then_some(Limit::OwnLoop))
+                    .or(is_delayed.then_some(Limit::ChosenDelay));
+                let breach = if sample.is_group_stable {
+                    Breach::StallUnexplained
+                } else {
+                    Breach::RebalanceUnexplained
+                };
+                findings.add(breach, limit, detail);
+            }
+        }
+        let trouble = history.topic_trouble;
+        if scenario.topic.hides_input()
+            && scenario.subscription.has_names()
+            && trouble.is_active_at(since)
+            && trouble.is_active_at(sample.at)
+        {
+            let mut views = sample
+                .views
+                .iter()
+                .filter(|view| history.processes[view.process].started <= since);
+            if let Some(view) = views.find(|view| !view.snapshot.health.to_string().contains(EXTRA))
+            {
+                let detail = format_args!(
+                    "{EXTRA} has been unavailable since {since:?}, and process {} is {}",
+                    view.process, view.snapshot.health
+                );
+                let is_not_polling =
+                    view.snapshot.poll_idle >= STALL && !scenario.api.is_processor();
+                findings.add(
+                    Breach::StallUnexplained,
+                    is_not_polling.then_some(Limit::OwnLoop),
+                    detail,
+                );
+            }
+        }
+    }
+    remedies_work(history, findings);
+}
+
+fn is_stalled(history: &History, input: Input, since: Duration, now: Duration) -> bool {
+    let is_job = history.scenario.life.is_job();
+    let mut records = history
+        .records_of(input)
+        .filter(|record| !is_job || record.committed == Some(Duration::ZERO));
+    !records.clone().any(|record| {
+        record
+            .finish
+            .is_some_and(|(at, _)| (since..=now).contains(&at))
+            || record.passed.is_some()
+            || record.deleted > Some(since)
+    }) && records.any(|record| {
+        record.is_open_at(since)
+            && !(record.failures > 0 && history.scenario.last_resort == LastResort::Skip)
+    }) && !history.is_paused(input, &(since..now))
+        && (history.samples_in(since..now).windows(2)).all(|pair| {
+            pair[0]
+                .of(input)
+                .committed
+                .is_none_or(|before| Some(before) == pair[1].of(input).committed)
+        })
+        && !has_begun_since(history, input, since, now)
+}
+
+/// Whether the first call for the oldest unfinished record is more recent. Its wait before that has had another cause.
+fn has_begun_since(history: &History, input: Input, since: Duration, now: Duration) -> bool {
+    let oldest = history
+        .records_of(input)
+        .find(|record| record.is_open_at(now));
+    let first = oldest.and_then(|oldest| {
+        history
+            .calls
+            .iter()
+            .find(|call| call.records.contains(&oldest.id))
+    });
+    first.is_some_and(|first| (since..=now).contains(&first.started))
+}
+
+/// An eager rebalance ends the assignment, even if it gives the partition back at once.
+fn has_held(input: Input, view: &View, since: Duration, now: Duration) -> bool {
+    let changes = view
+        .snapshot
+        .group
+        .iter()
+        .flat_map(|group| &group.rebalances);
+    let name = format!("{}-{}", input.topic(), input.partition());
+    !changes
+        .into_iter()
+        .any(|change| change.age < now - since && change.partitions.contains(&name))
+}
+
+/// Whether the health names one of the troubles that are active.
+fn names_a_cause(history: &History, sample: &Sample, view: &View, input: Input) -> bool {
+    let (scenario, health) = (history.scenario, &view.snapshot.health);
+    let (text, status) = (health.to_string(), view.of(input).map(|found| found.status));
+    let has = |kind| health.problems.iter().any(|problem| problem.kind == kind);
+    let is_recent = |trouble: Trouble| {
+        trouble.began.is_some_and(|at| at <= sample.at)
+            && trouble.ended.is_none_or(|at| sample.at <= at + STALL)
+    };
+    let is_stuck = view
+        .snapshot
+        .partitions
+        .iter()
+        .any(|found| found.status == PartitionStatus::HandlerStuck);
+    let of_handler = scenario.handler != Handler::None
+        && (is_stuck || has(ProblemKind::BreakerOpen) || has(ProblemKind::NotPolling));
+    let of_topic = match scenario.topic {
+        Topic::InputMissing | Topic::InputDenied | Topic::InputLeaderless => text.contains(EXTRA),
+        topic if topic.blocks_outputs() => text.contains(TROUBLED_OUTPUTS),
+        topic if topic.blocks_letters() => text.contains(LETTERS),
+        _ => false,
+    };
+    let of_broker = match scenario.broker {
+        Broker::Quota => {
+            text.contains("throttl")
+                || text.contains("quota")
+                || status == Some(PartitionStatus::Throttled)
+        }
+        Broker::None | Broker::ShortRetention | Broker::Slow => false,
+        _ => !health.problems.is_empty(),
+    };
+    let of_member = !scenario.member.is_graceful()
+        && (!health.problems.is_empty()
+            || scenario.member != Member::CrashInTransaction && !sample.is_group_stable);
+    has(ProblemKind::ShareFetchThrottled)
+        || of_handler && is_recent(history.handler_trouble)
+        || of_topic && is_recent(history.topic_trouble)
+        || of_broker && is_recent(history.broker_trouble)
+        || of_member && is_recent(history.member_trouble)
+}
+
+fn remedies_work(history: &History, findings: &mut Findings) {
+    let scenario = history.scenario;
+    for dismissal in &history.dismissals {
+        let needs_letters = scenario.remedy == Remedy::DeadLetter
+            && (scenario.topic.blocks_letters() || scenario.broker.loses_requests());
+        let limit = match dismissal.result {
+            // An error has just stopped the processor, which the other checkers judge.
+            Some(Ok(()) | Err(ControlError::Stopped)) => continue,
+            None | Some(Err(ControlError::NotWritten | ControlError::StillRunning { .. }))
+                if needs_letters =>
+            {
+                continue;
+            }
+            Some(Err(ControlError::StillRunning { .. })) if scenario.api == Api::Stream => {
+                Some(Limit::OwnLoop)
+            }
+            _ => None,
+        };
+        let detail = format_args!(
+            "{:?} of {} returns {:?}",
+            scenario.remedy, history.records[dismissal.record], dismissal.result
+        );
+        findings.add(Breach::RemedyFailed, limit, detail);
+    }
+    for (id, process) in history.processes.iter().enumerate() {
+        let Some(signalled) = process.signalled else {
+            continue;
+        };
+        let from = process
+            .frozen
+            .as_ref()
+            .map_or(signalled, |frozen| frozen.end.max(signalled));
+        let ended = process.end.as_ref().map(|(at, _)| *at);
+        if ended.is_none_or(|at| at > from + DRAIN_TIMEOUT + SHUTDOWN_MARGIN) {
+            findings.add(
+                Breach::ShutdownLate,
+                None,
+                format_args!("process {id} is signalled at {signalled:?}, and ends at {ended:?}"),
+            );
+        }
+    }
+}

@@ -1,0 +1,142 @@
+//! Promise 5: trouble delays only the work that is ordered after it or needs the same thing. The bystander keeps half its undisturbed
+//! rate. Good records become no dead letters.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use super::{Breach, Findings};
+use crate::matrix::axes::{Api, Broker, Group, Handler, Member, Topic};
+use crate::matrix::history::{Finish, History, Input, Record, Trouble};
+use crate::matrix::limits::Limit;
+use crate::matrix::traffic::INTERVAL;
+use crate::matrix::world::MAX_BACKOFF;
+
+/// The time over which a rate is measured.
+const WINDOW: Duration = Duration::from_secs(12);
+
+pub(super) fn check(history: &History, findings: &mut Findings) {
+    for input in Input::BYSTANDERS {
+        keeps_half_its_rate(history, findings, input);
+    }
+    let given_up = history
+        .records
+        .iter()
+        .filter(|record| !record.is_bad && matches!(record.finish, Some((_, Finish::GivenUp))));
+    let count = given_up.clone().count();
+    let breakers = history.processes.len()
+        * if history.scenario.subscription.has_routes() {
+            3
+        } else {
+            1
+        };
+    let limit =
+        (lacks_evidence(history) && count <= 2 * breakers).then_some(Limit::BreakerNeedsEvidence);
+    if let Some(first) = given_up.clone().next() {
+        findings.add(
+            Breach::GoodRecordGivenUp,
+            limit,
+            format_args!(
+                "{count} good records are given up, first {first}: {:?}",
+                first.finish
+            ),
+        );
+    }
+}
+
+/// A route or a member with few partitions and light traffic may have no third record that would open its breaker.
+pub(super) fn lacks_evidence(history: &History) -> bool {
+    let scenario = history.scenario;
+    let is_divided = scenario.first_members() > 1
+        || matches!(
+            scenario.member,
+            Member::Join | Member::Standbys | Member::Churn
+        );
+    scenario.controls.has_breaker()
+        && scenario.handler == Handler::AllDown
+        && (scenario.subscription.has_routes() || is_divided)
+}
+
+fn keeps_half_its_rate(history: &History, findings: &mut Findings, input: Input) {
+    let is_job = history.scenario.life.is_job();
+    let records = (history.records_of(input))
+        .filter(|record| !is_job || record.committed == Some(Duration::ZERO));
+    let records: Vec<_> = records.collect();
+    let undisturbed = (WINDOW.as_secs() / INTERVAL.as_secs()) as usize;
+    for sample in history.samples_in(Duration::ZERO..history.settled.saturating_sub(WINDOW)) {
+        let window = sample.at..sample.at + WINDOW;
+        let is_offered = |record: &&&Record| {
+            record
+                .committed
+                .is_some_and(|at| at < window.start + WINDOW / 2)
+                && !record.is_finished_by(window.start)
+                && record.passed.is_none()
+        };
+        let offered = records.iter().filter(is_offered);
+        let finished = offered
+            .clone()
+            .filter(|record| record.is_finished_by(window.end))
+            .count();
+        if finished < offered.clone().count().min(undisturbed / 2)
+            && let Some(owner) = history.steady_owner(input, window.clone())
+            && !needs_the_same_thing(history, input, &window)
+        {
+            let health = (history.samples_in(window.clone()).last())
+                .and_then(|last| Some(last.view(owner)?.snapshot.health.to_string()));
+            let detail = format_args!(
+                "{input:?} finishes {finished} of {} records in {window:?}; health: {health:?}",
+                offered.count()
+            );
+            findings.add(
+                Breach::BystanderStarved,
+                exception(history, input, &window),
+                detail,
+            );
+        }
+    }
+}
+
+fn overlaps(trouble: Trouble, window: &Range<Duration>, aftermath: Duration) -> bool {
+    trouble.began.is_some_and(|at| at < window.end)
+        && trouble.ended.is_none_or(|at| at + aftermath > window.start)
+}
+
+fn needs_the_same_thing(history: &History, input: Input, window: &Range<Duration>) -> bool {
+    let scenario = history.scenario;
+    let backoff = MAX_BACKOFF;
+    // A poll loop has one thread, and a sink one write at a time.
+    let has_one_slot = scenario.api.is_sink() || matches!(scenario.api, Api::Poll | Api::SharePoll);
+    let shares_handler =
+        scenario.handler.is_full_outage() || has_one_slot && scenario.handler.has_long_calls();
+    let shares_broker = scenario.broker.loses_requests()
+        || matches!(scenario.broker, Broker::Quota | Broker::SlowAssignment);
+    history.is_paused(input, window)
+        || shares_handler && overlaps(history.handler_trouble, window, backoff)
+        || shares_broker && overlaps(history.broker_trouble, window, backoff)
+}
+
+fn exception(history: &History, input: Input, window: &Range<Duration>) -> Option<Limit> {
+    let (scenario, samples) = (history.scenario, history.samples_in(window.clone()));
+    let is_classic = scenario.group != Group::Kip848 && !scenario.api.is_share();
+    let is_rebalancing = samples.iter().any(|sample| !sample.is_group_stable);
+    if scenario.api.is_share() && scenario.broker == Broker::Quota {
+        Some(Limit::ShareQuota)
+    } else if is_classic
+        && is_rebalancing
+        && (scenario.group == Group::Range || scenario.api.is_exactly_once())
+    {
+        Some(Limit::ClassicRebalance)
+    } else if scenario.topic == Topic::InputDenied
+        && overlaps(history.topic_trouble, window, Duration::ZERO)
+    {
+        Some(Limit::InputDenied)
+    } else if scenario.member == Member::CrashInTransaction
+        && overlaps(history.member_trouble, window, Duration::ZERO)
+    {
+        history
+            .in_open_transaction
+            .contains(&input)
+            .then_some(Limit::OpenTransaction)
+    } else {
+        None
+    }
+}

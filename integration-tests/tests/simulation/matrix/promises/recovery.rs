@@ -1,0 +1,253 @@
+//! Promise 7: one maximum backoff after the trouble has ended, the rate is back at 90 % and the health is `healthy`. A transient error
+//! never ends the processor.
+
+use std::time::Duration;
+
+use consumer_app::health::{HealthStatus, ProblemKind};
+use consumer_app::processor::ProcessorError;
+
+use super::isolation::lacks_evidence;
+use super::{Breach, Findings, is_owed};
+use crate::matrix::axes::{Broker, Group, Identity, LastResort, Life, Subscription, Topic};
+use crate::matrix::history::{EXTRA, End, History, Input, Process};
+use crate::matrix::limits::Limit;
+use crate::matrix::traffic::BURST;
+
+/// Without trouble, the slowest scenario needs nearly this long for the burst: one record at a time, each written to a slow broker.
+pub(in crate::matrix) const BURST_TIME: Duration = Duration::from_secs(16);
+
+pub(super) fn check(history: &History, findings: &mut Findings) {
+    for (id, process) in history.processes.iter().enumerate() {
+        if let Some((at, End::Failed(error))) = &process.end
+            && let Some((breach, limit)) = judge(history, process, error)
+        {
+            findings.add(
+                breach,
+                limit,
+                format_args!("process {id} ends at {at:?}: {error}"),
+            );
+        }
+    }
+    if history.scenario.life.is_job() {
+        let unended = (history.processes.iter()).position(|process| {
+            process.end.as_ref().is_none_or(|(at, _)| {
+                process
+                    .signalled
+                    .is_some_and(|signalled| signalled >= history.settled && *at >= signalled)
+            })
+        });
+        if let Some(id) = unended {
+            findings.add(
+                Breach::Hangs,
+                None,
+                format_args!(
+                    "process {id} of the job has not ended; {}",
+                    last_health(history)
+                ),
+            );
+        }
+    } else if let Some(record) = history
+        .records
+        .iter()
+        .find(|record| is_owed(history, record) && record.passed.is_none())
+    {
+        let is_unmatched = record.input == Input::Extra && has_stale_pattern(history);
+        findings.add(
+            Breach::Hangs,
+            is_unmatched.then_some(Limit::InputDenied),
+            format_args!("{record} is never finished; {}", last_health(history)),
+        );
+    } else if let Some(burst) = history.burst {
+        has_recovered(history, findings, burst);
+    }
+    if history.scenario.life == Life::Ready {
+        standbys_stay_ready(history, findings);
+    }
+}
+
+/// Under KIP-848 the broker resolves the pattern, and notices a new ACL only after ten minutes.
+fn has_stale_pattern(history: &History) -> bool {
+    let scenario = history.scenario;
+    let has_pattern = !matches!(
+        scenario.subscription,
+        Subscription::Names | Subscription::RouteNames
+    );
+    scenario.topic == Topic::InputDenied && scenario.group == Group::Kip848 && has_pattern
+}
+
+fn last_health(history: &History) -> String {
+    let view = history
+        .samples
+        .iter()
+        .rev()
+        .find_map(|sample| sample.views.first());
+    view.map_or_else(String::new, |view| {
+        format!("process {} is {}", view.process, view.snapshot.health)
+    })
+}
+
+/// `None` if the error is the right result.
+fn judge(
+    history: &History,
+    process: &Process,
+    error: &ProcessorError,
+) -> Option<(Breach, Option<Limit>)> {
+    let (scenario, text) = (history.scenario, error.to_string());
+    let is_disturbed = !scenario.member.is_graceful()
+        || scenario.broker.loses_requests()
+        || scenario.broker == Broker::SlowAssignment;
+    let is_commit = matches!(
+        error,
+        ProcessorError::Consumer(_) | ProcessorError::CannotWrite(_)
+    ) && (text.contains("commit")
+        || text.contains("acknowledgement failed")
+        || text.contains("final transaction"));
+    let has_lost_locks = scenario.api.is_share()
+        && matches!(
+            scenario.topic,
+            Topic::Recreated | Topic::InputMissing | Topic::InputLeaderless
+        );
+    Some(match error {
+        ProcessorError::RecordFailed {
+            partition, offset, ..
+        } if scenario.last_resort == LastResort::Stop => {
+            let input = Input::named(partition.topic(), partition.partition());
+            if history.records.iter().any(|record| {
+                record.is_bad && (Some(record.input), record.offset) == (input, *offset)
+            }) {
+                return None;
+            }
+            (
+                Breach::GoodRecordGivenUp,
+                lacks_evidence(history).then_some(Limit::BreakerNeedsEvidence),
+            )
+        }
+        _ if scenario.identity == Identity::Static
+            && is_disturbed
+            && is_replaced(history, &text) =>
+        {
+            (Breach::Ended, Some(Limit::StaticIdInUse))
+        }
+        // A shutdown, or a job at its end, reports that it could not commit.
+        _ if (process.signalled.is_some() || scenario.life.is_job())
+            && is_commit
+            && (is_disturbed
+                || has_lost_locks
+                || scenario.topic.blocks_outputs()
+                || scenario.topic.blocks_letters()) =>
+        {
+            return None;
+        }
+        ProcessorError::CannotWrite(_)
+            if scenario.topic.blocks_outputs() || scenario.topic.blocks_letters() =>
+        {
+            (Breach::StoppedForOneTopic, None)
+        }
+        ProcessorError::DeadLetterFailed { .. } if scenario.topic.blocks_letters() => {
+            (Breach::StoppedForOneTopic, None)
+        }
+        // A job cannot succeed without one of its topics.
+        _ if scenario.life.is_job()
+            && scenario.topic == Topic::InputMissing
+            && text.contains(EXTRA) =>
+        {
+            return None;
+        }
+        _ if scenario.topic == Topic::InputDenied
+            && text.contains("TOPIC_AUTHORIZATION_FAILED") =>
+        {
+            (Breach::StoppedForOneTopic, Some(Limit::InputDenied))
+        }
+        _ => (Breach::Ended, None),
+    })
+}
+
+/// The broker reports the same as it would for a second instance with the static id.
+fn is_replaced(history: &History, error: &str) -> bool {
+    let scenario = history.scenario;
+    let is_unreleased = scenario.group == Group::Kip848 && error.contains("UNRELEASED_INSTANCE_ID");
+    let is_fenced = scenario.broker.loses_requests()
+        && (error.contains("PRODUCER_FENCED") || error.contains("FENCED_INSTANCE_ID"));
+    is_unreleased || is_fenced
+}
+
+fn has_recovered(history: &History, findings: &mut Findings, burst: Duration) {
+    for input in Input::ALL
+        .into_iter()
+        .filter(|input| history.scenario.has_traffic(*input))
+    {
+        let is_recent = |at| (burst..=burst + BURST_TIME).contains(&at);
+        let finished = (history.records_of(input))
+            .filter(|record| record.finish.is_some_and(|(at, _)| is_recent(at)))
+            .count();
+        if 10 * finished < 9 * BURST {
+            let is_slowed =
+                history.scenario.api.is_share() && history.scenario.broker == Broker::Quota;
+            findings.add(
+                Breach::SlowAfterTrouble,
+                is_slowed.then_some(Limit::ShareQuota),
+                format_args!(
+                    "{input:?} finishes {finished} records after a burst of {BURST} at {burst:?}"
+                ),
+            );
+        }
+    }
+    for sample in history.samples_in(burst..history.settled) {
+        // A member that is working off the trouble's backlog is right to say so.
+        let is_catching_up = history
+            .records
+            .iter()
+            .any(|record| record.committed < Some(burst) && record.is_open_at(sample.at));
+        for view in sample
+            .views
+            .iter()
+            .filter(|view| view.snapshot.health.status != HealthStatus::Healthy)
+        {
+            let health = &view.snapshot.health;
+            if !(is_catching_up
+                && health
+                    .problems
+                    .iter()
+                    .all(|problem| problem.kind == ProblemKind::CatchingUp))
+            {
+                let is_slowed = health
+                    .problems
+                    .iter()
+                    .any(|problem| problem.kind == ProblemKind::ShareFetchThrottled);
+                findings.add(
+                    Breach::UnhealthyAfterTrouble,
+                    is_slowed.then_some(Limit::ShareQuota),
+                    format_args!("process {} at {:?}: {health}", view.process, sample.at),
+                );
+            }
+        }
+    }
+}
+
+fn standbys_stay_ready(history: &History, findings: &mut Findings) {
+    for id in 0..history.processes.len() {
+        let views = history
+            .samples
+            .iter()
+            .filter_map(|sample| Some((sample.at, &sample.view(id)?.snapshot)));
+        let mut as_standby = views.take_while(|(_, snapshot)| snapshot.partitions.is_empty());
+        if as_standby.any(|(_, snapshot)| snapshot.health.is_ready())
+            && let Some((at, snapshot)) = as_standby.find(|(_, snapshot)| {
+                snapshot
+                    .health
+                    .problems
+                    .iter()
+                    .any(|problem| problem.kind == ProblemKind::CatchingUp)
+            })
+        {
+            findings.add(
+                Breach::StandbyNotReady,
+                None,
+                format_args!(
+                    "the standby {id} was ready, and at {at:?} is {}",
+                    snapshot.health
+                ),
+            );
+        }
+    }
+}

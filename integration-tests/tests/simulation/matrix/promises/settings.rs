@@ -1,0 +1,122 @@
+//! The promises would be easy to keep by ignoring the settings, so this checks that each process obeys its own.
+
+use std::collections::BTreeMap;
+
+use super::{Breach, Findings};
+use crate::matrix::axes::{Broker, Controls, Member, Topic};
+use crate::matrix::history::{Call, Finish, History, Pause};
+use crate::matrix::world::{CONCURRENCY, RATE, RETRY_FOR, SECOND};
+
+pub(super) fn check(history: &History, findings: &mut Findings) {
+    let scenario = history.scenario;
+    let mut broken =
+        |detail: &dyn std::fmt::Display| findings.add(Breach::SettingIgnored, None, detail);
+    history
+        .wrong_deliveries
+        .iter()
+        .for_each(|line| broken(line));
+    if let Some(record) = history
+        .records
+        .iter()
+        .find(|record| record.committed.is_none() && record.calls > 0)
+    {
+        broken(&format_args!(
+            "{record} of an aborted transaction is delivered"
+        ));
+    }
+    if !scenario.api.is_processor() {
+        return;
+    }
+    let slots = if scenario.api.is_sink() {
+        1
+    } else {
+        CONCURRENCY
+    };
+    let mut by_process: BTreeMap<_, Vec<&Call>> = BTreeMap::new();
+    let mut running: BTreeMap<_, Vec<&Call>> = BTreeMap::new();
+    for call in &history.calls {
+        let (process, at, topic) = (
+            call.process,
+            call.started,
+            history.records[call.records[0]].input.topic(),
+        );
+        let is_within = |pause: &Pause| {
+            pause.topic.is_none_or(|own| own == topic)
+                && pause.during.start < at
+                && at < pause.during.end
+        };
+        // A process that is stopping accepts no control.
+        if history.pauses.iter().any(|pause| {
+            is_within(pause)
+                && history.processes[process]
+                    .is_working_at(pause.during.start.max(history.processes[process].started))
+        }) {
+            broken(&format_args!(
+                "process {process} starts a call for {topic} at {at:?}, during a pause"
+            ));
+        }
+        let earlier = by_process.entry(process).or_default();
+        if scenario.controls == Controls::RateLimit
+            && earlier
+                .iter()
+                .rev()
+                .nth(RATE as usize - 1)
+                .is_some_and(|first| at < first.started + SECOND)
+        {
+            broken(&format_args!(
+                "process {process} exceeds its rate limit at {at:?}"
+            ));
+        }
+        earlier.push(call);
+        let others = running
+            .entry((process, scenario.subscription.has_routes().then_some(topic)))
+            .or_default();
+        others.retain(|other| other.ended.is_none_or(|ended| ended > at));
+        others.push(call);
+        if others.len() > slots {
+            broken(&format_args!(
+                "process {process} runs {} calls at {at:?}",
+                others.len()
+            ));
+        }
+    }
+    // Delays and deadlines begin again with each assignment.
+    if history.processes.len() > 1
+        || scenario.member != Member::None
+        || scenario.topic != Topic::None
+        || scenario.broker != Broker::None
+    {
+        return;
+    }
+    for (id, until, after) in history
+        .calls
+        .iter()
+        .filter_map(|call| Some((call.delayed?.0, call.delayed?.1, call.started)))
+    {
+        if history
+            .calls
+            .iter()
+            .any(|call| after < call.started && call.started < until && call.records == [id])
+        {
+            broken(&format_args!(
+                "{} is retried before its RetryAfter ends at {until:?}",
+                history.records[id]
+            ));
+        }
+    }
+    if scenario.controls.has_deadline() && scenario.handler.is_poison() {
+        for record in history.records.iter().filter(|record| record.failures > 0) {
+            let first = history
+                .calls
+                .iter()
+                .find(|call| call.failed.contains(&record.id));
+            if let (Some((at, Finish::GivenUp)), Some(first)) = (record.finish, first)
+                && at < first.started + RETRY_FOR
+            {
+                broken(&format_args!(
+                    "{record} is given up at {at:?}, before its deadline"
+                ));
+            }
+        }
+    }
+}

@@ -1,0 +1,247 @@
+//! Trouble with the brokers, which concerns all partitions.
+
+use std::time::Duration;
+
+use test_broker::{ApiKey, Fault, FaultId, ResponseError};
+use tokio::time::sleep;
+
+use crate::matrix::axes::{Broker, Cluster, Scenario};
+use crate::matrix::director::Stage;
+use crate::matrix::history::{History, Input, Trouble};
+use crate::matrix::world::{GROUP, OUTPUTS, REQUEST_TIMEOUT, SECOND, World, millis, one_of};
+
+const SLOW_WRITE: Duration = Duration::from_millis(500);
+
+/// It is shorter than the request timeout, and longer than two heartbeat intervals.
+const SLOW_ASSIGNMENT: Duration = Duration::from_secs(7);
+
+const fn trouble(history: &mut History) -> &mut Trouble {
+    &mut history.broker_trouble
+}
+
+pub(in crate::matrix) async fn run(stage: &Stage) {
+    let (world, scenario) = (&stage.world, stage.world.scenario);
+    let inject = |fault: Fault| {
+        world.note(format_args!("{fault:?}"));
+        world.broker.inject(fault)
+    };
+    let mut faults: Vec<FaultId> = match scenario.broker {
+        // The director provides the idle time in which offsets could expire.
+        Broker::None | Broker::ShortRetention => return,
+        Broker::Quota => (reads(scenario).into_iter().chain([ApiKey::Produce]))
+            .map(|api| {
+                inject(
+                    Fault::throttle(2 * SECOND)
+                        .on(api)
+                        .times(if scenario.api.is_share() { 2 } else { 12 }),
+                )
+            })
+            .collect(),
+        Broker::Slow => [
+            ApiKey::Produce,
+            ApiKey::OffsetCommit,
+            ApiKey::TxnOffsetCommit,
+            ApiKey::EndTxn,
+            ApiKey::ShareAcknowledge,
+            ApiKey::ShareFetch,
+        ]
+        .map(|api| inject(Fault::delay(SLOW_WRITE).on(api)))
+        .into(),
+        Broker::SlowAssignment => [ApiKey::SyncGroup, ApiKey::ConsumerGroupHeartbeat]
+            .map(|api| inject(Fault::delay(SLOW_ASSIGNMENT).on(api).times(5)))
+            .into(),
+        Broker::DamagedConnections => vec![inject(damage())],
+        Broker::FailingRequests => vec![inject(failure(scenario, reads(scenario)[0]))],
+        Broker::Failovers => Vec::new(),
+    };
+    stage.begin(trouble);
+    let mut is_first = true;
+    while !stage.is_over(trouble) {
+        // The first step comes early, because a job can be short.
+        match std::mem::take(&mut is_first) {
+            true => stage.triggered().await,
+            false => sleep(millis(200..2_500)).await,
+        }
+        if faults
+            .iter()
+            .any(|fault| world.broker.fault_hits(*fault) > 0)
+        {
+            stage.strike(trouble);
+        }
+        match scenario.broker {
+            Broker::DamagedConnections => faults.push(inject(damage())),
+            Broker::FailingRequests => faults.push(inject(failure(scenario, api(scenario)))),
+            Broker::Failovers => {
+                if !stage.members.are_gone() {
+                    stage.strike(trouble);
+                }
+                fail_over(world).await;
+            }
+            // Without a rebalance there would be no assignment to delay.
+            Broker::SlowAssignment if world.history().broker_trouble.struck.is_none() => {
+                let processes = stage.members.working();
+                let consumers = processes
+                    .iter()
+                    .filter_map(|process| process.consumer.get());
+                consumers.for_each(|consumer| drop(consumer.enforce_rebalance("test")));
+            }
+            _ => {}
+        }
+    }
+    if scenario.broker != Broker::Slow {
+        faults
+            .into_iter()
+            .for_each(|fault| world.broker.remove_fault(fault));
+        // A request that has been hit may stay without a response until it times out.
+        if matches!(
+            scenario.broker,
+            Broker::FailingRequests | Broker::SlowAssignment
+        ) {
+            sleep(REQUEST_TIMEOUT + 4 * SECOND).await;
+        }
+    }
+    stage.end(trouble);
+}
+
+fn reads(scenario: Scenario) -> [ApiKey; 1] {
+    [if scenario.api.is_share() {
+        ApiKey::ShareFetch
+    } else {
+        ApiKey::Fetch
+    }]
+}
+
+/// A response is cut short, has another correlation id, or never comes because the connection closes.
+fn damage() -> Fault {
+    match fastrand::u8(..4) {
+        0 => Fault::truncate(fastrand::usize(1..12)),
+        1 => Fault::flip(6, 0x40),
+        2 => Fault::close(),
+        _ => Fault::close().after_applying(),
+    }
+    .times(fastrand::u32(1..3))
+}
+
+/// An API that the scenario uses.
+fn api(scenario: Scenario) -> ApiKey {
+    use ApiKey::{
+        AddOffsetsToTxn, AddPartitionsToTxn, EndTxn, FindCoordinator, InitProducerId, OffsetCommit,
+        OffsetFetch, Produce, ShareAcknowledge, ShareFetch, TxnOffsetCommit,
+    };
+    match fastrand::u8(..6) {
+        _ if scenario.api.is_share() => {
+            one_of([ShareFetch, ShareAcknowledge, Produce, FindCoordinator])
+        }
+        0 => one_of([
+            FindCoordinator,
+            OffsetFetch,
+            ApiKey::Fetch,
+            ApiKey::ListOffsets,
+        ]),
+        _ if !scenario.api.is_exactly_once() => {
+            one_of([Produce, Produce, InitProducerId, OffsetCommit, OffsetCommit])
+        }
+        1 if scenario.cluster == Cluster::OldTransactions => {
+            one_of([AddPartitionsToTxn, AddOffsetsToTxn])
+        }
+        _ => one_of([InitProducerId, Produce, TxnOffsetCommit, EndTxn, EndTxn]),
+    }
+}
+
+/// A failure that needs no operator.
+fn failure(scenario: Scenario, api: ApiKey) -> Fault {
+    use ResponseError::{
+        ConcurrentTransactions, CoordinatorLoadInProgress, CoordinatorNotAvailable,
+        FetchSessionIdNotFound, LeaderNotAvailable, NotCoordinator, NotEnoughReplicas,
+        NotEnoughReplicasAfterAppend, NotLeaderOrFollower, RequestTimedOut, ShareSessionNotFound,
+        TransactionAbortable,
+    };
+    // A broker can return the first code after it has applied the request, and the second only before.
+    let (ambiguous, rejection) = match api {
+        ApiKey::Fetch => (FetchSessionIdNotFound, FetchSessionIdNotFound),
+        ApiKey::ShareFetch | ApiKey::ShareAcknowledge => {
+            (ShareSessionNotFound, ShareSessionNotFound)
+        }
+        ApiKey::ListOffsets => (NotLeaderOrFollower, LeaderNotAvailable),
+        ApiKey::Produce => (
+            one_of([
+                NotLeaderOrFollower,
+                NotEnoughReplicasAfterAppend,
+                RequestTimedOut,
+            ]),
+            if scenario.api.is_exactly_once() {
+                one_of([ConcurrentTransactions, TransactionAbortable])
+            } else {
+                NotEnoughReplicas
+            },
+        ),
+        ApiKey::FindCoordinator
+        | ApiKey::OffsetFetch
+        | ApiKey::OffsetCommit
+        | ApiKey::InitProducerId => (
+            one_of([NotCoordinator, CoordinatorNotAvailable]),
+            CoordinatorLoadInProgress,
+        ),
+        _ => (
+            one_of([NotCoordinator, CoordinatorNotAvailable]),
+            one_of([ConcurrentTransactions, TransactionAbortable]),
+        ),
+    };
+    let fault = match fastrand::u8(..8) {
+        0 => return Fault::error(rejection).on(api).times(2),
+        1 => {
+            return Fault::delay(REQUEST_TIMEOUT + millis(10..3_000))
+                .on(api)
+                .times(1);
+        }
+        2..4 => Fault::error(ambiguous),
+        4 => Fault::close(),
+        5 => Fault::silence(),
+        _ => Fault::delay(millis(10..3_000)),
+    };
+    let fault = fault.on(api).times(one_of([1, 1, 2]));
+    if fastrand::bool() {
+        fault.after_applying()
+    } else {
+        fault
+    }
+}
+
+async fn fail_over(world: &World) {
+    let (broker, node) = (&world.broker, fastrand::i32(1..=2));
+    match fastrand::u8(..7) {
+        0 => {
+            world.note(format_args!("node {node} restarts"));
+            broker.kill_node(node).await.unwrap();
+            sleep(millis(50..1_500)).await;
+            broker.restart_node(node).await.unwrap();
+        }
+        1 => {
+            world.note(format_args!("the group's coordinator moves to {node}"));
+            broker.move_coordinator(GROUP, node).unwrap();
+        }
+        2 => {
+            world.note(format_args!(
+                "the transactions' coordinators move to {node}"
+            ));
+            for found in broker.transactions() {
+                (broker.move_transaction_coordinator(&found.transactional_id, node)).unwrap();
+            }
+        }
+        3 => {
+            let expired = fastrand::choice(broker.transactions())
+                .filter(|found| broker.expire_transactional_id(&found.transactional_id));
+            world.note(format_args!(
+                "a transactional id expires: {}",
+                expired.is_some()
+            ));
+        }
+        _ => {
+            let input = one_of([Input::Troubled, Input::Neighbour, Input::Side]);
+            let (topic, index) =
+                one_of([(input.topic(), input.partition()), (OUTPUTS, input as i32)]);
+            world.note(format_args!("{topic}-{index} moves to {node}"));
+            broker.move_leader(topic, index, node).unwrap();
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! Trouble with an input, output or dead-letter topic.
+
+use crate::matrix::axes::Topic;
+use crate::matrix::director::{Stage, TROUBLE};
+use crate::matrix::history::{EXTRA, History, Input, Trouble};
+use crate::matrix::world::{LETTERS, SECOND, TROUBLED_OUTPUTS, World};
+
+const fn trouble(history: &mut History) -> &mut Trouble {
+    &mut history.topic_trouble
+}
+
+pub(in crate::matrix) async fn run(stage: &Stage) {
+    let (world, broker) = (&stage.world, &stage.world.broker);
+    let value = world.scenario.topic;
+    let topic = match value {
+        Topic::None => return,
+        _ if value.blocks_outputs() => TROUBLED_OUTPUTS,
+        _ if value.blocks_letters() => LETTERS,
+        _ => EXTRA,
+    };
+    stage.begin(trouble);
+    // The handler notes when it returns an output or an error that needs the topic. Every member needs the inputs.
+    let lasts = || async {
+        if topic == EXTRA && value != Topic::RejectedOutputs {
+            stage.strike(trouble);
+        }
+        stage.last(trouble).await;
+    };
+    match value {
+        Topic::None => {}
+        Topic::InputMissing | Topic::OutputMissing | Topic::LettersMissing => {
+            stage.read_logs().await;
+            delete(world, topic);
+            lasts().await;
+            world.create_topic(topic);
+        }
+        Topic::InputDenied | Topic::OutputDenied | Topic::LettersDenied => {
+            broker.deny_topic(topic);
+            lasts().await;
+            broker.allow_topic(topic);
+        }
+        Topic::InputLeaderless | Topic::OutputLeaderless | Topic::LettersLeaderless => {
+            broker.remove_leader(topic, 0).unwrap();
+            lasts().await;
+            // Another trouble may have killed the node for a moment.
+            while broker.move_leader(topic, 0, 1).is_err() {
+                tokio::time::sleep(SECOND).await;
+            }
+        }
+        Topic::RejectedOutputs => lasts().await,
+        Topic::DeletedRecords => {
+            stage.triggered().await;
+            // Under `latest`, an earlier deletion would leave the handler's trouble no record to meet.
+            world
+                .until(TROUBLE, SECOND / 10, || {
+                    world
+                        .history()
+                        .records_of(Input::Troubled)
+                        .any(|record| record.calls > 0)
+                        || stage.members.are_gone()
+                })
+                .await;
+            let (topic, partition) = (Input::Troubled.topic(), Input::Troubled.partition());
+            let start = broker.offsets(topic, partition).unwrap().high_watermark * 3 / 4;
+            broker.delete_records(topic, partition, start).unwrap();
+            forget(world, Input::Troubled, start);
+            stage.strike(trouble);
+        }
+        Topic::Recreated => {
+            stage.triggered().await;
+            delete(world, EXTRA);
+            world.create_topic(EXTRA);
+            world.write_few(Input::Extra);
+            stage.strike(trouble);
+        }
+    }
+    stage.end(trouble);
+}
+
+fn delete(world: &World, topic: &str) {
+    world.broker.delete_topic(topic).unwrap();
+    if topic == EXTRA {
+        forget(world, Input::Extra, i64::MAX);
+    }
+}
+
+fn forget(world: &World, input: Input, end: i64) {
+    world.note(format_args!(
+        "the records of {input:?} before {end} are deleted"
+    ));
+    for record in &mut world.history().records {
+        if record.input == input && record.offset < end {
+            record.deleted.get_or_insert(world.now());
+        }
+    }
+}

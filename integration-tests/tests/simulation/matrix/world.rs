@@ -1,0 +1,168 @@
+//! The broker, the clock and the history of one run, and the settings on which its parts agree.
+
+use std::fmt::Display;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use test_broker::{Clock, ShareGroupConfig, ShareOffsetReset, TestBroker};
+use tokio::time::{Instant, sleep};
+
+use super::axes::{Broker, Cluster, Load, Member, Scenario, Start};
+use super::history::{EXTRA, History, Input, LATE, MAIN, SIDE};
+
+pub(super) const GROUP: &str = "g";
+/// The outputs of the troubled partition.
+pub(super) const TROUBLED_OUTPUTS: &str = "out-troubled";
+/// The outputs of the other inputs, with a partition for each, so that no open transaction hides those of another member.
+pub(super) const OUTPUTS: &str = "out-others";
+pub(super) const LETTERS: &str = "letters";
+
+pub(super) const SECOND: Duration = Duration::from_secs(1);
+pub(super) const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(2);
+/// Under KIP-848 a processor assumes nine heartbeat intervals.
+pub(super) const SESSION_TIMEOUT: Duration = Duration::from_secs(18);
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
+/// The processor's default.
+pub(super) const DRAIN_TIMEOUT: Duration = Duration::from_secs(15);
+/// No backoff or refresh interval of the members is longer, with its jitter.
+pub(super) const MAX_BACKOFF: Duration = Duration::from_secs(12);
+pub(super) const RETENTION: Duration = Duration::from_secs(60);
+pub(super) const RETRY_FOR: Duration = Duration::from_secs(20);
+pub(super) const CONCURRENCY: usize = 16;
+/// Calls per second, under a rate limit.
+pub(super) const RATE: u32 = 20;
+/// `max.message.bytes` of the troubled outputs.
+pub(super) const MAX_OUTPUT_BYTES: usize = 100_000;
+
+pub(super) struct World {
+    pub(super) scenario: Scenario,
+    pub(super) broker: TestBroker,
+    start: Instant,
+    history: Mutex<History>,
+}
+
+impl World {
+    pub(super) fn new(scenario: Scenario) -> Arc<Self> {
+        let mut builder = TestBroker::builder()
+            .nodes(1 + i32::from(scenario.broker == Broker::Failovers))
+            .auto_create_topics(false)
+            .seed(fastrand::u64(..))
+            .clock(Clock::starting_at(0))
+            .request_log(if scenario.member == Member::CrashInTransaction {
+                64
+            } else {
+                0
+            })
+            .group_consumer_session_timeout(SESSION_TIMEOUT)
+            .group_consumer_heartbeat_interval(HEARTBEAT_INTERVAL);
+        if scenario.broker == Broker::ShortRetention {
+            builder = builder.offsets_retention(RETENTION);
+        }
+        builder = match scenario.cluster {
+            Cluster::Current => builder.transaction_version(2),
+            Cluster::OldTransactions => builder.transaction_version(1),
+            Cluster::LastEpochs => builder.first_producer_epoch(i16::MAX - 8),
+            Cluster::ShortMetadata => builder.offset_metadata_max_bytes(20),
+        };
+        let world = Self {
+            scenario,
+            broker: builder.start_in_memory().unwrap(),
+            start: Instant::now(),
+            history: Mutex::new(History::new(scenario)),
+        };
+        for topic in [MAIN, SIDE, EXTRA, LATE, TROUBLED_OUTPUTS, OUTPUTS, LETTERS] {
+            world.create_topic(topic);
+        }
+        if scenario.api.is_share() {
+            let config = ShareGroupConfig::default()
+                .offset_reset(ShareOffsetReset::Earliest)
+                .read_committed(true);
+            let config = config
+                .heartbeat_interval(HEARTBEAT_INTERVAL)
+                .session_timeout(SESSION_TIMEOUT);
+            world
+                .broker
+                .configure_share_group(GROUP, config.lock_duration(Duration::from_secs(15)));
+        } else if scenario.start == Start::Resumed {
+            for input in Input::ALL {
+                (world
+                    .broker
+                    .set_committed(GROUP, input.topic(), input.partition(), 0))
+                .unwrap();
+            }
+        }
+        Arc::new(world)
+    }
+
+    pub(super) fn create_topic(&self, topic: &str) {
+        let partitions = match topic {
+            MAIN => 3,
+            OUTPUTS => Input::ALL.len() as i32,
+            _ => 1,
+        };
+        let limit = MAX_OUTPUT_BYTES.to_string();
+        let configs = (topic == TROUBLED_OUTPUTS).then_some(("max.message.bytes", limit.as_str()));
+        self.broker
+            .create_topic_with(topic, partitions, configs)
+            .unwrap();
+    }
+
+    pub(super) fn now(&self) -> Duration {
+        self.start.elapsed()
+    }
+
+    pub(super) fn history(&self) -> MutexGuard<'_, History> {
+        self.history.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn take_history(&self) -> History {
+        std::mem::replace(&mut self.history(), History::new(self.scenario))
+    }
+
+    pub(super) fn note(&self, line: impl Display) {
+        tracing::info!(at = ?self.now(), "{line}");
+        self.history().notes.push((self.now(), line.to_string()));
+    }
+
+    /// Checks a condition at each `interval`, and returns whether it came to hold within `limit`.
+    pub(super) async fn until(
+        &self,
+        limit: Duration,
+        interval: Duration,
+        mut condition: impl FnMut() -> bool,
+    ) -> bool {
+        let deadline = self.now() + limit;
+        while !condition() {
+            if self.now() >= deadline {
+                return false;
+            }
+            sleep(interval).await;
+        }
+        true
+    }
+}
+
+impl Scenario {
+    /// `buffer.memory`.
+    pub(super) const fn budget(&self) -> u64 {
+        match self.load {
+            Load::FanOut | Load::SmallBudget => 1 << 20,
+            _ => 8 << 20,
+        }
+    }
+
+    pub(super) const fn transaction_timeout(&self) -> Duration {
+        Duration::from_secs(match self.member {
+            Member::CrashInTransaction => 45,
+            _ => 6,
+        })
+    }
+}
+
+pub(super) fn millis(range: std::ops::Range<u64>) -> Duration {
+    Duration::from_millis(fastrand::u64(range))
+}
+
+pub(super) fn one_of<T: Copy, const N: usize>(choices: [T; N]) -> T {
+    choices[fastrand::usize(..N)]
+}
