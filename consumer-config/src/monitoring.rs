@@ -16,7 +16,7 @@ section! {
     "lag.refresh.interval.ms" => pub lag_refresh_interval: Option<Duration>
         = OrMinusOne::new(Span::int_ms(100), "never"), Some(Duration::from_secs(10));
 
-    /// Whether readiness waits until the records that the assigned partitions held at the start are processed, as a cache needs.
+    /// Whether readiness waits until the records that the topics held at the start are processed, as a cache needs.
     "ready.when.caught.up" => pub ready_when_caught_up: bool = Flag, false;
 
     /// Whether the metrics that a broker requests are sent to it (KIP-714). Nothing is sent to a broker without a telemetry plugin.
