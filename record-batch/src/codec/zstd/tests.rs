@@ -1,6 +1,7 @@
 //! Compares the Rust decoder with libzstd.
 
 use std::io::Write;
+use std::ops::Range;
 
 use proptest::prelude::*;
 use zstd::stream::Encoder;
@@ -62,6 +63,32 @@ fn frames() -> impl Strategy<Value = (Vec<u8>, Vec<u8>)> {
     )
 }
 
+/// Where a valid frame states the lengths of a block's four Huffman streams (RFC 8878, section 3.1.1.3.1.6).
+fn jump_tables(frame: &[u8]) -> Vec<Range<usize>> {
+    let byte = |at: usize| usize::from(frame[at]);
+    let single_segment = byte(4) >> 5 & 1;
+    let mut at = 6 - single_segment + [single_segment, 2, 4, 8][byte(4) >> 6];
+    let mut tables = Vec::new();
+    loop {
+        let header = byte(at) | byte(at + 1) << 8 | byte(at + 2) << 16;
+        let (is_run, is_compressed) = (header >> 1 & 3 == 1, header >> 1 & 3 == 2);
+        at += 3;
+        if is_compressed && byte(at) & 2 != 0 && byte(at) >> 2 & 3 != 0 {
+            let tree = at + 2 + (byte(at) >> 2 & 3);
+            let start = match (byte(at) & 1 == 0).then(|| byte(tree)) {
+                None => tree,
+                Some(length @ ..128) => tree + 1 + length,
+                Some(weights) => tree + 1 + (weights - 127).div_ceil(2),
+            };
+            tables.push(start..start + 6);
+        }
+        if header & 1 == 1 {
+            return tables;
+        }
+        at += if is_run { 1 } else { header >> 3 };
+    }
+}
+
 proptest! {
     #[test]
     fn frames_of_libzstd_decode_exactly_within_the_cap(frames in prop::collection::vec(frames(), 1..4)) {
@@ -79,12 +106,15 @@ proptest! {
         (_, frame) in frames(),
         damage in prop::collection::vec(any::<(prop::sample::Index, u8)>(), 40),
     ) {
+        let jump_tables = jump_tables(&frame);
         for (index, byte) in damage {
             let mut damaged = frame.clone();
             *index.get_mut(&mut damaged) = byte;
             // The decoders need not reject the same frames, since neither checks every rule of the format.
             if let (Ok(ours), Ok(theirs)) = (decode(&damaged, CAP), zstd::bulk::decompress(&damaged, CAP)) {
-                prop_assert_eq!(ours, theirs);
+                // Neither checks that each Huffman stream holds its share of the literals, and the format defines no content if one does not.
+                let moves_a_stream = jump_tables.iter().any(|table| table.contains(&index.index(frame.len())));
+                prop_assert!(moves_a_stream || ours == theirs, "{damaged:?}");
             }
             let cut = index.index(frame.len()).max(1);
             prop_assert!(matches!(decode(&frame[..cut], CAP), Err(CodecError::Corrupt(_))));
