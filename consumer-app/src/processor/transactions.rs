@@ -38,7 +38,7 @@ use crate::{ErrorCode, OffsetAndMetadata, TopicPartition};
 /// For how long transactions omit a partition whose topic the coordinator does not know, so that the others can commit.
 const UNKNOWN_TOPIC_BACKOFF: Duration = Duration::from_secs(5);
 
-/// TxnOffsetCommit has no topic ids, and a full buffer sends no Fetch. The metadata is therefore refreshed at most this long after each
+/// TxnOffsetCommit v5 has no topic ids, and a full buffer sends no Fetch. The metadata is therefore refreshed at most this long after each
 /// transaction, so that the position in a recreated topic soon replaces any offset of the deleted one.
 const TOPIC_ID_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 

@@ -70,7 +70,7 @@ pub(super) async fn renew_if_due(
 }
 
 /// The offsets that the group has, which no other transaction can change while the loop has its turn. The processor's own copy would
-/// not do: TxnOffsetCommit has no topic ids, so it could give the offset of a deleted topic to its successor.
+/// not do: TxnOffsetCommit v5 has no topic ids, so it could give the offset of a deleted topic to its successor.
 async fn look_up(
     shared: &Shared,
     partitions: &[TopicPartition],
