@@ -39,31 +39,29 @@ impl Renewals {
     /// A response may be older than a commit of this member, so it never replaces one.
     pub(super) fn found(&mut self, name: &TopicPartition, offset: BoundOffset) {
         if self.0.get(name).is_none_or(|last| last.sent_at.is_none()) {
-            let (source, sent_at) = (Source::Inherited, None);
-            self.0.insert(
-                name.clone(),
-                Last {
-                    offset,
-                    source,
-                    sent_at,
-                    is_renewal: false,
-                },
-            );
+            self.insert(name, offset, Source::Inherited, None);
         }
     }
 
     /// Notes a commit when it begins, so that no renewal of an earlier offset can follow it.
     pub(super) fn sent(&mut self, name: &TopicPartition, offset: &BoundOffset, now: Instant) {
-        let (offset, source, sent_at) = (offset.clone(), Source::Committed, Some(now));
-        self.0.insert(
-            name.clone(),
-            Last {
-                offset,
-                source,
-                sent_at,
-                is_renewal: false,
-            },
-        );
+        self.insert(name, offset.clone(), Source::Committed, Some(now));
+    }
+
+    fn insert(
+        &mut self,
+        name: &TopicPartition,
+        offset: BoundOffset,
+        source: Source,
+        sent_at: Option<Instant>,
+    ) {
+        let last = Last {
+            offset,
+            source,
+            sent_at,
+            is_renewal: false,
+        };
+        self.0.insert(name.clone(), last);
     }
 
     pub(super) fn forget(&mut self, name: &TopicPartition) {
