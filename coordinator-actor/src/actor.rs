@@ -3,6 +3,7 @@
 
 mod commits;
 mod report;
+mod subscription;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -35,10 +36,10 @@ use crate::holdings::Holdings;
 use crate::lasting_failure::LastingFailure;
 use crate::machine::CoordinatorMachine;
 use crate::messages::{
-    Close, Committed, Confirm, EnforceRebalance, FetchCommitted, GetGroupCounts, GetGroupMetadata,
-    GroupFailed, Rebalance, Subscribe, SubscribeNamed, Unsubscribe, UsePartitionStreams,
+    Close, Committed, Confirm, FetchCommitted, GetGroupCounts, GetGroupMetadata, GroupFailed,
+    Rebalance, UsePartitionStreams,
 };
-use crate::model::{CallId, Connection, Effect, LeaveOption, Note, Request, RequestId, Response};
+use crate::model::{CallId, Connection, Effect, Note, Request, RequestId, Response};
 use crate::poll_clock::PollClock;
 
 /// The upper limit for the timeout that the application passes when it closes the consumer.
@@ -485,46 +486,6 @@ where
 
     fn handle(&mut self, command: Command<M>, ctx: &mut Context<Self>) {
         command.handle_by(self, ctx);
-    }
-}
-
-impl Handler<Subscribe> for CoordinatorActor {
-    type Result = Result<(), GroupError>;
-
-    fn handle(&mut self, message: Subscribe, ctx: &mut Context<Self>) -> Self::Result {
-        self.run(ctx, |machine, now, effects| {
-            machine.subscribe(now, message.0, effects)
-        })
-    }
-}
-
-impl Handler<SubscribeNamed> for CoordinatorActor {
-    type Result = Result<(), GroupError>;
-
-    fn handle(&mut self, message: SubscribeNamed, ctx: &mut Context<Self>) -> Self::Result {
-        self.run(ctx, |machine, now, effects| {
-            machine.subscribe_named(now, message.subscription, message.named, effects)
-        })
-    }
-}
-
-impl Handler<Unsubscribe> for CoordinatorActor {
-    type Result = ();
-
-    fn handle(&mut self, _: Unsubscribe, ctx: &mut Context<Self>) {
-        self.run(ctx, |machine, now, effects| {
-            machine.unsubscribe(now, LeaveOption::Default, effects);
-        });
-    }
-}
-
-impl Handler<EnforceRebalance> for CoordinatorActor {
-    type Result = ();
-
-    fn handle(&mut self, message: EnforceRebalance, ctx: &mut Context<Self>) {
-        self.run(ctx, |machine, now, effects| {
-            machine.enforce_rebalance(now, &message.0, effects);
-        });
     }
 }
 
