@@ -38,7 +38,7 @@ pub(crate) use self::error_backoff::ErrorBackoff;
 pub(crate) use self::held::HeldToken;
 use self::held::HeldWatch;
 use self::kept::KeptWatch;
-pub(crate) use self::limited::{Quota, Sink};
+pub(crate) use self::limited::Sink;
 use self::part::{Allowance, Part, Step};
 pub(crate) use self::split::Outlets;
 use crate::error::{Error, Result};

@@ -3,9 +3,9 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use processor_machine::RouteId;
 use tokio::sync::Notify;
 
-use super::scheduler::RouteId;
 use crate::TopicPartition;
 
 #[derive(Debug)]

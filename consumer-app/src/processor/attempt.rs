@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::select_all;
+use processor_machine::{Finish, Job, Outcome, Retry, RouteId, Work};
 use producer_actor::Message;
 use tokio::task::coop;
 use tracing::{Instrument, Span};
@@ -22,9 +23,7 @@ use super::assignment::Assignment;
 use super::control::WITHDRAWAL_INTERVAL;
 use super::delivery::Received;
 use super::error::{Outage, Unavailable};
-use super::queue::Job;
-use super::scheduler::{Outcome, Retry, RouteId, Work};
-use super::shared::{Finish, Shared};
+use super::shared::Shared;
 use super::time_slice::TimeSlice;
 use super::{BoxError, Delivery, Failure, ProcessorError, span};
 

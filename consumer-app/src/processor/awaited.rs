@@ -4,11 +4,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
+use processor_machine::Receipt;
 use tokio::time::sleep;
 
 use super::assignment::Assignment;
 use super::shared::{Shared, State};
-use super::tracker::Receipt;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 

@@ -7,14 +7,13 @@ use std::time::Duration;
 use coordinator_actor::{BoundOffset, BoundOffsets, CommitOutcome};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use processor_machine::{Checkpoint, MAX_METADATA_LENGTH};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout_at};
 use tracing::warn;
 
 use super::intake::synchronise;
-use super::metadata::MAX_LENGTH;
 use super::renewal::{self, Renewal};
 use super::shared::{Shared, State};
-use super::tracker::Checkpoint;
 use crate::{Error, ErrorCode, GroupError, OffsetAndMetadata, Result, TopicPartition};
 
 /// Commits overlap, so that a partition whose commit is being retried does not delay the others. The coordinator keeps their order.
@@ -47,9 +46,10 @@ impl CommitState {
     pub(super) fn metadata_limit(&self, partition: &TopicPartition) -> usize {
         self.limits
             .get(partition)
-            .map_or(MAX_LENGTH, |(limit, since)| {
+            .map_or(MAX_METADATA_LENGTH, |(limit, since)| {
                 let doublings = since.elapsed().as_secs() / RECOVERY_INTERVAL.as_secs();
-                (limit << doublings.min(MAX_LENGTH.ilog2().into())).min(MAX_LENGTH)
+                (limit << doublings.min(MAX_METADATA_LENGTH.ilog2().into()))
+                    .min(MAX_METADATA_LENGTH)
             })
     }
 
@@ -245,7 +245,9 @@ pub(super) fn encode(
     state: &mut State,
     partition: &TopicPartition,
 ) -> Option<(OffsetAndMetadata, bool)> {
-    let Checkpoint { position, finished } = state.scheduler.tracker(partition)?.checkpoint()?;
+    let Checkpoint {
+        position, finished, ..
+    } = state.scheduler.tracker(partition)?.checkpoint()?;
     let limit = state.commits.metadata_limit(partition);
     let (metadata, count) = finished.encode(partition, position.offset, limit);
     let next = OffsetAndMetadata {

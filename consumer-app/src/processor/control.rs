@@ -3,15 +3,14 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use processor_machine::{Control, Finish, Receipt, Withdrawal};
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
 use super::attempt::Attempt;
 use super::dead_letter::Destination;
-use super::scheduler::{Control, Withdrawal};
 use super::settings::{CONCURRENCY_RULE, LastResort, RATE_RULE, is_concurrency, is_rate, rate};
-use super::shared::{Finish, Shared};
-use super::tracker::Receipt;
+use super::shared::Shared;
 use super::{Failure, ProcessorHandle};
 use crate::TopicPartition;
 
@@ -329,12 +328,12 @@ async fn withdraw(
                 let receipt = work.first.receipt;
                 return Ok((Attempt::without_call(shared, *work), receipt, last_error));
             }
-            Withdrawal::NotUnfinished => return Err(not_unfinished(partition, offset)),
             Withdrawal::Busy if Instant::now() < deadline => {}
             Withdrawal::Busy => {
                 let partition = partition.clone();
                 return Err(ControlError::StillRunning { partition, offset });
             }
+            _ => return Err(not_unfinished(partition, offset)),
         }
         sleep(WITHDRAWAL_INTERVAL).await;
     }

@@ -46,7 +46,7 @@ impl Delivery {
     #[cfg(feature = "test-util")]
     pub(super) fn detached(partition: TopicPartition, record: PackedRecord, attempt: u32) -> Self {
         let received = Arc::new(Received {
-            assignment: Assignment::new(partition, super::scheduler::RouteId::ONLY),
+            assignment: Assignment::new(partition, processor_machine::RouteId::ONLY),
             record,
             lookups: 0.into(),
             delivery_count: None,

@@ -6,15 +6,13 @@ use std::time::Duration;
 
 use coordinator_actor::RebalanceEvent;
 use futures_util::future::BoxFuture;
+use processor_machine::{Checkpoint, Finished, Position, RouteId, Tracker};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 
 use super::assignment::Assignment;
-use super::metadata::Finished;
-use super::scheduler::RouteId;
 use super::settings::EntryPoint;
 use super::shared::Shared;
-use super::tracker::{Checkpoint, Position, Tracker};
 use super::{ProcessorError, ProcessorHandle, commits, log_start, transactions};
 use crate::group::Callbacks;
 use crate::{
@@ -229,13 +227,10 @@ fn restore(
         Finished::default()
     });
     finished.failing_since.take_if(|_| !has_deadline);
-    Tracker::restore(Checkpoint {
-        position: Position {
-            offset,
-            leader_epoch,
-        },
+    Tracker::restore(Checkpoint::new(
+        Position::new(offset, leader_epoch),
         finished,
-    })
+    ))
 }
 
 /// Ends the processing of these partitions within the sum of the two timeouts. Returns the result of the last commit.

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use buffer_actor::PartitionState;
+use processor_machine::{Arrival, OrderKey, Oversized, Position, Quota};
 use record_batch::{PackedRecord, Record};
 use tokio::time::sleep;
 use tracing::warn;
@@ -17,16 +18,11 @@ use super::Order;
 use super::assignment::Assignment;
 use super::dead_letter::Origin;
 use super::delivery::Received;
-use super::queue::OrderKey;
-use super::scheduler::{Arrival, Oversized};
+use super::settings::RECORD_OVERHEAD;
 use super::shared::{Shared, State};
-use super::tracker::Position;
 use crate::facade::read_limit;
-use crate::reader::{Quota, Sink};
+use crate::reader::Sink;
 use crate::{Consumer, Records, TopicPartition};
-
-/// The memory that an unfinished record takes besides its data: its allocations, and entries in half-full B-tree nodes.
-pub(super) const RECORD_OVERHEAD: u64 = 480;
 
 /// The time between reviews of the partitions whose records wait in the consumer.
 const REVIEW_INTERVAL: Duration = Duration::from_millis(100);
@@ -145,12 +141,12 @@ impl<'a> Intake<'a> {
             .order
             .unwrap_or_default()
         {
-            Order::Key => Some(OrderKey(record.key().map_or(0, |key| {
+            Order::Key => Some(OrderKey::new(record.key().map_or(0, |key| {
                 let mut hasher = self.hasher.build_hasher();
                 hasher.write(key);
                 hasher.finish()
             }))),
-            Order::Partition => Some(OrderKey(0)),
+            Order::Partition => Some(OrderKey::new(0)),
             Order::Unordered => None,
         };
         let origin = (settings.is_redrive).then(|| self.origin(record, &assignment.partition));
@@ -172,13 +168,7 @@ impl<'a> Intake<'a> {
                 origin,
             }),
         };
-        Arrival {
-            record: received,
-            offset: record.offset(),
-            leader_epoch: record.leader_epoch(),
-            key,
-            bytes,
-        }
+        Arrival::new(received, record.offset(), record.leader_epoch(), key, bytes)
     }
 }
 
@@ -213,10 +203,7 @@ impl Sink for Intake<'_> {
         self.shared.with(|State { scheduler, .. }| {
             scheduler.admit(partition.name(), arrivals, now);
             for (name, next) in &next_offsets {
-                let position = Position {
-                    offset: next.offset,
-                    leader_epoch: next.leader_epoch,
-                };
+                let position = Position::new(next.offset, next.leader_epoch);
                 scheduler.advance(name, position);
             }
         });

@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use buffer_actor::JumpCause;
+use processor_machine::{Position, Tracker};
 use tokio::time::timeout;
 use tracing::warn;
 
 use super::shared::Shared;
-use super::tracker::{Position, Tracker};
 use crate::{OffsetReset, TopicPartition};
 
 /// A partition without a leader must not delay the whole assignment for long.

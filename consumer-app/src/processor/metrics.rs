@@ -2,17 +2,17 @@
 
 #[cfg(feature = "metrics")]
 mod export;
-mod handler_time;
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use processor_machine::{Finish, Report};
 use tokio::sync::watch;
 
-pub use self::handler_time::HandlerTime;
 use super::control::EarlyControls;
 use super::shared::Shared;
 use crate::{ConsumerHandle, Error, TopicPartition};
+pub use processor_machine::HandlerTime;
 
 /// A snapshot of a processor.
 #[derive(Debug, Clone, Default)]
@@ -52,6 +52,56 @@ pub struct ProcessorMetrics {
     pub routes: Vec<RouteMetrics>,
     /// Set with [`exactly_once`](super::Processor::exactly_once). The totals of records then count only committed ones.
     pub transactions: Option<TransactionMetrics>,
+}
+
+impl ProcessorMetrics {
+    pub(super) const fn count(&mut self, how: Finish, records: usize) {
+        let total = match how {
+            Finish::Skipped => &mut self.skipped,
+            Finish::DeadLettered => &mut self.dead_letters,
+            _ => &mut self.succeeded,
+        };
+        *total += records as u64;
+    }
+
+    /// Adds the scheduler's gauges to the totals. `names` are those of the routes.
+    pub(super) fn with_gauges(self, report: Report, names: impl Iterator<Item = String>) -> Self {
+        let oldest = report.oldest.into_iter().map(|record| UnfinishedRecord {
+            partition: record.partition,
+            offset: record.offset,
+            age: record.age,
+            is_partition_full: record.is_partition_full,
+            last_error: record.last_error,
+        });
+        let routes = report
+            .routes
+            .iter()
+            .zip(names)
+            .map(|(route, name)| RouteMetrics {
+                name,
+                concurrency: route.concurrency,
+                running: route.running,
+                is_paused: route.is_paused,
+                is_breaker_open: route.is_breaker_open,
+            });
+        Self {
+            in_flight: report.running,
+            waiting: report.waiting,
+            retrying: report.retrying,
+            held_bytes: report.held_bytes,
+            oldest_unfinished: oldest.collect(),
+            handler_time: report.handler_time,
+            is_paused: report.routes.iter().any(|route| route.is_paused),
+            is_breaker_open: report.routes.iter().any(|route| route.is_breaker_open),
+            failing_keys: report.failing_keys,
+            routes: routes.collect(),
+            transactions: self.transactions.map(|totals| TransactionMetrics {
+                uncommitted: report.staged,
+                ..totals
+            }),
+            ..self
+        }
+    }
 }
 
 /// A snapshot of an exactly-once processor's transactions.

@@ -8,9 +8,6 @@ use producer_actor::Message;
 
 use crate::handle::topics::is_topic_name;
 
-/// The memory that an output takes besides its data: its allocations, and its copy in a transaction.
-const OUTPUT_OVERHEAD: u64 = 320;
-
 /// A record that [`run_transform`](super::Processor::run_transform) writes. Its key and value are null until they are set. `Debug`
 /// omits the contents.
 ///
@@ -152,12 +149,4 @@ impl fmt::Debug for Output {
             .field("partition", &self.partition)
             .finish_non_exhaustive()
     }
-}
-
-/// What these outputs count against the budget.
-pub(super) fn memory(outputs: &[Message]) -> u64 {
-    outputs
-        .iter()
-        .map(|output| output.size() as u64 + OUTPUT_OVERHEAD)
-        .sum()
 }

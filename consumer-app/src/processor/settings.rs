@@ -4,16 +4,22 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use actor_kit::Backoff;
+use processor_machine::{Limits, MAX_ROUTES, Rate, RouteId, RouteLimits, WallTime, WriteLimits};
 
 use super::dead_letter::Destination;
-use super::scheduler::{MAX_ROUTES, Rate, RouteId, RouteLimits};
 use super::topics::Topics;
-use super::wall_time::WallTime;
+use super::wall_clock;
 use crate::handle::topics::is_topic_name;
 use crate::producer::Writes;
 
 /// Longer durations are shortened to this, so that deadlines cannot overflow.
 pub(super) const FOREVER: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+
+/// The memory that an unfinished record takes besides its data: its allocations, and entries in half-full B-tree nodes.
+pub(super) const RECORD_OVERHEAD: u64 = 480;
+
+/// The memory of a record's entries in the share group's feed and in the share actor.
+pub(super) const LOCK_OVERHEAD: u64 = 256;
 
 /// Which records are handled one after another, in offset order. Different partitions are always independent.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
@@ -169,12 +175,10 @@ impl RouteSettings {
     }
 
     pub(super) fn limits(&self) -> RouteLimits {
-        RouteLimits {
-            concurrency: self.policy.concurrency(),
-            backoff: self.policy.backoff(),
-            rate: self.rate,
-            has_breaker: self.policy.has_breaker,
-        }
+        let mut limits = RouteLimits::new(self.policy.concurrency(), self.policy.backoff());
+        limits.rate = self.rate;
+        limits.has_breaker = self.policy.has_breaker;
+        limits
     }
 }
 
@@ -218,12 +222,29 @@ impl Settings {
         }
     }
 
+    pub(super) fn limits(&self, bytes: u64, poll_records: usize) -> Limits {
+        let mut limits = Limits::new(bytes, poll_records);
+        limits.batch_size = self.batch_size;
+        limits.rate = self.rate;
+        limits.is_bounded = self.is_bounded;
+        limits.is_share_group = self.is_share_group;
+        if let EntryPoint::Sink { wait } = self.entry_point {
+            let overhead = RECORD_OVERHEAD + u64::from(self.is_share_group) * LOCK_OVERHEAD;
+            limits.writes = Some(WriteLimits::new(
+                wait,
+                self.batch_bytes.unwrap_or(u64::MAX),
+                overhead,
+            ));
+        }
+        limits
+    }
+
     pub(super) fn policy_of(&self, route: RouteId) -> &Policy {
-        &self.routes[route.0].policy
+        &self.routes[route.index()].policy
     }
 
     pub(super) fn wall_time(&self) -> WallTime {
-        (self.wall_clock).map_or_else(WallTime::now, |now| WallTime::of(now()))
+        (self.wall_clock).map_or_else(wall_clock::now, |now| WallTime::of(now()))
     }
 
     pub(super) const fn is_transactional(&self) -> bool {
@@ -252,7 +273,7 @@ impl Settings {
     /// The name by which a handle and the metrics identify a route: its topic or pattern, or nothing in a processor without routes.
     pub(super) fn name_of(&self, route: RouteId) -> String {
         match self.entry_point {
-            EntryPoint::Routes => self.routes[route.0].topics.to_string(),
+            EntryPoint::Routes => self.routes[route.index()].topics.to_string(),
             _ => String::new(),
         }
     }
@@ -266,7 +287,7 @@ impl Settings {
         };
         find(Topics::names)
             .or_else(|| find(Topics::matches))
-            .map(RouteId)
+            .map(RouteId::new)
     }
 
     /// The first rule that the settings break. `routed` is the number of routes that have their own handler.
@@ -380,7 +401,7 @@ pub(super) fn is_concurrency(calls: usize) -> bool {
 
 pub(super) fn rate(calls: u32, period: Duration) -> Option<Rate> {
     let period = period.min(FOREVER);
-    Some(Rate { calls, period })
+    Some(Rate::new(calls, period))
 }
 
 pub(super) fn is_rate(rate: Option<Rate>) -> bool {

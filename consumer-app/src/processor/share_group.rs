@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use processor_machine::{Arrival, RouteId, Tracker};
 use record_batch::PackedRecord;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::warn;
@@ -16,20 +17,14 @@ use super::assignment::Assignment;
 use super::delivery::Received;
 use super::driver::CLOSE_TIMEOUT;
 use super::handover::{self, CANCEL_TIMEOUT, DRAIN_CHECK_INTERVAL};
-use super::intake::RECORD_OVERHEAD;
-use super::scheduler::{Arrival, RouteId};
-use super::settings::EntryPoint;
+use super::settings::{EntryPoint, LOCK_OVERHEAD, RECORD_OVERHEAD};
 use super::shared::{Shared, State};
-use super::tracker::Tracker;
 use crate::share::{Receipt, ShareRecord, ShareRecords, Unconfirmed};
 use crate::{Result, ShareConsumer, TopicPartition};
 
 /// Polls carry the acknowledgements, so they are short while handlers run.
 const BUSY_POLL: Duration = Duration::from_millis(100);
 const IDLE_POLL: Duration = Duration::from_millis(500);
-
-/// The memory of a record's entries in [`Feed::receipts`] and in the share actor.
-pub(super) const LOCK_OVERHEAD: u64 = 256;
 
 /// Kafka's default `share.delivery.count.limit`; a member cannot learn its group's. The broker makes the last delivery singly, so
 /// that a record that kills its consumer is dropped alone. Acquiring more beside it would undo that.
@@ -238,13 +233,7 @@ impl Feed<'_> {
         });
         self.receipts
             .insert(id, (Arc::clone(&record), delivered.receipt()));
-        Some(Arrival {
-            record,
-            offset,
-            leader_epoch: None,
-            key: None,
-            bytes,
-        })
+        Some(Arrival::new(record, offset, None, None, bytes))
     }
 
     fn acknowledge(&mut self) -> Result<()> {

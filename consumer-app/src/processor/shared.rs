@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
 use actor_kit::Jitter;
+use processor_machine::{Finish, RouteId, RouteSet, Scheduler, Work};
 use producer_actor::{Message, Producer};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, OnceCell, SetOnce};
@@ -14,12 +15,9 @@ use tracing::error;
 use super::assignment::Assignment;
 use super::commits::CommitState;
 use super::delivery::Received;
-use super::intake::RECORD_OVERHEAD;
 use super::log::ErrorLog;
 use super::outage_log::OutageLog;
-use super::scheduler::{Limits, Outcome, RouteId, RouteSet, Scheduler, Work, WriteLimits};
-use super::settings::{EntryPoint, RouteSettings, Settings};
-use super::share_group::LOCK_OVERHEAD;
+use super::settings::{RouteSettings, Settings};
 use super::spent::Spent;
 use super::time_slice::{Signal, TimeSlice};
 use super::transactions::Transactions;
@@ -88,30 +86,6 @@ enum Wake {
     NewlyStartable,
 }
 
-#[derive(Debug, Clone, Copy)]
-pub(super) enum Finish {
-    Succeeded,
-    Skipped,
-    DeadLettered,
-}
-
-impl Finish {
-    pub(super) const fn total(self, totals: &mut ProcessorMetrics) -> &mut u64 {
-        match self {
-            Self::Succeeded => &mut totals.succeeded,
-            Self::Skipped => &mut totals.skipped,
-            Self::DeadLettered => &mut totals.dead_letters,
-        }
-    }
-
-    pub(super) const fn outcome(self) -> Outcome {
-        match self {
-            Self::Succeeded => Outcome::Succeeded,
-            Self::Skipped | Self::DeadLettered => Outcome::GivenUp,
-        }
-    }
-}
-
 impl State {
     pub(super) fn finish(&mut self, work: Work<Arc<Received>>, how: Finish, now: Instant) {
         self.finish_with(work, how, &[], now);
@@ -128,12 +102,12 @@ impl State {
         if self.is_transactional {
             return self.scheduler.stage(work, outputs, how, now);
         }
-        *how.total(&mut self.totals) += work.len() as u64;
+        self.totals.count(how, work.len());
         if work.first.record.delivery_count.is_some() {
             let kind = match how {
                 Finish::Skipped => AcknowledgeType::Reject,
                 // A reject could make the broker write a second dead letter.
-                Finish::Succeeded | Finish::DeadLettered => AcknowledgeType::Accept,
+                _ => AcknowledgeType::Accept,
             };
             let records = work.jobs().map(|job| (Arc::clone(&job.record), kind));
             self.acknowledgements.extend(records);
@@ -144,25 +118,12 @@ impl State {
 
 impl Shared {
     pub(super) fn new(settings: Settings, consumer: ConsumerHandle, runtime: Handle) -> Self {
-        let writes = match settings.entry_point {
-            EntryPoint::Sink { wait } => Some(WriteLimits {
-                wait,
-                bytes: settings.batch_bytes.unwrap_or(u64::MAX),
-                record_overhead: RECORD_OVERHEAD
-                    + u64::from(settings.is_share_group) * LOCK_OVERHEAD,
-            }),
-            _ => None,
-        };
-        let limits = Limits {
-            batch_size: settings.batch_size,
-            poll_records: usize::try_from(consumer.config().max_poll_records()).unwrap_or(1),
-            rate: settings.rate,
-            writes,
-            is_bounded: settings.is_bounded,
-            is_share_group: settings.is_share_group,
-            // The consumer was started with one half of the configured budget; this is the other.
-            bytes: consumer.config().buffer_memory(),
-        };
+        // The consumer was started with one half of the configured budget; this is the other.
+        let bytes = consumer.config().buffer_memory();
+        let limits = settings.limits(
+            bytes,
+            usize::try_from(consumer.config().max_poll_records()).unwrap_or(1),
+        );
         let routes = settings.routes.iter().map(RouteSettings::limits);
         let scheduler = Scheduler::new(limits, routes, Jitter::new(fastrand::u64(..)));
         let is_transactional = settings.is_transactional();
@@ -213,7 +174,7 @@ impl Shared {
     }
 
     pub(super) fn routes(&self) -> impl Iterator<Item = RouteId> + use<> {
-        (0..self.settings.routes.len()).map(RouteId)
+        (0..self.settings.routes.len()).map(RouteId::new)
     }
 
     /// Accesses the state, then wakes the tasks that a change concerns. A worker that takes a record thereby wakes the next one.
@@ -243,7 +204,7 @@ impl Shared {
             Wake::NewlyStartable => new.startable.without(old.startable),
         };
         for route in routes {
-            self.work_ready[route.0].notify_one();
+            self.work_ready[route.index()].notify_one();
         }
         if new.is_intake_due && !old.is_intake_due {
             self.intake_changed.notify_one();
@@ -268,7 +229,7 @@ impl Shared {
             if let Some(work) = self.with(|state| state.scheduler.start(route, now)) {
                 return work;
             }
-            self.work_ready[route.0].notified().await;
+            self.work_ready[route.index()].notified().await;
             slice.restart(actor_kit::now());
         }
     }
@@ -334,14 +295,15 @@ impl Shared {
     }
 
     pub(super) fn metrics(&self) -> ProcessorMetrics {
-        let mut metrics = self.with(|state| {
-            let mut metrics = state.totals.clone();
-            state.scheduler.measure(&mut metrics, actor_kit::now());
-            metrics
+        let (totals, report) = self.with(|state| {
+            (
+                state.totals.clone(),
+                state.scheduler.report(actor_kit::now()),
+            )
         });
-        for (route, measured) in self.routes().zip(&mut metrics.routes) {
-            measured.name = self.settings.name_of(route);
-        }
-        metrics
+        totals.with_gauges(
+            report,
+            self.routes().map(|route| self.settings.name_of(route)),
+        )
     }
 }

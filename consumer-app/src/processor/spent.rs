@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use super::delivery::Received;
-use super::intake::RECORD_OVERHEAD;
+use super::settings::RECORD_OVERHEAD;
 
 /// The records take at most this fraction of the budget, besides it. The intake can hold as much again.
 const SHARE: u64 = 32;

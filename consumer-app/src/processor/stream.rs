@@ -5,12 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use futures_util::stream::{self, Stream, StreamExt};
+use processor_machine::{Finish, RouteId};
 use tracing::Span;
 
 use super::attempt::Attempt;
-use super::scheduler::RouteId;
 use super::settings::EntryPoint;
-use super::shared::Finish;
 use super::time_slice::TimeSlice;
 use super::{BoxError, Delivery, Failure, Processor, ProcessorError};
 

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use actor_kit::Backoff;
 use metadata_actor::messages::LeaderUnknown;
+use processor_machine::{Checkpoint, Finish, Selection};
 use producer_actor::{
     AbortCause, FatalError, InputOffset, Member, Message, Producer, RetriedError, SendFailure,
     Transaction, TransactionError, TransientCause,
@@ -26,10 +27,8 @@ use super::attempt::Attempt;
 use super::awaited::AwaitedRecords;
 use super::delivery::Received;
 use super::intake::synchronise;
-use super::scheduler::Selection;
 use super::settings::Guarantee;
-use super::shared::{Finish, Shared, State};
-use super::tracker::Checkpoint;
+use super::shared::{Shared, State};
 use super::{Failure, Permanent, ProcessorError, renewal};
 use crate::config::GroupProtocol;
 use crate::health::TransactionWait;
@@ -361,7 +360,9 @@ fn select(shared: &Shared, restrictions: &mut Restrictions) -> Vec<Part> {
                 .get(&partition)
                 .map_or(0, |stored| stored.metadata.len());
             let limit = state.commits.metadata_limit(&partition).max(stored);
-            let encode = |Checkpoint { position, finished }| {
+            let encode = |Checkpoint {
+                              position, finished, ..
+                          }| {
                 let (metadata, count) = finished.encode(&partition, position.offset, limit);
                 // The next owner would write the outputs of an omitted range again.
                 (count == finished.ranges.len()).then_some(OffsetAndMetadata {
@@ -454,7 +455,7 @@ fn reject(shared: &Arc<Shared>, parts: &mut [Part], failure: &SendFailure) {
     );
     match how {
         Finish::DeadLettered => attempt.dead_letter_failed(failure),
-        Finish::Succeeded | Finish::Skipped => attempt.reject(failure),
+        _ => attempt.reject(failure),
     }
 }
 
@@ -492,7 +493,7 @@ fn end(
         selection
             .records
             .iter()
-            .for_each(|record| *record.how.total(&mut state.totals) += 1);
+            .for_each(|record| state.totals.count(record.how, 1));
         finished.push(state.scheduler.committed(selection));
         if is_owned {
             // The consumer does not see a transaction's commit, and would count its lag from an older offset.

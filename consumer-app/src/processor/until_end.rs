@@ -10,13 +10,13 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use processor_machine::{Cut, Progress};
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
 use super::commits;
 use super::driver::CLOSE_TIMEOUT;
 use super::intake::synchronise;
-use super::scheduler::{Cut, Progress};
 use super::shared::Shared;
 use crate::backlog::survey::Survey;
 use crate::backlog::{END, END_SPEC, SharedBacklog, open_transaction};

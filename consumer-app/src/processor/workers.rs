@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use futures_util::TryFutureExt;
 use futures_util::future::BoxFuture;
+use processor_machine::RouteId;
 use producer_actor::Message;
 use tokio::task::JoinSet;
 
 use super::attempt::Attempt;
-use super::scheduler::RouteId;
 use super::shared::Shared;
 use super::time_slice::TimeSlice;
 use super::{BoxError, Delivery, Processor, ProcessorError};
@@ -73,7 +73,7 @@ impl<S: Future> Processor<S> {
             loop {
                 // After a reduction, the surplus tasks find no slot and stay idle.
                 for (index, (worker, spawned)) in workers.iter_mut().enumerate() {
-                    let route = RouteId(index);
+                    let route = RouteId::new(index);
                     let slots = shared.with(|state| state.scheduler.concurrency(route));
                     while *spawned < slots {
                         tasks.spawn(worker.0(Arc::clone(&shared), route));

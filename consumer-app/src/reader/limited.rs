@@ -7,20 +7,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use buffer_actor::{PartitionEof, PartitionState};
+use processor_machine::Quota;
 use record_batch::Record;
 
 use super::part::{Allowance, Part, Room, Step};
 use super::{Leased, Polled, Reader};
 use crate::error::{Error, Result};
 use crate::records::Records;
-
-/// The most that a partition may deliver in one turn.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Quota {
-    /// The record limit, which is exceeded only to finish a decompressed batch.
-    pub(crate) records: usize,
-    pub(crate) bytes: u64,
-}
 
 /// Receives the records of [`Reader::poll_into`]. In each round, every partition with leased records has one turn.
 pub(crate) trait Sink {

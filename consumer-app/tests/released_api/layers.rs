@@ -12,7 +12,7 @@ const LAYERS: [&[&str]; 8] = [
         "producer-actor",
         "share-actor",
     ],
-    &["fetch-actor"],
+    &["fetch-actor", "processor-machine"],
     &["consumer-app"],
     &["integration-tests", "stage-bench"],
 ];

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use processor_machine::{Blame, Finish, Outcome, Retry};
 use tracing::warn;
 
 use super::Attempt;
@@ -9,9 +10,7 @@ use super::named::errors_by_index;
 use crate::processor::dead_letter::{Destination, summary};
 use crate::processor::error::Mark;
 use crate::processor::outage_log::Line;
-use crate::processor::scheduler::{Blame, Outcome, Retry};
 use crate::processor::settings::LastResort;
-use crate::processor::shared::Finish;
 use crate::processor::sink::Named;
 use crate::processor::{DeadLetter, Failure, ProcessorError, span};
 
@@ -104,7 +103,7 @@ impl Attempt {
                 self.retry(Outcome::Failed);
             }
             Blame::Record if is_last => self.give_up(failure, &error),
-            Blame::Record => {
+            _ => {
                 work.first.failures = self.first.attempt;
                 self.log(&error, "retrying with backoff");
                 self.retry(Outcome::Failed);

@@ -4,14 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
+use processor_machine::{Finish, Outcome, Retry, Verdict};
 
 use super::Attempt;
 use crate::processor::Failure;
 use crate::processor::dead_letter::summary;
 use crate::processor::error::Mark;
-use crate::processor::scheduler::{Outcome, Retry, Verdict};
 use crate::processor::settings::LastResort;
-use crate::processor::shared::Finish;
 use crate::processor::sink::Named;
 
 /// A record that needs no further write, with its error unless the sink has written it.

@@ -1,15 +1,16 @@
 //! Writes a call's outputs outside a transaction.
 
+use processor_machine::output_bytes;
 use producer_actor::{Message, SendFailure};
 
 use super::Attempt;
-use crate::processor::{Failure, Permanent, ProcessorError, output};
+use crate::processor::{Failure, Permanent, ProcessorError};
 
 impl Attempt {
     /// Returns the attempt once all outputs are acknowledged. It keeps its slot and its key meanwhile, which bounds the outputs' memory
     /// and keeps their order.
     pub(super) async fn write_outputs(mut self, outputs: Vec<Message>) -> Option<Self> {
-        let (bytes, work) = (output::memory(&outputs), self.work.as_mut()?);
+        let (bytes, work) = (output_bytes(&outputs), self.work.as_mut()?);
         self.shared.with(|state| {
             state.scheduler.returned(work, actor_kit::now());
             state.scheduler.set_extra_bytes(work, 0, bytes);

@@ -8,7 +8,7 @@ use std::process::Command;
 
 struct Mutation {
     promise: u8,
-    /// Under `consumer-app/src/processor`.
+    /// Relative to the workspace.
     file: &'static str,
     original: &'static str,
     /// `MUTATED` stands for the condition that this fault is on.
@@ -21,7 +21,7 @@ const MUTATIONS: [Mutation; 8] = [
     // A record that meets an outage counts as finished.
     Mutation {
         promise: 1,
-        file: "scheduler.rs",
+        file: "processor-machine/src/scheduler.rs",
         original: "} else if outcome.is_finish() {",
         replacement: "} else if outcome.is_finish() || MUTATED && outcome == Outcome::Outage {",
         within: "handler=SomeKeysDown,member=Leave",
@@ -29,7 +29,7 @@ const MUTATIONS: [Mutation; 8] = [
     // A new owner ignores the finished offsets in the commit metadata.
     Mutation {
         promise: 2,
-        file: "handover.rs",
+        file: "consumer-app/src/processor/handover.rs",
         original: "finished.failing_since.take_if(|_| !has_deadline);",
         replacement: "finished.failing_since.take_if(|_| !has_deadline); if MUTATED { finished.ranges.clear(); }",
         within: "handler=SomeKeysDown",
@@ -37,7 +37,7 @@ const MUTATIONS: [Mutation; 8] = [
     // A key's later records overtake one that is retried.
     Mutation {
         promise: 3,
-        file: "intake.rs",
+        file: "consumer-app/src/processor/intake.rs",
         original: "Order::Key => Some(",
         replacement: "Order::Key if MUTATED => None, Order::Key => Some(",
         within: "handler=Flaky",
@@ -45,7 +45,7 @@ const MUTATIONS: [Mutation; 8] = [
     // A job ends when its own partitions are finished.
     Mutation {
         promise: 4,
-        file: "until_end.rs",
+        file: "consumer-app/src/processor/until_end.rs",
         original: "let is_complete = is_finished && obstacle.is_none();",
         replacement: "let is_complete = is_finished && (MUTATED || obstacle.is_none());",
         within: "topic=InputMissing",
@@ -53,7 +53,7 @@ const MUTATIONS: [Mutation; 8] = [
     // One record's backoff delays all calls.
     Mutation {
         promise: 5,
-        file: "scheduler/route.rs",
+        file: "processor-machine/src/scheduler/route.rs",
         original: "&& self.is_runnable(route)",
         replacement: "&& self.is_runnable(route) && !(MUTATED && self.backoffs.calls() > 0)",
         within: "handler=RetryAfter",
@@ -61,15 +61,15 @@ const MUTATIONS: [Mutation; 8] = [
     // The processor takes a hundred times its budget.
     Mutation {
         promise: 6,
-        file: "shared.rs",
-        original: "bytes: consumer.config().buffer_memory(),",
-        replacement: "bytes: consumer.config().buffer_memory() * if MUTATED { 100 } else { 1 },",
+        file: "consumer-app/src/processor/shared.rs",
+        original: "let bytes = consumer.config().buffer_memory();",
+        replacement: "let bytes = consumer.config().buffer_memory() * if MUTATED { 100 } else { 1 };",
         within: "load=SmallBudget",
     },
     // The backoff exceeds its maximum.
     Mutation {
         promise: 7,
-        file: "settings.rs",
+        file: "consumer-app/src/processor/settings.rs",
         original: "self.backoff = Some(Backoff {",
         replacement: "let (initial, max) = if MUTATED { (10 * max, 10 * max) } else { (initial, max) }; self.backoff = Some(Backoff {",
         within: "handler=AllDown",
@@ -77,7 +77,7 @@ const MUTATIONS: [Mutation; 8] = [
     // The health never calls a record stuck.
     Mutation {
         promise: 8,
-        file: "stuck.rs",
+        file: "consumer-app/src/processor/stuck.rs",
         original: "*count >= STUCK_INTERVALS",
         replacement: "!MUTATED && *count >= STUCK_INTERVALS",
         within: "handler=Hang",
@@ -86,9 +86,7 @@ const MUTATIONS: [Mutation; 8] = [
 
 impl Mutation {
     fn path(&self) -> PathBuf {
-        workspace()
-            .join("consumer-app/src/processor")
-            .join(self.file)
+        workspace().join(self.file)
     }
 }
 

@@ -1,0 +1,77 @@
+//! Divides the memory for unfinished records among partitions.
+//!
+//! Each partition has a reserved share, and the rest is a pool for any of them. A record is admitted only if it fits, so no partition
+//! can take another's share.
+
+/// This fraction of the free memory stays out of the pool, for partitions that are assigned while the others are full.
+const HEADROOM: u64 = 16;
+
+#[derive(Debug)]
+pub(crate) struct Budget {
+    limit: u64,
+    /// The bytes that each partition may hold without the pool.
+    share: u64,
+    pool: u64,
+    used: u64,
+    pool_used: u64,
+}
+
+impl Budget {
+    /// `held` has the bytes of each partition. The shares make up half of `limit`, or less while the partitions hold too much for that.
+    pub(crate) fn new(limit: u64, held: &[u64]) -> Self {
+        let (count, used) = (held.len().max(1) as u64, held.iter().sum());
+        let ceiling = limit - limit.saturating_sub(used) / HEADROOM;
+        let beyond = |share| {
+            held.iter()
+                .map(|held| held.saturating_sub(share))
+                .sum::<u64>()
+        };
+        let mut share = limit / 2 / count;
+        while share > 0 && share * count + beyond(share) > ceiling {
+            share /= 2;
+        }
+        Self {
+            limit,
+            share,
+            pool: ceiling - share * count,
+            used,
+            pool_used: beyond(share),
+        }
+    }
+
+    pub(crate) const fn share(&self) -> u64 {
+        self.share
+    }
+
+    pub(crate) const fn used(&self) -> u64 {
+        self.used
+    }
+
+    pub(crate) const fn charge(&mut self, held: &mut u64, bytes: u64) {
+        self.set(held, *held + bytes);
+    }
+
+    pub(crate) const fn release(&mut self, held: &mut u64, bytes: u64) {
+        self.set(held, *held - bytes);
+    }
+
+    const fn set(&mut self, held: &mut u64, to: u64) {
+        self.used = self.used - *held + to;
+        self.pool_used =
+            self.pool_used - held.saturating_sub(self.share) + to.saturating_sub(self.share);
+        *held = to;
+    }
+
+    /// The unused bytes of a partition's share.
+    pub(crate) const fn reserved(&self, held: u64) -> u64 {
+        self.share.saturating_sub(held)
+    }
+
+    pub(crate) const fn pool_free(&self) -> u64 {
+        self.pool.saturating_sub(self.pool_used)
+    }
+
+    pub(crate) const fn free(&self) -> u64 {
+        self.limit.saturating_sub(self.used)
+    }
+}

@@ -1,0 +1,313 @@
+//! The waiting records of one partition, in the order in which they may start.
+//!
+//! The collections release their memory as they shrink, so a burst in one partition leaves no capacity behind that the budget does not count.
+
+mod writes;
+
+use std::collections::{BTreeMap, HashSet, VecDeque};
+use std::hash::{BuildHasherDefault, Hasher};
+
+pub(crate) use self::writes::{Room, UNLIMITED};
+use crate::sorted::SortedMap;
+use crate::tracker::Receipt;
+
+/// Records with the same value run one after another. A hash collision only costs concurrency.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
+pub struct OrderKey(pub(crate) u64);
+
+impl OrderKey {
+    /// The key with this hash, which must be hard for a producer to predict.
+    pub const fn new(hash: u64) -> Self {
+        Self(hash)
+    }
+}
+
+/// An [`OrderKey`] is already a keyed hash.
+#[derive(Default)]
+struct Identity(u64);
+
+impl Hasher for Identity {
+    fn write(&mut self, bytes: &[u8]) {
+        self.0 = u64::from_ne_bytes(bytes.try_into().unwrap_or_default());
+    }
+
+    fn finish(&self) -> u64 {
+        self.0
+    }
+}
+
+/// One unfinished record.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Job<T> {
+    /// The caller's record.
+    pub record: T,
+    /// The record's identity in its partition's tracker.
+    pub receipt: Receipt,
+    pub(crate) key: Option<OrderKey>,
+    pub(crate) bytes: u64,
+    /// Lower numbers start first.
+    pub(crate) sequence: u64,
+    /// Failures that count towards `max_attempts`.
+    pub failures: u32,
+    /// All failures, which set the backoff.
+    pub(crate) retries: u32,
+    /// It is the first unfinished record of its key.
+    pub(crate) holds_key: bool,
+    /// It was in a call that may have failed because of it, so it is not batched again.
+    pub(crate) is_isolated: bool,
+    /// It counts as a failing key of its topic.
+    pub(crate) is_in_outage: bool,
+    /// The handler chose its latest backoff.
+    pub(crate) has_delay: bool,
+    /// The most records of a sink's write that includes it.
+    pub(crate) batch_limit: u32,
+    /// The number of its first failed call, for the circuit breaker; 0 if there was none.
+    pub(crate) first_failure: u64,
+}
+
+/// The records of one handler call, in offset order.
+#[derive(Debug)]
+pub(crate) struct Batch<T> {
+    pub(crate) first: Job<T>,
+    pub(crate) rest: Vec<Job<T>>,
+}
+
+impl<T> Batch<T> {
+    pub(crate) const fn single(first: Job<T>) -> Self {
+        Self {
+            first,
+            rest: Vec::new(),
+        }
+    }
+
+    pub(crate) const fn len(&self) -> usize {
+        1 + self.rest.len()
+    }
+
+    pub(crate) fn from_jobs(jobs: impl IntoIterator<Item = Job<T>>) -> Option<Self> {
+        let mut jobs = jobs.into_iter();
+        Some(Self {
+            first: jobs.next()?,
+            rest: jobs.collect(),
+        })
+    }
+
+    /// Separates the job at `offset` from the others. The next job of its key takes the key over.
+    pub(crate) fn without(self, offset: i64) -> Option<(Job<T>, Option<Self>)> {
+        let mut jobs: Vec<_> = self.into_jobs().collect();
+        let index = jobs.iter().position(|job| job.receipt.offset == offset)?;
+        let mut job = jobs.remove(index);
+        let mut later = jobs[index..].iter_mut();
+        if let Some(next) = later.find(|next| job.key.is_some() && next.key == job.key) {
+            next.holds_key = std::mem::take(&mut job.holds_key);
+        }
+        Some((job, Self::from_jobs(jobs)))
+    }
+
+    pub(crate) fn jobs(&self) -> impl Iterator<Item = &Job<T>> {
+        std::iter::once(&self.first).chain(&self.rest)
+    }
+
+    pub(crate) fn jobs_mut(&mut self) -> impl Iterator<Item = &mut Job<T>> {
+        std::iter::once(&mut self.first).chain(&mut self.rest)
+    }
+
+    pub(crate) fn into_jobs(self) -> impl Iterator<Item = Job<T>> {
+        std::iter::once(self.first).chain(self.rest)
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Queue<T> {
+    /// Jobs that may have their first attempt.
+    fresh: SortedMap<u64, Job<T>>,
+    /// Failed calls whose backoff has ended.
+    retries: VecDeque<Batch<T>>,
+    retried_records: usize,
+    /// The first record of each of those calls, by its sequence number.
+    retries_by_age: BTreeMap<u64, Receipt>,
+    blocked: BTreeMap<(OrderKey, u64), Job<T>>,
+    /// Keys with a job that is ready, running or in backoff.
+    held_keys: Keys,
+    /// For a sink, whose jobs take their keys only [when they are written](writes): the bytes of the fresh ones.
+    sink_bytes: Option<u64>,
+}
+
+type Keys = HashSet<OrderKey, BuildHasherDefault<Identity>>;
+
+impl<T> Queue<T> {
+    pub(crate) fn new(is_sink: bool) -> Self {
+        Self {
+            fresh: SortedMap::default(),
+            retries: VecDeque::new(),
+            retried_records: 0,
+            retries_by_age: BTreeMap::new(),
+            blocked: BTreeMap::new(),
+            held_keys: Keys::default(),
+            sink_bytes: is_sink.then_some(0),
+        }
+    }
+
+    pub(crate) const fn has_retry(&self) -> bool {
+        self.retried_records > 0
+    }
+
+    /// The jobs that are ready for their first attempt.
+    pub(crate) fn fresh(&self) -> usize {
+        self.fresh.len()
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.fresh.len() + self.retried_records + self.blocked.len()
+    }
+
+    /// Adds a job that does not hold its key.
+    pub(crate) fn push(&mut self, job: Job<T>) {
+        match job.key {
+            _ if self.sink_bytes.is_some() => self.push_unclaimed(job),
+            Some(key) if !self.held_keys.insert(key) => {
+                self.blocked.insert((key, job.sequence), job);
+            }
+            _ => self.make_ready(job),
+        }
+    }
+
+    fn make_ready(&mut self, mut job: Job<T>) {
+        job.holds_key = true;
+        self.fresh.insert(job.sequence, job);
+    }
+
+    pub(crate) fn push_retry(&mut self, batch: Batch<T>) {
+        self.retried_records += batch.len();
+        (self.retries_by_age).insert(batch.first.sequence, batch.first.receipt);
+        self.retries.push_back(batch);
+    }
+
+    pub(crate) fn next_retry(&self) -> Option<&Job<T>> {
+        Some(&self.retries.front()?.first)
+    }
+
+    /// Takes the waiting call that has the record at `offset`. This takes linear time.
+    pub(crate) fn take_containing(&mut self, offset: i64) -> Option<Batch<T>> {
+        let is_wanted = |job: &Job<T>| job.receipt.offset == offset;
+        if let Some(index) = (self.retries.iter()).position(|batch| batch.jobs().any(is_wanted)) {
+            return self.take_retry(index);
+        }
+        let index = self.fresh.iter().position(|(_, job)| is_wanted(job));
+        let job = match index {
+            Some(index) => self.take_fresh(index)?,
+            None => {
+                self.blocked
+                    .extract_if(.., |_, job| is_wanted(job))
+                    .next()?
+                    .1
+            }
+        };
+        Some(Batch::single(job))
+    }
+
+    fn take_fresh(&mut self, index: usize) -> Option<Job<T>> {
+        let job = match index {
+            0 => self.fresh.pop_first()?,
+            _ => self.fresh.remove_nth(index)?,
+        };
+        self.sink_bytes = self.sink_bytes.map(|bytes| bytes - job.bytes);
+        Some(job)
+    }
+
+    pub(crate) fn pop_retry(&mut self) -> Option<Batch<T>> {
+        self.take_retry(0)
+    }
+
+    /// The record that was admitted first among the retries.
+    pub(crate) fn oldest_retry(&self) -> Option<Receipt> {
+        self.retries_by_age.values().next().copied()
+    }
+
+    /// Takes the call of the [`oldest_retry`](Self::oldest_retry). This takes linear time.
+    pub(crate) fn pop_oldest_retry(&mut self) -> Option<Batch<T>> {
+        let oldest = *self.retries_by_age.keys().next()?;
+        let index = (self.retries.iter()).position(|batch| batch.first.sequence == oldest)?;
+        self.take_retry(index)
+    }
+
+    fn take_retry(&mut self, index: usize) -> Option<Batch<T>> {
+        let batch = self.retries.remove(index)?;
+        self.retried_records -= batch.len();
+        self.retries_by_age.remove(&batch.first.sequence);
+        if self.retries.capacity() > 16 + 4 * self.retries.len() {
+            self.retries.shrink_to_fit();
+        }
+        Some(batch)
+    }
+
+    /// Takes the fresh job that has `index` older ones.
+    pub(crate) fn pop_nth(&mut self, index: usize) -> Option<Batch<T>> {
+        self.take_fresh(index).map(Batch::single)
+    }
+
+    /// Takes the oldest fresh job, and others that may follow it in a batch of `size`, oldest first.
+    pub(crate) fn pop_fresh(&mut self, size: usize) -> Option<Batch<T>> {
+        let first = self.fresh.pop_first()?;
+        let mut rest: Vec<Job<T>> = Vec::new();
+        // The next job of each key in the batch.
+        let mut successors = BTreeMap::new();
+        while !first.is_isolated && rest.len() + 1 < size {
+            if let Some(key) = rest.last().unwrap_or(&first).key
+                && let Some(next) = self.successor(key).filter(|next| !next.is_isolated)
+            {
+                successors.insert(next.sequence, key);
+            }
+            let oldest = successors.keys().next().copied().unwrap_or(u64::MAX);
+            let next = match self.fresh.first() {
+                Some((sequence, fresh)) if *sequence < oldest && !fresh.is_isolated => {
+                    self.fresh.pop_first()
+                }
+                _ => successors
+                    .pop_first()
+                    .and_then(|(sequence, key)| self.blocked.remove(&(key, sequence))),
+            };
+            let Some(next) = next else { break };
+            rest.push(next);
+        }
+        Some(Batch { first, rest })
+    }
+
+    fn successor(&self, key: OrderKey) -> Option<&Job<T>> {
+        let ((found, _), job) = self.blocked.range((key, 0)..).next()?;
+        (*found == key).then_some(job)
+    }
+
+    /// A job has left for good, so the next one of its key may start.
+    pub(crate) fn release(&mut self, job: &Job<T>) {
+        let Some(key) = job.key.filter(|_| job.holds_key) else {
+            return;
+        };
+        if self.sink_bytes.is_some() {
+            self.unblock(key);
+        }
+        let sequence = self.successor(key).map(|next| next.sequence);
+        if let Some(next) = sequence.and_then(|sequence| self.blocked.remove(&(key, sequence))) {
+            self.make_ready(next);
+        } else {
+            self.held_keys.remove(&key);
+            if self.held_keys.capacity() > 64 + 8 * self.held_keys.len() {
+                self.held_keys.shrink_to_fit();
+            }
+        }
+    }
+
+    /// Removes all waiting jobs. Their keys stay held until they are released.
+    pub(crate) fn take_all(&mut self) -> impl Iterator<Item = Job<T>> + use<T> {
+        self.retried_records = 0;
+        self.retries_by_age.clear();
+        self.sink_bytes = self.sink_bytes.map(|_| 0);
+        let mut fresh = std::mem::take(&mut self.fresh);
+        let retries = std::mem::take(&mut self.retries);
+        std::iter::from_fn(move || fresh.pop_first())
+            .chain(retries.into_iter().flat_map(Batch::into_jobs))
+            .chain(std::mem::take(&mut self.blocked).into_values())
+    }
+}

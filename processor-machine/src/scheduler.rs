@@ -1,0 +1,504 @@
+//! Decides which record starts next. A pure state machine.
+//!
+//! The caller [admits](admission) records, calls [`Scheduler::start`] for each [route] while it returns work, and passes each call's
+//! outcome to [`Scheduler::settle`]. It calls [`Scheduler::end_backoffs`] at [`Scheduler::next_retry`], and applies the [pauses].
+//!
+//! A route's free slot goes to its partition with the fewest running calls, and among those to the one that has used the least slot
+//! time. A partition with slow calls therefore gets no more of the handlers than one with fast calls. Within a partition the oldest
+//! ready record goes first, which advances the committed offset and keeps a busy key running. A sink's [writes] span partitions.
+//! Calls that return at once run [solo].
+
+mod admission;
+mod breaker;
+mod ends;
+mod gates;
+mod outage;
+mod partition;
+mod pauses;
+mod rate;
+mod report;
+mod retries;
+mod route;
+mod solo;
+mod staging;
+mod turns;
+mod verdicts;
+mod withdrawal;
+mod work;
+mod writes;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use actor_kit::Jitter;
+use kafka_types::TopicPartition;
+use slab::Slab;
+
+use self::admission::Overdraft;
+pub use self::admission::{Arrival, Oversized, Quota};
+pub use self::breaker::Blame;
+pub use self::ends::{Cut, Lookup, Progress};
+use self::gates::{Gate, Gates};
+use self::outage::Topic;
+use self::partition::Partition;
+use self::rate::Limiter;
+pub use self::rate::Rate;
+pub use self::report::{OldestRecord, Report, RouteReport};
+use self::retries::Backoffs;
+use self::route::Route;
+pub use self::route::{Control, MAX_ROUTES, RouteId, RouteLimits, RouteSet};
+pub use self::staging::{Selection, Staged, output_bytes};
+use self::turns::Turn;
+pub use self::verdicts::{Chain, Remains, Verdict};
+pub use self::withdrawal::Withdrawal;
+use self::work::{Call, Owner, Purpose, Stage};
+pub use self::work::{Finish, Outcome, Retry, Work};
+use self::writes::Collector;
+pub use self::writes::WriteLimits;
+use crate::budget::Budget;
+use crate::handler_time::HandlerTime;
+use crate::queue::{Batch, Job};
+use crate::tracker::Tracker;
+
+/// A partition that becomes active is this much slot time ahead of the busy ones, however long it was idle.
+const HEAD_START: Duration = Duration::from_secs(1);
+
+/// The settings that apply to all routes.
+#[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
+pub struct Limits {
+    /// The most records per call.
+    pub batch_size: usize,
+    /// The records that a partition takes from the consumer at a time.
+    pub poll_records: usize,
+    /// The memory for unfinished records and their outputs.
+    pub bytes: u64,
+    /// The limit for the calls of all routes together.
+    pub rate: Option<Rate>,
+    /// Set for a sink.
+    pub writes: Option<WriteLimits>,
+    /// Each partition stops at an [end](ends).
+    pub is_bounded: bool,
+    /// Every admitted record has spent a delivery attempt, so an outage does not delay its first call.
+    pub is_share_group: bool,
+}
+
+impl Limits {
+    /// One record per call, with no rate limit and no end.
+    pub const fn new(bytes: u64, poll_records: usize) -> Self {
+        Self {
+            bytes,
+            poll_records,
+            batch_size: 1,
+            rate: None,
+            writes: None,
+            is_bounded: false,
+            is_share_group: false,
+        }
+    }
+}
+
+/// The state of all partitions and routes. `T` is a record, which the scheduler never reads.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Scheduler<T> {
+    limits: Limits,
+    partitions: Slab<Partition<T>>,
+    by_name: BTreeMap<TopicPartition, usize>,
+    topics: Slab<Topic>,
+    routes: Vec<Route>,
+    limiter: Option<Limiter>,
+    collector: Option<Collector>,
+    backoffs: Backoffs<T>,
+    /// When each topic in an outage is probed next.
+    rounds: BTreeSet<(Instant, usize)>,
+    jitter: Jitter,
+    budget: Budget,
+    gates: Gates,
+    overdraft: Option<Overdraft>,
+    /// The partitions to pause (`true`) and to resume (`false`).
+    pauses: Vec<(TopicPartition, bool)>,
+    sequence: u64,
+    /// The number of the latest call or lookup.
+    calls: u64,
+    running_records: usize,
+    handler_time: HandlerTime,
+    /// The bytes that were staged since the latest transaction began.
+    staged_bytes: u64,
+    /// Since then, staged records have kept a partition from starting or taking others.
+    is_waiting_for_commit: bool,
+    is_intake_due: bool,
+    is_suspended: bool,
+}
+
+impl<T> Scheduler<T> {
+    /// A scheduler without partitions. The routes get their ids in this order.
+    pub fn new(
+        limits: Limits,
+        routes: impl IntoIterator<Item = RouteLimits>,
+        jitter: Jitter,
+    ) -> Self {
+        Self {
+            limits,
+            partitions: Slab::new(),
+            by_name: BTreeMap::new(),
+            topics: Slab::new(),
+            routes: routes.into_iter().map(Route::new).collect(),
+            limiter: limits.rate.map(Limiter::new),
+            collector: limits.writes.map(Collector::new),
+            backoffs: Backoffs::default(),
+            rounds: BTreeSet::new(),
+            jitter,
+            budget: Budget::new(limits.bytes, &[]),
+            gates: Gates::default(),
+            overdraft: None,
+            pauses: Vec::new(),
+            sequence: 0,
+            calls: 0,
+            running_records: 0,
+            handler_time: HandlerTime::default(),
+            staged_bytes: 0,
+            is_waiting_for_commit: false,
+            is_intake_due: false,
+            is_suspended: false,
+        }
+    }
+
+    /// Adds partitions that are not assigned.
+    pub fn assign(&mut self, added: impl IntoIterator<Item = (TopicPartition, RouteId, Tracker)>) {
+        for (name, route, tracker) in added {
+            let id = match self.by_name.get(&name) {
+                Some(id) => *id,
+                None => self.insert(name, route),
+            };
+            self.partitions[id].tracker = Some(tracker);
+            self.partitions[id].is_open = true;
+            self.reset_end(id);
+            self.apply_outage(id);
+        }
+        self.budget = self.divide_budget();
+    }
+
+    fn insert(&mut self, name: TopicPartition, route: RouteId) -> usize {
+        let first = TopicPartition::new(name.topic(), i32::MIN);
+        let sibling = self.by_name.range(first..).next();
+        let topic = match sibling.filter(|(other, _)| other.topic() == name.topic()) {
+            Some((_, id)) => self.partitions[*id].topic,
+            None => self.topics.insert(Topic::new(route)),
+        };
+        let is_sink = self.collector.is_some();
+        let id = self
+            .partitions
+            .insert(Partition::new(name.clone(), topic, route, is_sink));
+        self.topics[topic].partitions.push(id);
+        self.by_name.insert(name, id);
+        id
+    }
+
+    /// Discards the waiting records of these partitions. The outcome of their running records will be ignored.
+    pub fn revoke(&mut self, names: &[TopicPartition]) {
+        let mut discarded = Vec::new();
+        for name in names {
+            if let Some(&id) = self.by_name.get(name) {
+                discarded.extend(self.partitions[id].revoke().map(|job| (id, job)));
+                self.prune_stage(id);
+                self.refresh(id);
+            }
+        }
+        let partitions = &self.partitions;
+        let backoffs = self
+            .backoffs
+            .extract(|id, _| partitions[id].tracker.is_none());
+        for (id, batch) in backoffs {
+            discarded.extend(batch.into_jobs().map(|job| (id, job)));
+        }
+        // Releasing a key makes no job ready, because the queues are empty by now.
+        for (id, mut job) in discarded {
+            self.remove(id, &mut job);
+        }
+        self.partitions.retain(|_, partition| {
+            partition.tracker.is_some() || partition.running + partition.selections > 0
+        });
+        self.by_name.retain(|_, id| self.partitions.contains(*id));
+        self.pauses.retain(|(name, _)| {
+            let id = self.by_name.get(name);
+            id.is_some_and(|id| self.partitions[*id].tracker.is_some())
+        });
+        self.prune_topics();
+        self.budget = self.divide_budget();
+    }
+
+    fn divide_budget(&self) -> Budget {
+        let held = self.partitions.iter().map(|(_, partition)| partition.bytes);
+        Budget::new(self.limits.bytes, &Vec::from_iter(held))
+    }
+
+    fn get(&self, name: &TopicPartition) -> Option<&Partition<T>> {
+        self.partitions.get(*self.by_name.get(name)?)
+    }
+
+    /// The tracker of an assigned partition.
+    pub fn tracker(&mut self, name: &TopicPartition) -> Option<&mut Tracker> {
+        self.partitions[*self.by_name.get(name)?].tracker.as_mut()
+    }
+
+    /// Allows or forbids the start of a partition's records.
+    pub fn set_open(&mut self, name: &TopicPartition, is_open: bool) {
+        if let Some(&id) = self.by_name.get(name) {
+            self.partitions[id].is_open = is_open;
+            self.refresh(id);
+        }
+    }
+
+    /// Whether a record of the partition is running, or will start later. A sink's records count only if no backoff delays them.
+    pub fn is_active(&self, name: &TopicPartition) -> bool {
+        self.get(name).is_some_and(|partition| {
+            let route = &self.routes[partition.route.0];
+            let will_start = match &self.collector {
+                None => partition.is_open && partition.jobs > 0,
+                Some(_) => partition.is_ready,
+            };
+            partition.running > 0 || (will_start && self.is_worth_draining(route))
+        })
+    }
+
+    /// A drain waits neither for a resume nor for the end of a sink's outage.
+    fn is_worth_draining(&self, route: &Route) -> bool {
+        let is_sink_down = (self.collector.as_ref()).is_some_and(|collector| collector.outages > 0);
+        !(route.is_paused || (is_sink_down && route.held_until.is_some()))
+    }
+
+    /// How many more records of a share group could start at once, with room kept for those that wait or are in backoff.
+    pub fn vacancies(&self) -> usize {
+        let route = &self.routes[RouteId::ONLY.0];
+        let (mut waiting, mut retries) = (0, self.backoffs.calls());
+        for (_, partition) in &self.partitions {
+            waiting += partition.queue.len();
+            retries += partition.brake.as_ref().map_or(0, |brake| brake.calls());
+        }
+        // A sink has one slot by default, so a record in backoff takes a place in the batch instead.
+        let (retried_calls, retried_records) = match self.collector {
+            None => (retries, 0),
+            Some(_) => (0, retries.min(self.limits.batch_size / 2)),
+        };
+        let slots = route
+            .concurrency
+            .saturating_sub(route.running + retried_calls);
+        (slots.min(self.allowed_calls(route)))
+            .saturating_mul(self.limits.batch_size)
+            .saturating_sub(waiting + retried_records)
+    }
+
+    /// The vacancies of a stream that waits for an item. Its real concurrency is unknown, so this at most doubles what it runs.
+    pub fn stream_vacancies(&self) -> usize {
+        let route = &self.routes[RouteId::ONLY.0];
+        if route.turns.is_empty() {
+            self.vacancies().min(route.running.max(1))
+        } else {
+            0
+        }
+    }
+
+    /// The part of the budget that no record takes.
+    pub const fn free_bytes(&self) -> u64 {
+        self.budget.free()
+    }
+
+    /// Whether a record is running or ready to start.
+    pub fn is_busy(&self) -> bool {
+        let is_ready = |route: &Route| !route.turns.is_empty() && self.is_worth_draining(route);
+        self.running_records > 0 || self.routes.iter().any(is_ready)
+    }
+
+    /// Forbids or allows all starts. Returns the previous value.
+    pub const fn set_suspended(&mut self, is_suspended: bool) -> bool {
+        std::mem::replace(&mut self.is_suspended, is_suspended)
+    }
+
+    /// Takes a slot and the records of the route's next call, if one may start.
+    pub fn start(&mut self, route: RouteId, now: Instant) -> Option<Work<T>> {
+        self.end_waits(route, now);
+        self.check_next_gate(route);
+        if !self.can_start(route) {
+            return None;
+        }
+        if self.collector.is_some() {
+            return self.start_write(now);
+        }
+        let id = self.routes[route.0].turns.first()?.partition;
+        let is_exempt = self.holds_overdraft(id);
+        let partition = &mut self.partitions[id];
+        let (batch, purpose) =
+            partition.pop(self.limits.batch_size, is_exempt, &mut self.jitter)?;
+        if purpose == Purpose::FirstAttempt && batch.first.retries == 0 {
+            partition.advanced_at = Some(now);
+        }
+        let call = self.begin_call(route, purpose, batch.len(), now);
+        Some(Work::new(call, self.run(id, &batch), batch))
+    }
+
+    /// Takes a slot.
+    fn begin_call(&mut self, id: RouteId, purpose: Purpose, records: usize, now: Instant) -> Call {
+        self.calls += 1;
+        let route = &mut self.routes[id.0];
+        route.running += 1;
+        route.first_attempts += usize::from(purpose != Purpose::Retry);
+        route.last_call = self.calls;
+        let is_solo = self.collector.is_none() && route.solo.begin(self.calls, route.fresh, now);
+        Call {
+            is_solo,
+            route: id,
+            number: self.calls,
+            started: now,
+            purpose,
+            records,
+            stage: Stage::InHandler,
+            is_metered: self.reserve_call(id),
+            retry: Retry::Backoff,
+        }
+    }
+
+    /// Counts records that have left the partition's queue as running.
+    fn run(&mut self, id: usize, batch: &Batch<T>) -> Owner {
+        let partition = &mut self.partitions[id];
+        let route = &mut self.routes[partition.route.0];
+        let revocations = partition.revocations;
+        partition.running += 1;
+        route.slot_time = route.slot_time.max(partition.slot_time);
+        self.running_records += batch.len();
+        self.refresh(id);
+        Owner {
+            partition: id,
+            revocations,
+        }
+    }
+
+    /// Reports that the handler has returned. Without this call, the time until [`settle`](Self::settle) counts as handler time.
+    pub fn returned(&mut self, work: &mut Work<T>, now: Instant) {
+        self.end_handler(&mut work.call, now);
+    }
+
+    fn end_handler(&mut self, call: &mut Call, now: Instant) {
+        if call.stage == Stage::InHandler {
+            call.stage = Stage::Returned;
+            let route = &mut self.routes[call.route.0];
+            route.first_attempts -= usize::from(call.purpose != Purpose::Retry);
+            route.solo.end(call.number);
+            self.handler_time
+                .add(now.saturating_duration_since(call.started));
+        }
+    }
+
+    /// Returns the slot.
+    fn end_call(&mut self, call: &mut Call, outcome: Outcome, now: Instant) {
+        self.end_handler(call, now);
+        if std::mem::replace(&mut call.stage, Stage::WithoutSlot) == Stage::Returned {
+            self.routes[call.route.0].running -= 1;
+            self.pace_writes(call, outcome, now);
+            if outcome == Outcome::Succeeded {
+                self.call_succeeded(call, now);
+            } else {
+                self.waited(call.route);
+            }
+        }
+    }
+
+    /// Ends a call: returns its slot, and finishes its records or schedules their retry.
+    pub fn settle(&mut self, work: Work<T>, outcome: Outcome, now: Instant) {
+        let mut call = work.call;
+        let is_write = self.collector.is_some() && call.stage != Stage::WithoutSlot;
+        self.end_call(&mut call, outcome, now);
+        let (first, rest) = (work.first, work.rest);
+        self.settle_part(work.owner, Batch { first, rest }, &call, outcome, now);
+        for (owner, batch) in work.others {
+            self.settle_part(owner, batch, &call, outcome, now);
+        }
+        if is_write {
+            self.collect_again();
+        }
+    }
+
+    fn settle_part(
+        &mut self,
+        owner: Owner,
+        mut batch: Batch<T>,
+        call: &Call,
+        outcome: Outcome,
+        now: Instant,
+    ) {
+        let id = owner.partition;
+        self.end_part(id, batch.len(), call, now);
+        if self.partitions[id].revocations != owner.revocations {
+            batch.jobs_mut().for_each(|job| self.remove(id, job));
+        } else if outcome.is_finish() {
+            for job in batch.jobs_mut() {
+                if outcome == Outcome::Succeeded {
+                    self.key_succeeded(id, job);
+                }
+                self.partitions[id].finish(job.receipt, now);
+                self.remove(id, job);
+            }
+            self.succeeded(id, call.purpose, call.started, now);
+        } else if let Some(batch) = self.return_to_queue(id, batch, call, outcome) {
+            self.back_off(id, batch, outcome, call.retry, now);
+            if outcome == Outcome::Outage && self.collector.is_none() {
+                self.met_outage(id, call.purpose, now);
+            }
+        }
+        self.end_outage_if_over(self.partitions[id].topic);
+        self.refresh(id);
+    }
+
+    /// The reverse of [`run`](Self::run).
+    fn end_part(&mut self, id: usize, records: usize, call: &Call, now: Instant) {
+        self.running_records -= records;
+        // Another partition may be waiting for the overdraft.
+        self.is_intake_due |= self.holds_overdraft(id);
+        self.partitions[id].end_call(now.saturating_duration_since(call.started));
+    }
+
+    fn remove(&mut self, id: usize, job: &mut Job<T>) {
+        self.set_in_outage(id, job, false);
+        self.overdraft
+            .take_if(|overdraft| overdraft.sequence == job.sequence);
+        let partition = &mut self.partitions[id];
+        partition.jobs -= 1;
+        partition.queue.release(job);
+        self.budget.release(&mut partition.bytes, job.bytes);
+    }
+
+    /// Updates what is derived from a partition's state. Every change of a partition ends with this.
+    fn refresh(&mut self, id: usize) {
+        let is_exempt = self.holds_overdraft(id);
+        self.refresh_gate(id);
+        let partition = &self.partitions[id];
+        let is_short =
+            partition.gate != Gate::Open || (partition.stage.count() > 0 && self.is_full(id));
+        self.is_waiting_for_commit |= is_short && self.staged_bytes > 0;
+        let partition = &mut self.partitions[id];
+        let fresh = partition.startable_fresh(is_exempt);
+        let route = &mut self.routes[partition.route.0];
+        route.fresh = route.fresh - std::mem::replace(&mut partition.counted_fresh, fresh) + fresh;
+        partition.is_ready = partition.is_open && (fresh > 0 || partition.has_startable_retry());
+        let is_expected = self.request_records(id);
+
+        let partition = &mut self.partitions[id];
+        let route = &mut self.routes[partition.route.0];
+        let has_turn = partition.is_ready || is_expected;
+        if !std::mem::replace(&mut partition.is_active, has_turn || partition.running > 0) {
+            let earliest = route.slot_time.saturating_sub(HEAD_START);
+            partition.slot_time = partition.slot_time.max(earliest);
+        }
+        if has_turn {
+            let turn = Turn {
+                running: partition.running,
+                slot_time: partition.slot_time,
+                partition: id,
+            };
+            route.turns.set(turn, &mut self.partitions);
+        } else {
+            route.turns.remove(id, &mut self.partitions);
+        }
+        self.collect(id);
+    }
+}

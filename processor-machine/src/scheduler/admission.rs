@@ -1,0 +1,499 @@
+//! Decides how many records each partition takes from the consumer.
+//!
+//! The intake works in rounds. It requests a [`quota`](Scheduler::quota) for each partition that has leased records, admits what
+//! fits, and calls [`end_round`](Scheduler::end_round). The rest stays with the consumer.
+//!
+//! A record that fits neither its partition's share nor the pool becomes the *overdraft*, of which there is one at a time. The
+//! consumer's position stays before it. If it fails while another partition needs the overdraft, its copy can therefore be dropped and
+//! made again later. Stuck partitions thus cannot stop a healthy one, however large the records are.
+
+use std::time::Instant;
+
+use buffer_actor::JumpCause;
+use kafka_types::TopicPartition;
+
+use super::Scheduler;
+use super::route::Route;
+use crate::queue::{Job, OrderKey, UNLIMITED};
+use crate::tracker::{Position, Receipt};
+
+/// The most that a partition may take from the consumer in one intake round.
+#[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
+pub struct Quota {
+    /// The record limit, which is exceeded only to finish a decompressed batch.
+    pub records: usize,
+    /// The memory that those records may take.
+    pub bytes: u64,
+}
+
+/// A polled record.
+#[non_exhaustive]
+pub struct Arrival<T> {
+    /// The caller's record.
+    pub record: T,
+    /// Its offset.
+    pub offset: i64,
+    /// The leader epoch of its batch.
+    pub leader_epoch: Option<i32>,
+    /// `None` if it needs no order.
+    pub key: Option<OrderKey>,
+    /// What it counts against the budget.
+    pub bytes: u64,
+}
+
+impl<T> Arrival<T> {
+    /// The record at `offset`.
+    pub const fn new(
+        record: T,
+        offset: i64,
+        leader_epoch: Option<i32>,
+        key: Option<OrderKey>,
+        bytes: u64,
+    ) -> Self {
+        Self {
+            record,
+            offset,
+            leader_epoch,
+            key,
+            bytes,
+        }
+    }
+}
+
+/// The decision about a record that exceeds its partition's quota.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Oversized {
+    /// Let the consumer deliver it.
+    Deliver,
+    /// Pass a copy to [`Scheduler::admit_overdraft`], and leave it with the consumer.
+    Overdraw,
+    /// Leave it with the consumer until there is room.
+    Wait,
+}
+
+/// Whether the consumer has leased records of a partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Backlog {
+    None,
+    /// It had some at the end of the previous round.
+    Known,
+    /// It has offered some in this round.
+    Offered,
+}
+
+/// The one record beyond the budget. It is its partition's only job.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Overdraft {
+    pub(super) partition: usize,
+    pub(super) sequence: u64,
+    pub(super) bytes: u64,
+    /// The end of its latest backoff.
+    pub(super) retry_at: Option<Instant>,
+    /// The consumer's position has jumped since, so it will not offer the record as the same one again.
+    is_passed: bool,
+}
+
+/// A failed overdraft whose copy was dropped.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Deferred {
+    receipt: Receipt,
+    failures: u32,
+    retries: u32,
+    first_failure: u64,
+    /// `None` once its backoff has ended.
+    pub(super) retry_at: Option<Instant>,
+}
+
+impl<T> Scheduler<T> {
+    /// The fresh records that keep all handlers of a route busy until the next round.
+    const fn enough(&self, route: &Route) -> usize {
+        (self.limits.batch_size).saturating_mul(2 * route.concurrency)
+    }
+
+    /// A partition takes records while it has fewer fresh ones. A whole poll lets the copying overlap with the handling.
+    fn low_water(&self, id: usize) -> usize {
+        self.enough(self.route_of(id)).max(self.limits.poll_records)
+    }
+
+    /// Whether the partition has less than its part of [`enough`](Self::enough).
+    pub(super) fn is_running_low(&self, id: usize) -> bool {
+        let (fresh, route) = (self.partitions[id].queue.fresh(), self.route_of(id));
+        fresh < self.limits.batch_size
+            || fresh.saturating_mul(route.turns.len().max(1)) < self.enough(route)
+    }
+
+    /// The bytes that the partition may add from its share, and from the pool. Reading ahead is no reason to use the pool, and
+    /// a stopped route would only keep it from the others.
+    fn room(&self, id: usize) -> (u64, u64) {
+        let pool = if self.is_running_low(id) && !self.route_of(id).is_stopped() {
+            self.budget.pool_free()
+        } else {
+            0
+        };
+        let held = self.partitions[id]
+            .bytes
+            .saturating_add(self.promised_bytes(id));
+        (self.budget.reserved(held), pool)
+    }
+
+    pub(super) fn fits(&self, id: usize, bytes: u64) -> bool {
+        let (reserved, pool) = self.room(id);
+        bytes <= reserved + pool
+    }
+
+    pub(super) fn holds_overdraft(&self, id: usize) -> bool {
+        self.overdraft.is_some_and(|record| record.partition == id)
+    }
+
+    /// Whether there is no overdraft, or one that is in backoff or whose route is stopped.
+    fn can_overdraw(&self) -> bool {
+        self.overdraft.is_none_or(|record| {
+            let partition = &self.partitions[record.partition];
+            partition.running == 0
+                && (partition.queue.len() == 0 || self.route_of(record.partition).is_stopped())
+        })
+    }
+
+    /// Whether memory keeps the partition from taking records. It continues only with room for more than one, so that each finished
+    /// record does not cause a round.
+    pub(super) fn is_full(&self, id: usize) -> bool {
+        let partition = &self.partitions[id];
+        if self.holds_overdraft(id)
+            || partition
+                .deferred
+                .is_some_and(|record| record.retry_at.is_some())
+        {
+            return true;
+        }
+        partition
+            .needed
+            .is_some_and(|needed| match partition.jobs + partition.stage.count() {
+                0 => {
+                    !self.fits(id, needed)
+                        && (self.route_of(id).is_stopped() || !self.can_overdraw())
+                }
+                _ => !self.fits(id, needed.max(self.budget.share() / 4)),
+            })
+    }
+
+    /// A partition that an outage has stopped reads ahead, so that probes can reach keys behind the failing ones.
+    pub(super) fn wants_records(&self, id: usize) -> bool {
+        let partition = &self.partitions[id];
+        partition.is_open
+            && partition.may_read()
+            && (partition.queue.fresh() < self.low_water(id) || partition.is_braked())
+            && !self.is_full(id)
+    }
+
+    /// Wakes the intake if the partition needs a round or a resume. Returns whether it has run out of records that the next round brings.
+    pub(super) fn request_records(&mut self, id: usize) -> bool {
+        let partition = &self.partitions[id];
+        if (partition.backlog == Backlog::None && !partition.is_paused) || !self.wants_records(id) {
+            return false;
+        }
+        if partition.is_paused {
+            if self.is_running_low(id) {
+                self.set_paused(id, false);
+            }
+            return false;
+        }
+        let is_empty = partition.queue.len() == 0;
+        // Otherwise the handlers have enough to do until the next periodic round.
+        self.is_intake_due |= is_empty || self.route_of(id).fresh < self.low_water(id);
+        is_empty && !partition.is_braked()
+    }
+
+    /// Whether the intake should begin a round.
+    pub const fn is_intake_due(&self) -> bool {
+        self.is_intake_due
+    }
+
+    /// Whether the handlers have more records than they can start.
+    pub fn is_saturated(&self) -> bool {
+        self.routes
+            .iter()
+            .any(|route| route.fresh >= self.enough(route) || route.is_paused)
+    }
+
+    /// Begins the turn of a partition that has leased records, and has begun a batch of `batch_bytes`.
+    pub fn quota(&mut self, name: &TopicPartition, batch_bytes: u64) -> Option<Quota> {
+        let id = *self.by_name.get(name)?;
+        self.partitions[id].backlog = Backlog::Offered;
+        self.partitions[id].batch_bytes = batch_bytes;
+        if !self.wants_records(id) {
+            self.refresh(id);
+            return None;
+        }
+        self.partitions[id].needed = None;
+        let (reserved, pool) = self.room(id);
+        Some(Quota {
+            records: self.limits.poll_records.max(self.limits.batch_size),
+            bytes: reserved + pool / 2,
+        })
+    }
+
+    /// The consumer has no more leased records of the partition.
+    pub fn exhausted(&mut self, name: &TopicPartition) {
+        if let Some(&id) = self.by_name.get(name) {
+            self.partitions[id].backlog = Backlog::None;
+            self.refresh(id);
+        }
+    }
+
+    /// Partitions that requested no quota since the previous call have no backlog. Call this also when rounds stop for a while,
+    /// or a partition would keep its turn for records that do not come.
+    pub fn end_round(&mut self) {
+        let mut ended = Vec::new();
+        for (id, partition) in &mut self.partitions {
+            partition.backlog = match partition.backlog {
+                Backlog::Offered => Backlog::Known,
+                Backlog::None => continue,
+                Backlog::Known => {
+                    ended.push(id);
+                    Backlog::None
+                }
+            };
+        }
+        ended.into_iter().for_each(|id| self.refresh(id));
+    }
+
+    /// Applies a jump of the consumer's position.
+    pub fn follow(&mut self, name: &TopicPartition, to: Position, cause: JumpCause) {
+        let Some(&id) = self.by_name.get(name) else {
+            return;
+        };
+        let partition = &mut self.partitions[id];
+        let bound = partition.bound();
+        let Some(tracker) = &mut partition.tracker else {
+            return;
+        };
+        // The consumer may have delivered records after the end, which were dropped. Following it would commit them.
+        if tracker.next_offset() == Some(bound)
+            && to.offset >= bound
+            && matches!(cause, JumpCause::Lookup | JumpCause::TopicIdChange)
+        {
+            return tracker.follow(
+                Position {
+                    offset: bound,
+                    ..to
+                },
+                cause,
+            );
+        }
+        let is_rewind = tracker.next_offset() > Some(to.offset)
+            || matches!(cause, JumpCause::NewTopic | JumpCause::TopicIdChange);
+        tracker.follow(to, cause);
+        // The consumer never delivered this record. It has now skipped it, or will offer it as a new one.
+        if let Some(deferred) = partition.deferred.take() {
+            tracker.finish(deferred.receipt);
+        }
+        partition.needed = None;
+        partition.claim = None;
+        partition.last_finish = None;
+        partition.last_error = None;
+        self.prune_stage(id);
+        if is_rewind {
+            self.reset_end(id);
+        }
+        if let Some(overdraft) = self
+            .overdraft
+            .as_mut()
+            .filter(|record| record.partition == id)
+        {
+            overdraft.is_passed = true;
+        }
+        self.refresh(id);
+    }
+
+    /// The consumer has delivered all records before `to`.
+    pub fn advance(&mut self, name: &TopicPartition, to: Position) {
+        if let Some(&id) = self.by_name.get(name)
+            && let partition = &mut self.partitions[id]
+            && let offset = to.offset.min(partition.bound())
+            && let Some(tracker) = &mut partition.tracker
+        {
+            let to = Position { offset, ..to };
+            tracker.advance(to);
+            // Compaction has removed it.
+            if let Some(gone) = partition
+                .deferred
+                .take_if(|record| record.receipt.offset < to.offset)
+            {
+                tracker.finish(gone.receipt);
+            }
+        }
+    }
+
+    /// Decides about the partition's next record, which needs more `bytes` than its quota allows.
+    pub fn oversized(
+        &mut self,
+        name: &TopicPartition,
+        offset: i64,
+        leader_epoch: Option<i32>,
+        bytes: u64,
+        now: Instant,
+    ) -> Oversized {
+        let Some(&id) = self.by_name.get(name) else {
+            return Oversized::Wait;
+        };
+        let partition = &self.partitions[id];
+        let is_deferred = partition
+            .deferred
+            .is_some_and(|record| record.receipt.offset == offset);
+        let is_known = (partition.tracker.as_ref())
+            .is_some_and(|tracker| tracker.is_known(offset, leader_epoch));
+        if (is_known && !is_deferred) || offset >= partition.bound() || self.fits(id, bytes) {
+            return Oversized::Deliver;
+        }
+        if partition.jobs + partition.stage.count() == 0 && !self.route_of(id).is_stopped() {
+            self.sequence += 1;
+            let claim = *self.partitions[id].claim.get_or_insert(self.sequence);
+            if self.can_overdraw() && !self.has_claim_before(claim) {
+                self.defer_overdraft();
+                return Oversized::Overdraw;
+            }
+        }
+        let partition = &mut self.partitions[id];
+        partition.needed = Some(bytes);
+        partition.advanced_at.get_or_insert(now);
+        self.refresh(id);
+        Oversized::Wait
+    }
+
+    /// Partitions get the overdraft in the order of their claims, or those that keep failing could keep it from a healthy one.
+    fn has_claim_before(&self, claim: u64) -> bool {
+        self.partitions.iter().any(|(id, other)| {
+            other.claim.is_some_and(|earlier| earlier < claim)
+                && other.backlog != Backlog::None
+                && !other.is_paused
+                && self.wants_records(id)
+        })
+    }
+
+    /// Drops the copy of the overdraft if it cannot start, and keeps its attempts.
+    pub(super) fn defer_overdraft(&mut self) {
+        let Some(overdraft) = self.overdraft.filter(|_| self.can_overdraw()) else {
+            return;
+        };
+        let id = overdraft.partition;
+        let batch = (overdraft.retry_at)
+            .and_then(|due| self.backoffs.remove(due, overdraft.sequence))
+            .or_else(|| self.partitions[id].brake.as_mut()?.take_retry())
+            .or_else(|| self.partitions[id].queue.pop_retry())
+            .or_else(|| self.partitions[id].queue.pop_nth(0));
+        let Some(mut job) = batch.map(|batch| batch.first) else {
+            return;
+        };
+        self.remove(id, &mut job);
+        let partition = &mut self.partitions[id];
+        match &mut partition.tracker {
+            Some(tracker) if overdraft.is_passed => tracker.finish(job.receipt),
+            _ => {
+                partition.deferred = Some(Deferred {
+                    receipt: job.receipt,
+                    failures: job.failures,
+                    retries: job.retries,
+                    first_failure: job.first_failure,
+                    retry_at: overdraft.retry_at,
+                });
+            }
+        }
+        self.end_outage_if_over(self.partitions[id].topic);
+        self.refresh(id);
+    }
+
+    /// Queues the record for which [`oversized`](Self::oversized) has just returned [`Oversized::Overdraw`].
+    pub fn admit_overdraft(&mut self, name: &TopicPartition, arrival: Arrival<T>, now: Instant) {
+        let Some(&id) = self.by_name.get(name) else {
+            return;
+        };
+        let bytes = arrival.bytes;
+        if self.enqueue(
+            id,
+            Arrival {
+                bytes: 0,
+                ..arrival
+            },
+            now,
+        ) {
+            self.overdraft = Some(Overdraft {
+                partition: id,
+                sequence: self.sequence,
+                bytes,
+                retry_at: None,
+                is_passed: false,
+            });
+        }
+        self.refresh(id);
+    }
+
+    /// Queues records of an assigned partition, except those that need no handler call.
+    pub fn admit(
+        &mut self,
+        name: &TopicPartition,
+        arrivals: impl IntoIterator<Item = Arrival<T>>,
+        now: Instant,
+    ) {
+        if let Some(&id) = self.by_name.get(name) {
+            for arrival in arrivals {
+                self.enqueue(id, arrival, now);
+            }
+            self.refresh(id);
+        }
+    }
+
+    /// Returns whether the record became a job.
+    fn enqueue(&mut self, id: usize, arrival: Arrival<T>, now: Instant) -> bool {
+        let partition = &mut self.partitions[id];
+        let is_wanted = arrival.offset < partition.bound();
+        let Some(tracker) = partition.tracker.as_mut().filter(|_| is_wanted) else {
+            return false;
+        };
+        partition.claim = None;
+        let deferred = partition
+            .deferred
+            .take_if(|record| record.receipt.offset <= arrival.offset);
+        let (receipt, failures, retries, first_failure) = match deferred {
+            Some(record) if record.receipt.offset == arrival.offset => (
+                Some(record.receipt),
+                record.failures,
+                record.retries,
+                record.first_failure,
+            ),
+            compacted => {
+                compacted.inspect(|record| tracker.finish(record.receipt));
+                (
+                    tracker.receive(arrival.offset, arrival.leader_epoch, now),
+                    0,
+                    0,
+                    0,
+                )
+            }
+        };
+        let Some(receipt) = receipt else { return false };
+        self.sequence += 1;
+        self.budget.charge(&mut partition.bytes, arrival.bytes);
+        partition.jobs += 1;
+        if let Some(brake) = &mut partition.brake {
+            brake.records_arrived();
+        }
+        partition.queue.push(Job {
+            record: arrival.record,
+            receipt,
+            key: arrival.key,
+            bytes: arrival.bytes,
+            sequence: self.sequence,
+            failures,
+            retries,
+            holds_key: false,
+            is_isolated: failures > 0,
+            is_in_outage: false,
+            has_delay: false,
+            batch_limit: if failures > 0 { 1 } else { UNLIMITED },
+            first_failure,
+        });
+        true
+    }
+}

@@ -1,0 +1,160 @@
+//! Decides whether an ordinary failure is its record's fault, or part of an outage that the handler has not marked.
+//!
+//! The evidence is the order in which calls started. Failures of different records with no later success open the breaker, and a later
+//! success closes it. A record that such a success has overtaken is *singled out*: the dependency worked while it failed. Its retries
+//! do not open the breaker, and the next records of its key count as one. Otherwise the poison records that remain after a backlog
+//! would keep each other from becoming dead letters.
+
+use std::collections::VecDeque;
+use std::time::{Duration, Instant};
+
+use super::work::Call;
+use super::{RouteId, Scheduler, Work};
+use crate::queue::{Job, OrderKey};
+
+/// The failing records that open the breaker. With default settings, they occur within one record's attempts even at one record per
+/// second. Records of one key count too, or an outage would drain a topic with few keys into the dead-letter topic.
+const RECORDS: usize = 3;
+
+const MAX_SUSPECTS: usize = 64;
+
+/// If the breaker was open for this long, the failures until then single no record out.
+const LONG_OUTAGE: Duration = Duration::from_secs(10);
+
+/// A partition and a key in it.
+type Key = (usize, OrderKey);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Failing {
+    /// By its sequence number.
+    Record(u64),
+    Suspect(Key),
+}
+
+/// Whose fault a failed call is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Blame {
+    /// The failure uses an attempt.
+    Record,
+    /// It would use the last attempt, but other records are about to show whether this is an outage.
+    Undecided,
+    /// The dependency is at fault, so the failure uses no attempt.
+    Outage,
+}
+
+/// All numbers are those of calls, which start at 1.
+#[derive(Debug, Default)]
+pub(super) struct Breaker {
+    /// The latest failure of each record or suspect that no success has followed; at most [`RECORDS`].
+    run: Vec<(Failing, u64)>,
+    /// The latest keys with a singled-out record and no success since.
+    suspects: VecDeque<Key>,
+    opened_at: Option<Instant>,
+    last_success: u64,
+    /// The success that ended the latest long outage.
+    recovery: u64,
+}
+
+impl Breaker {
+    pub(super) const fn is_open(&self) -> bool {
+        self.opened_at.is_some()
+    }
+
+    fn failed<T>(&mut self, partition: usize, job: &mut Job<T>, call: u64, now: Instant) -> Blame {
+        if call <= self.recovery {
+            return Blame::Outage;
+        }
+        if job.first_failure <= self.recovery {
+            job.first_failure = call;
+        }
+        if self.is_open() {
+            return Blame::Outage;
+        }
+        let key = job.key.map(|key| (partition, key));
+        let suspect = key.filter(|key| self.suspects.contains(key));
+        if job.first_failure < self.last_success {
+            if let (Some(key), None) = (key, suspect) {
+                self.suspects.truncate(MAX_SUSPECTS - 1);
+                self.suspects.push_front(key);
+            }
+            return Blame::Record;
+        }
+        let failing = suspect.map_or(Failing::Record(job.sequence), Failing::Suspect);
+        self.run.retain(|(other, _)| *other != failing);
+        self.run.push((failing, call));
+        if self.run.len() < RECORDS {
+            return Blame::Undecided;
+        }
+        self.opened_at = Some(now);
+        Blame::Outage
+    }
+
+    /// Returns whether a long outage has ended.
+    fn succeeded(&mut self, call: u64, now: Instant) -> bool {
+        self.last_success = self.last_success.max(call);
+        self.run.retain(|(_, failure)| *failure > call);
+        let opened_at = self.opened_at.take_if(|_| self.run.len() < RECORDS);
+        let was_long = opened_at.is_some_and(|at| now >= at + LONG_OUTAGE);
+        if was_long {
+            self.recovery = call;
+            self.suspects.clear();
+        }
+        was_long
+    }
+}
+
+impl<T> Scheduler<T> {
+    /// Judges the ordinary failure of a call that has [returned](Self::returned). `is_last` says that blaming the record would give it up.
+    pub fn blame(&mut self, work: &mut Work<T>, is_last: bool, now: Instant) -> Blame {
+        let route = &mut self.routes[work.call.route.0];
+        let Some(breaker) = &mut route.breaker else {
+            return Blame::Record;
+        };
+        // A batch is no evidence, because one record can make it fail.
+        let blame = match work.call.records {
+            1 => breaker.failed(work.owner.partition, &mut work.first, work.call.number, now),
+            _ if breaker.is_open() => Blame::Outage,
+            _ => Blame::Record,
+        };
+        match blame {
+            Blame::Undecided if !is_last || route.fresh + route.first_attempts == 0 => {
+                Blame::Record
+            }
+            blame => blame,
+        }
+    }
+
+    pub(super) fn call_succeeded(&mut self, call: &Call, now: Instant) {
+        if let Some(breaker) = &mut self.routes[call.route.0].breaker
+            && breaker.succeeded(call.number, now)
+        {
+            self.retry_all(call.route);
+        }
+    }
+
+    pub(super) fn key_succeeded(&mut self, id: usize, job: &Job<T>) {
+        if let Some(breaker) = &mut self.routes[self.partitions[id].route.0].breaker {
+            breaker
+                .suspects
+                .retain(|(partition, key)| (*partition, Some(*key)) != (id, job.key));
+        }
+    }
+
+    /// Retries what failed during the outage at once. Poison records are singled out only while others are still succeeding.
+    fn retry_all(&mut self, route: RouteId) {
+        let partitions = &self.partitions;
+        let waiting = self.backoffs.extract(|id, batch| {
+            partitions[id].route == route && batch.first.is_in_outage && !batch.first.has_delay
+        });
+        for (id, batch) in waiting {
+            self.partitions[id].queue.push_retry(batch);
+            self.refresh(id);
+        }
+        for index in Vec::from_iter(self.topics.iter().map(|(index, _)| index)) {
+            if self.topics[index].route == route {
+                self.end_outage(index);
+            }
+        }
+    }
+}

@@ -1,0 +1,134 @@
+//! Decides which records may start while staged outputs fill the memory.
+//!
+//! The size of a record's outputs is known only when its call returns. Calls therefore start freely while the pool has room, and those
+//! that are running may overdraw it. From then on, a partition starts a call only if its own share has room for the outputs.
+//!
+//! That alone could deadlock, because staged records may wait for an earlier one: with `exactly_once_in_order`, or if the commit
+//! metadata cannot list them. The one record that a commit [needs](super::staging::Stage::needed) may therefore start without room,
+//! but only while no commit is about to free memory of the pool. Each of many partitions would otherwise add its own outputs.
+
+use super::partition::Partition;
+use super::{RouteId, Scheduler};
+use crate::tracker::Receipt;
+
+/// Which of a partition's records may start.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Gate {
+    Open,
+    /// Only the needed record, which is the first fresh one.
+    OldestFresh,
+    /// Only the needed record, which waits for its retry.
+    OldestRetry,
+    Closed,
+}
+
+/// What the gates of all partitions depend on.
+#[derive(Debug, Default)]
+pub(super) struct Gates {
+    /// The most bytes that staging a record has added since a transaction last left room. It is 0 without transactions.
+    largest: u64,
+    /// The partitions that hold more than their share, and can commit.
+    repaying: usize,
+}
+
+impl Gates {
+    pub(super) fn staged(&mut self, added_bytes: u64) {
+        self.largest = self.largest.max(added_bytes);
+    }
+}
+
+impl<T> Partition<T> {
+    /// A record that a rewind has made stale counts too, because it may hold the needed record's key. Its outputs are not staged.
+    fn is_needed(&self, receipt: Receipt) -> bool {
+        self.tracker.as_ref().is_some_and(|tracker| {
+            !tracker.is_unfinished(receipt) || self.stage.needed(tracker) == Some(receipt.offset)
+        })
+    }
+
+    fn can_commit(&self) -> bool {
+        self.stage.count() > 0
+            && (self.tracker.as_ref()).is_some_and(|tracker| self.stage.can_commit(tracker))
+    }
+}
+
+impl<T> Scheduler<T> {
+    /// The bytes to expect from one call, if they must fit into its partition's share.
+    fn expected_bytes(&self) -> Option<u64> {
+        let largest = self.gates.largest;
+        (largest > 0 && self.budget.pool_free() == 0).then_some(largest)
+    }
+
+    /// The part of a partition's share that its running calls will fill.
+    pub(super) fn promised_bytes(&self, id: usize) -> u64 {
+        let expected = self.expected_bytes();
+        expected.map_or(0, |bytes| {
+            bytes.saturating_mul(self.partitions[id].running as u64)
+        })
+    }
+
+    fn gate(&self, id: usize) -> Gate {
+        let Some(expected) = self.expected_bytes() else {
+            return Gate::Open;
+        };
+        let partition = &self.partitions[id];
+        let is_needed = |receipt| partition.is_needed(receipt);
+        if self.budget.reserved(partition.bytes) >= self.promised_bytes(id).saturating_add(expected)
+        {
+            Gate::Open
+        } else if self.gates.repaying > 0 {
+            Gate::Closed
+        } else if (partition.queue.first_fresh()).is_some_and(|job| is_needed(job.receipt)) {
+            Gate::OldestFresh
+        } else if partition.queue.oldest_retry().is_some_and(is_needed) {
+            Gate::OldestRetry
+        } else {
+            Gate::Closed
+        }
+    }
+
+    pub(super) fn refresh_gate(&mut self, id: usize) {
+        let partition = &mut self.partitions[id];
+        let is_repaying = partition.bytes > self.budget.share() && partition.can_commit();
+        let was_repaying = std::mem::replace(&mut partition.is_repaying, is_repaying);
+        self.gates.repaying =
+            self.gates.repaying + usize::from(is_repaying) - usize::from(was_repaying);
+        if self.gates.repaying == 0 && self.gate(id) == Gate::Closed {
+            self.release_needed_retry(id);
+        }
+        self.partitions[id].gate = self.gate(id);
+    }
+
+    /// An outage's probes prefer the retries that have failed least often, so they would reach the needed record last.
+    fn release_needed_retry(&mut self, id: usize) {
+        let partition = &mut self.partitions[id];
+        let Some(mut brake) = partition.brake.take() else {
+            return;
+        };
+        if let Some(batch) = brake.take_retry_if(|batch| partition.is_needed(batch.first.receipt)) {
+            partition.queue.push_retry(batch);
+        }
+        partition.brake = Some(brake);
+    }
+
+    /// Updates the gate of the partition whose turn it is, which the outputs of another may have closed since its last change. Doing
+    /// that for all partitions at once would cost each call in proportion to their number.
+    pub(super) fn check_next_gate(&mut self, route: RouteId) {
+        while self.gates.largest > 0
+            && let Some(id) = self.routes[route.0]
+                .turns
+                .first()
+                .map(|turn| turn.partition)
+            && self.partitions[id].gate != self.gate(id)
+        {
+            self.refresh(id);
+        }
+    }
+
+    /// Forgets the size of earlier outputs, unless outputs still fill the memory.
+    pub(super) fn relax_gates(&mut self) {
+        let mut partitions = self.partitions.iter().map(|(_, partition)| partition);
+        if self.budget.pool_free() > 0 || partitions.all(|partition| partition.stage.count() == 0) {
+            self.gates.largest = 0;
+        }
+    }
+}

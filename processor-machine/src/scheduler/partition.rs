@@ -1,0 +1,236 @@
+//! The scheduler's state of one partition.
+
+use std::time::{Duration, Instant};
+
+use actor_kit::Jitter;
+use kafka_types::TopicPartition;
+
+use super::RouteId;
+use super::admission::{Backlog, Deferred};
+use super::ends::End;
+use super::gates::Gate;
+use super::outage::Brake;
+use super::staging::Stage;
+use super::work::Purpose;
+use super::writes::Collected;
+use crate::queue::{Batch, Job, Queue};
+use crate::tracker::{Receipt, Tracker};
+
+/// The least slot time of a call, so that partitions take turns even if the clock does not advance.
+const SHORTEST_CALL: Duration = Duration::from_nanos(100);
+
+/// Outlives its assignment while handlers are running, so that they keep their keys if the partition is assigned again.
+#[derive(Debug)]
+pub(super) struct Partition<T> {
+    pub(super) name: TopicPartition,
+    pub(super) topic: usize,
+    pub(super) route: RouteId,
+    /// `None` while it is not assigned.
+    pub(super) tracker: Option<Tracker>,
+    pub(super) revocations: u64,
+    pub(super) queue: Queue<T>,
+    /// Set while its topic is in an outage.
+    pub(super) brake: Option<Brake<T>>,
+    /// The records that are waiting, running or in backoff.
+    pub(super) jobs: usize,
+    pub(super) bytes: u64,
+    pub(super) running: usize,
+    pub(super) stage: Stage<T>,
+    /// The open transactions that include it.
+    pub(super) selections: usize,
+    /// Its records may start.
+    pub(super) is_open: bool,
+    pub(super) is_paused: bool,
+    /// It is being handed back, so a sink writes its records without waiting.
+    pub(super) is_flushing: bool,
+    pub(super) end: End,
+    /// The offset and the error of its lowest failing record.
+    pub(super) last_error: Option<(i64, String)>,
+    pub(super) backlog: Backlog,
+    /// The fetched size of the batch that the consumer has partly delivered.
+    pub(super) batch_bytes: u64,
+    /// The memory for its next record, if that did not fit.
+    pub(super) needed: Option<u64>,
+    /// Its place in the queue for the overdraft.
+    pub(super) claim: Option<u64>,
+    pub(super) deferred: Option<Deferred>,
+    /// For how long it has used slots. Simultaneous calls count once.
+    pub(super) slot_time: Duration,
+    /// The moving average of its calls' durations.
+    pub(super) call_time: Option<Duration>,
+    /// When a record last finished or had its first attempt, other than as a probe.
+    pub(super) advanced_at: Option<Instant>,
+    /// The highest finished offset, and the time of the latest finish.
+    pub(super) last_finish: Option<(i64, Instant)>,
+    /// Retries and first attempts alternate, so that neither starves the other.
+    prefers_retry: bool,
+    // The rest is derived by `Scheduler::refresh`.
+    /// Its place in its route's [`Turns`](super::turns::Turns).
+    pub(super) turn: Option<usize>,
+    pub(super) is_ready: bool,
+    pub(super) gate: Gate,
+    /// It counts in `Gates::repaying`.
+    pub(super) is_repaying: bool,
+    /// It has a turn or a running call.
+    pub(super) is_active: bool,
+    /// Its part of `Route::fresh`.
+    pub(super) counted_fresh: usize,
+    pub(super) collected: Collected,
+}
+
+impl<T> Partition<T> {
+    pub(super) fn new(name: TopicPartition, topic: usize, route: RouteId, is_sink: bool) -> Self {
+        Self {
+            name,
+            topic,
+            route,
+            tracker: None,
+            revocations: 0,
+            queue: Queue::new(is_sink),
+            brake: None,
+            jobs: 0,
+            bytes: 0,
+            running: 0,
+            stage: Stage::default(),
+            selections: 0,
+            is_open: false,
+            is_paused: false,
+            is_flushing: false,
+            end: End::Unbounded,
+            last_error: None,
+            backlog: Backlog::None,
+            batch_bytes: 0,
+            needed: None,
+            claim: None,
+            deferred: None,
+            slot_time: Duration::ZERO,
+            call_time: None,
+            advanced_at: None,
+            last_finish: None,
+            prefers_retry: false,
+            turn: None,
+            is_ready: false,
+            gate: Gate::Open,
+            is_repaying: false,
+            is_active: false,
+            counted_fresh: 0,
+            collected: Collected::default(),
+        }
+    }
+
+    /// Ends the assignment, and returns the jobs that it keeps itself.
+    pub(super) fn revoke(&mut self) -> impl Iterator<Item = Job<T>> + use<T> {
+        self.tracker = None;
+        self.revocations += 1;
+        self.is_open = false;
+        self.is_paused = false;
+        self.is_flushing = false;
+        self.end = End::Unbounded;
+        self.last_error = None;
+        self.backlog = Backlog::None;
+        self.needed = None;
+        self.claim = None;
+        self.deferred = None;
+        self.last_finish = None;
+        self.release_brake();
+        self.queue.take_all()
+    }
+
+    pub(super) fn release_brake(&mut self) {
+        for batch in self.brake.take().into_iter().flat_map(Brake::into_retries) {
+            self.queue.push_retry(batch);
+        }
+    }
+
+    /// Whether an outage has stopped its first attempts.
+    pub(super) fn is_braked(&self) -> bool {
+        self.brake.as_ref().is_some_and(Brake::is_engaged)
+    }
+
+    /// The first attempts that may start. With `is_exempt`, the brake does not apply.
+    pub(super) fn startable_fresh(&self, is_exempt: bool) -> usize {
+        match (self.gate, &self.brake) {
+            (Gate::Open, Some(brake)) if brake.is_engaged() && !is_exempt => {
+                brake.probes().min(self.queue.fresh())
+            }
+            (Gate::Open, _) => self.queue.fresh(),
+            (Gate::OldestFresh, _) => 1,
+            (Gate::OldestRetry | Gate::Closed, _) => 0,
+        }
+    }
+
+    pub(super) const fn has_startable_retry(&self) -> bool {
+        matches!(self.gate, Gate::Open | Gate::OldestRetry) && self.queue.has_retry()
+    }
+
+    /// Takes the records of the next call.
+    pub(super) fn pop(
+        &mut self,
+        batch_size: usize,
+        is_exempt: bool,
+        jitter: &mut Jitter,
+    ) -> Option<(Batch<T>, Purpose)> {
+        match self.gate {
+            Gate::Open => {}
+            Gate::OldestFresh => return Some((self.queue.pop_nth(0)?, Purpose::FirstAttempt)),
+            Gate::OldestRetry => return Some((self.queue.pop_oldest_retry()?, Purpose::Retry)),
+            Gate::Closed => return None,
+        }
+        self.prefers_retry = !self.prefers_retry;
+        if self.queue.has_retry() && (self.prefers_retry || self.startable_fresh(is_exempt) == 0) {
+            return Some((self.queue.pop_retry()?, Purpose::Retry));
+        }
+        let Some(brake) = self
+            .brake
+            .as_mut()
+            .filter(|brake| brake.is_engaged() && !is_exempt)
+        else {
+            return Some((self.queue.pop_fresh(batch_size)?, Purpose::FirstAttempt));
+        };
+        let index = brake.take_probe(self.queue.fresh(), jitter);
+        let batch = match batch_size {
+            1 => self.queue.pop_nth(index),
+            _ => self.queue.pop_fresh(batch_size),
+        };
+        Some((batch?, Purpose::Probe))
+    }
+
+    pub(super) fn end_call(&mut self, duration: Duration) {
+        let calls = u32::try_from(self.running).unwrap_or(u32::MAX);
+        let share = if calls == 1 {
+            duration
+        } else {
+            duration / calls
+        };
+        self.slot_time += share.max(SHORTEST_CALL);
+        let mean = self.call_time.unwrap_or(duration);
+        let nanos = (mean.as_nanos() * 7 + duration.as_nanos()) / 8;
+        self.call_time = Some(Duration::from_nanos(nanos as u64));
+        self.running -= 1;
+    }
+
+    pub(super) fn finish(&mut self, receipt: Receipt, now: Instant) {
+        if let Some(tracker) = &mut self.tracker {
+            tracker.finish(receipt);
+        }
+        self.advance(receipt.offset, now);
+    }
+
+    /// Notes that the record needs no further call.
+    pub(super) fn advance(&mut self, offset: i64, now: Instant) {
+        self.last_error.take_if(|(failed, _)| *failed == offset);
+        let highest = self.last_finish.map_or(offset, |(highest, _)| highest);
+        self.last_finish = Some((highest.max(offset), now));
+        self.advanced_at = Some(now);
+    }
+
+    /// For how long it has not advanced, unless it only waits for a slot.
+    pub(super) fn silence(&self, now: Instant) -> Duration {
+        match self.advanced_at {
+            Some(at) if self.running > 0 || self.counted_fresh == 0 => {
+                now.saturating_duration_since(at)
+            }
+            _ => Duration::ZERO,
+        }
+    }
+}

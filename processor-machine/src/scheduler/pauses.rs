@@ -1,0 +1,230 @@
+//! Decides which partitions to pause.
+//!
+//! Records that a partition cannot take yet occupy the consumer's buffer. A pause lets the buffer drop them when another partition
+//! needs the memory, at the price of fetching them again. A partition is therefore paused only if it has stalled, or if it keeps the
+//! buffer from fetching for a partition that would make better use of it.
+
+use std::time::{Duration, Instant};
+
+use kafka_types::TopicPartition;
+
+use super::Scheduler;
+use super::admission::Backlog;
+
+/// A full partition that has not advanced for this long has stalled.
+const STALL: Duration = Duration::from_secs(5);
+
+/// A partition is slower than another if its calls take this many times as long, and at least the given time.
+const SLOWER: (u32, Duration) = (8, Duration::from_millis(5));
+
+/// A batch above this fraction of the memory is too large to be worth dropping: it would soon fill the buffer again.
+const LARGE_BATCH: u64 = 8;
+
+/// A partition with less work than this in the processor will soon free its memory in the buffer without a pause.
+const SUPPLY: Duration = Duration::from_secs(1);
+
+/// For how long the buffer may be unable to fetch for a partition that lacks records, before others are paused for it.
+mod patience {
+    use std::time::Duration;
+
+    /// The partition is faster than they are, and has a lag.
+    pub(super) const LAGGING: Duration = Duration::from_millis(200);
+    /// It is faster, and was at the log end.
+    pub(super) const CAUGHT_UP: Duration = Duration::from_secs(1);
+    /// Its topic has had no record yet.
+    pub(super) const UNUSED: Duration = Duration::from_secs(3);
+    /// Its calls take as long as theirs.
+    pub(super) const EQUAL: Duration = Duration::from_secs(60);
+}
+
+/// The partitions for which others are paused.
+#[derive(Default)]
+struct Starved {
+    /// One of them justifies pausing any partition.
+    is_urgent: bool,
+    /// Handlers are idle while one of them has a lag.
+    wastes_slots: bool,
+    /// The shortest call time among them.
+    fastest: Option<Duration>,
+    /// Their topics whose call time is unknown.
+    untried_topics: Vec<usize>,
+}
+
+impl<T> Scheduler<T> {
+    /// Returns the partitions to pause (`true`) and to resume (`false`) before the next round.
+    pub fn take_pauses(&mut self) -> Vec<(TopicPartition, bool)> {
+        self.is_intake_due = false;
+        std::mem::take(&mut self.pauses)
+    }
+
+    pub(super) fn set_paused(&mut self, id: usize, is_paused: bool) {
+        let partition = &mut self.partitions[id];
+        if std::mem::replace(&mut partition.is_paused, is_paused) != is_paused {
+            self.pauses.push((partition.name.clone(), is_paused));
+            self.is_intake_due = true;
+        }
+    }
+
+    /// Whether [`review`](Self::review) and further rounds have something to do although no new record arrives.
+    pub fn has_backlog(&self) -> bool {
+        let mut partitions = self.partitions.iter().map(|(_, partition)| partition);
+        self.overdraft.is_some()
+            || partitions.any(|partition| {
+                partition.backlog != Backlog::None
+                    || partition.is_paused
+                    || partition.deferred.is_some()
+            })
+    }
+
+    /// Reconsiders all partitions; call it periodically. `shortage` is the time for which a lack of memory has kept the buffer from
+    /// fetching, and `is_caught_up` says whether a partition was at the log end in its last Fetch response.
+    pub fn review(
+        &mut self,
+        now: Instant,
+        shortage: Option<Duration>,
+        is_caught_up: impl Fn(&TopicPartition) -> bool,
+    ) {
+        self.restore_shares();
+        // As an ordinary record it no longer keeps the partition's other keys waiting.
+        if self
+            .overdraft
+            .is_some_and(|record| self.fits(record.partition, record.bytes.saturating_mul(2)))
+        {
+            self.defer_overdraft();
+        }
+        let starved = shortage.map(|lasted| self.starved(lasted, is_caught_up));
+        let is_overdraft_stalled = (self.overdraft).is_some_and(|record| {
+            let holder = &self.partitions[record.partition];
+            holder.running > 0 && holder.silence(now) >= STALL
+        });
+        for id in Vec::from_iter(self.partitions.iter().map(|(id, _)| id)) {
+            let partition = &mut self.partitions[id];
+            if let Some(deferred) = &mut partition.deferred {
+                deferred.retry_at.take_if(|due| *due <= now);
+            }
+            let partition = &self.partitions[id];
+            let is_in_backoff = partition
+                .deferred
+                .is_some_and(|record| record.retry_at.is_some());
+            if partition.has_ended() {
+                // The records after its end would occupy the buffer for good.
+                if partition.backlog != Backlog::None {
+                    self.set_paused(id, true);
+                }
+            } else if partition.jobs + partition.stage.count() == 0
+                && !self.route_of(id).is_stopped()
+                && !is_in_backoff
+                && !is_overdraft_stalled
+            {
+                // The overdraft goes round the partitions that have a lease, so one that waits for it must keep its own.
+                self.set_paused(id, false);
+            } else if partition.is_open
+                && partition.backlog != Backlog::None
+                && !self.wants_records(id)
+            {
+                let has_stalled = self.is_full(id) && partition.silence(now) >= STALL;
+                let holds_up = |starved| self.holds_up(id, starved, now);
+                if has_stalled || starved.as_ref().is_some_and(holds_up) {
+                    self.set_paused(id, true);
+                }
+            }
+            self.refresh(id);
+        }
+    }
+
+    /// The shares were reduced if partitions were assigned while the others held too much.
+    fn restore_shares(&mut self) {
+        if self.budget.share() < self.limits.bytes / 2 / self.partitions.len().max(1) as u64 {
+            let budget = self.divide_budget();
+            if budget.share() > self.budget.share() {
+                self.budget = budget;
+            }
+        }
+    }
+
+    fn starved(
+        &self,
+        shortage: Duration,
+        is_caught_up: impl Fn(&TopicPartition) -> bool,
+    ) -> Starved {
+        let mut starved = Starved::default();
+        for (index, topic) in &self.topics {
+            let route = &self.routes[topic.route.0];
+            // The records of a paused route would only wait.
+            if route.is_paused {
+                continue;
+            }
+            let has_idle_slots = route.running < route.concurrency && route.turns.is_empty();
+            let call_times = topic
+                .partitions
+                .iter()
+                .filter_map(|id| self.partitions[*id].call_time);
+            let (sum, count) = call_times.fold((Duration::ZERO, 0), |(sum, count), time| {
+                (sum + time, count + 1)
+            });
+            let topic_call_time = sum.checked_div(count);
+            for &id in &topic.partitions {
+                let partition = &self.partitions[id];
+                let lacks_records = partition.backlog == Backlog::None
+                    && !partition.is_paused
+                    && partition.queue.len() < self.limits.batch_size.max(2)
+                    && !partition.is_braked()
+                    && self.wants_records(id);
+                if !lacks_records {
+                    continue;
+                }
+                let call_time = partition
+                    .call_time
+                    .or(topic_call_time)
+                    .map(|time| time.max(route.pace()));
+                let patience = match (is_caught_up(&partition.name), call_time) {
+                    (false, _) if has_idle_slots => {
+                        starved.wastes_slots = true;
+                        patience::LAGGING
+                    }
+                    (false, _) => patience::LAGGING,
+                    (true, Some(_)) => patience::CAUGHT_UP,
+                    (true, None) => patience::UNUSED,
+                };
+                starved.is_urgent |= shortage >= patience::EQUAL;
+                match call_time {
+                    _ if shortage < patience => {}
+                    Some(time) => {
+                        starved.fastest =
+                            Some(starved.fastest.map_or(time, |other| other.min(time)))
+                    }
+                    None if starved.untried_topics.last() == Some(&index) => {}
+                    None => starved.untried_topics.push(index),
+                }
+            }
+        }
+        starved
+    }
+
+    /// Whether the memory that the partition occupies in the buffer should go to the starved ones.
+    fn holds_up(&self, id: usize, starved: &Starved, now: Instant) -> bool {
+        let partition = &self.partitions[id];
+        if partition.batch_bytes > self.limits.bytes / LARGE_BATCH {
+            return starved.is_urgent;
+        }
+        // One long call does not make a partition slow.
+        let silence = partition.silence(now);
+        let call_time = match partition.call_time {
+            Some(mean) if silence < STALL => mean,
+            _ => silence,
+        };
+        let call_time = call_time.max(self.route_of(id).pace());
+        let is_slower = starved
+            .fastest
+            .is_some_and(|fastest| call_time >= fastest.saturating_mul(SLOWER.0))
+            || starved
+                .untried_topics
+                .iter()
+                .any(|topic| *topic != partition.topic);
+        let rounds = u32::try_from(partition.jobs / partition.running.max(1)).unwrap_or(u32::MAX);
+        let is_supplied = call_time.saturating_mul(rounds) >= SUPPLY;
+        starved.is_urgent
+            || (starved.wastes_slots && is_supplied)
+            || (is_slower && call_time >= SLOWER.1)
+    }
+}

@@ -1,0 +1,149 @@
+//! What the scheduler reports to metrics and health checks.
+
+use std::time::{Duration, Instant};
+
+use kafka_types::TopicPartition;
+
+use super::breaker::Breaker;
+use super::{RouteId, Scheduler, Work};
+use crate::handler_time::HandlerTime;
+use crate::tracker::Tracker;
+
+/// The scheduler's gauges.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Report {
+    /// The records in a call, or being written as dead letters.
+    pub running: usize,
+    /// The records that wait for a slot or for an earlier record.
+    pub waiting: usize,
+    /// The records in backoff.
+    pub retrying: usize,
+    /// The records that wait for a transaction's commit.
+    pub staged: usize,
+    /// The memory of all those records.
+    pub held_bytes: u64,
+    /// The keys whose latest call met an outage.
+    pub failing_keys: usize,
+    /// The lowest unfinished record of each partition that has one.
+    pub oldest: Vec<OldestRecord>,
+    /// One entry per route.
+    pub routes: Vec<RouteReport>,
+    /// The durations of the calls that have ended.
+    pub handler_time: HandlerTime,
+}
+
+/// The record at which a partition's commits stop.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct OldestRecord {
+    /// Its partition.
+    pub partition: TopicPartition,
+    /// Its offset.
+    pub offset: i64,
+    /// The time since it was admitted.
+    pub age: Duration,
+    /// Whether the partition takes no more records.
+    pub is_partition_full: bool,
+    /// The text of its latest failure.
+    pub last_error: Option<String>,
+}
+
+/// One route's slots and controls.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct RouteReport {
+    /// Its slots.
+    pub concurrency: usize,
+    /// The slots in use.
+    pub running: usize,
+    /// Whether the application has paused it.
+    pub is_paused: bool,
+    /// Whether its circuit breaker is open.
+    pub is_breaker_open: bool,
+}
+
+impl<T> Scheduler<T> {
+    /// Keeps the error of each partition's lowest failing record, which is the one that can block its commits.
+    pub fn note_error(&mut self, work: &Work<T>, error: &str) {
+        let others = work
+            .others
+            .iter()
+            .map(|(owner, batch)| (owner, &batch.first));
+        for (owner, job) in std::iter::once((&work.owner, &work.first)).chain(others) {
+            let (partition, offset) = (&mut self.partitions[owner.partition], job.receipt.offset);
+            let is_lowest =
+                (partition.last_error.as_ref()).is_none_or(|(other, _)| offset <= *other);
+            if is_lowest && partition.revocations == owner.revocations {
+                partition.last_error = Some((offset, error.to_owned()));
+            }
+        }
+    }
+
+    /// The latest error of this record, if it is its partition's lowest failing one.
+    pub fn last_error(&self, name: &TopicPartition, offset: i64) -> Option<&str> {
+        let (failed, error) = self.get(name)?.last_error.as_ref()?;
+        (*failed == offset).then_some(error)
+    }
+
+    pub(super) fn is_breaker_open(&self, route: RouteId) -> bool {
+        (self.routes[route.0].breaker.as_ref()).is_some_and(Breaker::is_open)
+    }
+
+    /// Whether the application has paused the partition's route.
+    pub fn is_route_paused(&self, name: &TopicPartition) -> bool {
+        (self.by_name.get(name)).is_some_and(|&id| self.route_of(id).is_paused)
+    }
+
+    /// Whether records after the partition's oldest unfinished one have finished, and others still can.
+    pub fn is_overtaken(&self, name: &TopicPartition, since: Instant) -> bool {
+        self.by_name.get(name).is_some_and(|&id| {
+            let partition = &self.partitions[id];
+            let oldest = partition.tracker.as_ref().and_then(Tracker::oldest);
+            let is_stopped = self.is_full(id) || partition.is_braked();
+            partition.last_finish.is_some_and(|(offset, at)| {
+                oldest.is_some_and(|(oldest, _)| oldest < offset) && (!is_stopped || at >= since)
+            })
+        })
+    }
+
+    /// Takes time in proportion to the number of partitions.
+    pub fn report(&self, now: Instant) -> Report {
+        let partitions = || self.by_name.values().map(|id| (*id, &self.partitions[*id]));
+        let waiting = partitions().map(|(_, found)| found.queue.len()).sum();
+        let unfinished: usize = partitions()
+            .map(|(_, found)| found.jobs + usize::from(found.deferred.is_some()))
+            .sum();
+        let oldest = partitions().filter_map(|(id, partition)| {
+            let (offset, since) = partition.tracker.as_ref()?.oldest()?;
+            Some(OldestRecord {
+                partition: partition.name.clone(),
+                offset,
+                age: now.saturating_duration_since(since),
+                is_partition_full: self.is_full(id) || partition.is_paused,
+                last_error: self.last_error(&partition.name, offset).map(str::to_owned),
+            })
+        });
+        let routes = self
+            .routes
+            .iter()
+            .enumerate()
+            .map(|(index, route)| RouteReport {
+                concurrency: route.concurrency,
+                running: route.running,
+                is_paused: route.is_paused,
+                is_breaker_open: self.is_breaker_open(RouteId(index)),
+            });
+        Report {
+            running: self.running_records,
+            waiting,
+            retrying: unfinished - self.running_records - waiting,
+            staged: partitions().map(|(_, found)| found.stage.count()).sum(),
+            held_bytes: self.budget.used() + self.overdraft.map_or(0, |record| record.bytes),
+            failing_keys: self.failing_keys(),
+            oldest: oldest.collect(),
+            routes: routes.collect(),
+            handler_time: self.handler_time.clone(),
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! The backoff of failed calls.
+
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use super::route::earlier;
+use super::{Outcome, Retry, RouteId, Scheduler};
+use crate::queue::Batch;
+
+/// Calls and their partitions, by the end of the backoff and the sequence number of the first job.
+#[derive(Debug)]
+pub(super) struct Backoffs<T>(BTreeMap<(Instant, u64), (usize, Batch<T>)>);
+
+impl<T> Default for Backoffs<T> {
+    fn default() -> Self {
+        Self(BTreeMap::new())
+    }
+}
+
+impl<T> Backoffs<T> {
+    pub(super) fn calls(&self) -> usize {
+        self.0.len()
+    }
+
+    pub(super) fn remove(&mut self, due: Instant, sequence: u64) -> Option<Batch<T>> {
+        Some(self.0.remove(&(due, sequence))?.1)
+    }
+
+    /// Removes the calls that `is_removed` selects by their partition and their records.
+    pub(super) fn extract(
+        &mut self,
+        is_removed: impl Fn(usize, &Batch<T>) -> bool,
+    ) -> Vec<(usize, Batch<T>)> {
+        let removed = self
+            .0
+            .extract_if(.., |_, (id, batch)| is_removed(*id, batch));
+        removed.map(|(_, entry)| entry).collect()
+    }
+
+    fn pop_due(&mut self, now: Instant) -> Option<(usize, Batch<T>)> {
+        let first = self.0.first_entry()?;
+        (first.key().0 <= now).then(|| first.remove())
+    }
+}
+
+impl<T> Scheduler<T> {
+    pub(super) fn back_off(
+        &mut self,
+        id: usize,
+        mut batch: Batch<T>,
+        outcome: Outcome,
+        retry: Retry,
+        now: Instant,
+    ) {
+        let backoff = self.route_of(id).backoff;
+        let backoff = match outcome {
+            Outcome::Abandoned => backoff.longest(self.jitter.next()),
+            _ => backoff.delay(batch.first.retries, self.jitter.next()),
+        };
+        let due = now
+            + match retry {
+                Retry::Backoff => backoff,
+                Retry::Within(limit) => backoff.min(limit),
+                Retry::After(delay) => delay,
+            };
+        for job in batch.jobs_mut() {
+            job.retries = job.retries.saturating_add(1);
+            job.has_delay = matches!(retry, Retry::After(_));
+            self.set_in_outage(id, job, outcome == Outcome::Outage && job.holds_key);
+        }
+        if let Some(overdraft) = self
+            .overdraft
+            .as_mut()
+            .filter(|record| record.partition == id)
+        {
+            overdraft.retry_at = Some(due);
+        }
+        let backoffs = &mut self.backoffs.0;
+        if outcome == Outcome::Outage {
+            backoffs.insert((due, batch.first.sequence), (id, batch));
+            return;
+        }
+        for mut job in batch.into_jobs() {
+            job.is_isolated = true;
+            if job.holds_key {
+                backoffs.insert((due, job.sequence), (id, Batch::single(job)));
+            } else {
+                self.partitions[id].queue.push(job);
+            }
+        }
+    }
+
+    /// When to call [`end_backoffs`](Self::end_backoffs).
+    pub fn next_retry(&self) -> Option<Instant> {
+        let retry = self.backoffs.0.keys().next().map(|(due, _)| *due);
+        let round = self.rounds.first().map(|(due, _)| *due);
+        earlier(earlier(retry, round), self.next_wait_end())
+    }
+
+    /// Ends the backoffs and other waits that are due, and probes the topics that are in an outage.
+    pub fn end_backoffs(&mut self, now: Instant) {
+        while let Some((id, batch)) = self.backoffs.pop_due(now) {
+            let partition = &mut self.partitions[id];
+            match &mut partition.brake {
+                Some(brake) if batch.first.is_in_outage => {
+                    brake.hold(batch);
+                    self.release_retries(id);
+                }
+                _ => partition.queue.push_retry(batch),
+            }
+            self.refresh(id);
+        }
+        self.begin_rounds(now);
+        for route in 0..self.routes.len() {
+            self.end_waits(RouteId(route), now);
+            self.routes[route].solo.check(now);
+        }
+    }
+}

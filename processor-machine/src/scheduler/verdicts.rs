@@ -1,0 +1,105 @@
+//! Ends a sink's write whose records have different results, and keeps the order of each key.
+//!
+//! No record finishes while an earlier one of its key may still be written, whether by a retry or by the partition's next owner. An
+//! upsert would otherwise keep the older value.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Instant;
+
+use super::work::Stage;
+use super::{Outcome, Scheduler, Work};
+use crate::queue::Batch;
+
+/// What a sink has reported about one record of a write.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Verdict {
+    /// The sink has stored it.
+    Written,
+    /// It is not at fault, and joins a later write.
+    Unwritten,
+    /// It is retried alone.
+    Faulty,
+    /// It may be given up without another write.
+    Hopeless,
+}
+
+/// Records of one key in offset order, with their indices in the write. The first is to be given up, and each of the others is either
+/// written or to be given up. The last one holds the key.
+pub type Chain<T> = Vec<(usize, Work<T>)>;
+
+/// The records that need no further write. They still count as running.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Remains<T> {
+    /// These must be settled before the next start.
+    pub finished: Vec<Work<T>>,
+    /// The records to give up, with the written ones that must wait for them.
+    pub chains: Vec<Chain<T>>,
+}
+
+impl<T> Scheduler<T> {
+    /// Ends a write with one verdict per record, and returns those to their queues that must be written again.
+    pub fn settle_each(
+        &mut self,
+        work: Work<T>,
+        outcome: Outcome,
+        verdicts: Vec<Verdict>,
+        now: Instant,
+    ) -> Remains<T> {
+        let (mut finished, mut chains) = (Vec::new(), Vec::<Chain<T>>::new());
+        let (mut retried_keys, mut chain_of_key) = (BTreeSet::new(), BTreeMap::new());
+        let mut retries = Vec::new();
+        let singles = self.divide(work, outcome, now).into_iter().zip(verdicts);
+        for (index, (single, verdict)) in singles.enumerate() {
+            let key = (single.first.key).map(|key| (single.owner.partition, key));
+            let follows_retry = key.is_some_and(|key| retried_keys.contains(&key));
+            let retry = match (verdict, follows_retry) {
+                (Verdict::Unwritten, _) | (Verdict::Written, true) => Some(Outcome::Abandoned),
+                (Verdict::Faulty, _) | (Verdict::Hopeless, true) => Some(Outcome::Named),
+                (Verdict::Written | Verdict::Hopeless, false) => None,
+            };
+            let chain = key.and_then(|key| chain_of_key.get(&key).copied());
+            if let Some(retry) = retry {
+                retried_keys.extend(key);
+                retries.push((single, retry));
+            } else if let Some(chain) = chain.and_then(|chain: usize| chains.get_mut(chain)) {
+                chain.push((index, single));
+            } else if verdict == Verdict::Hopeless {
+                chain_of_key.extend(key.map(|key| (key, chains.len())));
+                chains.push(vec![(index, single)]);
+            } else {
+                finished.push(single);
+            }
+        }
+        // A later write of the key would otherwise finish before the chain has.
+        for single in &mut finished {
+            let key = (single.first.key).map(|key| (single.owner.partition, key));
+            single.first.holds_key &= !key.is_some_and(|key| chain_of_key.contains_key(&key));
+        }
+        for chain in &mut chains {
+            let last = chain.len() - 1;
+            for (place, (_, single)) in chain.iter_mut().enumerate() {
+                single.first.holds_key = place == last;
+            }
+        }
+        for (single, retry) in retries {
+            self.settle(single, retry, now);
+        }
+        Remains { finished, chains }
+    }
+
+    /// Returns the write's slot, and its records singly.
+    fn divide(&mut self, mut work: Work<T>, outcome: Outcome, now: Instant) -> Vec<Work<T>> {
+        let mut call = work.call;
+        self.end_call(&mut work.call, outcome, now);
+        (call.records, call.stage) = (1, Stage::WithoutSlot);
+        let mut singles = Vec::with_capacity(work.len());
+        for (owner, batch) in work.into_parts() {
+            self.partitions[owner.partition].running += batch.len() - 1;
+            let jobs = batch.into_jobs();
+            singles.extend(jobs.map(|job| Work::new(call, owner, Batch::single(job))));
+        }
+        singles
+    }
+}

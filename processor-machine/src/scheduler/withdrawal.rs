@@ -1,0 +1,73 @@
+//! Takes one record out of the schedule, so that an operator can give it up.
+
+use std::time::Instant;
+
+use kafka_types::TopicPartition;
+
+use super::work::{Call, Purpose, Stage};
+use super::{Retry, Scheduler, Work};
+use crate::queue::Batch;
+
+/// The result of [`Scheduler::withdraw`].
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Withdrawal<T> {
+    /// The record counts as running, without a slot.
+    Taken(Box<Work<T>>),
+    /// It is in a call, or has to be read again.
+    Busy,
+    /// It has finished, or its partition is not assigned.
+    NotUnfinished,
+}
+
+impl<T> Scheduler<T> {
+    /// Takes time in proportion to the number of unfinished records.
+    pub fn withdraw(&mut self, name: &TopicPartition, offset: i64, now: Instant) -> Withdrawal<T> {
+        let is_unfinished = |id: &usize| {
+            let tracker = self.partitions[*id].tracker.as_ref();
+            tracker.is_some_and(|tracker| tracker.received_at(offset).is_some())
+                && !self.partitions[*id].stage.contains(offset)
+        };
+        let Some(id) = self.by_name.get(name).copied().filter(is_unfinished) else {
+            return Withdrawal::NotUnfinished;
+        };
+        let has_record = |batch: &Batch<T>| batch.jobs().any(|job| job.receipt.offset == offset);
+        let mut in_backoff =
+            (self.backoffs).extract(|other, batch| other == id && has_record(batch));
+        let partition = &mut self.partitions[id];
+        // After a rewind, one offset can name several jobs.
+        let found = in_backoff.pop().map(|(_, batch)| batch);
+        for (_, batch) in in_backoff {
+            partition.queue.push_retry(batch);
+        }
+        let found = found
+            .or_else(|| partition.brake.as_mut()?.take_retry_if(has_record))
+            .or_else(|| partition.queue.take_containing(offset));
+        let Some((job, rest)) = found.and_then(|batch| batch.without(offset)) else {
+            if let Some(deferred) = &mut partition.deferred {
+                deferred.retry_at = None;
+            }
+            self.refresh(id);
+            return Withdrawal::Busy;
+        };
+        if let Some(rest) = rest {
+            partition.queue.push_retry(rest);
+        }
+        Withdrawal::Taken(Box::new(self.dismissal(id, Batch::single(job), now)))
+    }
+
+    pub(super) fn dismissal(&mut self, id: usize, batch: Batch<T>, now: Instant) -> Work<T> {
+        let call = Call {
+            is_solo: false,
+            route: self.partitions[id].route,
+            number: self.calls,
+            started: now,
+            purpose: Purpose::Dismissal,
+            records: 1,
+            stage: Stage::WithoutSlot,
+            is_metered: false,
+            retry: Retry::Backoff,
+        };
+        Work::new(call, self.run(id, &batch), batch)
+    }
+}

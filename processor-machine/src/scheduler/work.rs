@@ -1,0 +1,170 @@
+//! A handler call, as the scheduler hands it out and takes it back.
+
+use std::time::{Duration, Instant};
+
+use super::RouteId;
+use crate::queue::{Batch, Job};
+
+/// The records of one handler call. They count as running until it is passed to [`Scheduler::settle`](super::Scheduler::settle).
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Work<T> {
+    pub(super) call: Call,
+    pub(super) owner: Owner,
+    /// The call's first record.
+    pub first: Job<T>,
+    pub(super) rest: Vec<Job<T>>,
+    /// The records of further partitions, in a sink's write.
+    pub(super) others: Vec<(Owner, Batch<T>)>,
+}
+
+/// One period of owning a partition.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Owner {
+    pub(super) partition: usize,
+    pub(super) revocations: u64,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Call {
+    pub(super) route: RouteId,
+    /// Later calls have higher numbers.
+    pub(super) number: u64,
+    pub(super) started: Instant,
+    pub(super) purpose: Purpose,
+    pub(super) records: usize,
+    pub(super) stage: Stage,
+    pub(super) is_metered: bool,
+    pub(super) is_solo: bool,
+    pub(super) retry: Retry,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    FirstAttempt,
+    /// A first attempt in a partition that an outage has stopped.
+    Probe,
+    Retry,
+    /// An operator gives the record up; no handler is called.
+    Dismissal,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Stage {
+    InHandler,
+    /// The handler has returned, and the slot is still taken, as for a dead letter.
+    Returned,
+    WithoutSlot,
+}
+
+/// When a failed call is retried.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Retry {
+    /// After the route's backoff.
+    Backoff,
+    /// After the backoff, or after this time if that is sooner.
+    Within(Duration),
+    /// After this time, which the handler has chosen.
+    After(Duration),
+}
+
+/// How a call has ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Outcome {
+    /// The handler has returned `Ok`.
+    Succeeded,
+    /// The records were skipped or became dead letters.
+    GivenUp,
+    /// A record may be at fault, so each is retried alone. A sink's write is retried in halves.
+    Failed,
+    /// A sink has named the record as faulty, so it is written alone.
+    Named,
+    /// No record is at fault, so the call is retried whole.
+    Outage,
+    /// The call ended without a result. It is retried after the longest backoff, or in a sink's next write.
+    Abandoned,
+}
+
+impl Outcome {
+    pub(super) const fn is_finish(self) -> bool {
+        matches!(self, Self::Succeeded | Self::GivenUp)
+    }
+}
+
+/// How a record has ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Finish {
+    /// Its handler has succeeded.
+    Succeeded,
+    /// It was given up without a trace.
+    Skipped,
+    /// It was given up as a dead letter.
+    DeadLettered,
+}
+
+impl Finish {
+    /// The outcome of the call that ends a record in this way.
+    pub const fn outcome(self) -> Outcome {
+        match self {
+            Self::Succeeded => Outcome::Succeeded,
+            Self::Skipped | Self::DeadLettered => Outcome::GivenUp,
+        }
+    }
+}
+
+impl<T> Work<T> {
+    pub(super) fn new(call: Call, owner: Owner, batch: Batch<T>) -> Self {
+        Self {
+            call,
+            owner,
+            first: batch.first,
+            rest: batch.rest,
+            others: Vec::new(),
+        }
+    }
+
+    /// The route whose handler is called.
+    pub const fn route(&self) -> RouteId {
+        self.call.route
+    }
+
+    /// The number of records, which is at least 1.
+    #[expect(clippy::len_without_is_empty, reason = "a call is never empty")]
+    pub const fn len(&self) -> usize {
+        self.call.records
+    }
+
+    /// Whether a rate limit waits for [`Scheduler::entered`](super::Scheduler::entered).
+    pub const fn is_metered(&self) -> bool {
+        self.call.is_metered
+    }
+
+    /// Whether it keeps the route's other calls from starting until [`Scheduler::waited`](super::Scheduler::waited).
+    pub const fn is_solo(&self) -> bool {
+        self.call.is_solo
+    }
+
+    /// Sets when the call is retried if it fails.
+    pub const fn set_retry(&mut self, retry: Retry) {
+        self.call.retry = retry;
+    }
+
+    /// All records, partition by partition.
+    pub fn jobs(&self) -> impl Iterator<Item = &Job<T>> {
+        let others = self.others.iter().flat_map(|(_, batch)| batch.jobs());
+        std::iter::once(&self.first).chain(&self.rest).chain(others)
+    }
+
+    /// The first record of each partition but the first.
+    pub fn other_heads(&self) -> impl Iterator<Item = &Job<T>> {
+        self.others.iter().map(|(_, batch)| &batch.first)
+    }
+
+    pub(super) fn into_parts(self) -> impl Iterator<Item = (Owner, Batch<T>)> {
+        let (first, rest) = (self.first, self.rest);
+        std::iter::once((self.owner, Batch { first, rest })).chain(self.others)
+    }
+}

@@ -1,0 +1,178 @@
+//! A sorted map for entries that mostly arrive and leave in key order, which then costs no more than a queue.
+
+use std::collections::{BTreeMap, VecDeque};
+
+/// Smaller queues are not worth shrinking.
+const MIN_CAPACITY: usize = 16;
+
+/// Within this distance from an end of the queue, moving its neighbours is cheaper than a tree.
+const NEAR: usize = 32;
+
+#[derive(Debug)]
+pub(crate) struct SortedMap<K, V> {
+    /// The entries that were overtaken by many, or arrived very late. All precede those of `tail`.
+    head: BTreeMap<K, V>,
+    tail: VecDeque<(K, V)>,
+}
+
+impl<K, V> Default for SortedMap<K, V> {
+    fn default() -> Self {
+        Self {
+            head: BTreeMap::new(),
+            tail: VecDeque::new(),
+        }
+    }
+}
+
+impl<K: Ord + Copy + Into<i128>, V> SortedMap<K, V> {
+    pub(crate) fn len(&self) -> usize {
+        self.head.len() + self.tail.len()
+    }
+
+    pub(crate) fn insert(&mut self, key: K, value: V) {
+        let last = self
+            .tail
+            .back()
+            .map(|(key, _)| key)
+            .or_else(|| self.head.keys().next_back());
+        if last.is_none_or(|last| *last < key) {
+            self.tail.push_back((key, value));
+        } else if let Err(index @ 1..) = self.search(key)
+            && self.tail.len() - index <= NEAR
+        {
+            self.tail.insert(index, (key, value));
+        } else {
+            self.overtake(|other| other <= key);
+            self.head.insert(key, value);
+        }
+    }
+
+    pub(crate) fn remove(&mut self, key: K) -> Option<V> {
+        self.overtake(|other| other < key);
+        self.pop_tail_if(|other| other == key)
+            .map(|(_, value)| value)
+            .or_else(|| self.head.remove(&key))
+    }
+
+    /// Removes `key` and all later ones.
+    pub(crate) fn truncate(&mut self, key: K) {
+        self.head.split_off(&key);
+        self.tail.retain(|(other, _)| *other < key);
+    }
+
+    pub(crate) fn pop_first(&mut self) -> Option<V> {
+        self.head
+            .pop_first()
+            .or_else(|| self.pop_tail_if(|_| true))
+            .map(|(_, value)| value)
+    }
+
+    /// Removes the first `count` entries.
+    pub(crate) fn take_first(&mut self, count: usize) -> Vec<V> {
+        let mut values = Vec::with_capacity(count);
+        values.extend(std::iter::from_fn(|| Some(self.head.pop_first()?.1)).take(count));
+        let from_tail = (count - values.len()).min(self.tail.len());
+        values.extend(self.tail.drain(..from_tail).map(|(_, value)| value));
+        self.shrink();
+        values
+    }
+
+    /// Removes the entry with `index` lower keys. This takes linear time.
+    pub(crate) fn remove_nth(&mut self, index: usize) -> Option<V> {
+        match index.checked_sub(self.head.len()) {
+            Some(index) => self.tail.remove(index).map(|(_, value)| value),
+            None => {
+                let key = *self.head.keys().nth(index)?;
+                self.head.remove(&key)
+            }
+        }
+    }
+
+    pub(crate) fn get(&self, key: K) -> Option<&V> {
+        (self.search(key)).map_or_else(|_| self.head.get(&key), |index| Some(&self.tail[index].1))
+    }
+
+    /// The key's index in `tail`, or where it belongs. Keys are mostly consecutive, which saves the binary search.
+    fn search(&self, key: K) -> Result<usize, usize> {
+        let guess = || {
+            let distance = usize::try_from(self.tail.back()?.0.into() - key.into()).ok()?;
+            let index = (self.tail.len() - 1).checked_sub(distance)?;
+            (self.tail[index].0 == key).then_some(index)
+        };
+        guess().map_or_else(|| self.tail.binary_search_by_key(&key, |(key, _)| *key), Ok)
+    }
+
+    pub(crate) fn first(&self) -> Option<(&K, &V)> {
+        self.head
+            .first_key_value()
+            .or_else(|| self.tail.front().map(|(key, value)| (key, value)))
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&K, &V)> + Clone {
+        let tail = self.tail.iter().map(|(key, value)| (key, value));
+        self.head.iter().chain(tail)
+    }
+
+    fn overtake(&mut self, is_overtaken: impl Fn(K) -> bool) {
+        while let Some((key, value)) = self.pop_tail_if(&is_overtaken) {
+            self.head.insert(key, value);
+        }
+    }
+
+    fn pop_tail_if(&mut self, condition: impl Fn(K) -> bool) -> Option<(K, V)> {
+        self.shrink();
+        self.tail.pop_front_if(|(key, _)| condition(*key))
+    }
+
+    /// Returns unused capacity, which the budget does not count.
+    fn shrink(&mut self) {
+        if self.tail.capacity() > MIN_CAPACITY.max(4 * self.tail.len()) {
+            self.tail.shrink_to_fit();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn it_behaves_like_a_b_tree() {
+        let mut random = fastrand::Rng::with_seed(1);
+        let (mut ours, mut model) = (SortedMap::default(), BTreeMap::new());
+        for step in 0..20_000 {
+            let key = step / 4 - random.i32(0..8) * random.i32(0..2);
+            match random.u8(0..20) {
+                0 => {
+                    ours.truncate(key);
+                    model.split_off(&key);
+                }
+                1..4 => assert_eq!(ours.pop_first(), model.pop_first().map(|(_, value)| value)),
+                10 => {
+                    let count = random.usize(..3);
+                    let first = std::iter::from_fn(|| Some(model.pop_first()?.1)).take(count);
+                    assert_eq!(ours.take_first(count), Vec::from_iter(first));
+                }
+                4..9 => assert_eq!(ours.remove(key), model.remove(&key)),
+                9 => {
+                    let index = random.usize(..=model.len());
+                    let key = model.keys().nth(index).copied();
+                    assert_eq!(
+                        ours.remove_nth(index),
+                        key.and_then(|key| model.remove(&key))
+                    );
+                }
+                _ => {
+                    ours.insert(key, step);
+                    model.insert(key, step);
+                }
+            }
+            assert!(ours.iter().eq(&model));
+            assert_eq!(ours.get(key - 1), model.get(&(key - 1)));
+            assert_eq!(
+                (ours.len(), ours.first()),
+                (model.len(), model.first_key_value())
+            );
+        }
+    }
+}

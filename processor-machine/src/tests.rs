@@ -1,0 +1,5 @@
+//! The pure parts, against simple models. Each failure names its seed.
+
+mod commit_metadata;
+mod scheduler;
+mod tracker;
