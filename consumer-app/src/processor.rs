@@ -23,72 +23,40 @@
 //! A commit never passes an unfinished record. Records can be delivered again after a crash, so handlers must be idempotent. The
 //! guide is `docs/guide/processor.md`.
 
-mod assignment;
-mod attempt;
-mod awaited;
-mod commits;
-mod control;
-mod dead_letter;
-mod delivery;
-#[cfg(feature = "test-util")]
-mod delivery_builder;
-mod driver;
-mod error;
-mod fence;
-mod flow;
-mod handlers;
-mod handover;
-mod intake;
-mod log;
-mod log_start;
-mod metrics;
-mod outage_log;
-mod output;
-mod renewal;
-mod route;
-mod settings;
-mod share_group;
-mod shared;
-mod sink;
-mod span;
-mod spent;
-mod stream;
-mod stuck;
-mod time_slice;
-mod topics;
-mod transactions;
-mod transform;
-mod until_end;
-mod wall_clock;
-mod workers;
+// A folder uses only those that are listed after it.
+mod entry;
 
-use std::future::{Pending, pending};
-use std::sync::Arc;
+mod driver;
+
+mod commit;
+
+mod attempt;
+
+mod shared;
+
+mod model;
+
 use std::time::{Duration, SystemTime};
 
-use tokio::sync::watch;
-
-pub use self::control::ControlError;
-use self::control::EarlyControls;
-pub use self::dead_letter::{DeadLetter, DeadLetterSink};
-pub use self::delivery::Delivery;
+pub use self::driver::control::ControlError;
+pub use self::driver::handle::ProcessorHandle;
+pub use self::driver::start::Processor;
+pub use self::entry::handlers::with_state;
+pub use self::entry::route::Route;
+pub use self::entry::sink::BadRecords;
+pub use self::entry::stream::PendingDelivery;
+pub use self::model::dead_letter::{DeadLetter, DeadLetterSink};
+pub use self::model::delivery::Delivery;
 #[cfg(feature = "test-util")]
-pub use self::delivery_builder::DeliveryBuilder;
-pub use self::error::{BoxError, Failure, Outage, Permanent, ProcessorError, RetryAfter};
-pub use self::handlers::with_state;
-pub use self::metrics::{
-    HandlerTime, ProcessorHandle, ProcessorMetrics, RouteMetrics, TransactionMetrics,
-    UnfinishedRecord,
+pub use self::model::delivery_builder::DeliveryBuilder;
+pub use self::model::error::{BoxError, Failure, Outage, Permanent, ProcessorError, RetryAfter};
+pub use self::model::metrics::{
+    HandlerTime, ProcessorMetrics, RouteMetrics, TransactionMetrics, UnfinishedRecord,
 };
-pub use self::output::Output;
-pub use self::route::Route;
-pub use self::settings::Order;
-use self::settings::{FOREVER, LastResort, Settings};
-use self::shared::Shared;
-pub use self::sink::BadRecords;
-pub use self::stream::PendingDelivery;
-use self::topics::Topics;
-use self::workers::Worker;
+pub use self::model::output::Output;
+pub use self::model::settings::Order;
+use self::model::settings::{FOREVER, LastResort};
+use self::model::topics::Topics;
 use crate::ConsumerBuilder;
 
 impl ConsumerBuilder {
@@ -108,31 +76,6 @@ impl ConsumerBuilder {
     pub fn processor(self, topics: impl IntoIterator<Item: AsRef<str>>) -> Processor {
         let topics = topics.into_iter().map(|topic| topic.as_ref().to_owned());
         Processor::new(self, Some(Topics::Names(topics.collect())))
-    }
-}
-
-/// Configures and runs concurrent handlers; see the [module](self). `S` is the shutdown signal.
-#[must_use = "a processor does nothing until it is run"]
-pub struct Processor<S = Pending<()>> {
-    builder: ConsumerBuilder,
-    settings: Settings,
-    /// The handlers of the routes.
-    workers: Vec<Worker>,
-    started: watch::Sender<Option<Arc<Shared>>>,
-    early: EarlyControls,
-    shutdown: S,
-}
-
-impl Processor {
-    fn new(builder: ConsumerBuilder, topics: Option<Topics>) -> Self {
-        Self {
-            builder,
-            settings: Settings::new(topics),
-            workers: Vec::new(),
-            started: watch::Sender::new(None),
-            early: EarlyControls::default(),
-            shutdown: pending(),
-        }
     }
 }
 

@@ -1,8 +1,10 @@
 //! One handler call: its start, its timeout and its cancellation. [`failure`] decides what follows an error.
 
 mod failure;
+pub(crate) mod letters;
 mod named;
 mod outputs;
+pub(crate) mod span;
 
 use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -19,29 +21,28 @@ use producer_actor::Message;
 use tokio::task::coop;
 use tracing::{Instrument, Span};
 
-use super::assignment::Assignment;
-use super::control::WITHDRAWAL_INTERVAL;
-use super::delivery::Received;
-use super::error::{Outage, Unavailable};
-use super::shared::Shared;
-use super::time_slice::TimeSlice;
-use super::{BoxError, Delivery, Failure, ProcessorError, span};
+use crate::processor::model::assignment::Assignment;
+use crate::processor::model::delivery::{Delivery, Received};
+use crate::processor::model::error::{BoxError, Failure, Outage, ProcessorError, Unavailable};
+use crate::processor::model::settings::WITHDRAWAL_INTERVAL;
+use crate::processor::shared::Shared;
+use crate::processor::shared::time_slice::TimeSlice;
 
 /// Tokio makes a task yield after 128 operations. Each yield can move the work to another thread, which costs as much as many solo calls.
 const SOLO_CALLS_PER_OPERATION: u32 = 8;
 
 /// Holds a slot. Dropping it returns the slot and leaves the records unfinished.
-pub(super) struct Attempt {
-    pub(super) shared: Arc<Shared>,
+pub(crate) struct Attempt {
+    pub(crate) shared: Arc<Shared>,
     /// `None` once settled.
     work: Option<Work<Arc<Received>>>,
-    pub(super) meter: Option<Meter>,
-    pub(super) first: Delivery,
-    pub(super) span: Span,
+    pub(crate) meter: Option<Meter>,
+    pub(crate) first: Delivery,
+    pub(crate) span: Span,
 }
 
 /// A call's reservation in the rate limits. Dropping it reports that the handler has been entered.
-pub(super) struct Meter(Arc<Shared>, RouteId);
+pub(crate) struct Meter(Arc<Shared>, RouteId);
 
 impl Drop for Meter {
     fn drop(&mut self) {
@@ -68,7 +69,7 @@ fn poll_call<T, E: Into<BoxError>>(
 }
 
 impl Attempt {
-    pub(super) fn new(shared: &Arc<Shared>, work: Work<Arc<Received>>) -> Self {
+    pub(crate) fn new(shared: &Arc<Shared>, work: Work<Arc<Received>>) -> Self {
         Self {
             shared: Arc::clone(shared),
             first: delivery(&work.first),
@@ -79,14 +80,14 @@ impl Attempt {
     }
 
     /// Cancel-safe.
-    pub(super) async fn next(shared: &Arc<Shared>, route: RouteId, slice: &mut TimeSlice) -> Self {
+    pub(crate) async fn next(shared: &Arc<Shared>, route: RouteId, slice: &mut TimeSlice) -> Self {
         let mut attempt = Self::new(shared, shared.next_work(route, slice).await);
         attempt.prepare_call();
         attempt
     }
 
     /// For a record that is given up between its attempts. It counts those that have failed, or one.
-    pub(super) fn without_call(shared: &Arc<Shared>, work: Work<Arc<Received>>) -> Self {
+    pub(crate) fn without_call(shared: &Arc<Shared>, work: Work<Arc<Received>>) -> Self {
         let failures = work.first.failures;
         let mut attempt = Self::new(shared, work);
         attempt.first.attempt = failures.max(1);
@@ -99,16 +100,16 @@ impl Attempt {
         self.span = span::process(self);
     }
 
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.work.as_ref().map_or(0, Work::len)
     }
 
-    pub(super) fn deliveries(&self) -> impl Iterator<Item = Delivery> {
+    pub(crate) fn deliveries(&self) -> impl Iterator<Item = Delivery> {
         self.work.iter().flat_map(Work::jobs).map(delivery)
     }
 
     /// The assignments of a sink's write, apart from that of its first record.
-    pub(super) fn other_assignments(&self) -> impl Iterator<Item = &Assignment> {
+    pub(crate) fn other_assignments(&self) -> impl Iterator<Item = &Assignment> {
         let heads = self.work.iter().flat_map(Work::other_heads);
         heads.map(|job| &*job.record.assignment)
     }
@@ -118,7 +119,7 @@ impl Attempt {
     }
 
     /// Calls a handler and acts on its result, for as long as each success finds another record ready.
-    pub(super) async fn run<F, E>(mut self, handler: impl Fn(&Self) -> F, slice: &mut TimeSlice)
+    pub(crate) async fn run<F, E>(mut self, handler: impl Fn(&Self) -> F, slice: &mut TimeSlice)
     where
         F: Future<Output = Result<Vec<Message>, E>>,
         E: Into<BoxError>,
@@ -324,7 +325,7 @@ impl Attempt {
         }
     }
 
-    pub(super) fn finish(self, how: Finish) {
+    pub(crate) fn finish(self, how: Finish) {
         self.finish_with(how, Vec::new());
     }
 

@@ -1,5 +1,16 @@
 //! The scheduler behind a lock, and the signals between the driver and the handlers. No application code runs under the lock.
 
+pub(crate) mod awaited;
+pub(crate) mod commit_state;
+pub(crate) mod log;
+pub(crate) mod outage_log;
+pub(crate) mod position;
+pub(crate) mod renewal;
+pub(crate) mod spent;
+pub(crate) mod standing;
+pub(crate) mod time_slice;
+pub(crate) mod transaction_state;
+
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -12,36 +23,37 @@ use tokio::runtime::Handle;
 use tokio::sync::{Notify, OnceCell, SetOnce};
 use tracing::error;
 
-use super::assignment::Assignment;
-use super::commits::CommitState;
-use super::delivery::Received;
-use super::log::ErrorLog;
-use super::outage_log::OutageLog;
-use super::settings::{RouteSettings, Settings};
-use super::spent::Spent;
-use super::time_slice::{Signal, TimeSlice};
-use super::transactions::Transactions;
-use super::{ProcessorError, ProcessorMetrics, TransactionMetrics};
+use self::commit_state::CommitState;
+use self::log::ErrorLog;
+use self::outage_log::OutageLog;
+use self::spent::Spent;
+use self::time_slice::{Signal, TimeSlice};
+use self::transaction_state::Transactions;
+use crate::processor::model::assignment::Assignment;
+use crate::processor::model::delivery::Received;
+use crate::processor::model::error::ProcessorError;
+use crate::processor::model::metrics::{ProcessorMetrics, TransactionMetrics};
+use crate::processor::model::settings::{RouteSettings, Settings};
 use crate::share::AcknowledgeType;
 use crate::{ConsumerHandle, Error, TopicPartition};
 
-pub(super) struct Shared {
-    pub(super) settings: Settings,
-    pub(super) consumer: ConsumerHandle,
+pub(crate) struct Shared {
+    pub(crate) settings: Settings,
+    pub(crate) consumer: ConsumerHandle,
     /// The application's runtime.
-    pub(super) runtime: Handle,
-    pub(super) signal: Arc<Signal>,
-    pub(super) stopping: SetOnce<()>,
+    pub(crate) runtime: Handle,
+    pub(crate) signal: Arc<Signal>,
+    pub(crate) stopping: SetOnce<()>,
     /// More records are wanted, a partition can be resumed, or there are acknowledgements.
-    pub(super) intake_changed: Notify,
+    pub(crate) intake_changed: Notify,
     /// The earliest backoff has changed.
-    pub(super) retry_changed: Notify,
-    pub(super) concurrency_changed: Notify,
+    pub(crate) retry_changed: Notify,
+    pub(crate) concurrency_changed: Notify,
     /// Partitions were assigned.
-    pub(super) assigned_changed: Notify,
+    pub(crate) assigned_changed: Notify,
     /// The application waits for the next item of the stream.
-    pub(super) is_stream_waiting: AtomicBool,
-    pub(super) transactions: Transactions,
+    pub(crate) is_stream_waiting: AtomicBool,
+    pub(crate) transactions: Transactions,
     producer: OnceCell<Producer>,
     /// For each route.
     work_ready: Vec<Notify>,
@@ -49,22 +61,22 @@ pub(super) struct Shared {
     state: Mutex<State>,
 }
 
-pub(super) struct State {
-    pub(super) scheduler: Scheduler<Arc<Received>>,
-    pub(super) assignments: BTreeMap<TopicPartition, Arc<Assignment>>,
+pub(crate) struct State {
+    pub(crate) scheduler: Scheduler<Arc<Received>>,
+    pub(crate) assignments: BTreeMap<TopicPartition, Arc<Assignment>>,
     /// How often partitions were assigned. A removal that was observed earlier does not concern them.
-    pub(super) takeovers: u64,
+    pub(crate) takeovers: u64,
     /// The latest rebalance has ended with an assignment, and the listeners have returned.
-    pub(super) is_assignment_settled: bool,
-    pub(super) commits: CommitState,
+    pub(crate) is_assignment_settled: bool,
+    pub(crate) commits: CommitState,
     /// In a share group, the finished records that the consumer has yet to acknowledge.
-    pub(super) acknowledgements: Vec<(Arc<Received>, AcknowledgeType)>,
-    pub(super) totals: ProcessorMetrics,
-    pub(super) outage_log: OutageLog,
+    pub(crate) acknowledgements: Vec<(Arc<Received>, AcknowledgeType)>,
+    pub(crate) totals: ProcessorMetrics,
+    pub(crate) outage_log: OutageLog,
     /// No further record may start, not even to complete a drain.
-    pub(super) is_halted: bool,
-    pub(super) error: Option<ProcessorError>,
-    pub(super) spent: Spent,
+    pub(crate) is_halted: bool,
+    pub(crate) error: Option<ProcessorError>,
+    pub(crate) spent: Spent,
     is_transactional: bool,
     /// As of the latest access.
     signals: Signals,
@@ -87,12 +99,12 @@ enum Wake {
 }
 
 impl State {
-    pub(super) fn finish(&mut self, work: Work<Arc<Received>>, how: Finish, now: Instant) {
+    pub(crate) fn finish(&mut self, work: Work<Arc<Received>>, how: Finish, now: Instant) {
         self.finish_with(work, how, &[], now);
     }
 
     /// `outputs` are for a transaction, and otherwise empty.
-    pub(super) fn finish_with(
+    pub(crate) fn finish_with(
         &mut self,
         work: Work<Arc<Received>>,
         how: Finish,
@@ -117,7 +129,7 @@ impl State {
 }
 
 impl Shared {
-    pub(super) fn new(settings: Settings, consumer: ConsumerHandle, runtime: Handle) -> Self {
+    pub(crate) fn new(settings: Settings, consumer: ConsumerHandle, runtime: Handle) -> Self {
         // The consumer was started with one half of the configured budget; this is the other.
         let bytes = consumer.config().buffer_memory();
         let limits = settings.limits(
@@ -163,28 +175,28 @@ impl Shared {
         }
     }
 
-    pub(super) fn group(&self) -> &str {
+    pub(crate) fn group(&self) -> &str {
         self.consumer.config().group_id().unwrap_or_default()
     }
 
     /// The producer of outputs and dead letters, which starts on first use.
-    pub(super) async fn producer(&self) -> Result<&Producer, Error> {
+    pub(crate) async fn producer(&self) -> Result<&Producer, Error> {
         let start = || self.consumer.producer(self.settings.writes());
         self.producer.get_or_try_init(start).await
     }
 
-    pub(super) fn routes(&self) -> impl Iterator<Item = RouteId> + use<> {
+    pub(crate) fn routes(&self) -> impl Iterator<Item = RouteId> + use<> {
         (0..self.settings.routes.len()).map(RouteId::new)
     }
 
     /// Accesses the state, then wakes the tasks that a change concerns. A worker that takes a record thereby wakes the next one.
-    pub(super) fn with<R>(&self, access: impl FnOnce(&mut State) -> R) -> R {
+    pub(crate) fn with<R>(&self, access: impl FnOnce(&mut State) -> R) -> R {
         self.access(Wake::Startable, access)
     }
 
     /// Like [`with`](Self::with), for an access that neither adds records nor starts a call. It wakes no second worker for work that
     /// could already start.
-    pub(super) fn with_quietly<R>(&self, access: impl FnOnce(&mut State) -> R) -> R {
+    pub(crate) fn with_quietly<R>(&self, access: impl FnOnce(&mut State) -> R) -> R {
         self.access(Wake::NewlyStartable, access)
     }
 
@@ -219,7 +231,7 @@ impl Shared {
     }
 
     /// Waits for a free slot and a ready record. Cancel-safe.
-    pub(super) async fn next_work(
+    pub(crate) async fn next_work(
         &self,
         route: RouteId,
         slice: &mut TimeSlice,
@@ -235,7 +247,7 @@ impl Shared {
     }
 
     /// Begins a graceful shutdown.
-    pub(super) fn stop(&self) {
+    pub(crate) fn stop(&self) {
         let _ = self.stopping.set(());
         self.with(|state| {
             state.scheduler.end_round();
@@ -251,13 +263,13 @@ impl Shared {
     }
 
     /// Begins a shutdown that starts no further record.
-    pub(super) fn halt(&self) {
+    pub(crate) fn halt(&self) {
         self.with(|state| state.is_halted = true);
         self.stop();
     }
 
     /// Halts, or in a share group stops, as long as the handler works. The first error becomes the processor's result.
-    pub(super) fn fail(&self, error: ProcessorError) {
+    pub(crate) fn fail(&self, error: ProcessorError) {
         error!(
             group = self.group(),
             error = error.to_string(),
@@ -274,27 +286,27 @@ impl Shared {
     }
 
     /// Reports an error that does not stop the processor.
-    pub(super) fn tolerate(&self, error: Error) {
+    pub(crate) fn tolerate(&self, error: Error) {
         self.error_log.record(self, &error);
         self.count_error(error);
     }
 
-    pub(super) fn count_error(&self, error: Error) {
+    pub(crate) fn count_error(&self, error: Error) {
         self.with(|state| {
             state.totals.consumer_errors += 1;
             state.totals.last_consumer_error = Some(error);
         });
     }
 
-    pub(super) fn assigned(&self) -> Vec<TopicPartition> {
+    pub(crate) fn assigned(&self) -> Vec<TopicPartition> {
         self.with(|state| state.assignments.keys().cloned().collect())
     }
 
-    pub(super) fn assignment(&self, partition: &TopicPartition) -> Option<Arc<Assignment>> {
+    pub(crate) fn assignment(&self, partition: &TopicPartition) -> Option<Arc<Assignment>> {
         self.with(|state| state.assignments.get(partition).cloned())
     }
 
-    pub(super) fn metrics(&self) -> ProcessorMetrics {
+    pub(crate) fn metrics(&self) -> ProcessorMetrics {
         let (totals, report) = self.with(|state| {
             (
                 state.totals.clone(),

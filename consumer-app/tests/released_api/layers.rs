@@ -1,4 +1,7 @@
-//! The direction of dependencies between the workspace's crates.
+//! The direction of dependencies between the workspace's crates, and between the processor's folders.
+
+use std::fs;
+use std::path::{Path, PathBuf};
 
 /// Lowest first.
 const LAYERS: [&[&str]; 8] = [
@@ -35,6 +38,59 @@ fn crates_depend_only_on_lower_layers() {
                 _ => layer(to) < layer(from),
             };
             assert!(allowed, "{from} must not depend on {to}");
+        }
+    }
+}
+
+/// The folders of the processor, lowest first.
+const FOLDERS: [&str; 6] = ["model", "shared", "attempt", "commit", "driver", "entry"];
+
+/// The lines of a module and of its submodules, without comments.
+fn code_of(module: &Path) -> Vec<String> {
+    let source = fs::read_to_string(module.with_extension("rs")).unwrap();
+    let lines = source
+        .lines()
+        .map(str::trim)
+        .filter(|line| !line.is_empty() && !line.starts_with("//"));
+    let files = fs::read_dir(module)
+        .into_iter()
+        .flatten()
+        .map(|entry| entry.unwrap().path());
+    let modules = files.filter(|path| path.extension().is_some_and(|extension| extension == "rs"));
+    let nested = modules.flat_map(|path| code_of(&path.with_extension("")));
+    lines.map(str::to_owned).chain(nested).collect()
+}
+
+fn processor() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("src/processor")
+}
+
+#[test]
+fn the_processors_folders_use_only_lower_folders() {
+    assert_eq!(
+        fs::read_dir(processor()).unwrap().count(),
+        2 * FOLDERS.len()
+    );
+    for (index, folder) in FOLDERS.iter().enumerate() {
+        let top = fs::read_to_string(processor().join(folder).with_extension("rs")).unwrap();
+        assert!(
+            !top.contains("super::"),
+            "{folder}.rs must name the folder that it uses"
+        );
+        for line in code_of(&processor().join(folder)) {
+            assert!(
+                !line.contains("super::super"),
+                "{folder} must name the folder that it uses: {line}"
+            );
+            for path in line.split("crate::processor::").skip(1) {
+                let is_lower = FOLDERS[..=index]
+                    .iter()
+                    .any(|lower| path.starts_with(lower));
+                assert!(
+                    is_lower,
+                    "{folder} may use only the folders below it: {line}"
+                );
+            }
         }
     }
 }

@@ -1,8 +1,8 @@
 use fastrand::Rng;
+use kafka_types::TopicPartition;
 
 use crate::commit_metadata::{Finished, MAX_METADATA_LENGTH, Unreadable, Version, seal};
 use crate::wall_time::WallTime;
-use kafka_types::TopicPartition;
 
 type Fixture = (TopicPartition, i64, &'static str, Finished);
 

@@ -3,6 +3,7 @@ use std::time::{Duration, Instant};
 
 use actor_kit::{Backoff, Jitter};
 use fastrand::Rng;
+use kafka_types::TopicPartition;
 
 use crate::queue::OrderKey;
 use crate::scheduler::{
@@ -10,7 +11,6 @@ use crate::scheduler::{
     Work, WriteLimits,
 };
 use crate::tracker::{Position, Tracker};
-use kafka_types::TopicPartition;
 
 const RECORDS: i64 = 60;
 const LARGEST: u64 = 100;

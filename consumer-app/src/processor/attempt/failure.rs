@@ -5,17 +5,15 @@ use std::sync::Arc;
 use processor_machine::{Blame, Finish, Outcome, Retry};
 use tracing::warn;
 
-use super::Attempt;
 use super::named::errors_by_index;
-use crate::processor::dead_letter::{Destination, summary};
-use crate::processor::error::Mark;
-use crate::processor::outage_log::Line;
-use crate::processor::settings::LastResort;
-use crate::processor::sink::Named;
-use crate::processor::{DeadLetter, Failure, ProcessorError, span};
+use super::{Attempt, span};
+use crate::processor::model::dead_letter::{DeadLetter, Destination, summary};
+use crate::processor::model::error::{Failure, Mark, Named, ProcessorError};
+use crate::processor::model::settings::LastResort;
+use crate::processor::shared::outage_log::Line;
 
 impl Attempt {
-    pub(in crate::processor) fn fail(mut self, mut failure: Failure) {
+    pub(crate) fn fail(mut self, mut failure: Failure) {
         span::failed(&self.span, &failure);
         if self.is_cancelled() {
             return;
@@ -150,12 +148,12 @@ impl Attempt {
     }
 
     /// Gives up a record whose outputs the broker has rejected in a transaction.
-    pub(in crate::processor) fn reject(self, failure: Failure) {
+    pub(crate) fn reject(self, failure: Failure) {
         let error = summary(&failure);
         self.give_up(failure, &error);
     }
 
-    pub(in crate::processor) fn dead_letter_failed(self, cause: Failure) {
+    pub(crate) fn dead_letter_failed(self, cause: Failure) {
         self.shared.fail(ProcessorError::DeadLetterFailed {
             partition: self.first.received.assignment.partition.clone(),
             offset: self.first.received.offset(),
@@ -204,7 +202,7 @@ impl Attempt {
     }
 
     /// Returns whether the letter was written, or staged for a transaction.
-    pub(in crate::processor) async fn write_dead_letter(
+    pub(crate) async fn write_dead_letter(
         mut self,
         destination: Destination,
         failure: Failure,

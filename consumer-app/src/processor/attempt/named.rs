@@ -7,11 +7,9 @@ use futures_util::future::join_all;
 use processor_machine::{Finish, Outcome, Retry, Verdict};
 
 use super::Attempt;
-use crate::processor::Failure;
-use crate::processor::dead_letter::summary;
-use crate::processor::error::Mark;
-use crate::processor::settings::LastResort;
-use crate::processor::sink::Named;
+use crate::processor::model::dead_letter::summary;
+use crate::processor::model::error::{Failure, Mark, Named};
+use crate::processor::model::settings::LastResort;
 
 /// A record that needs no further write, with its error unless the sink has written it.
 type Link = (Attempt, Option<Failure>);

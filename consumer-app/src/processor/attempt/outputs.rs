@@ -4,7 +4,7 @@ use processor_machine::output_bytes;
 use producer_actor::{Message, SendFailure};
 
 use super::Attempt;
-use crate::processor::{Failure, Permanent, ProcessorError};
+use crate::processor::model::error::{Failure, Permanent, ProcessorError};
 
 impl Attempt {
     /// Returns the attempt once all outputs are acknowledged. It keeps its slot and its key meanwhile, which bounds the outputs' memory

@@ -29,7 +29,7 @@ const MUTATIONS: [Mutation; 8] = [
     // A new owner ignores the finished offsets in the commit metadata.
     Mutation {
         promise: 2,
-        file: "consumer-app/src/processor/handover.rs",
+        file: "consumer-app/src/processor/driver/handover.rs",
         original: "finished.failing_since.take_if(|_| !has_deadline);",
         replacement: "finished.failing_since.take_if(|_| !has_deadline); if MUTATED { finished.ranges.clear(); }",
         within: "handler=SomeKeysDown",
@@ -37,7 +37,7 @@ const MUTATIONS: [Mutation; 8] = [
     // A key's later records overtake one that is retried.
     Mutation {
         promise: 3,
-        file: "consumer-app/src/processor/intake.rs",
+        file: "consumer-app/src/processor/driver/intake.rs",
         original: "Order::Key => Some(",
         replacement: "Order::Key if MUTATED => None, Order::Key => Some(",
         within: "handler=Flaky",
@@ -45,7 +45,7 @@ const MUTATIONS: [Mutation; 8] = [
     // A job ends when its own partitions are finished.
     Mutation {
         promise: 4,
-        file: "consumer-app/src/processor/until_end.rs",
+        file: "consumer-app/src/processor/driver/until_end.rs",
         original: "let is_complete = is_finished && obstacle.is_none();",
         replacement: "let is_complete = is_finished && (MUTATED || obstacle.is_none());",
         within: "topic=InputMissing",
@@ -69,7 +69,7 @@ const MUTATIONS: [Mutation; 8] = [
     // The backoff exceeds its maximum.
     Mutation {
         promise: 7,
-        file: "consumer-app/src/processor/settings.rs",
+        file: "consumer-app/src/processor/model/settings.rs",
         original: "self.backoff = Some(Backoff {",
         replacement: "let (initial, max) = if MUTATED { (10 * max, 10 * max) } else { (initial, max) }; self.backoff = Some(Backoff {",
         within: "handler=AllDown",
@@ -77,7 +77,7 @@ const MUTATIONS: [Mutation; 8] = [
     // The health never calls a record stuck.
     Mutation {
         promise: 8,
-        file: "consumer-app/src/processor/stuck.rs",
+        file: "consumer-app/src/processor/driver/stuck.rs",
         original: "*count >= STUCK_INTERVALS",
         replacement: "!MUTATED && *count >= STUCK_INTERVALS",
         within: "handler=Hang",

@@ -1,0 +1,80 @@
+//! Writes dead letters, and checks their topics at the start.
+
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::time::Duration;
+
+use actor_kit::Backoff;
+use futures_util::future::join_all;
+use producer_actor::ProduceError;
+use tokio::time::sleep;
+use tracing::warn;
+
+use crate::processor::model::dead_letter::{DeadLetter, Destination};
+use crate::processor::model::error::BoxError;
+use crate::processor::shared::Shared;
+use crate::{ConsumerHandle, ErrorCode};
+
+impl Destination {
+    pub(crate) async fn write(&self, shared: &Shared, letter: DeadLetter) -> Result<(), BoxError> {
+        let topic = match self {
+            Self::Topic(topic) => topic,
+            Self::Sink(sink) => return sink.write_boxed(letter).await,
+        };
+        let producer = shared.producer().await?;
+        loop {
+            // Where idempotence is unavailable, each call retries only for `default.api.timeout.ms`.
+            match producer.send(letter.to_message(topic)).await {
+                Err(error @ ProduceError::TimedOut { .. }) => {
+                    warn!(%error, "cannot write a dead letter; retrying")
+                }
+                result => return Ok(result?),
+            }
+        }
+    }
+}
+
+/// Warns once for each dead-letter topic that cannot be used. Otherwise a misspelt name would be noticed only at the first letter, or
+/// never if the broker creates the topic then.
+pub(crate) async fn check_topics(shared: &Shared) -> Infallible {
+    let routes = shared.settings.routes.iter();
+    let topics: BTreeSet<_> = routes
+        .filter_map(|route| route.policy.dead_letter_topic())
+        .collect();
+    join_all(
+        topics
+            .into_iter()
+            .map(|topic| check_topic(&shared.consumer, topic)),
+    )
+    .await;
+    std::future::pending().await
+}
+
+async fn check_topic(consumer: &ConsumerHandle, topic: &str) {
+    const BACKOFF: Backoff = Backoff {
+        base: Duration::from_millis(100),
+        max: Duration::from_secs(30),
+    };
+    let mut attempt = 0;
+    let error = loop {
+        if let Some(status) = consumer.topic_status(topic.into(), attempt).await {
+            break status;
+        }
+        sleep(BACKOFF.delay(attempt, fastrand::u64(..))).await;
+        attempt = attempt.saturating_add(1);
+    };
+    match error {
+        ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {
+            let outcome = if consumer.config().allow_auto_create_topics() {
+                "creates it with the broker's defaults, or stops the processor if the broker does not allow that"
+            } else {
+                "stops the processor"
+            };
+            warn!(topic, %error, "the dead-letter topic does not exist; create it, or the first dead letter {outcome}");
+        }
+        ErrorCode::TOPIC_AUTHORIZATION_FAILED => {
+            warn!(topic, %error, "the dead-letter topic is not accessible; grant Write on it, or the first dead letter stops the processor");
+        }
+        _ => {}
+    }
+}

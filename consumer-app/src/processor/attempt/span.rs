@@ -1,0 +1,82 @@
+//! The span of a handler call, by the OpenTelemetry messaging conventions. It omits the key, which may be personal data.
+
+use tracing::field::Empty;
+use tracing::{Span, info_span};
+
+use super::Attempt;
+use crate::processor::model::error::Failure;
+
+pub(crate) fn process(attempt: &Attempt) -> Span {
+    let (record, shared) = (&attempt.first, &attempt.shared);
+    // These are closures, so that a disabled span costs nothing.
+    let single = || Some(record).filter(|_| attempt.len() == 1);
+    // A sink's write may span partitions and topics.
+    let partition = || (attempt.other_assignments().next().is_none()).then(|| record.partition());
+    let topic = || {
+        let mut others = attempt.other_assignments();
+        (others.all(|other| other.partition.topic() == record.topic())).then(|| record.topic())
+    };
+    let span = info_span!(
+        target: "consumer_app::processor",
+        parent: None,
+        "process",
+        otel.name = topic().map_or_else(|| "process".to_owned(), |topic| format!("process {topic}")),
+        otel.kind = "consumer",
+        otel.status_code = Empty,
+        "error.type" = Empty,
+        messaging.system = "kafka",
+        messaging.operation.name = "process",
+        "messaging.operation.type" = "process",
+        messaging.destination.name = topic(),
+        messaging.destination.partition.id = partition().map(display),
+        messaging.consumer.group.name = shared.group(),
+        messaging.client.id = shared.consumer.config().client_id(),
+        messaging.batch.message_count = (shared.settings.batch_size > 1).then_some(attempt.len() as i64),
+        messaging.kafka.offset = single().map(|record| record.offset()),
+        messaging.kafka.message.tombstone = single().and_then(|record| record.value().is_none().then_some(true)),
+    );
+    #[cfg(feature = "opentelemetry")]
+    if !span.is_disabled() {
+        for context in attempt
+            .deliveries()
+            .filter_map(|record| producer_context(&record))
+        {
+            tracing_opentelemetry::OpenTelemetrySpanExt::add_link(&span, context);
+        }
+    }
+    span
+}
+
+pub(crate) fn failed(span: &Span, failure: &Failure) {
+    let kind = match failure {
+        Failure::Error(_) => "error",
+        Failure::Panicked(_) => "panic",
+        Failure::TimedOut(_) => "timeout",
+        Failure::Dropped => "dropped",
+    };
+    span.record("error.type", kind)
+        .record("otel.status_code", "error");
+}
+
+/// Reads the W3C headers `traceparent` and `tracestate`.
+#[cfg(feature = "opentelemetry")]
+fn producer_context(
+    record: &crate::processor::model::delivery::Delivery,
+) -> Option<opentelemetry::trace::SpanContext> {
+    use opentelemetry::propagation::TextMapPropagator;
+    use opentelemetry::trace::TraceContextExt;
+
+    let propagator = opentelemetry_sdk::propagation::TraceContextPropagator::new();
+    let headers = record.headers().into_iter().filter_map(|header| {
+        let name = propagator
+            .fields()
+            .find(|name| name.as_bytes() == header.key())?;
+        Some((
+            name.to_owned(),
+            str::from_utf8(header.value()?).ok()?.to_owned(),
+        ))
+    });
+    let headers: std::collections::HashMap<_, _> = headers.collect();
+    let context = propagator.extract_with_context(&opentelemetry::Context::new(), &headers);
+    Some(context.span().span_context().clone()).filter(|context| context.is_valid())
+}

@@ -1,0 +1,256 @@
+//! Commits the trackers' checkpoints.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::time::Duration;
+
+use coordinator_actor::{BoundOffset, BoundOffsets, CommitOutcome};
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use processor_machine::Checkpoint;
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout_at};
+use tracing::warn;
+
+use crate::processor::shared::position::synchronise;
+use crate::processor::shared::renewal::{self};
+use crate::processor::shared::{Shared, State};
+use crate::{Error, ErrorCode, GroupError, OffsetAndMetadata, Result, TopicPartition};
+
+/// Commits overlap, so that a partition whose commit is being retried does not delay the others. The coordinator keeps their order.
+const MAX_PENDING: usize = 64;
+
+const HOLD_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The partitions that a commit did not store.
+type Failures = BTreeMap<TopicPartition, GroupError>;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Scope {
+    Changed,
+    /// The last commit again, so that only `commit_interval` decides when progress is committed.
+    Renewal,
+    All,
+}
+
+pub(crate) async fn commit_periodically(shared: &Shared) -> Infallible {
+    let mut ticks = interval(shared.settings.commit_interval());
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut pending = FuturesUnordered::new();
+    loop {
+        tokio::select! {
+            biased;
+            Some(result) = pending.next() => report(shared, result),
+            _ = ticks.tick(), if pending.len() < MAX_PENDING => {
+                pending.push(commit(shared, shared.assigned(), Scope::Changed, None));
+            }
+            () = renewal::until_due(shared), if pending.len() < MAX_PENDING => {
+                pending.push(commit(shared, renewal::take_due(shared), Scope::Renewal, None));
+            }
+        }
+    }
+}
+
+/// Reports one error per periodic commit, and stops the processor if any of them needs an operator.
+fn report(shared: &Shared, result: Result<Failures>) {
+    match result.map(|failures| failures.into_values().min_by_key(is_transient)) {
+        Ok(None) => {}
+        Ok(Some(error)) if is_transient(&error) => shared.tolerate(error.into()),
+        Ok(Some(error)) => shared.fail(Error::from(error).into()),
+        Err(error) => shared.fail(error.into()),
+    }
+}
+
+/// The last commit before these partitions are released. A deleted topic has no records to redeliver, so it causes no error.
+pub(crate) async fn commit_finally(
+    shared: &Shared,
+    partitions: &[TopicPartition],
+    deadline: Instant,
+) -> Result<()> {
+    // The coordinator's own timeout comes first, because its error names the cause.
+    let margin = deadline.saturating_duration_since(Instant::now()) / 50;
+    let committed = commit(
+        shared,
+        partitions.to_vec(),
+        Scope::All,
+        Some(deadline - margin),
+    );
+    let mut failures = match timeout_at(deadline, committed).await {
+        Ok(Ok(failures)) => failures,
+        // The close did not wait any longer.
+        Err(_) | Ok(Err(Error::Closed)) => {
+            let error = GroupError::TimedOut {
+                group: shared.group().into(),
+                last: None,
+            };
+            CommitOutcome::default()
+                .abort(partitions.to_vec(), error)
+                .failed
+        }
+        Ok(Err(error)) => return Err(error),
+    };
+    if let Some((_, error)) = failures
+        .extract_if(.., |_, error| is_topic_gone(error))
+        .last()
+    {
+        shared.tolerate(error.into());
+    }
+    let failed = failures.keys().cloned().collect();
+    let error = failures.into_values().min_by_key(is_transient);
+    error.map_or(Ok(()), |error| Err(error.in_final_commit(failed).into()))
+}
+
+/// Completes when commits wait for the end of a rebalance.
+pub(crate) async fn until_held(shared: &Shared) {
+    loop {
+        sleep(HOLD_CHECK_INTERVAL).await;
+        if shared.consumer.are_commits_held().await {
+            return;
+        }
+    }
+}
+
+/// Commits these partitions, and again with shorter metadata those that the broker rejects as too large.
+async fn commit(
+    shared: &Shared,
+    mut partitions: Vec<TopicPartition>,
+    scope: Scope,
+    deadline: Option<Instant>,
+) -> Result<Failures> {
+    let mut failures = Failures::new();
+    loop {
+        let offsets = collect(shared, &partitions, scope);
+        if offsets.is_empty() {
+            return Ok(failures);
+        }
+        failures.retain(|partition, _| !offsets.contains_key(partition));
+        let mut lengths: BTreeMap<_, _> = offsets
+            .iter()
+            .map(|(partition, offset)| (partition.clone(), offset.next.metadata.len()))
+            .collect();
+        let timeout = deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
+        let mut outcome = shared.consumer.send_commit(Some(offsets), timeout).await?;
+        if let (true, Err(error)) = (outcome.failed.is_empty(), outcome.result()) {
+            // The commit was rejected as a whole, before it was sent. If one partition is the cause, the others follow without it.
+            if let GroupError::NotAssigned { partition, .. } = &error
+                && lengths.remove(partition).is_some()
+            {
+                let is_unsent =
+                    |name: &TopicPartition| name == partition || lengths.contains_key(name);
+                shared.with(|state| state.commits.sent.retain(|name, _| !is_unsent(name)));
+                failures.insert(partition.clone(), error);
+                partitions = lengths.into_keys().collect();
+                continue;
+            }
+            outcome = outcome.abort(lengths.keys().cloned(), error);
+        }
+        // The coordinator also reports on earlier commits of partitions that are being revoked.
+        outcome
+            .failed
+            .retain(|partition, _| lengths.contains_key(partition));
+        lengths.retain(|partition, length| {
+            *length > 0 && outcome.failed.get(partition).is_some_and(is_too_large)
+        });
+        if let Some(length) = lengths.values().min() {
+            warn!(
+                length,
+                partitions = lengths.len(),
+                "commit metadata exceeds the broker's offset.metadata.max.bytes; shortening it, so a restart may repeat more records"
+            );
+        }
+        shared.with(|state| {
+            for partition in outcome.failed.keys() {
+                state.commits.sent.remove(partition);
+            }
+            for (partition, length) in &lengths {
+                state.commits.shorten(partition, *length);
+            }
+        });
+        failures.extend(outcome.failed);
+        partitions = lengths.into_keys().collect();
+    }
+}
+
+fn collect(shared: &Shared, partitions: &[TopicPartition], scope: Scope) -> BoundOffsets {
+    let now = Instant::now();
+    let offsets = partitions.iter().filter_map(|partition| {
+        // The id is read before the position, so that a checkpoint of a deleted topic never gets the id of its successor.
+        let owned = shared.consumer.ports.shared.owned(partition)?;
+        let (topic_id, has_offset) = (owned.topic_id(), owned.group_offset().is_some());
+        let has_position = synchronise(shared, partition);
+        shared.with(|state| {
+            let previous = state.commits.sent.get(partition).cloned();
+            // The position of a new assignment may still be unknown.
+            if scope == Scope::Renewal && previous.is_none() && !has_position {
+                state.commits.renewal.failed(now);
+            }
+            let mut current = || {
+                let (next, _) = has_position.then(|| encode(state, partition))??;
+                Some(BoundOffset::new(topic_id, next))
+            };
+            let next = match scope {
+                Scope::Changed => current().filter(|next| previous.as_ref() != Some(next)),
+                Scope::Renewal => previous.or_else(|| has_offset.then(current)?),
+                Scope::All => current(),
+            }?;
+            state.commits.sent.insert(partition.clone(), next.clone());
+            state.commits.renewal.committed(partition, now);
+            Some((partition.clone(), next))
+        })
+    });
+    offsets.collect()
+}
+
+/// A partition's commit, and whether its metadata has room for all finished offsets.
+pub(crate) fn encode(
+    state: &mut State,
+    partition: &TopicPartition,
+) -> Option<(OffsetAndMetadata, bool)> {
+    let Checkpoint {
+        position, finished, ..
+    } = state.scheduler.tracker(partition)?.checkpoint()?;
+    let limit = state.commits.metadata_limit(partition);
+    let (metadata, count) = finished.encode(partition, position.offset, limit);
+    let next = OffsetAndMetadata {
+        offset: position.offset,
+        leader_epoch: position.leader_epoch,
+        metadata,
+    };
+    Some((next, count == finished.ranges.len()))
+}
+
+const fn is_too_large(error: &GroupError) -> bool {
+    matches!(
+        error,
+        GroupError::OffsetRefused {
+            error: ErrorCode::OFFSET_METADATA_TOO_LARGE | ErrorCode::INVALID_COMMIT_OFFSET_SIZE,
+            ..
+        }
+    )
+}
+
+const fn is_topic_gone(error: &GroupError) -> bool {
+    matches!(
+        error,
+        GroupError::TopicRecreated { .. }
+            | GroupError::OffsetRefused {
+                error: ErrorCode::UNKNOWN_TOPIC_OR_PARTITION | ErrorCode::UNKNOWN_TOPIC_ID,
+                ..
+            }
+    )
+}
+
+/// A member that has lost its partitions rejoins, and a later commit replaces one that the broker failed to store.
+const fn is_transient(error: &GroupError) -> bool {
+    error.is_retriable()
+        || is_topic_gone(error)
+        || is_too_large(error)
+        || matches!(
+            error,
+            GroupError::CommitFailed { .. }
+                | GroupError::NotAssigned { .. }
+                | GroupError::OffsetRefused {
+                    error: ErrorCode::UNKNOWN_SERVER_ERROR,
+                    ..
+                }
+        )
+}

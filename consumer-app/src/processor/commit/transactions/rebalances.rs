@@ -1,0 +1,83 @@
+//! What an assignment, a revocation and a shutdown need from the transactions' loop.
+
+use tokio::time::{Instant, sleep_until};
+
+use super::renewals;
+use crate::health::TransactionWait;
+use crate::processor::model::error::ProcessorError;
+use crate::processor::shared::{Shared, standing};
+use crate::{ErrorCode, GroupError, TopicPartition};
+
+/// Waits until the producer has started, and has settled any transaction that may hold offsets of an earlier assignment.
+pub(crate) async fn settled(shared: &Shared) {
+    drop(shared.transactions.turn.lock().await);
+}
+
+/// Keeps a transaction that has outlasted a revocation from committing. The broker would not always reject it: under KIP-848, a member
+/// that must revoke further partitions keeps its epoch, and the current epoch may commit any partition.
+pub(crate) async fn revoke(shared: &Shared) {
+    if let Some(TransactionWait::Outcome(_)) = shared.transactions.wait()
+        && let Ok(producer) = shared.producer().await
+    {
+        producer.revoke().await;
+    }
+}
+
+/// Commits all that has been staged and can be listed. What remains is handled again by the partition's next owner. At a shutdown, a
+/// timeout with a known cause becomes the processor's result instead of this function's.
+pub(crate) async fn commit_finally(
+    shared: &Shared,
+    partitions: &[TopicPartition],
+    deadline: Instant,
+) -> crate::Result<()> {
+    let mut rounds = shared.transactions.rounds.subscribe();
+    let next = rounds.borrow().begun + 1;
+    // The close revokes partitions that have been released, after the loop has ended.
+    if partitions
+        .iter()
+        .all(|partition| shared.assignment(partition).is_none())
+    {
+        return Ok(());
+    }
+    shared.transactions.wanted.notify_one();
+    // A failure of the loop has already become the processor's result.
+    let committed = async {
+        drop(
+            rounds
+                .wait_for(|rounds| rounds.complete >= next || rounds.has_failed)
+                .await,
+        );
+    };
+    let group = shared.group().into();
+    let error = tokio::select! {
+        biased;
+        () = committed => {
+            renewals::renew_finally(shared, partitions, deadline).await;
+            return Ok(());
+        }
+        // The member cannot rejoin, and no transaction can commit, until this returns.
+        () = standing::removal(shared) => GroupError::CommitFailed { group, error: ErrorCode::UNKNOWN_MEMBER_ID },
+        () = sleep_until(deadline) => GroupError::TimedOut { group, last: None },
+    };
+    let is_shutdown = shared.stopping.initialized() && !shared.consumer.ports.status.is_closed();
+    if matches!(error, GroupError::TimedOut { .. })
+        && is_shutdown
+        && let Some(cause) = last_failure(shared)
+    {
+        let error = format!(
+            "the final transaction timed out, and uncommitted records will be redelivered; last error: {cause}"
+        );
+        shared.fail(ProcessorError::CannotWrite(error.into()));
+        return Ok(());
+    }
+    Err(error.in_final_commit(partitions.to_vec()).into())
+}
+
+/// Why no transaction has committed lately.
+fn last_failure(shared: &Shared) -> Option<String> {
+    let retried = shared.transactions.retried_error();
+    retried.map(|error| error.to_string()).or_else(|| {
+        let totals = shared.with(|state| state.totals.transactions.clone())?;
+        totals.last_abort.filter(|_| totals.consecutive_aborts > 0)
+    })
+}

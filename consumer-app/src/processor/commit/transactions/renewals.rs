@@ -1,0 +1,155 @@
+//! Carries out the [renewals](renewal) of offsets, in transactions that have no outputs.
+//!
+//! A plain OffsetCommit would be cheaper. But no epoch fences one that is delayed, so it could undo a later transaction's offsets.
+
+use std::time::Duration;
+
+use producer_actor::{AbortCause, Producer, TransactionError};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tracing::{debug, warn};
+
+use super::{cannot_write, count, identity, is_same, transact};
+use crate::processor::model::error::ProcessorError;
+use crate::processor::shared::{Shared, State, renewal, standing};
+use crate::{OffsetAndMetadata, TopicPartition};
+
+/// The longest time for which a renewal delays a release, and its lookup the next transaction.
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(10);
+
+/// `are_records_failing` says that the latest transaction with records was aborted.
+pub(super) async fn renew_if_due(
+    shared: &Shared,
+    producer: &Producer,
+    are_records_failing: bool,
+) -> Result<(), ProcessorError> {
+    let partitions = renewal::take_due(shared);
+    if partitions.is_empty() {
+        return Ok(());
+    }
+    let Some(mut offsets) = look_up(shared, &partitions).await else {
+        shared.with(|state| state.commits.renewal.failed(Instant::now()));
+        return Ok(());
+    };
+    loop {
+        let member = identity(shared).await?;
+        offsets.retain(|(partition, _)| shared.assignment(partition).is_some());
+        let mut result = Ok(());
+        if !offsets.is_empty() {
+            let pairs = offsets.iter().map(|(partition, next)| (partition, next));
+            result = transact(shared, producer, Vec::new(), member, pairs).await;
+            shared.with(|state| count_renewal(state, result.as_ref().err(), are_records_failing));
+        }
+        let Err(error) = result else { break };
+        match &error {
+            TransactionError::Fatal(_) => return Err(cannot_write(error)),
+            TransactionError::Aborted(AbortCause::Membership(_) | AbortCause::Revoked) => {
+                debug!(group = shared.group(), %error, "retrying the renewal of the offsets");
+            }
+            _ => warn!(group = shared.group(), %error, "the offsets were not renewed; retrying"),
+        }
+        let sent = offsets.len();
+        // An offset that the broker rejects waits for the next renewal, so that it does not make the others expire.
+        if let TransactionError::Aborted(AbortCause::Offsets(rejected)) = &error {
+            offsets.retain(|(partition, _)| !rejected.contains_key(partition));
+        }
+        if offsets.len() == sent {
+            shared.with(|state| state.commits.renewal.failed(Instant::now()));
+            return Ok(());
+        }
+    }
+    let now = Instant::now();
+    shared.with(|state| {
+        let owned = partitions
+            .iter()
+            .filter(|partition| state.assignments.contains_key(*partition));
+        owned.for_each(|partition| state.commits.renewal.committed(partition, now));
+    });
+    Ok(())
+}
+
+/// The offsets that the group has, which no other transaction can change while the loop has its turn. The processor's own copy would
+/// not do: TxnOffsetCommit v5 has no topic ids, so it could give the offset of a deleted topic to its successor.
+async fn look_up(
+    shared: &Shared,
+    partitions: &[TopicPartition],
+) -> Option<Vec<(TopicPartition, OffsetAndMetadata)>> {
+    let own_copy = |partition| shared.with(|state| state.commits.stored.get(partition).cloned());
+    // A first assignment has nothing to renew.
+    let stored = partitions
+        .iter()
+        .filter_map(|partition| Some((partition, own_copy(partition)?)));
+    let stored = Vec::from_iter(stored);
+    if stored.is_empty() {
+        return Some(Vec::new());
+    }
+    let lookup = shared
+        .consumer
+        .committed(stored.iter().map(|(partition, _)| *partition));
+    let found = timeout(TIMEOUT, lookup).await.ok()?;
+    let mut found = found.map_err(|error| shared.tolerate(error)).ok()?;
+    let offsets = stored.into_iter().filter_map(|(partition, own)| {
+        let found = found.remove(partition)??;
+        // The own copy has the leader epoch, which brokers do not always return.
+        Some((
+            partition.clone(),
+            if is_same(&own, &found) { own } else { found },
+        ))
+    });
+    Some(offsets.collect())
+}
+
+/// The success of a renewal must not hide from the health that the records' transactions keep aborting.
+fn count_renewal(state: &mut State, error: Option<&TransactionError>, are_records_failing: bool) {
+    match error {
+        None if are_records_failing => {
+            state.totals.transactions.get_or_insert_default().commits += 1
+        }
+        _ => count(state, error),
+    }
+}
+
+/// One more attempt before the loop ends with a fatal error.
+pub(super) async fn renew_before_failing(shared: &Shared, producer: &Producer) {
+    shared.with(|state| state.commits.renewal.request(Instant::now()));
+    // The first error is the processor's result.
+    drop(timeout(TIMEOUT, renew_if_due(shared, producer, true)).await);
+}
+
+/// Waits for the loop to renew the offsets that the final transaction has not changed. Their records are committed, so a failure is
+/// only logged.
+pub(super) async fn renew_finally(
+    shared: &Shared,
+    partitions: &[TopicPartition],
+    deadline: Instant,
+) {
+    let began = Instant::now();
+    let is_renewed = |State { commits, .. }: &mut State| {
+        let mut stored = partitions
+            .iter()
+            .filter(|partition| commits.stored.contains_key(*partition));
+        stored.all(|partition| commits.renewal.is_recent(partition, began))
+    };
+    let is_over = || shared.transactions.rounds.borrow().has_failed || shared.with(is_renewed);
+    if is_over() {
+        return;
+    }
+    shared.with(|state| state.commits.renewal.request(began));
+    shared.transactions.wanted.notify_one();
+    let renewed = async {
+        while !is_over() {
+            sleep(CHECK_INTERVAL).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        result = timeout_at(deadline.min(began + TIMEOUT), renewed) => if result.is_err() {
+            warn!(
+                group = shared.group(),
+                "cannot renew the offsets before releasing the partitions; their retention counts from the previous renewal"
+            );
+        },
+        () = standing::removal(shared) => {}
+    }
+}

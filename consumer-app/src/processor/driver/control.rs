@@ -1,0 +1,341 @@
+//! Changing a processor from other tasks: pauses, limits, and giving up a stuck record.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use processor_machine::{Control, Finish, Receipt, Withdrawal};
+use tokio::time::{Instant, sleep};
+use tracing::{info, warn};
+
+use super::handle::ProcessorHandle;
+use crate::TopicPartition;
+use crate::processor::attempt::Attempt;
+use crate::processor::model::dead_letter::Destination;
+use crate::processor::model::error::Failure;
+use crate::processor::model::settings::{
+    CONCURRENCY_RULE, LastResort, RATE_RULE, WITHDRAWAL_INTERVAL, is_concurrency, is_rate, rate,
+};
+use crate::processor::shared::Shared;
+
+const WITHDRAWAL_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Why a [`ProcessorHandle`] could not change its processor.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum ControlError {
+    /// The value breaks this rule.
+    #[error("invalid processor setting: {0}")]
+    InvalidSetting(&'static str),
+    /// No route has this topic or pattern.
+    #[error(
+        "the processor has no route {0:?}; use the topic or the pattern that the route was created with"
+    )]
+    UnknownRoute(String),
+    /// The processor is stopping or has stopped, or its start failed.
+    #[error("the processor is not running")]
+    Stopped,
+    /// This processor has no such unfinished record.
+    #[error(
+        "{partition} at offset {offset} is no unfinished record of this processor; it may have finished, or belong to another member"
+    )]
+    #[non_exhaustive]
+    NotUnfinished {
+        /// The partition.
+        partition: TopicPartition,
+        /// The offset.
+        offset: i64,
+    },
+    /// The record's call could not be cancelled within 10 s: it blocks its thread, or a stream has yet to acknowledge it.
+    #[error(
+        "{partition} at offset {offset} is in a call that cannot be cancelled; try again when it has ended"
+    )]
+    #[non_exhaustive]
+    StillRunning {
+        /// The partition.
+        partition: TopicPartition,
+        /// The offset.
+        offset: i64,
+    },
+    /// The record's route has no destination for dead letters.
+    #[error(
+        "the processor has no dead_letter_topic or dead_letter_sink for this record; skip it instead"
+    )]
+    NoDeadLetters,
+    /// The write failed, which stops the processor, or a revocation or a shutdown came first. The record is delivered again, unless
+    /// its transaction was already committing.
+    #[error("the dead letter was not written; see the processor's result and its log")]
+    NotWritten,
+}
+
+/// The controls that were applied before the start, each with its route.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct EarlyControls(Arc<Mutex<Vec<ScopedControl>>>);
+
+type ScopedControl = (Option<Arc<str>>, Control);
+
+impl EarlyControls {
+    /// The start holds this lock until it has published the processor, so that no control is lost in between.
+    pub(crate) fn lock(&self) -> MutexGuard<'_, Vec<ScopedControl>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+pub(crate) fn apply(
+    shared: &Shared,
+    route: Option<&str>,
+    control: Control,
+) -> Result<(), ControlError> {
+    let scope = route.map(|name| {
+        let mut routes = shared.routes();
+        let found = routes.find(|route| shared.settings.name_of(*route) == name);
+        found.ok_or_else(|| ControlError::UnknownRoute(name.to_owned()))
+    });
+    let scope = scope.transpose()?;
+    shared.with(|state| state.scheduler.control(scope, control));
+    shared.concurrency_changed.notify_one();
+    // The intake's demand depends on the concurrency, and in a share group on all controls.
+    shared.intake_changed.notify_one();
+    info!(
+        group = shared.group(),
+        route,
+        ?control,
+        "processor control applied"
+    );
+    Ok(())
+}
+
+impl ProcessorHandle {
+    /// A handle whose pauses and limits apply only to the [route](crate::processor::Route) with this topic or pattern.
+    ///
+    /// ```
+    /// # fn example(handle: consumer_app::processor::ProcessorHandle) -> Result<(), consumer_app::processor::ControlError> {
+    /// handle.route("refunds").pause()?;
+    /// # Ok(()) }
+    /// ```
+    #[must_use]
+    pub fn route(&self, name: &str) -> Self {
+        Self {
+            route: Some(name.into()),
+            ..self.clone()
+        }
+    }
+
+    /// Starts no further call until [`resume`](Self::resume). Running calls finish, commits continue and the member stays in its
+    /// group. A pause outlasts rebalances. Like the other controls, it may be applied before the start.
+    ///
+    /// ```
+    /// # async fn migrate_database() {}
+    /// # async fn example(handle: consumer_app::processor::ProcessorHandle) -> Result<(), consumer_app::processor::ControlError> {
+    /// handle.pause()?;
+    /// while handle.metrics().in_flight > 0 {
+    ///     tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+    /// }
+    /// migrate_database().await;
+    /// handle.resume()?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// [`ControlError::Stopped`] or [`ControlError::UnknownRoute`]. Before the start, an unknown route makes the start fail instead.
+    pub fn pause(&self) -> Result<(), ControlError> {
+        self.control(Control::Pause)
+    }
+
+    /// Ends a [`pause`](Self::pause), and the hold of an [`Outage::retry_after`](crate::processor::Outage::retry_after).
+    ///
+    /// # Errors
+    /// As [`pause`](Self::pause).
+    pub fn resume(&self) -> Result<(), ControlError> {
+        self.control(Control::Resume)
+    }
+
+    /// Changes the [`concurrency`](crate::processor::Processor::concurrency), of each route unless the handle is for one. Running calls are not
+    /// cancelled.
+    ///
+    /// # Errors
+    /// As [`pause`](Self::pause); [`ControlError::InvalidSetting`].
+    pub fn set_concurrency(&self, calls: usize) -> Result<(), ControlError> {
+        if !is_concurrency(calls) {
+            return Err(ControlError::InvalidSetting(CONCURRENCY_RULE));
+        }
+        self.control(Control::Concurrency(calls))
+    }
+
+    /// Sets or changes the [`rate_limit`](crate::processor::Processor::rate_limit). The calls that still count against the previous limit count
+    /// against the new one.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # fn example(handle: consumer_app::processor::ProcessorHandle) -> Result<(), consumer_app::processor::ControlError> {
+    /// handle.set_rate_limit(20, Duration::from_secs(1))?;
+    /// handle.set_concurrency(4)?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// As [`pause`](Self::pause); [`ControlError::InvalidSetting`].
+    pub fn set_rate_limit(&self, calls: u32, period: Duration) -> Result<(), ControlError> {
+        let rate = rate(calls, period);
+        if !is_rate(rate) {
+            return Err(ControlError::InvalidSetting(RATE_RULE));
+        }
+        self.control(Control::Rate(rate))
+    }
+
+    /// Removes the rate limit of the processor, or of the route that the handle is for.
+    ///
+    /// # Errors
+    /// As [`pause`](Self::pause).
+    pub fn clear_rate_limit(&self) -> Result<(), ControlError> {
+        self.control(Control::Rate(None))
+    }
+
+    fn control(&self, control: Control) -> Result<(), ControlError> {
+        let mut early = self.early.lock();
+        match self.shared() {
+            Some(shared) if shared.stopping.initialized() => Err(ControlError::Stopped),
+            Some(shared) => apply(&shared, self.route.as_deref(), control),
+            None if self.started.has_changed().is_err() => Err(ControlError::Stopped),
+            None => {
+                early.push((self.route.clone(), control));
+                Ok(())
+            }
+        }
+    }
+
+    /// Finishes an unfinished record without handling it, and cancels its call if one is running. **The record is not delivered
+    /// again** once the next commit has succeeded. It works during a pause or an outage too.
+    ///
+    /// ```
+    /// # async fn example(handle: consumer_app::processor::ProcessorHandle) -> Result<(), consumer_app::processor::ControlError> {
+    /// for record in handle.metrics().oldest_unfinished {
+    ///     if record.partition.partition() == 3 {
+    ///         handle.skip(&record.partition, record.offset).await?;
+    ///     }
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// [`ControlError::NotUnfinished`], [`ControlError::StillRunning`] or [`ControlError::Stopped`].
+    pub async fn skip(&self, partition: &TopicPartition, offset: i64) -> Result<(), ControlError> {
+        let shared = self.running(partition, offset)?;
+        let (attempt, ..) = withdraw(&shared, partition, offset).await?;
+        warn!(%partition, offset, "skipping a record at the application's request");
+        attempt.finish(Finish::Skipped);
+        Ok(())
+    }
+
+    /// Like [`skip`](Self::skip), but the record is finished by writing it as a dead letter. Returns after the write.
+    ///
+    /// With [`exactly_once`](crate::processor::Processor::exactly_once) and a dead-letter topic, it returns when the letter's transaction has
+    /// committed. With [`exactly_once_in_order`](crate::processor::Processor::exactly_once_in_order), or if the commit metadata is full, that waits
+    /// for earlier records of the partition. Dropping the future does not withdraw the letter.
+    ///
+    /// # Errors
+    /// As [`skip`](Self::skip); [`ControlError::NoDeadLetters`] or [`ControlError::NotWritten`].
+    pub async fn dead_letter(
+        &self,
+        partition: &TopicPartition,
+        offset: i64,
+    ) -> Result<(), ControlError> {
+        let shared = self.running(partition, offset)?;
+        let destination = destination(&shared, partition, offset)?;
+        let (attempt, receipt, last_error) = withdraw(&shared, partition, offset).await?;
+        warn!(%partition, offset, "writing a dead letter at the application's request");
+        let cause = last_error.map_or_else(String::new, |error| format!("; last error: {error}"));
+        let failure =
+            Failure::Error(format!("given up through the processor's handle{cause}").into());
+        let is_staged =
+            shared.settings.is_transactional() && matches!(destination, Destination::Topic(_));
+        let assignment = Arc::clone(&attempt.first.received.assignment);
+        let awaited = is_staged.then(|| shared.transactions.awaited.add(assignment, receipt));
+        // A task, so that dropping this future does not abandon the write.
+        let write = shared
+            .runtime
+            .spawn(attempt.write_dead_letter(destination, failure));
+        let is_written = match (write.await, awaited) {
+            (Ok(true), Some(record)) => {
+                shared.transactions.wanted.notify_one();
+                record.committed(&shared).await
+            }
+            (result, _) => result.unwrap_or(false),
+        };
+        is_written.then_some(()).ok_or(ControlError::NotWritten)
+    }
+
+    fn running(
+        &self,
+        partition: &TopicPartition,
+        offset: i64,
+    ) -> Result<Arc<Shared>, ControlError> {
+        match self.shared() {
+            Some(shared) if !shared.stopping.initialized() => Ok(shared),
+            None if self.started.has_changed().is_ok() => Err(not_unfinished(partition, offset)),
+            _ => Err(ControlError::Stopped),
+        }
+    }
+}
+
+fn not_unfinished(partition: &TopicPartition, offset: i64) -> ControlError {
+    let partition = partition.clone();
+    ControlError::NotUnfinished { partition, offset }
+}
+
+fn destination(
+    shared: &Shared,
+    partition: &TopicPartition,
+    offset: i64,
+) -> Result<Destination, ControlError> {
+    let assignment = shared
+        .assignment(partition)
+        .ok_or_else(|| not_unfinished(partition, offset))?;
+    match shared.settings.policy_of(assignment.route).last_resort() {
+        LastResort::DeadLetter(destination) => Ok(destination.clone()),
+        LastResort::Stop | LastResort::Skip => Err(ControlError::NoDeadLetters),
+    }
+}
+
+/// Takes the record out of the schedule. Returns its receipt too, and its last error if that is known.
+async fn withdraw(
+    shared: &Arc<Shared>,
+    partition: &TopicPartition,
+    offset: i64,
+) -> Result<(Attempt, Receipt, Option<String>), ControlError> {
+    let assignment = shared
+        .assignment(partition)
+        .ok_or_else(|| not_unfinished(partition, offset))?;
+    let _interrupt = assignment.interrupt(offset);
+    let deadline = Instant::now() + WITHDRAWAL_TIMEOUT;
+    loop {
+        let (withdrawal, last_error) = shared.with(|state| {
+            let last_error = state
+                .scheduler
+                .last_error(partition, offset)
+                .map(str::to_owned);
+            // A cancelled partition may already have made its last commit.
+            if assignment.is_cancelled() {
+                return (Withdrawal::NotUnfinished, None);
+            }
+            (
+                state
+                    .scheduler
+                    .withdraw(partition, offset, actor_kit::now()),
+                last_error,
+            )
+        });
+        match withdrawal {
+            Withdrawal::Taken(work) => {
+                let receipt = work.first.receipt;
+                return Ok((Attempt::without_call(shared, *work), receipt, last_error));
+            }
+            Withdrawal::Busy if Instant::now() < deadline => {}
+            Withdrawal::Busy => {
+                let partition = partition.clone();
+                return Err(ControlError::StillRunning { partition, offset });
+            }
+            _ => return Err(not_unfinished(partition, offset)),
+        }
+        sleep(WITHDRAWAL_INTERVAL).await;
+    }
+}

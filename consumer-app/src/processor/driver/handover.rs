@@ -1,0 +1,332 @@
+//! Takes partitions over from their last commit, and hands them back: drain, cancel, commit, release.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use coordinator_actor::RebalanceEvent;
+use futures_util::future::BoxFuture;
+use processor_machine::{Checkpoint, Finished, Position, RouteId, Tracker};
+use tokio::time::{Instant, sleep, timeout};
+use tracing::warn;
+
+use super::handle::ProcessorHandle;
+use super::log_start;
+use crate::group::Callbacks;
+use crate::processor::commit::{offsets, transactions};
+use crate::processor::model::assignment::Assignment;
+use crate::processor::model::error::ProcessorError;
+use crate::processor::model::settings::EntryPoint;
+use crate::processor::shared::{Shared, log};
+use crate::{
+    Error, ErrorCode, GroupError, OffsetAndMetadata, RebalanceContext, Result, TopicPartition,
+};
+
+pub(crate) const DRAIN_CHECK_INTERVAL: Duration = Duration::from_millis(10);
+
+const LOOKUP_BACKOFF: Duration = Duration::from_millis(200);
+
+/// How long cancelled handlers have to be dropped. One that blocks its thread is not waited for any longer.
+pub(crate) const CANCEL_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The processor's rebalance listener. It calls the application's listener when no handler of the partitions is running.
+pub(crate) struct Listener {
+    pub(crate) processor: ProcessorHandle,
+    pub(crate) application: Option<Arc<dyn Callbacks>>,
+}
+
+impl Callbacks for Listener {
+    fn call(
+        self: Arc<Self>,
+        context: RebalanceContext,
+        event: RebalanceEvent,
+    ) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let shared = self.processor.shared();
+            if let Some(shared) = &shared {
+                rebalance(shared, &event).await;
+            }
+            let is_assigned = matches!(event, RebalanceEvent::Assigned(_));
+            if let Some(listener) = self.application.clone() {
+                listener.call(context, event).await;
+            }
+            // Not earlier, because the application's listener may seek.
+            if let Some(shared) = shared.filter(|_| is_assigned) {
+                shared.with(|state| state.is_assignment_settled = true);
+            }
+        })
+    }
+}
+
+async fn rebalance(shared: &Shared, event: &RebalanceEvent) {
+    log::rebalance(shared, event);
+    // A listener call that takes all of this interval costs the membership.
+    let interval = shared.consumer.config().max_poll_interval();
+    // The poll has no round before this call returns.
+    shared.with(|state| {
+        state.scheduler.end_round();
+        state.is_assignment_settled &= matches!(event, RebalanceEvent::Checkpoint);
+    });
+    match event {
+        RebalanceEvent::Checkpoint => {}
+        RebalanceEvent::Assigned(partitions) => take_over(shared, partitions, interval / 2).await,
+        RebalanceEvent::Revoked(partitions) => {
+            let drain_timeout = shared.settings.drain_timeout.min(interval / 2);
+            match hand_back(shared, partitions, drain_timeout, interval / 4).await {
+                Ok(()) => {}
+                // A shutdown has overtaken this revocation, and its own commit decides the result.
+                Err(_) if shared.consumer.ports.status.is_closed() => {}
+                Err(error) if shared.stopping.initialized() => shared.fail(error.into()),
+                Err(error) => shared.tolerate(error),
+            }
+        }
+        RebalanceEvent::Lost(partitions) => {
+            if shared.stopping.initialized() && !shared.assigned().is_empty() {
+                let error = GroupError::CommitFailed {
+                    group: shared.group().into(),
+                    error: ErrorCode::NONE,
+                };
+                shared.fail(Error::from(error).into());
+            }
+            release(shared, partitions);
+            drain(shared, partitions, CANCEL_TIMEOUT.min(interval / 8)).await;
+        }
+    }
+    if let RebalanceEvent::Revoked(partitions) | RebalanceEvent::Lost(partitions) = event {
+        if !partitions.is_empty() {
+            transactions::revoke(shared).await;
+        }
+        // The coordinator would remember these records, and take a later assignment's commit below them for a stale one.
+        for partition in partitions {
+            if let Some(state) = shared.consumer.ports.shared.owned(partition) {
+                state.abandon_uncommitted();
+            }
+        }
+    }
+}
+
+async fn take_over(shared: &Shared, partitions: &[TopicPartition], limit: Duration) {
+    if partitions.is_empty() {
+        return;
+    }
+    let routes = partitions
+        .iter()
+        .map(|partition| route_for(shared, partition));
+    let Some(routes) = routes.collect::<Option<Vec<_>>>() else {
+        const RULE: &str = "the group assigned a topic that matches no route; use patterns that mean the same in RE2 and in Rust";
+        return shared.fail(ProcessorError::InvalidSetting(RULE));
+    };
+    let committed = tokio::select! {
+        biased;
+        _ = shared.stopping.wait() => return,
+        committed = last_commits(shared, partitions, limit) => committed,
+    };
+    if shared.settings.is_transactional()
+        && let Some(error) = unreadable(&committed)
+    {
+        return shared.fail(error);
+    }
+    let trackers = partitions.iter().zip(&routes).map(|(partition, route)| {
+        let has_deadline = shared.settings.policy_of(*route).retry_for.is_some();
+        let committed = committed.get(partition).and_then(Option::as_ref);
+        (
+            partition.clone(),
+            committed
+                .map(|next| restore(partition, next, has_deadline))
+                .unwrap_or_default(),
+        )
+    });
+    let mut trackers: Vec<_> = trackers.collect();
+    tokio::select! {
+        biased;
+        _ = shared.stopping.wait() => return,
+        () = log_start::skip_deleted(shared, &mut trackers, limit / 2) => {}
+    }
+    release(shared, partitions);
+    shared.with(|state| {
+        if shared.stopping.initialized() {
+            return;
+        }
+        state.takeovers += 1;
+        if shared.settings.is_transactional() {
+            let stored = committed
+                .into_iter()
+                .filter_map(|(partition, next)| Some((partition, next?)));
+            state.commits.stored.extend(stored);
+        }
+        let added = trackers.into_iter().zip(&routes);
+        (state.scheduler)
+            .assign(added.map(|((partition, tracker), route)| (partition, *route, tracker)));
+        for (partition, route) in partitions.iter().zip(&routes) {
+            let assignment = Assignment::new(partition.clone(), *route);
+            state.assignments.insert(partition.clone(), assignment);
+        }
+    });
+    shared.assigned_changed.notify_one();
+    // The scheduler starts with no partition paused, whereas the consumer may keep a pause through a rebalance.
+    drop(shared.consumer.resume(partitions));
+}
+
+type Commits = BTreeMap<TopicPartition, Option<OffsetAndMetadata>>;
+
+/// Without the metadata some records are repeated, which only an at-least-once processor can accept.
+async fn last_commits(shared: &Shared, partitions: &[TopicPartition], limit: Duration) -> Commits {
+    if shared.settings.is_transactional() {
+        transactions::settled(shared).await;
+        loop {
+            match shared.consumer.committed(partitions).await {
+                Ok(committed) => return committed,
+                Err(error) if error.needs_operator() => shared.fail(error.into()),
+                Err(error) => shared.tolerate(error),
+            }
+            sleep(LOOKUP_BACKOFF).await;
+        }
+    }
+    let fetched = timeout(limit, shared.consumer.committed(partitions))
+        .await
+        .ok();
+    let committed =
+        fetched.and_then(|fetched| fetched.map_err(|error| shared.tolerate(error)).ok());
+    committed.unwrap_or_else(|| {
+        warn!("cannot fetch the commit metadata; finished records after the committed offsets will be redelivered");
+        Commits::new()
+    })
+}
+
+fn unreadable(committed: &Commits) -> Option<ProcessorError> {
+    committed.iter().find_map(|(partition, next)| {
+        let OffsetAndMetadata {
+            offset, metadata, ..
+        } = next.as_ref()?;
+        let is_unreadable =
+            Finished::is_ours(metadata) && Finished::decode(metadata, partition, *offset).is_err();
+        is_unreadable.then(|| ProcessorError::UnreadableCommit {
+            partition: partition.clone(),
+            offset: *offset,
+        })
+    })
+}
+
+/// A single handler also gets the topics to which the application has subscribed the consumer itself.
+fn route_for(shared: &Shared, partition: &TopicPartition) -> Option<RouteId> {
+    match shared.settings.entry_point {
+        EntryPoint::Routes => shared.settings.route_for(partition.topic()),
+        _ => Some(RouteId::ONLY),
+    }
+}
+
+fn restore(
+    partition: &TopicPartition,
+    committed: &OffsetAndMetadata,
+    has_deadline: bool,
+) -> Tracker {
+    let OffsetAndMetadata {
+        offset,
+        leader_epoch,
+        ..
+    } = *committed;
+    let mut finished = Finished::decode(&committed.metadata, partition, offset).unwrap_or_else(|reason| {
+        warn!(%partition, offset, "ignoring the commit metadata because {reason}; delivering all records from the committed offset");
+        Finished::default()
+    });
+    finished.failing_since.take_if(|_| !has_deadline);
+    Tracker::restore(Checkpoint::new(
+        Position::new(offset, leader_epoch),
+        finished,
+    ))
+}
+
+/// Ends the processing of these partitions within the sum of the two timeouts. Returns the result of the last commit.
+pub(crate) async fn hand_back(
+    shared: &Shared,
+    partitions: &[TopicPartition],
+    drain_timeout: Duration,
+    commit_timeout: Duration,
+) -> Result<()> {
+    let deadline = Instant::now() + drain_timeout + commit_timeout;
+    end_handlers(shared, partitions, drain_timeout, commit_timeout).await;
+    let result = if shared.settings.is_transactional() {
+        transactions::commit_finally(shared, partitions, deadline).await
+    } else {
+        offsets::commit_finally(shared, partitions, deadline).await
+    };
+    release(shared, partitions);
+    result
+}
+
+/// Drains, then cancels. Cancelled handlers get up to half of `commit_timeout`.
+pub(crate) async fn end_handlers(
+    shared: &Shared,
+    partitions: &[TopicPartition],
+    drain_timeout: Duration,
+    commit_timeout: Duration,
+) {
+    shared.with(|state| {
+        partitions
+            .iter()
+            .for_each(|partition| state.scheduler.flush(partition))
+    });
+    if !drain(shared, partitions, drain_timeout).await {
+        warn!(
+            ?drain_timeout,
+            "cancelling handlers that did not finish in time; their records will be redelivered"
+        );
+    }
+    cancel(shared, partitions);
+    drain(shared, partitions, CANCEL_TIMEOUT.min(commit_timeout / 2)).await;
+    for partition in partitions
+        .iter()
+        .filter(|_| !shared.settings.is_transactional())
+    {
+        if let Some((next, false)) = shared.with(|state| offsets::encode(state, partition)) {
+            warn!(%partition, offset = next.offset, "the commit metadata cannot list all finished records; the rest will be redelivered");
+        }
+    }
+}
+
+/// Waits for running handlers, and returns whether they ended in time. A sink writes its waiting records. Other waiting records
+/// start only while the commit metadata cannot hold all finished offsets, because the next owner would repeat the rest.
+async fn drain(shared: &Shared, partitions: &[TopicPartition], limit: Duration) -> bool {
+    let is_active = |partition: &&TopicPartition| {
+        shared.with(|state| {
+            let assignment = state.assignments.get(*partition);
+            let is_open = !state.is_halted
+                && !shared.settings.is_transactional()
+                && assignment.is_some_and(|assignment| !assignment.is_cancelled())
+                && (shared.settings.is_sink()
+                    || offsets::encode(state, partition).is_some_and(|(_, fits)| !fits));
+            state.scheduler.set_open(partition, is_open);
+            state.scheduler.is_active(partition)
+        })
+    };
+    let drained = async {
+        while partitions.iter().filter(is_active).count() > 0 {
+            sleep(DRAIN_CHECK_INTERVAL).await;
+        }
+    };
+    timeout(limit, drained).await.is_ok()
+}
+
+pub(crate) fn cancel(shared: &Shared, partitions: &[TopicPartition]) {
+    for partition in partitions {
+        let assignment = shared.with(|state| {
+            state.scheduler.set_open(partition, false);
+            state.assignments.get(partition).cloned()
+        });
+        if let Some(assignment) = assignment {
+            assignment.cancel();
+        }
+    }
+}
+
+/// Cancels the handlers of these partitions and forgets their records, without a commit.
+pub(crate) fn release(shared: &Shared, partitions: &[TopicPartition]) {
+    cancel(shared, partitions);
+    shared.with(|state| {
+        state.scheduler.revoke(partitions);
+        for partition in partitions {
+            state.assignments.remove(partition);
+            state.commits.forget(partition);
+        }
+    });
+}

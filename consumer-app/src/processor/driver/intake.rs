@@ -1,0 +1,256 @@
+//! Polls the consumer and copies records into the scheduler, as far as each partition has demand and room.
+
+use std::collections::VecDeque;
+use std::convert::Infallible;
+use std::future::poll_fn;
+use std::hash::{BuildHasher, Hasher, RandomState};
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use buffer_actor::PartitionState;
+use processor_machine::{Arrival, OrderKey, Oversized, Position, Quota};
+use record_batch::{PackedRecord, Record};
+use tokio::time::sleep;
+use tracing::warn;
+
+use crate::facade::read_limit;
+use crate::processor::model::assignment::Assignment;
+use crate::processor::model::dead_letter::Origin;
+use crate::processor::model::delivery::Received;
+use crate::processor::model::settings::{Order, RECORD_OVERHEAD};
+use crate::processor::shared::position::follow_jump;
+use crate::processor::shared::{Shared, State};
+use crate::reader::Sink;
+use crate::{Consumer, Records, TopicPartition};
+
+/// The time between reviews of the partitions whose records wait in the consumer.
+const REVIEW_INTERVAL: Duration = Duration::from_millis(100);
+const POLL_TIMEOUT: Duration = Duration::from_millis(500);
+
+pub(crate) struct Intake<'a> {
+    shared: &'a Shared,
+    hasher: RandomState,
+    /// Finished records, oldest first, until the next review.
+    spent: VecDeque<Arc<Received>>,
+    next_review: Instant,
+    /// Whether a partition had a backlog at the last review or since.
+    has_backlog: bool,
+    /// The buffer's current wait for memory, and when it was first seen.
+    shortage: Option<(u64, Instant)>,
+    /// In a redrive, the latest letter's original partition.
+    last_origin: Option<TopicPartition>,
+    has_reported_missing_origin: bool,
+}
+
+impl<'a> Intake<'a> {
+    pub(crate) fn new(shared: &'a Shared) -> Self {
+        Self {
+            shared,
+            hasher: RandomState::new(),
+            spent: VecDeque::new(),
+            next_review: actor_kit::now(),
+            has_backlog: false,
+            shortage: None,
+            last_origin: None,
+            has_reported_missing_origin: false,
+        }
+    }
+
+    /// Keeps polling whatever the handlers do, so that the member stays in its group and takes part in rebalances.
+    pub(crate) async fn run(mut self, consumer: &mut Consumer) -> Infallible {
+        let shared = self.shared;
+        loop {
+            self.review(consumer);
+            // These calls apply before the next poll. They fail only for a partition that has just been revoked.
+            for (partition, is_paused) in shared.with_quietly(|state| state.scheduler.take_pauses())
+            {
+                if is_paused {
+                    drop(consumer.pause([&partition]));
+                } else {
+                    drop(consumer.resume([&partition]));
+                }
+            }
+            let timeout = if self.has_backlog {
+                REVIEW_INTERVAL
+            } else {
+                POLL_TIMEOUT
+            };
+            let polling = async {
+                tokio::select! {
+                    biased;
+                    polled = consumer.poll_into(&mut self, timeout) => polled,
+                    () = shared.intake_changed.notified() => Ok(()),
+                }
+            };
+            let polled = yielding(polling).await;
+            match polled {
+                Ok(()) => {}
+                Err(error) if !error.needs_operator() => shared.tolerate(error),
+                // The first error is the result; this one repeats until the close.
+                Err(_) if shared.with(|state| state.is_halted) => sleep(REVIEW_INTERVAL).await,
+                Err(error) => shared.fail(error.into()),
+            }
+        }
+    }
+
+    fn review(&mut self, consumer: &Consumer) {
+        let now = actor_kit::now();
+        if now < self.next_review {
+            return;
+        }
+        self.next_review = now + REVIEW_INTERVAL;
+        drop(self.shared.with(|state| state.spent.take()));
+        self.spent = VecDeque::new();
+        let (ports, read_limit) = (&consumer.ports, read_limit(consumer.config()));
+        let previous = self.shortage;
+        self.shortage = ports.memory.shortage().map(|wait| {
+            let same = previous.filter(|(previous, _)| *previous == wait);
+            same.unwrap_or((wait, now))
+        });
+        let shortage = self.shortage.map(|(_, since)| now - since);
+        let is_caught_up = |name: &TopicPartition| {
+            let partition = ports.shared.get(name);
+            partition
+                .is_none_or(|state| state.is_paused() || state.is_at_end(read_limit) == Some(true))
+        };
+        self.has_backlog = self.shared.with(|State { scheduler, .. }| {
+            scheduler.review(now, shortage, is_caught_up);
+            scheduler.has_backlog()
+        });
+    }
+
+    fn origin(&mut self, letter: Record<'_>, partition: &TopicPartition) -> Option<Box<Origin>> {
+        let origin = Origin::of(letter, &mut self.last_origin);
+        if origin.is_none() && !std::mem::replace(&mut self.has_reported_missing_origin, true) {
+            warn!(%partition, offset = letter.offset(), "a record has no valid dead-letter headers; such records are delivered with their own topic, partition and offset");
+        }
+        origin.map(Box::new)
+    }
+
+    /// Overwrites `spent` if nothing else refers to it.
+    fn copy(
+        &mut self,
+        record: Record<'_>,
+        assignment: &Arc<Assignment>,
+        mut spent: Option<Arc<Received>>,
+    ) -> Arrival<Arc<Received>> {
+        let settings = &self.shared.settings;
+        let key = match settings
+            .policy_of(assignment.route)
+            .order
+            .unwrap_or_default()
+        {
+            Order::Key => Some(OrderKey::new(record.key().map_or(0, |key| {
+                let mut hasher = self.hasher.build_hasher();
+                hasher.write(key);
+                hasher.finish()
+            }))),
+            Order::Partition => Some(OrderKey::new(0)),
+            Order::Unordered => None,
+        };
+        let origin = (settings.is_redrive).then(|| self.origin(record, &assignment.partition));
+        let (packed, origin) = (PackedRecord::from(record), origin.flatten());
+        let bytes = packed.size() as u64 + RECORD_OVERHEAD;
+        let received = match spent.as_mut().and_then(Arc::get_mut) {
+            Some(old) => {
+                if !Arc::ptr_eq(&old.assignment, assignment) {
+                    old.assignment = Arc::clone(assignment);
+                }
+                (old.record, old.lookups, old.origin) = (packed, 0.into(), origin);
+                spent.expect("it has just been overwritten")
+            }
+            None => Arc::new(Received {
+                assignment: Arc::clone(assignment),
+                record: packed,
+                lookups: 0.into(),
+                delivery_count: None,
+                origin,
+            }),
+        };
+        Arrival::new(received, record.offset(), record.leader_epoch(), key, bytes)
+    }
+}
+
+impl Sink for Intake<'_> {
+    const RECORD_OVERHEAD: u64 = RECORD_OVERHEAD;
+
+    fn quota(&mut self, partition: &PartitionState, batch_bytes: u64) -> Option<Quota> {
+        if self.shared.stopping.initialized() {
+            return None;
+        }
+        self.has_backlog = true;
+        self.shared.with_quietly(|state| {
+            follow_jump(state, partition);
+            state.scheduler.quota(partition.name(), batch_bytes)
+        })
+    }
+
+    fn accept(&mut self, partition: &PartitionState, records: &Records) {
+        let assignment = self.shared.with_quietly(|state| {
+            if self.spent.len() < records.len() {
+                self.spent.extend(state.spent.take());
+            }
+            state.assignments.get(partition.name()).cloned()
+        });
+        let Some(assignment) = assignment else { return };
+        let mut arrivals = Vec::with_capacity(records.len());
+        for record in records {
+            let spent = self.spent.pop_front();
+            arrivals.push(self.copy(record.inner, &assignment, spent));
+        }
+        let (next_offsets, now) = (records.next_offsets(), actor_kit::now());
+        self.shared.with(|State { scheduler, .. }| {
+            scheduler.admit(partition.name(), arrivals, now);
+            for (name, next) in &next_offsets {
+                let position = Position::new(next.offset, next.leader_epoch);
+                scheduler.advance(name, position);
+            }
+        });
+    }
+
+    fn accepts_oversized(
+        &mut self,
+        partition: &PartitionState,
+        record: Record<'_>,
+        bytes: u64,
+    ) -> bool {
+        let (name, now) = (partition.name(), actor_kit::now());
+        let verdict = self.shared.with(|State { scheduler, .. }| {
+            scheduler.oversized(name, record.offset(), record.leader_epoch(), bytes, now)
+        });
+        if verdict == Oversized::Overdraw
+            && let Some(assignment) = self.shared.assignment(name)
+        {
+            let arrival = self.copy(record, &assignment, None);
+            self.shared
+                .with(|state| state.scheduler.admit_overdraft(name, arrival, now));
+        }
+        verdict == Oversized::Deliver
+    }
+
+    fn exhausted(&mut self, partition: &PartitionState) {
+        self.shared
+            .with_quietly(|state| state.scheduler.exhausted(partition.name()));
+    }
+
+    fn end_round(&mut self) {
+        self.shared
+            .with_quietly(|state| state.scheduler.end_round());
+    }
+}
+
+/// Awaits `future`, and then yields unless it has waited. A needless yield costs a system call.
+async fn yielding<F: Future>(future: F) -> F::Output {
+    let (mut future, mut has_waited) = (pin!(future), false);
+    let output = poll_fn(|context| {
+        let polled = future.as_mut().poll(context);
+        has_waited |= polled.is_pending();
+        polled
+    })
+    .await;
+    if !has_waited {
+        tokio::task::yield_now().await;
+    }
+    output
+}

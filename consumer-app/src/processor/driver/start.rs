@@ -1,0 +1,194 @@
+//! Checks a processor's settings, and starts its consumer and its driver.
+
+use std::convert::Infallible;
+use std::future::{Pending, pending};
+use std::sync::Arc;
+
+use futures_util::FutureExt;
+use tokio::runtime::{Builder, Handle};
+use tokio::sync::oneshot;
+use tokio::sync::watch;
+
+use super::control::{self, EarlyControls};
+use super::handover::Listener;
+use super::workers::Worker;
+use super::{Member, drive};
+use crate::ConsumerBuilder;
+use crate::builder::ActorThread;
+use crate::processor::model::error::ProcessorError;
+use crate::processor::model::settings::Settings;
+use crate::processor::model::topics::{self, Topics};
+use crate::processor::shared::{Shared, log};
+use crate::producer::{Writes, keys};
+use crate::{Error, ShareConsumer};
+
+/// Configures and runs concurrent handlers; see the [module](crate::processor). `S` is the shutdown signal.
+#[must_use = "a processor does nothing until it is run"]
+pub struct Processor<S = Pending<()>> {
+    pub(crate) builder: ConsumerBuilder,
+    pub(crate) settings: Settings,
+    /// The handlers of the routes.
+    pub(crate) workers: Vec<Worker>,
+    pub(crate) started: watch::Sender<Option<Arc<Shared>>>,
+    pub(crate) early: EarlyControls,
+    pub(crate) shutdown: S,
+}
+
+impl Processor {
+    pub(crate) fn new(builder: ConsumerBuilder, topics: Option<Topics>) -> Self {
+        Self {
+            builder,
+            settings: Settings::new(topics),
+            workers: Vec::new(),
+            started: watch::Sender::new(None),
+            early: EarlyControls::default(),
+            shutdown: pending(),
+        }
+    }
+}
+
+/// A started processor. Dropping it makes the driver commit and close in the background.
+pub(crate) struct Running {
+    pub(crate) shared: Arc<Shared>,
+    /// Its sender is dropped when the driver has ended.
+    ended: oneshot::Receiver<Infallible>,
+}
+
+impl Running {
+    /// Waits for the driver's end. Cancel-safe, but completes only once.
+    pub(crate) async fn result(&mut self) -> Result<(), ProcessorError> {
+        let _ = (&mut self.ended).await;
+        self.shared
+            .with(|state| state.error.take())
+            .map_or(Ok(()), Err)
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.shared.halt();
+    }
+}
+
+impl<S> Processor<S> {
+    /// Returns the shutdown signal too, for the caller to watch, and the routes' workers.
+    pub(crate) async fn start(self) -> Result<(Running, S, Vec<Worker>), ProcessorError> {
+        self.try_start().await.inspect_err(log::start_failed)
+    }
+
+    async fn try_start(mut self) -> Result<(Running, S, Vec<Worker>), ProcessorError> {
+        for route in &mut self.settings.routes {
+            route.topics.check()?;
+            route.policy.inherit(&self.settings.policy);
+        }
+        if let Some(rule) = self.settings.violation(self.workers.len()) {
+            return Err(ProcessorError::InvalidSetting(rule));
+        }
+        let runtime = Handle::try_current().map_err(cannot_start)?;
+        let processor = self.handle();
+        // The application's listener may block, which must not delay heartbeats. Outputs keep the actors' thread busy enough.
+        let needs_thread =
+            self.builder.has_listener() || !matches!(self.settings.writes(), Writes::DeadLetters);
+        let (builder, share_events) = if self.settings.is_share_group {
+            let (builder, events) = self.builder.for_share_processor();
+            (builder, Some(events))
+        } else {
+            if self.settings.is_transactional() {
+                // Outputs of an aborted input could not be taken back.
+                self.builder = self.builder.set("isolation.level", "read_committed");
+            }
+            (
+                self.builder.for_processor(|application| {
+                    Arc::new(Listener {
+                        processor,
+                        application,
+                    })
+                }),
+                None,
+            )
+        };
+        let (consumer, host) = if self.settings.is_local {
+            (builder.spawn_local()?, Host::Local)
+        } else if needs_thread {
+            (builder.build().await?, Host::OwnThread)
+        } else {
+            let (consumer, thread) = builder.build_with_thread().await?;
+            (consumer, Host::Actors(thread))
+        };
+        let handle = consumer.handle();
+        if let Some(rule) = keys::violation(handle.config(), self.settings.writes()) {
+            return Err(ProcessorError::InvalidSetting(rule));
+        }
+        let member = if let Some(events) = share_events {
+            let mut consumer = ShareConsumer::new(consumer, events);
+            consumer
+                .subscribe(self.settings.routes[0].topics.listed())
+                .await?;
+            Member::Share(Box::new(consumer))
+        } else {
+            topics::subscribe(&handle, &self.settings.routes).await?;
+            Member::Consumer(Box::new(consumer))
+        };
+        let shared = Arc::new(Shared::new(self.settings, handle, runtime));
+        {
+            let mut early = self.early.lock();
+            for (route, control) in early.drain(..) {
+                const RULE: &str = "a handle was used for a route that does not exist";
+                control::apply(&shared, route.as_deref(), control)
+                    .or(Err(ProcessorError::InvalidSetting(RULE)))?;
+            }
+            self.started.send_replace(Some(Arc::clone(&shared)));
+        }
+        let (end, ended) = oneshot::channel();
+        let running = Running {
+            shared: Arc::clone(&shared),
+            ended,
+        };
+        host.spawn(shared, member, end)?;
+        Ok((running, self.shutdown, self.workers))
+    }
+}
+
+/// Where the driver runs.
+enum Host {
+    /// The caller's `LocalSet`.
+    Local,
+    /// The actors' thread, which saves a wake-up for each response.
+    Actors(ActorThread),
+    OwnThread,
+}
+
+impl Host {
+    /// Drops `end` when the driver has ended.
+    fn spawn(
+        self,
+        shared: Arc<Shared>,
+        member: Member,
+        end: oneshot::Sender<Infallible>,
+    ) -> Result<(), ProcessorError> {
+        let task = |shared: Arc<Shared>| async move {
+            drive(&shared, member).await;
+            end
+        };
+        match self {
+            Self::Local => drop(tokio::task::spawn_local(task(shared))),
+            Self::Actors(thread) => thread.spawn(|| task(shared))?,
+            Self::OwnThread => {
+                let thread = std::thread::Builder::new().name("kafka-processor".to_owned());
+                let spawned =
+                    thread.spawn(
+                        || match Builder::new_current_thread().enable_all().build() {
+                            Ok(runtime) => drop(runtime.block_on(task(shared))),
+                            Err(error) => shared.fail(cannot_start(error)),
+                        },
+                    );
+                spawned.map_err(cannot_start)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn cannot_start(error: impl ToString) -> ProcessorError {
+    Error::Start(error.to_string()).into()
+}

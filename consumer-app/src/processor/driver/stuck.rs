@@ -1,0 +1,136 @@
+//! Detects records that block the commits of their partition, for the log and the consumer's health.
+//!
+//! A record's age includes its time in the queue, so a slow but advancing partition has old records too. What counts is how long
+//! one record remains the lowest unfinished one. Sampling measures that without a cost per record.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::time::sleep;
+use tracing::{info, warn};
+
+use crate::TopicPartition;
+use crate::health::{HandlerReport, Handlers, Unfinished};
+use crate::processor::shared::Shared;
+
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
+
+/// A record is stuck after this many intervals. One line per as many intervals reports all stuck records.
+const STUCK_INTERVALS: u32 = 6;
+
+pub(crate) struct StuckWatch {
+    shared: Arc<Shared>,
+    /// For how many intervals each offset has been the lowest unfinished one of its partition.
+    intervals: Mutex<Intervals>,
+}
+
+type Intervals = BTreeMap<(TopicPartition, i64), u32>;
+
+impl StuckWatch {
+    /// Reports to the consumer's health checks until the result is dropped.
+    pub(crate) fn register(shared: &Arc<Shared>) -> Arc<Self> {
+        let watch = Arc::new(Self {
+            shared: Arc::clone(shared),
+            intervals: Mutex::default(),
+        });
+        shared.consumer.ports.registry.set_handlers(&watch);
+        watch
+    }
+
+    pub(crate) async fn run(&self) -> Infallible {
+        let mut quiet_intervals = STUCK_INTERVALS;
+        loop {
+            sleep(SAMPLE_INTERVAL).await;
+            quiet_intervals = quiet_intervals.saturating_add(1);
+            let (mut next, mut stuck) = (Intervals::new(), Vec::new());
+            for record in self.shared.metrics().oldest_unfinished {
+                if (self.shared)
+                    .with(|state| state.scheduler.is_waiting_by_design(&record.partition))
+                {
+                    continue;
+                }
+                let id = (record.partition.clone(), record.offset);
+                let intervals = self.intervals().get(&id).map_or(0, |count| count + 1);
+                next.insert(id, intervals);
+                if intervals >= STUCK_INTERVALS {
+                    stuck.push(record);
+                }
+            }
+            *self.intervals() = next;
+            if quiet_intervals >= STUCK_INTERVALS
+                && let Some(oldest) = stuck.iter().max_by_key(|record| record.age)
+            {
+                quiet_intervals = 0;
+                warn!(
+                    partition = %oldest.partition,
+                    offset = oldest.offset,
+                    age = ?oldest.age,
+                    paused = oldest.is_partition_full,
+                    stuck_partitions = stuck.len(),
+                    "an unfinished record holds back its partition; check the handler, handler_timeout and max_attempts"
+                );
+            }
+            self.log_recovery();
+        }
+    }
+
+    fn log_recovery(&self) {
+        let ended = self.shared.with(|state| {
+            (state.scheduler.failing_keys() == 0).then(|| state.outage_log.end(actor_kit::now()))?
+        });
+        if let Some(failed_calls) = ended {
+            info!(failed_calls, "handlers no longer report an outage");
+        }
+    }
+
+    fn intervals(&self) -> MutexGuard<'_, Intervals> {
+        self.intervals
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Handlers for StuckWatch {
+    fn report(&self) -> HandlerReport {
+        let metrics = self.shared.metrics();
+        let now = actor_kit::now();
+        let recently = now
+            .checked_sub(SAMPLE_INTERVAL * STUCK_INTERVALS)
+            .unwrap_or(now);
+        let unfinished = metrics.oldest_unfinished.iter().map(|record| {
+            let id = (record.partition.clone(), record.offset);
+            let unfinished = Unfinished {
+                offset: record.offset,
+                age: record.age,
+                is_stuck: self
+                    .intervals()
+                    .get(&id)
+                    .is_some_and(|count| *count >= STUCK_INTERVALS),
+                is_paused: self
+                    .shared
+                    .with(|state| state.scheduler.is_route_paused(&record.partition)),
+                is_overtaken: self
+                    .shared
+                    .with(|state| state.scheduler.is_overtaken(&record.partition, recently)),
+                is_partition_full: record.is_partition_full,
+            };
+            (record.partition.clone(), unfinished)
+        });
+        HandlerReport {
+            unfinished: unfinished.collect(),
+            is_saturated: self.shared.with(|state| {
+                if self.shared.settings.is_share_group {
+                    state.scheduler.vacancies() == 0
+                } else {
+                    state.scheduler.is_saturated()
+                }
+            }),
+            is_stopping: self.shared.stopping.initialized(),
+            metrics: Some(metrics),
+            transaction_wait: self.shared.transactions.wait(),
+            retried_error: self.shared.transactions.retried_error(),
+        }
+    }
+}

@@ -1,0 +1,101 @@
+//! The tasks that call the handlers: one for each slot of each route.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use futures_util::TryFutureExt;
+use futures_util::future::BoxFuture;
+use processor_machine::RouteId;
+use producer_actor::Message;
+use tokio::task::JoinSet;
+
+use super::start::Processor;
+use crate::processor::attempt::Attempt;
+use crate::processor::model::delivery::Delivery;
+use crate::processor::model::error::{BoxError, ProcessorError};
+use crate::processor::shared::Shared;
+use crate::processor::shared::time_slice::TimeSlice;
+
+type Task = BoxFuture<'static, Infallible>;
+
+/// Makes the tasks of one handler. It hides the handler's type per task, so that a call allocates nothing.
+pub(crate) struct Worker(Box<dyn Fn(Arc<Shared>, RouteId) -> Task + Send + Sync>);
+
+impl Worker {
+    pub(crate) fn new<H, F, E>(handler: H) -> Self
+    where
+        H: Fn(&Attempt) -> F + Send + Sync + 'static,
+        F: Future<Output = Result<Vec<Message>, E>> + Send + 'static,
+        E: Into<BoxError> + 'static,
+    {
+        let handler = Arc::new(handler);
+        Self(Box::new(move |shared, route| {
+            let handler = Arc::clone(&handler);
+            Box::pin(async move {
+                let mut slice = TimeSlice::new();
+                loop {
+                    let attempt = Attempt::next(&shared, route, &mut slice).await;
+                    attempt.run(&*handler, &mut slice).await;
+                }
+            })
+        }))
+    }
+
+    pub(crate) fn for_records<H, F, E>(handler: H) -> Self
+    where
+        H: Fn(Delivery) -> F + Send + Sync + 'static,
+        F: Future<Output = Result<(), E>> + Send + 'static,
+        E: Into<BoxError> + 'static,
+    {
+        Self::new(move |attempt| handler(attempt.first.clone()).map_ok(|()| Vec::new()))
+    }
+
+    pub(crate) fn for_batches<H, F, E>(handler: H) -> Self
+    where
+        H: Fn(Vec<Delivery>) -> F + Send + Sync + 'static,
+        F: Future<Output = Result<(), E>> + Send + 'static,
+        E: Into<BoxError> + 'static,
+    {
+        Self::new(move |attempt| handler(attempt.deliveries().collect()).map_ok(|()| Vec::new()))
+    }
+}
+
+impl<S: Future> Processor<S> {
+    /// Runs the processor's own handler, or else those of its routes.
+    pub(crate) async fn run_workers(self, own: Option<Worker>) -> Result<(), ProcessorError> {
+        let mut tasks = JoinSet::new();
+        let (mut running, shutdown, routed) = self.start().await?;
+        let shared = Arc::clone(&running.shared);
+        let mut workers: Vec<_> = own
+            .into_iter()
+            .chain(routed)
+            .map(|worker| (worker, 0))
+            .collect();
+        let supervised = async {
+            loop {
+                // After a reduction, the surplus tasks find no slot and stay idle.
+                for (index, (worker, spawned)) in workers.iter_mut().enumerate() {
+                    let route = RouteId::new(index);
+                    let slots = shared.with(|state| state.scheduler.concurrency(route));
+                    while *spawned < slots {
+                        tasks.spawn(worker.0(Arc::clone(&shared), route));
+                        *spawned += 1;
+                    }
+                }
+                tokio::select! {
+                    biased;
+                    // Only a panic outside the handler ends a worker, for example in an error's `Display`.
+                    Some(Err(error)) = tasks.join_next() => return error,
+                    () = shared.concurrency_changed.notified() => {}
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            result = running.result() => return result,
+            () = Arc::clone(&shared.signal).watch(shutdown) => shared.stop(),
+            error = supervised => shared.fail(ProcessorError::HandlerUnavailable(error.into())),
+        }
+        running.result().await
+    }
+}

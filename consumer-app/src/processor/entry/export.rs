@@ -1,0 +1,107 @@
+//! The processor's metrics through the facade of the `metrics` crate.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use ::metrics::{Gauge, Key, Label, Level, Metadata, with_recorder};
+
+use crate::MetricKind;
+use crate::metrics::processor::{self, GROUP, HANDLER_TIME, HANDLER_TIME_MEANING};
+use crate::processor::driver::handle::ProcessorHandle;
+use crate::processor::model::metrics::ProcessorMetrics;
+
+const METADATA: Metadata<'static> =
+    Metadata::new(module_path!(), Level::INFO, Some(module_path!()));
+
+impl ProcessorHandle {
+    /// Exports the processor's metrics as `kafka.processor-metrics.*`, and [the consumer's](crate::ConsumerHandle::export_metrics), at
+    /// the interval `every` until the processor stops. Spawn it on a tokio runtime. `docs/guide/monitoring.md` lists the series.
+    ///
+    /// Requires the feature `metrics`.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # fn example(processor: consumer_app::processor::Processor) {
+    /// tokio::spawn(processor.handle().export_metrics(Duration::from_secs(5)));
+    /// # }
+    /// ```
+    pub fn export_metrics(
+        &self,
+        every: Duration,
+    ) -> impl Future<Output = ()> + Send + 'static + use<> {
+        let handle = self.clone();
+        async move {
+            let Some(consumer) = handle.consumer().await else {
+                return;
+            };
+            let mut running = std::pin::pin!(consumer.export_metrics(every));
+            let mut exporter = Exporter {
+                client_id: consumer.config().client_id(),
+                counted: HashMap::new(),
+                handler_time: Duration::ZERO,
+            };
+            let mut export = || exporter.record(&handle.metrics());
+            export();
+            while tokio::time::timeout(every, &mut running).await.is_err() {
+                export();
+            }
+            export();
+        }
+    }
+}
+
+/// Only differences are added to a total, because several processors may share its series.
+struct Exporter<'a> {
+    client_id: &'a str,
+    counted: HashMap<Key, u64>,
+    handler_time: Duration,
+}
+
+impl Exporter<'_> {
+    fn record(&mut self, metrics: &ProcessorMetrics) {
+        for series in processor::series(metrics) {
+            let route = series.route.map(|route| ("route", route.to_owned()));
+            let key = self.key(series.name, route);
+            match series.kind {
+                MetricKind::Gauge => gauge(&key, series.meaning).set(series.value),
+                MetricKind::Counter => self.count(key, series.meaning, series.value as u64),
+            }
+        }
+        // The crate's histograms take single samples, so the buckets are counters. Its counters are integers, so the sum is a gauge.
+        let name = |suffix| format!("{HANDLER_TIME}-{suffix}");
+        for (bound, calls) in processor::buckets(metrics) {
+            let key = self.key(&name("bucket"), Some(("le", bound)));
+            self.count(key, HANDLER_TIME_MEANING, calls);
+        }
+        let time = &metrics.handler_time;
+        let key = self.key(&name("count"), None);
+        self.count(key, HANDLER_TIME_MEANING, time.count());
+        let previous = std::mem::replace(&mut self.handler_time, time.sum());
+        gauge(&self.key(&name("sum"), None), HANDLER_TIME_MEANING)
+            .increment(time.sum().saturating_sub(previous));
+    }
+
+    fn key(&self, name: &str, label: Option<(&'static str, String)>) -> Key {
+        let labels = [("client-id", self.client_id.to_owned())].into_iter();
+        let labels = labels
+            .chain(label)
+            .map(|(name, value)| Label::new(name, value));
+        Key::from_parts(format!("kafka.{GROUP}.{name}"), labels.collect::<Vec<_>>())
+    }
+
+    fn count(&mut self, key: Key, meaning: &'static str, total: u64) {
+        let counter = with_recorder(|recorder| {
+            recorder.describe_counter(key.name().to_owned().into(), None, meaning.into());
+            recorder.register_counter(&key, &METADATA)
+        });
+        let previous = self.counted.insert(key, total).unwrap_or(0);
+        counter.increment(total.saturating_sub(previous));
+    }
+}
+
+fn gauge(key: &Key, meaning: &'static str) -> Gauge {
+    with_recorder(|recorder| {
+        recorder.describe_gauge(key.name().to_owned().into(), None, meaning.into());
+        recorder.register_gauge(key, &METADATA)
+    })
+}

@@ -1,0 +1,103 @@
+//! The settings that decide how fast and how far a processor runs.
+
+use std::time::Duration;
+
+use crate::processor::driver::start::Processor;
+use crate::processor::model::settings::{FOREVER, rate};
+
+impl<S> Processor<S> {
+    /// Starts at most `calls` handler calls in any `period`, retries included. A batch is one call. A record that waits for the limit
+    /// occupies no slot, and its [`handler_timeout`](Self::handler_timeout) has not begun.
+    ///
+    /// The calls of a period may start together. To spread them, divide both numbers.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # fn example(builder: consumer_app::ConsumerBuilder) {
+    /// let processor = builder.processor(["orders"]).rate_limit(100, Duration::from_secs(1));
+    /// # }
+    /// ```
+    pub fn rate_limit(mut self, calls: u32, period: Duration) -> Self {
+        self.settings.rate = rate(calls, period);
+        self
+    }
+
+    /// Retries a record for `duration` after its first failure, instead of the default five attempts. If
+    /// [`max_attempts`](Self::max_attempts) is set too, the first limit that is reached applies.
+    ///
+    /// In a consumer group, the commit stores the first failure of the record at the committed offset, so its deadline survives
+    /// restarts and rebalances.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # fn example(builder: consumer_app::ConsumerBuilder) {
+    /// let processor = builder
+    ///     .processor(["orders"])
+    ///     .retry_for(Duration::from_secs(3600))
+    ///     .dead_letter_topic("orders.dlq");
+    /// # }
+    /// ```
+    pub fn retry_for(mut self, duration: Duration) -> Self {
+        self.settings.policy.retry_for = Some(duration.min(FOREVER));
+        self
+    }
+
+    /// Treats ordinary failures like an [`Outage`](crate::processor::Outage) once three records have failed without a later success. No
+    /// record then uses an attempt or is given up until a call succeeds. [`Permanent`](crate::processor::Permanent) errors are not affected.
+    ///
+    /// ```
+    /// # fn example(builder: consumer_app::ConsumerBuilder) {
+    /// // A database outage does not send the backlog to the dead-letter topic.
+    /// let processor = builder.processor(["orders"]).circuit_breaker().dead_letter_topic("orders.dlq");
+    /// # }
+    /// ```
+    pub fn circuit_breaker(mut self) -> Self {
+        self.settings.policy.has_breaker = true;
+        self
+    }
+
+    /// Shuts down with `Ok` once the group has finished and committed every record that the topics held at the start. The member
+    /// reads each assigned partition up to the high watermark that it had when it was assigned, and leaves later records for the next
+    /// run. It needs a consumer group.
+    ///
+    /// A member waits for the partitions of other members, for open transactions and for unavailable topics. It fails if a named topic
+    /// is denied, or is missing for `default.api.timeout.ms`. A member that is assigned nothing stays for at least 15 s.
+    ///
+    /// ```
+    /// # use consumer_app::processor::{BoxError, Delivery};
+    /// # async fn export(_: Delivery) -> Result<(), BoxError> { Ok(()) }
+    /// # async fn example(builder: consumer_app::ConsumerBuilder) -> Result<(), BoxError> {
+    /// builder.processor(["orders"]).until_end().run(export).await?;
+    /// println!("the export is complete");
+    /// # Ok(()) }
+    /// ```
+    pub fn until_end(mut self) -> Self {
+        self.settings.is_bounded = true;
+        self
+    }
+
+    /// Reads the topics as dead-letter topics, [until their end](Self::until_end). Each [`Delivery`](crate::processor::Delivery) has the topic,
+    /// partition, offset and timestamp of its original record; a record without those headers keeps its own.
+    ///
+    /// The [`dead_letter_topic`](Self::dead_letter_topic) may be the topic that is read. A letter that fails again is then written
+    /// after the end, with its headers replaced, and waits for the next run.
+    ///
+    /// ```
+    /// # use consumer_app::processor::{BoxError, Delivery};
+    /// # async fn charge(_: Delivery) -> Result<(), BoxError> { Ok(()) }
+    /// # async fn example(builder: consumer_app::ConsumerBuilder) -> Result<(), BoxError> {
+    /// builder
+    ///     .group_id("billing-redrive")
+    ///     .auto_offset_reset(consumer_app::OffsetReset::Earliest)
+    ///     .processor(["orders.dlq"])
+    ///     .redrive()
+    ///     .dead_letter_topic("orders.dlq")
+    ///     .run(charge)
+    ///     .await?;
+    /// # Ok(()) }
+    /// ```
+    pub fn redrive(mut self) -> Self {
+        self.settings.is_redrive = true;
+        self.until_end()
+    }
+}

@@ -1,0 +1,92 @@
+//! The entry point whose handler returns records to write, at least once or exactly once.
+
+use futures_util::FutureExt;
+
+use crate::processor::driver::start::Processor;
+use crate::processor::driver::workers::Worker;
+use crate::processor::model::delivery::Delivery;
+use crate::processor::model::error::{BoxError, Permanent, ProcessorError};
+use crate::processor::model::output::Output;
+use crate::processor::model::settings::{EntryPoint, Guarantee};
+
+impl<S> Processor<S> {
+    /// Commits the outputs of [`run_transform`](Self::run_transform), the dead letters and the input offsets in one Kafka transaction
+    /// every 100 ms, so that a `read_committed` consumer sees each output once. Handlers run concurrently, and do not wait for commits.
+    ///
+    /// A handler can still be called again for a record, so its effects outside Kafka remain at-least-once. It needs a consumer group
+    /// and Kafka 2.5, and implies `isolation.level=read_committed`. The guide is `docs/guide/exactly-once.md`.
+    ///
+    /// ```
+    /// use consumer_app::processor::{BoxError, Delivery, Output};
+    /// # async fn invoice(_: &Delivery) -> Result<(Vec<u8>, Vec<u8>), BoxError> { Ok(Default::default()) }
+    ///
+    /// # async fn example(builder: consumer_app::ConsumerBuilder) -> Result<(), BoxError> {
+    /// builder
+    ///     .processor(["orders"])
+    ///     .concurrency(64)
+    ///     .exactly_once()
+    ///     .run_transform(|record: Delivery| async move {
+    ///         let (key, value): (Vec<u8>, Vec<u8>) = invoice(&record).await?;
+    ///         Ok::<_, BoxError>(vec![Output::to("invoices").key(key).value(value)])
+    ///     })
+    ///     .await?;
+    /// # Ok(()) }
+    /// ```
+    pub fn exactly_once(mut self) -> Self {
+        self.settings.guarantee = Guarantee::ExactlyOnce;
+        self
+    }
+
+    /// Like [`exactly_once`](Self::exactly_once), but a record's outputs wait until all earlier records of its partition have finished.
+    /// The committed offset alone then says what was written, so a client that ignores our commit metadata can take the group over
+    /// without duplicates. One slow record delays the outputs of its whole partition.
+    pub fn exactly_once_in_order(mut self) -> Self {
+        self.settings.guarantee = Guarantee::ExactlyOnceInOrder;
+        self
+    }
+}
+
+impl<S: Future> Processor<S> {
+    /// Like [`run`](Self::run), with a handler that returns any number of [`Output`]s. A failed attempt writes nothing. Outputs keep
+    /// the [`order`](Self::order) of their inputs, and count against `buffer.memory` until they are written.
+    ///
+    /// A record is finished when the broker has acknowledged its outputs, so a crash can write them twice, unless
+    /// [`exactly_once`](Self::exactly_once) is set. An output that is invalid, or that the broker rejects as too large, fails its input
+    /// record like a [`Permanent`] error.
+    ///
+    /// ```
+    /// use consumer_app::processor::{BoxError, Delivery, Output};
+    ///
+    /// async fn split(record: Delivery) -> Result<Vec<Output>, BoxError> {
+    ///     let words = record.value_str()?.unwrap_or_default().split_whitespace();
+    ///     Ok(words.map(|word| Output::to("words").key(word.to_owned()).value("1")).collect())
+    /// }
+    ///
+    /// # async fn example(builder: consumer_app::ConsumerBuilder) -> Result<(), BoxError> {
+    /// builder.processor(["lines"]).run_transform(split).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// As [`run`](Self::run); [`ProcessorError::CannotWrite`] for a missing topic or ACL, or if transactions are unavailable.
+    pub async fn run_transform<H, F, O, E>(mut self, handler: H) -> Result<(), ProcessorError>
+    where
+        H: Fn(Delivery) -> F + Send + Sync + 'static,
+        F: Future<Output = Result<O, E>> + Send + 'static,
+        O: IntoIterator<Item = Output> + 'static,
+        E: Into<BoxError> + 'static,
+    {
+        self.settings.entry_point = EntryPoint::Transform;
+        let worker = Worker::new(move |attempt| {
+            handler(attempt.first.clone()).map(|outputs| {
+                let messages = outputs
+                    .map_err(Into::into)?
+                    .into_iter()
+                    .map(Output::into_message);
+                let messages = messages.collect::<Result<_, _>>();
+                messages.map_err(|invalid| BoxError::from(Permanent::new(invalid)))
+            })
+        });
+        self.run_workers(Some(worker)).await
+    }
+}

@@ -1,0 +1,13 @@
+//! The values that all other folders share: settings, records, errors and metrics.
+
+pub(crate) mod assignment;
+pub(crate) mod dead_letter;
+pub(crate) mod delivery;
+#[cfg(feature = "test-util")]
+pub(crate) mod delivery_builder;
+pub(crate) mod error;
+pub(crate) mod metrics;
+pub(crate) mod output;
+pub(crate) mod settings;
+pub(crate) mod topics;
+pub(crate) mod wall_clock;

@@ -1,0 +1,85 @@
+//! One period of owning a partition, and the signals that interrupt its handlers.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use processor_machine::RouteId;
+use tokio::sync::Notify;
+
+use crate::TopicPartition;
+
+#[derive(Debug)]
+pub(crate) struct Assignment {
+    pub(crate) partition: TopicPartition,
+    pub(crate) route: RouteId,
+    /// Its handlers must stop.
+    is_cancelled: AtomicBool,
+    /// The offsets whose calls an operator wants to end.
+    interrupted: Mutex<Vec<i64>>,
+    changed: Notify,
+}
+
+impl Assignment {
+    pub(crate) fn new(partition: TopicPartition, route: RouteId) -> Arc<Self> {
+        Arc::new(Self {
+            partition,
+            route,
+            is_cancelled: false.into(),
+            interrupted: Mutex::default(),
+            changed: Notify::new(),
+        })
+    }
+
+    pub(crate) fn cancel(&self) {
+        self.is_cancelled.store(true, Ordering::Release);
+        self.changed.notify_waiters();
+    }
+
+    pub(crate) fn is_cancelled(&self) -> bool {
+        self.is_cancelled.load(Ordering::Acquire)
+    }
+
+    pub(crate) async fn cancelled(&self) {
+        self.until(|| self.is_cancelled()).await;
+    }
+
+    /// Completes when a call must end: the partition is cancelled, or an offset for which `is_in_call` holds is interrupted.
+    pub(crate) async fn interruption(&self, is_in_call: impl Fn(i64) -> bool) {
+        let is_interrupted = || self.interrupted().iter().any(|offset| is_in_call(*offset));
+        self.until(|| self.is_cancelled() || is_interrupted()).await;
+    }
+
+    /// Interrupts every call for this offset until the result is dropped.
+    pub(crate) fn interrupt(&self, offset: i64) -> Interrupt<'_> {
+        self.interrupted().push(offset);
+        self.changed.notify_waiters();
+        Interrupt(self, offset)
+    }
+
+    async fn until(&self, condition: impl Fn() -> bool) {
+        loop {
+            let changed = self.changed.notified();
+            if condition() {
+                return;
+            }
+            changed.await;
+        }
+    }
+
+    fn interrupted(&self) -> MutexGuard<'_, Vec<i64>> {
+        self.interrupted
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+pub(crate) struct Interrupt<'a>(&'a Assignment, i64);
+
+impl Drop for Interrupt<'_> {
+    fn drop(&mut self) {
+        let mut offsets = self.0.interrupted();
+        if let Some(index) = offsets.iter().position(|offset| *offset == self.1) {
+            offsets.swap_remove(index);
+        }
+    }
+}

@@ -1,0 +1,164 @@
+//! Records that failed their last attempt, and where they go.
+
+use std::fmt;
+use std::str::FromStr;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use producer_actor::Message;
+use record_batch::Record;
+
+use super::delivery::Delivery;
+use super::error::{BoxError, Failure};
+use super::settings::LastResort;
+use crate::TopicPartition;
+use crate::handle::topics::is_topic_name;
+
+/// The prefix that brokers use for the dead letters of share groups (KIP-1191).
+const HEADER_PREFIX: &str = "__dlq.errors.";
+const MAX_MESSAGE_BYTES: usize = 1024;
+
+/// A record that failed its last attempt.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct DeadLetter {
+    /// The original record.
+    pub record: Delivery,
+    /// The last failure.
+    pub failure: Failure,
+    /// `group.id`.
+    pub group: String,
+}
+
+impl DeadLetter {
+    /// The original headers, followed by `__dlq.errors.` + `topic`, `partition`, `offset`, `group`, `delivery.count`, `message`
+    /// (at most 1,024 bytes) and `timestamp` (the record's, in milliseconds since 1970), as text. These replace earlier ones, so a
+    /// replayed record does not grow.
+    pub fn headers(&self) -> Vec<(Bytes, Option<Bytes>)> {
+        let added = [
+            ("topic", self.record.topic().to_owned()),
+            ("partition", self.record.partition().to_string()),
+            ("offset", self.record.offset().to_string()),
+            ("group", self.group.clone()),
+            ("delivery.count", self.record.attempt().to_string()),
+            ("message", summary(&self.failure)),
+            ("timestamp", self.record.timestamp().to_string()),
+        ]
+        .map(|(name, value)| {
+            (
+                Bytes::from(format!("{HEADER_PREFIX}{name}")),
+                Some(value.into()),
+            )
+        });
+        let mut headers: Vec<_> = self
+            .record
+            .headers()
+            .into_iter()
+            .filter(|header| added.iter().all(|(name, _)| name != header.key()))
+            .map(|header| {
+                (
+                    Bytes::copy_from_slice(header.key()),
+                    header.value().map(Bytes::copy_from_slice),
+                )
+            })
+            .collect();
+        headers.extend(added);
+        headers
+    }
+
+    pub(crate) fn to_message(&self, topic: &Arc<str>) -> Message {
+        let record = &self.record;
+        let key = record.key().map(Bytes::copy_from_slice);
+        Message::new(
+            Arc::clone(topic),
+            record.partition(),
+            key,
+            record.value_bytes(),
+            self.headers(),
+        )
+    }
+}
+
+/// The original record's location and time, as a dead letter's headers state them.
+#[derive(Debug)]
+pub(crate) struct Origin {
+    pub(crate) partition: TopicPartition,
+    pub(crate) offset: i64,
+    /// The letters that brokers write for share groups have none.
+    pub(crate) timestamp: Option<i64>,
+}
+
+impl Origin {
+    /// `None` if a header is missing or malformed. `known` is a previous letter's partition, whose name is shared if it is the same.
+    pub(crate) fn of(letter: Record<'_>, known: &mut Option<TopicPartition>) -> Option<Self> {
+        let topic = header(letter, "topic").filter(|topic| is_topic_name(topic))?;
+        let index = number(letter, "partition").filter(|index: &i32| *index >= 0)?;
+        known.take_if(|known| (known.topic(), known.partition()) != (topic, index));
+        Some(Self {
+            partition: known
+                .get_or_insert_with(|| TopicPartition::new(topic, index))
+                .clone(),
+            offset: number(letter, "offset").filter(|offset: &i64| *offset >= 0)?,
+            timestamp: number(letter, "timestamp"),
+        })
+    }
+}
+
+fn header<'a>(letter: Record<'a>, name: &str) -> Option<&'a str> {
+    let headers = letter.headers().into_iter();
+    let named = headers.filter(|header| {
+        header.key().strip_prefix(HEADER_PREFIX.as_bytes()) == Some(name.as_bytes())
+    });
+    str::from_utf8(named.last()?.value()?).ok()
+}
+
+fn number<T: FromStr>(letter: Record<'_>, name: &str) -> Option<T> {
+    header(letter, name)?.parse().ok()
+}
+
+/// The failure's text, capped for headers and logs.
+pub(crate) fn summary(failure: &Failure) -> String {
+    let mut text = failure.to_string();
+    text.truncate(text.floor_char_boundary(MAX_MESSAGE_BYTES));
+    text
+}
+
+/// A destination for dead letters, such as a database table; see [`Processor::dead_letter_sink`](crate::processor::Processor::dead_letter_sink).
+pub trait DeadLetterSink: Send + Sync + 'static {
+    /// Stores the letter. Return `Ok` only once it is durable, because the record is then committed. An error or a panic stops the
+    /// processor, so retry transient failures here. Calls are concurrent, and are cancelled like handlers.
+    fn write(&self, letter: DeadLetter) -> impl Future<Output = Result<(), BoxError>> + Send;
+}
+
+/// A [`DeadLetterSink`] of any type.
+pub(crate) trait AnySink: Send + Sync {
+    fn write_boxed(&self, letter: DeadLetter) -> BoxFuture<'_, Result<(), BoxError>>;
+}
+
+impl<S: DeadLetterSink> AnySink for S {
+    fn write_boxed(&self, letter: DeadLetter) -> BoxFuture<'_, Result<(), BoxError>> {
+        Box::pin(self.write(letter))
+    }
+}
+
+#[derive(Clone)]
+pub(crate) enum Destination {
+    Topic(Arc<str>),
+    Sink(Arc<dyn AnySink>),
+}
+
+impl LastResort {
+    pub(crate) fn sink(sink: impl DeadLetterSink) -> Self {
+        Self::DeadLetter(Destination::Sink(Arc::new(sink)))
+    }
+}
+
+impl fmt::Debug for Destination {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Topic(topic) => f.debug_tuple("Topic").field(topic).finish(),
+            Self::Sink(_) => f.debug_tuple("Sink").finish_non_exhaustive(),
+        }
+    }
+}

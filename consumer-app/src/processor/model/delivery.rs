@@ -1,0 +1,229 @@
+//! The record that a handler receives.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicU32;
+
+use bytes::Bytes;
+use record_batch::PackedRecord;
+
+use super::assignment::Assignment;
+use super::dead_letter::Origin;
+use super::error::BoxError;
+use crate::decode::decode_field;
+use crate::{Field, Headers, NotDecodable, OwnedRecord, TimestampType, TopicPartition};
+
+/// A record copied out of its batch, so that a slow record does not retain a whole Fetch response.
+#[derive(Debug)]
+pub(crate) struct Received {
+    pub(crate) assignment: Arc<Assignment>,
+    pub(crate) record: PackedRecord,
+    /// The number of schema lookups that are running for it.
+    pub(crate) lookups: AtomicU32,
+    /// In a share group.
+    pub(crate) delivery_count: Option<u16>,
+    /// Where a dead letter came from, in a redrive.
+    pub(crate) origin: Option<Box<Origin>>,
+}
+
+impl Received {
+    /// The offset in the assigned partition, whatever its origin.
+    pub(crate) fn offset(&self) -> i64 {
+        self.record.as_record().offset()
+    }
+}
+
+/// An owned record with the accessors of [`Record`](crate::Record). Cloning it copies no data.
+///
+/// In a [redrive](crate::processor::Processor::redrive), the topic, partition, offset and timestamp are those of the original record.
+#[derive(Clone)]
+pub struct Delivery {
+    pub(crate) received: Arc<Received>,
+    pub(crate) attempt: u32,
+}
+
+impl Delivery {
+    /// A delivery that belongs to no processor.
+    #[cfg(feature = "test-util")]
+    pub(crate) fn detached(partition: TopicPartition, record: PackedRecord, attempt: u32) -> Self {
+        let received = Arc::new(Received {
+            assignment: Assignment::new(partition, processor_machine::RouteId::ONLY),
+            record,
+            lookups: 0.into(),
+            delivery_count: None,
+            origin: None,
+        });
+        Self { received, attempt }
+    }
+
+    fn origin(&self) -> Option<&Origin> {
+        self.received.origin.as_deref()
+    }
+
+    /// The attempt, from 1. The count restarts when the partition is assigned again.
+    pub const fn attempt(&self) -> u32 {
+        self.attempt
+    }
+
+    /// In a [share group](crate::processor::Processor::share_group), how often the broker has delivered the record, from 1. Retries do not
+    /// increase it.
+    pub fn delivery_count(&self) -> Option<u16> {
+        self.received.delivery_count
+    }
+
+    pub(crate) fn lookups(&self) -> &AtomicU32 {
+        &self.received.lookups
+    }
+
+    /// The topic.
+    pub fn topic(&self) -> &str {
+        self.topic_partition().topic()
+    }
+
+    /// The partition index.
+    pub fn partition(&self) -> i32 {
+        self.topic_partition().partition()
+    }
+
+    /// Topic and partition.
+    pub fn topic_partition(&self) -> &TopicPartition {
+        (self.origin()).map_or(&self.received.assignment.partition, |origin| {
+            &origin.partition
+        })
+    }
+
+    /// The offset in the partition.
+    pub fn offset(&self) -> i64 {
+        (self.origin()).map_or_else(|| self.received.offset(), |origin| origin.offset)
+    }
+
+    /// Unix time in milliseconds, or -1 if absent.
+    pub fn timestamp(&self) -> i64 {
+        let original = self.origin().and_then(|origin| origin.timestamp);
+        original.unwrap_or_else(|| self.received.record.as_record().timestamp())
+    }
+
+    /// Whether the producer or the broker set the timestamp.
+    pub fn timestamp_type(&self) -> TimestampType {
+        self.received.record.as_record().timestamp_type()
+    }
+
+    /// The epoch of the leader that appended it, if its format has one.
+    pub fn leader_epoch(&self) -> Option<i32> {
+        let epoch = self.received.record.as_record().leader_epoch();
+        epoch.filter(|_| self.origin().is_none())
+    }
+
+    /// The key; `None` is null.
+    pub fn key(&self) -> Option<&[u8]> {
+        self.received.record.as_record().key()
+    }
+
+    /// The value; `None` is null.
+    pub fn value(&self) -> Option<&[u8]> {
+        self.received.record.as_record().value()
+    }
+
+    /// The value as shared bytes, without a copy.
+    pub fn value_bytes(&self) -> Option<Bytes> {
+        self.value().map(|_| Bytes::from_owner(Value(self.clone())))
+    }
+
+    /// The headers, in order and including duplicate names.
+    pub fn headers(&self) -> Headers<'_> {
+        self.received.record.as_record().headers()
+    }
+
+    /// A copy of the record, without its partition. In a redrive it has the offset and the timestamp of the dead letter.
+    pub fn to_owned(&self) -> OwnedRecord {
+        self.received.record.as_record().to_owned()
+    }
+
+    /// The key as text; `None` is null.
+    ///
+    /// # Errors
+    /// It is not UTF-8.
+    pub fn key_str(&self) -> Result<Option<&str>, NotDecodable> {
+        self.decode(Field::Key, std::str::from_utf8)
+    }
+
+    /// The value as text; `None` is null.
+    ///
+    /// # Errors
+    /// It is not UTF-8.
+    pub fn value_str(&self) -> Result<Option<&str>, NotDecodable> {
+        self.decode(Field::Value, std::str::from_utf8)
+    }
+
+    /// The key as JSON; `None` is null.
+    ///
+    /// Requires the feature `json`.
+    ///
+    /// # Errors
+    /// It is not valid JSON for `T`.
+    #[cfg(feature = "json")]
+    pub fn key_json<'a, T: serde::Deserialize<'a>>(&'a self) -> Result<Option<T>, NotDecodable> {
+        self.decode(Field::Key, serde_json::from_slice)
+    }
+
+    /// The value as JSON; `None` is null.
+    ///
+    /// Requires the feature `json`.
+    ///
+    /// # Errors
+    /// It is not valid JSON for `T`.
+    #[cfg(feature = "json")]
+    pub fn value_json<'a, T: serde::Deserialize<'a>>(&'a self) -> Result<Option<T>, NotDecodable> {
+        self.decode(Field::Value, serde_json::from_slice)
+    }
+
+    /// Applies a custom decoder to a non-null key or value.
+    ///
+    /// # Errors
+    /// The decoder's error, with the partition and offset.
+    pub fn decode<'a, T, E: Into<BoxError>>(
+        &'a self,
+        field: Field,
+        decoder: impl FnOnce(&'a [u8]) -> Result<T, E>,
+    ) -> Result<Option<T>, NotDecodable> {
+        decode_field(
+            &self.received.assignment.partition,
+            self.received.record.as_record(),
+            field,
+            decoder,
+        )
+    }
+
+    /// Completes when the processor has stopped waiting for this record's partition: it was lost, or has drained for a revocation or
+    /// shutdown. Handler futures are dropped at that point. Work that runs elsewhere, as in a stream or an actor, should stop too.
+    pub async fn cancelled(&self) {
+        self.received.assignment.cancelled().await;
+    }
+
+    /// Whether [`cancelled`](Self::cancelled) has completed.
+    pub fn is_cancelled(&self) -> bool {
+        self.received.assignment.is_cancelled()
+    }
+}
+
+struct Value(Delivery);
+
+impl AsRef<[u8]> for Value {
+    fn as_ref(&self) -> &[u8] {
+        self.0.value().unwrap_or_default()
+    }
+}
+
+/// The reply is the acknowledgement; see [`Processor::run_actor`](crate::processor::Processor::run_actor).
+impl actix::Message for Delivery {
+    type Result = Result<(), BoxError>;
+}
+
+impl std::fmt::Debug for Delivery {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Delivery")
+            .field("partition", &format_args!("{}", self.topic_partition()))
+            .field("offset", &self.offset())
+            .field("attempt", &self.attempt)
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,266 @@
+//! Why an attempt fails, and why a processor stops.
+
+use std::any::Any;
+use std::error::Error as StdError;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::settings::FOREVER;
+use crate::{Error, TopicPartition};
+
+/// A server that keeps sending `Retry-After: 0` must not cause a busy loop.
+const SHORTEST_DELAY: Duration = Duration::from_millis(10);
+
+/// Any error of a handler or a dead-letter sink.
+pub type BoxError = Box<dyn StdError + Send + Sync>;
+
+/// Why a processor stopped. Unfinished records are delivered again after a restart.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ProcessorError {
+    /// A setting of the processor is invalid.
+    #[error("invalid processor setting: {0}")]
+    InvalidSetting(&'static str),
+    /// The consumer could not start, failed in a way that needs an operator, or could not make the final commit.
+    #[error(transparent)]
+    Consumer(#[from] Error),
+    /// A record failed its last attempt.
+    #[error(
+        "{partition} at offset {offset}: attempt {attempts} failed: {failure}; fix the cause, or use dead_letter_topic or skip_failed"
+    )]
+    #[non_exhaustive]
+    RecordFailed {
+        /// The record's partition.
+        partition: TopicPartition,
+        /// The record's offset.
+        offset: i64,
+        /// The number of attempts.
+        attempts: u32,
+        /// The last failure.
+        failure: Failure,
+    },
+    /// A dead letter could not be written.
+    #[error("{partition} at offset {offset}: cannot write the dead letter: {cause}")]
+    #[non_exhaustive]
+    DeadLetterFailed {
+        /// The record's partition.
+        partition: TopicPartition,
+        /// The record's offset.
+        offset: i64,
+        /// The sink's failure.
+        cause: Failure,
+    },
+    /// Outputs or transactions cannot be written until an operator acts: a topic or an ACL is missing, the brokers are too old, or
+    /// another instance has the transactional id. It also reports failures that outlast the final transaction of a shutdown.
+    #[error("cannot write the outputs: {0}")]
+    CannotWrite(BoxError),
+    /// An exactly-once processor cannot read which records the previous owner has written.
+    #[error(
+        "{partition} at offset {offset}: the commit metadata is damaged or from a newer version, so outputs could be duplicated; upgrade, or reset the group's offset to accept that"
+    )]
+    #[non_exhaustive]
+    UnreadableCommit {
+        /// The partition.
+        partition: TopicPartition,
+        /// Its committed offset.
+        offset: i64,
+    },
+    /// The actor has stopped, or the service's `poll_ready` has failed. No record is skipped or dead-lettered for that.
+    #[error("the handler is unavailable: {0}")]
+    HandlerUnavailable(BoxError),
+}
+
+/// Why one attempt failed. It displays an error with all its sources.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Failure {
+    /// The call returned an error.
+    Error(BoxError),
+    /// The call panicked with this message.
+    Panicked(String),
+    /// The call exceeded this timeout.
+    TimedOut(Duration),
+    /// A [`PendingDelivery`](crate::processor::PendingDelivery) was dropped without an acknowledgement.
+    Dropped,
+}
+
+impl Failure {
+    pub(crate) fn panicked(payload: &(dyn Any + Send)) -> Self {
+        let text = payload.downcast_ref::<String>().map(String::as_str);
+        let text = text.or_else(|| payload.downcast_ref::<&str>().copied());
+        Self::Panicked(text.unwrap_or("no message").to_owned())
+    }
+
+    /// Whether the error or one of its sources is [`Permanent`].
+    pub fn is_permanent(&self) -> bool {
+        self.mark() == Some(Mark::Permanent)
+    }
+
+    /// The outermost mark.
+    pub(crate) fn mark(&self) -> Option<Mark> {
+        Some(self.find::<Marked>()?.mark)
+    }
+
+    /// The delay that the handler has chosen.
+    pub(crate) fn delay(&self) -> Option<Duration> {
+        let of_outage = self.find::<Marked>().and_then(|marked| marked.delay);
+        let delay = of_outage.or_else(|| Some(self.find::<Delayed>()?.1));
+        delay.map(|delay| delay.clamp(SHORTEST_DELAY, FOREVER))
+    }
+
+    /// The outermost error of this type.
+    pub(crate) fn find<E: StdError + 'static>(&self) -> Option<&E> {
+        let Self::Error(error) = self else {
+            return None;
+        };
+        chain(&**error).find_map(|error| error.downcast_ref())
+    }
+}
+
+fn chain<'a>(
+    error: &'a (dyn StdError + 'static),
+) -> impl Iterator<Item = &'a (dyn StdError + 'static)> {
+    std::iter::successors(Some(error), |&error| error.source())
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Error(error) => {
+                let mut messages: Vec<_> = chain(&**error).map(ToString::to_string).collect();
+                // Many errors repeat their source in their own message.
+                messages.dedup_by(|source, outer| outer.ends_with(source.as_str()));
+                f.write_str(&messages.join(": "))
+            }
+            Self::Panicked(message) => write!(f, "panicked: {message}"),
+            Self::TimedOut(limit) => write!(f, "timed out after {limit:?}"),
+            Self::Dropped => f.write_str("the delivery was dropped without ack"),
+        }
+    }
+}
+
+/// Marks an error that a retry cannot resolve, which makes this attempt the record's last. It is also recognised as the source of
+/// another error, and inside `anyhow::Error`.
+///
+/// ```
+/// use consumer_app::processor::{BoxError, Delivery, Permanent};
+///
+/// async fn handle(record: Delivery) -> Result<(), BoxError> {
+///     let text = record.value_str().map_err(Permanent::new)?;
+///     println!("{text:?}");
+///     Ok(())
+/// }
+/// ```
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct Permanent(#[source] Marked);
+
+impl Permanent {
+    /// Wraps an error or a message.
+    pub fn new(error: impl Into<BoxError>) -> Self {
+        Self(Marked::new(error.into(), Mark::Permanent))
+    }
+}
+
+/// Marks an error that is not the record's fault, such as an unavailable database. The record is retried with backoff without using
+/// up its attempts, so an outage neither stops the processor nor fills the dead-letter topic. It is recognised like [`Permanent`].
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct Outage(#[source] Marked);
+
+impl Outage {
+    /// Wraps an error or a message.
+    pub fn new(error: impl Into<BoxError>) -> Self {
+        Self(Marked::new(error.into(), Mark::Outage))
+    }
+
+    /// Starts no call of this handler for `delay`, as a `Retry-After` header demands of a client. Running calls continue.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// use consumer_app::processor::{BoxError, Outage};
+    ///
+    /// fn too_many_requests(retry_after: Duration) -> BoxError {
+    ///     Outage::new("429 Too Many Requests").retry_after(retry_after).into()
+    /// }
+    /// ```
+    #[must_use]
+    pub const fn retry_after(mut self, delay: Duration) -> Self {
+        self.0.delay = Some(delay);
+        self
+    }
+}
+
+/// An ordinary failure whose retry follows after `delay` instead of the backoff. Other keys continue; to hold them too, use
+/// [`Outage::retry_after`]. If the delay ends after the deadline of [`retry_for`](crate::processor::Processor::retry_for), this attempt is the last.
+/// It is recognised like [`Permanent`].
+///
+/// ```
+/// # use std::time::Duration;
+/// use consumer_app::processor::{BoxError, RetryAfter};
+///
+/// fn account_is_locked() -> BoxError {
+///     RetryAfter::new("the account is locked", Duration::from_secs(60)).into()
+/// }
+/// ```
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+#[non_exhaustive]
+pub struct RetryAfter(#[source] Delayed);
+
+impl RetryAfter {
+    /// Wraps an error or a message.
+    pub fn new(error: impl Into<BoxError>, delay: Duration) -> Self {
+        Self(Delayed(error.into(), delay))
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Mark {
+    Permanent,
+    Outage,
+}
+
+/// A boxed `anyhow::Error` hides the type of its outermost error but not of the sources, so the mark is one level down.
+#[derive(Debug, thiserror::Error)]
+#[error("{error}")]
+struct Marked {
+    #[source]
+    error: BoxError,
+    mark: Mark,
+    delay: Option<Duration>,
+}
+
+impl Marked {
+    fn new(error: BoxError, mark: Mark) -> Self {
+        let delay = None;
+        Self { error, mark, delay }
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct Delayed(#[source] BoxError, Duration);
+
+/// The error of an adapter whose actor or service can take no more records.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct Unavailable(pub(crate) BoxError);
+
+/// The content of `BadRecords`, one level down for the same reason as a mark.
+#[derive(Debug, thiserror::Error)]
+#[error("the sink rejected {} of the records{}", .errors.len(), first(.errors))]
+pub(crate) struct Named {
+    pub(crate) errors: Vec<(usize, RecordError)>,
+    pub(crate) are_others_written: bool,
+}
+
+pub(crate) type RecordError = Arc<dyn StdError + Send + Sync>;
+
+fn first(errors: &[(usize, RecordError)]) -> String {
+    let first = errors.first();
+    first.map_or_else(String::new, |(index, error)| {
+        format!(", first at index {index}: {error}")
+    })
+}

@@ -1,0 +1,152 @@
+//! A record that a handler returns, to be written to Kafka.
+
+use std::fmt;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use producer_actor::Message;
+
+use crate::handle::topics::is_topic_name;
+
+/// A record that [`run_transform`](crate::processor::Processor::run_transform) writes. Its key and value are null until they are set. `Debug`
+/// omits the contents.
+///
+/// ```
+/// use consumer_app::processor::Output;
+///
+/// let invoice = Output::to("invoices").key("customer-7").value(r#"{"cents":1250}"#).header("type", "invoice");
+/// let tombstone = Output::to("open-orders").key("order-41");
+/// assert_eq!((tombstone.topic(), tombstone.value_bytes()), ("open-orders", None));
+/// ```
+#[derive(Clone, PartialEq, Eq)]
+#[must_use = "an output is written only if the handler returns it"]
+#[non_exhaustive]
+pub struct Output {
+    topic: Arc<str>,
+    partition: Option<i32>,
+    timestamp: Option<i64>,
+    key: Option<Bytes>,
+    value: Option<Bytes>,
+    headers: Vec<(Bytes, Option<Bytes>)>,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum InvalidOutput {
+    #[error(
+        "an output's topic name must have 1 to 249 of the characters a-z, A-Z, 0-9, '.', '_' and '-'"
+    )]
+    Topic,
+    #[error("an output's partition must not be negative")]
+    Partition,
+    #[error("an output's timestamp must not be negative")]
+    Timestamp,
+}
+
+impl Output {
+    /// A record for `topic`, on the consumer's cluster.
+    pub fn to(topic: impl Into<Arc<str>>) -> Self {
+        Self {
+            topic: topic.into(),
+            partition: None,
+            timestamp: None,
+            key: None,
+            value: None,
+            headers: Vec::new(),
+        }
+    }
+
+    /// The key, whose murmur2 hash selects the partition as in Java's producer. Outputs without one that are written together go to
+    /// one partition, and the next batch to another.
+    pub fn key(mut self, key: impl Into<Bytes>) -> Self {
+        self.key = Some(key.into());
+        self
+    }
+
+    /// The value. [`Delivery::value_bytes`](crate::processor::Delivery::value_bytes) passes an input's value on without a copy.
+    pub fn value(mut self, value: impl Into<Bytes>) -> Self {
+        self.value = Some(value.into());
+        self
+    }
+
+    /// Appends a header. Names may repeat.
+    pub fn header(mut self, name: impl Into<String>, value: impl Into<Bytes>) -> Self {
+        self.headers.push((name.into().into(), Some(value.into())));
+        self
+    }
+
+    /// Appends a header whose value is null, which Kafka distinguishes from an empty one.
+    pub fn null_header(mut self, name: impl Into<String>) -> Self {
+        self.headers.push((name.into().into(), None));
+        self
+    }
+
+    /// Unix time in milliseconds. The default is the time of the write.
+    pub const fn timestamp(mut self, timestamp: i64) -> Self {
+        self.timestamp = Some(timestamp);
+        self
+    }
+
+    /// Writes to this partition, whatever the key.
+    pub const fn partition(mut self, partition: i32) -> Self {
+        self.partition = Some(partition);
+        self
+    }
+
+    /// The topic's name.
+    pub fn topic(&self) -> &str {
+        &self.topic
+    }
+
+    /// The [key](Self::key); `None` if it is null.
+    pub const fn key_bytes(&self) -> Option<&Bytes> {
+        self.key.as_ref()
+    }
+
+    /// The [value](Self::value); `None` for a tombstone.
+    pub const fn value_bytes(&self) -> Option<&Bytes> {
+        self.value.as_ref()
+    }
+
+    /// The name and the value of each header, in the order in which they were appended.
+    pub fn headers(&self) -> impl ExactSizeIterator<Item = (&str, Option<&Bytes>)> {
+        // Every name was a `String`.
+        (self.headers.iter())
+            .map(|(name, value)| (str::from_utf8(name).unwrap_or_default(), value.as_ref()))
+    }
+
+    /// The [timestamp](Self::timestamp), if one was set.
+    pub const fn explicit_timestamp(&self) -> Option<i64> {
+        self.timestamp
+    }
+
+    /// The [partition](Self::partition), if one was set.
+    pub const fn explicit_partition(&self) -> Option<i32> {
+        self.partition
+    }
+
+    pub(crate) fn into_message(self) -> Result<Message, InvalidOutput> {
+        if !is_topic_name(&self.topic) {
+            return Err(InvalidOutput::Topic);
+        }
+        let message = Message::keyed(self.topic, self.key, self.value, self.headers);
+        let message = match self.partition {
+            Some(..0) => return Err(InvalidOutput::Partition),
+            Some(partition) => message.in_partition(partition),
+            None => message,
+        };
+        match self.timestamp {
+            Some(..0) => Err(InvalidOutput::Timestamp),
+            Some(timestamp) => Ok(message.at_time(timestamp)),
+            None => Ok(message),
+        }
+    }
+}
+
+impl fmt::Debug for Output {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Output")
+            .field("topic", &self.topic)
+            .field("partition", &self.partition)
+            .finish_non_exhaustive()
+    }
+}

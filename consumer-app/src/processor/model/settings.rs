@@ -1,0 +1,421 @@
+//! The processor's settings, their defaults and their limits.
+
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use actor_kit::Backoff;
+use processor_machine::{Limits, MAX_ROUTES, Rate, RouteId, RouteLimits, WallTime, WriteLimits};
+
+use super::dead_letter::Destination;
+use super::topics::Topics;
+use super::wall_clock;
+use crate::handle::topics::is_topic_name;
+use crate::producer::Writes;
+
+/// Longer durations are shortened to this, so that deadlines cannot overflow.
+pub(crate) const FOREVER: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+
+/// The memory that an unfinished record takes besides its data: its allocations, and entries in half-full B-tree nodes.
+pub(crate) const RECORD_OVERHEAD: u64 = 480;
+
+/// The memory of a record's entries in the share group's feed and in the share actor.
+pub(crate) const LOCK_OVERHEAD: u64 = 256;
+
+/// The number of topics or partitions that one line names.
+pub(crate) const NAMES_SHOWN: usize = 10;
+
+/// The time between two tries to take a record whose call is being cancelled.
+pub(crate) const WITHDRAWAL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// Which records are handled one after another, in offset order. Different partitions are always independent.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum Order {
+    /// Records with the same key. Records without a key count as one key.
+    #[default]
+    Key,
+    /// All records of a partition.
+    Partition,
+    /// None.
+    Unordered,
+}
+
+/// The action after a record's last failed attempt.
+#[derive(Debug, Clone)]
+pub(crate) enum LastResort {
+    Stop,
+    Skip,
+    DeadLetter(Destination),
+}
+
+/// How the records reach the application.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum EntryPoint {
+    Handler,
+    Stream,
+    Sink { wait: Duration },
+    Routes,
+    Transform,
+}
+
+/// How outputs and offsets are committed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Guarantee {
+    AtLeastOnce,
+    ExactlyOnce,
+    ExactlyOnceInOrder,
+}
+
+/// The settings that a route can override. `None` means the processor's value, or the default.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Policy {
+    pub(crate) order: Option<Order>,
+    pub(crate) concurrency: Option<usize>,
+    pub(crate) max_attempts: Option<u32>,
+    pub(crate) retry_for: Option<Duration>,
+    pub(crate) backoff: Option<Backoff>,
+    pub(crate) handler_timeout: Option<Duration>,
+    pub(crate) has_breaker: bool,
+    pub(crate) last_resort: Option<LastResort>,
+}
+
+impl Policy {
+    pub(crate) fn set_backoff(&mut self, initial: Duration, max: Duration) {
+        self.backoff = Some(Backoff {
+            base: initial.min(FOREVER),
+            max: max.min(FOREVER),
+        });
+    }
+
+    pub(crate) fn set_dead_letter_topic(&mut self, topic: &str) {
+        self.last_resort = Some(LastResort::DeadLetter(Destination::Topic(topic.into())));
+    }
+
+    /// Fills in what is not set. The attempts and the deadline are inherited together, since either one limits the other.
+    pub(crate) fn inherit(&mut self, processor: &Self) {
+        if self.max_attempts.is_none() && self.retry_for.is_none() {
+            (self.max_attempts, self.retry_for) = (processor.max_attempts, processor.retry_for);
+        }
+        self.order = self.order.or(processor.order);
+        self.concurrency = self.concurrency.or(processor.concurrency);
+        self.backoff = self.backoff.or(processor.backoff);
+        self.handler_timeout = self.handler_timeout.or(processor.handler_timeout);
+        self.has_breaker |= processor.has_breaker;
+        self.last_resort = self
+            .last_resort
+            .take()
+            .or_else(|| processor.last_resort.clone());
+    }
+
+    pub(crate) fn concurrency(&self) -> usize {
+        self.concurrency.unwrap_or(16)
+    }
+
+    pub(crate) fn max_attempts(&self) -> u32 {
+        let default = if self.retry_for.is_some() {
+            u32::MAX
+        } else {
+            5
+        };
+        self.max_attempts.unwrap_or(default)
+    }
+
+    fn backoff(&self) -> Backoff {
+        self.backoff.unwrap_or(Backoff {
+            base: Duration::from_millis(200),
+            max: Duration::from_secs(30),
+        })
+    }
+
+    pub(crate) fn last_resort(&self) -> &LastResort {
+        self.last_resort.as_ref().unwrap_or(&LastResort::Stop)
+    }
+
+    pub(crate) fn dead_letter_topic(&self) -> Option<&Arc<str>> {
+        match self.last_resort() {
+            LastResort::DeadLetter(Destination::Topic(topic)) => Some(topic),
+            _ => None,
+        }
+    }
+
+    fn violation(&self) -> Option<&'static str> {
+        first_broken([
+            (
+                self.dead_letter_topic()
+                    .is_none_or(|topic| is_topic_name(topic)),
+                TOPIC_NAME_RULE,
+            ),
+            (is_concurrency(self.concurrency()), CONCURRENCY_RULE),
+            (self.max_attempts() > 0, "max_attempts must be at least 1"),
+            (
+                self.retry_for != Some(Duration::ZERO),
+                "retry_for must not be zero",
+            ),
+            (
+                self.backoff().base <= self.backoff().max,
+                "the initial retry_backoff must not exceed the maximum",
+            ),
+            (
+                self.handler_timeout != Some(Duration::ZERO),
+                "handler_timeout must not be zero",
+            ),
+        ])
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct RouteSettings {
+    pub(crate) topics: Topics,
+    pub(crate) policy: Policy,
+    /// In addition to the processor's limit.
+    pub(crate) rate: Option<Rate>,
+}
+
+impl RouteSettings {
+    pub(crate) fn new(topics: Topics) -> Self {
+        Self {
+            topics,
+            policy: Policy::default(),
+            rate: None,
+        }
+    }
+
+    pub(crate) fn limits(&self) -> RouteLimits {
+        let mut limits = RouteLimits::new(self.policy.concurrency(), self.policy.backoff());
+        limits.rate = self.rate;
+        limits.has_breaker = self.policy.has_breaker;
+        limits
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Settings {
+    /// The topics of the processor's own handler come first, unless it has only routes.
+    pub(crate) routes: Vec<RouteSettings>,
+    /// What the routes inherit at the start.
+    pub(crate) policy: Policy,
+    pub(crate) rate: Option<Rate>,
+    pub(crate) entry_point: EntryPoint,
+    pub(crate) guarantee: Guarantee,
+    pub(crate) is_share_group: bool,
+    pub(crate) batch_size: usize,
+    pub(crate) batch_bytes: Option<u64>,
+    pub(crate) commit_interval: Option<Duration>,
+    pub(crate) drain_timeout: Duration,
+    pub(crate) is_bounded: bool,
+    pub(crate) is_redrive: bool,
+    pub(crate) is_local: bool,
+    pub(crate) wall_clock: Option<fn() -> SystemTime>,
+}
+
+impl Settings {
+    pub(crate) fn new(topics: Option<Topics>) -> Self {
+        Self {
+            routes: topics.map(RouteSettings::new).into_iter().collect(),
+            policy: Policy::default(),
+            rate: None,
+            entry_point: EntryPoint::Handler,
+            guarantee: Guarantee::AtLeastOnce,
+            is_share_group: false,
+            batch_size: 1,
+            batch_bytes: None,
+            commit_interval: None,
+            drain_timeout: Duration::from_secs(15),
+            is_bounded: false,
+            is_redrive: false,
+            is_local: false,
+            wall_clock: None,
+        }
+    }
+
+    pub(crate) fn limits(&self, bytes: u64, poll_records: usize) -> Limits {
+        let mut limits = Limits::new(bytes, poll_records);
+        limits.batch_size = self.batch_size;
+        limits.rate = self.rate;
+        limits.is_bounded = self.is_bounded;
+        limits.is_share_group = self.is_share_group;
+        if let EntryPoint::Sink { wait } = self.entry_point {
+            let overhead = RECORD_OVERHEAD + u64::from(self.is_share_group) * LOCK_OVERHEAD;
+            limits.writes = Some(WriteLimits::new(
+                wait,
+                self.batch_bytes.unwrap_or(u64::MAX),
+                overhead,
+            ));
+        }
+        limits
+    }
+
+    pub(crate) fn policy_of(&self, route: RouteId) -> &Policy {
+        &self.routes[route.index()].policy
+    }
+
+    pub(crate) fn wall_time(&self) -> WallTime {
+        (self.wall_clock).map_or_else(wall_clock::now, |now| WallTime::of(now()))
+    }
+
+    pub(crate) const fn is_transactional(&self) -> bool {
+        !matches!(self.guarantee, Guarantee::AtLeastOnce)
+    }
+
+    pub(crate) const fn writes(&self) -> Writes {
+        match self.entry_point {
+            EntryPoint::Transform if self.is_transactional() => Writes::Transactions,
+            EntryPoint::Transform => Writes::Outputs,
+            _ => Writes::DeadLetters,
+        }
+    }
+
+    /// Outputs become visible only with their commit, so transactions are more frequent.
+    pub(crate) fn commit_interval(&self) -> Duration {
+        let default = if self.is_transactional() { 100 } else { 1000 };
+        self.commit_interval
+            .unwrap_or(Duration::from_millis(default))
+    }
+
+    pub(crate) const fn is_sink(&self) -> bool {
+        matches!(self.entry_point, EntryPoint::Sink { .. })
+    }
+
+    /// The name by which a handle and the metrics identify a route: its topic or pattern, or nothing in a processor without routes.
+    pub(crate) fn name_of(&self, route: RouteId) -> String {
+        match self.entry_point {
+            EntryPoint::Routes => self.routes[route.index()].topics.to_string(),
+            _ => String::new(),
+        }
+    }
+
+    /// The first route that names the topic, or else the first whose pattern matches it.
+    pub(crate) fn route_for(&self, topic: &str) -> Option<RouteId> {
+        let find = |has: fn(&Topics, &str) -> bool| {
+            self.routes
+                .iter()
+                .position(|route| has(&route.topics, topic))
+        };
+        find(Topics::names)
+            .or_else(|| find(Topics::matches))
+            .map(RouteId::new)
+    }
+
+    /// The first rule that the settings break. `routed` is the number of routes that have their own handler.
+    pub(crate) fn violation(&self, routed: usize) -> Option<&'static str> {
+        let all = |holds: &dyn Fn(&RouteSettings) -> bool| self.routes.iter().all(holds);
+        let is_processed = |topic: &Arc<str>| self.route_for(topic).is_some();
+        let mut names: Vec<_> = self
+            .routes
+            .iter()
+            .map(|route| route.topics.to_string())
+            .collect();
+        names.sort_unstable();
+        let has_routes = self.entry_point == EntryPoint::Routes;
+        let general = first_broken([
+            (
+                if has_routes {
+                    routed == self.routes.len()
+                } else {
+                    routed == 0
+                },
+                "routes begin with router() and end with run_routes()",
+            ),
+            (
+                !self.routes.is_empty() && all(&|route| !route.topics.is_empty()),
+                "at least one topic is required",
+            ),
+            (
+                self.routes.len() <= MAX_ROUTES,
+                "a processor has at most 64 routes",
+            ),
+            (
+                names.windows(2).all(|pair| pair[0] != pair[1]),
+                "two routes have the same topic or pattern",
+            ),
+            (
+                all(&|route| route.topics.has_valid_names()),
+                TOPIC_NAME_RULE,
+            ),
+            (
+                self.is_redrive
+                    || all(&|route| !route.policy.dead_letter_topic().is_some_and(is_processed)),
+                "dead_letter_topic must not be one of the processed topics",
+            ),
+            (
+                is_rate(self.rate) && all(&|route| is_rate(route.rate)),
+                RATE_RULE,
+            ),
+            (
+                !self.is_transactional() || self.entry_point == EntryPoint::Transform,
+                "exactly_once covers only the outputs of run_transform",
+            ),
+            (self.batch_size > 0, "the batch size must be at least 1"),
+            (
+                self.batch_bytes != Some(0),
+                "max_batch_bytes must be at least 1",
+            ),
+            (
+                self.batch_bytes.is_none() || self.is_sink(),
+                "max_batch_bytes applies only to run_sink",
+            ),
+            (
+                !self.commit_interval().is_zero(),
+                "commit_interval must not be zero",
+            ),
+        ]);
+        let in_share_group = || {
+            first_broken([
+                (
+                    self.policy
+                        .order
+                        .is_none_or(|order| order == Order::Unordered),
+                    "a share group delivers in no order; use Order::Unordered, or a consumer group",
+                ),
+                (
+                    !self.is_transactional(),
+                    "a share group cannot acknowledge records in a transaction; exactly_once needs a consumer group",
+                ),
+                (
+                    !has_routes,
+                    "a share group cannot acquire records for one route; use a processor for each topic, or a consumer group",
+                ),
+                (
+                    all(&|route| !route.topics.is_pattern()),
+                    "a share group cannot subscribe to a pattern; name the topics, or use a consumer group",
+                ),
+                (
+                    !self.is_bounded,
+                    "a share group has no position that could reach an end; until_end and redrive need a consumer group",
+                ),
+            ])
+        };
+        general
+            .or_else(|| {
+                self.routes
+                    .iter()
+                    .find_map(|route| route.policy.violation())
+            })
+            .or_else(|| self.is_share_group.then(in_share_group)?)
+    }
+}
+
+const TOPIC_NAME_RULE: &str =
+    "a topic name must have 1 to 249 of the characters a-z, A-Z, 0-9, '.', '_' and '-'";
+pub(crate) const CONCURRENCY_RULE: &str = "concurrency must be from 1 to 100000";
+pub(crate) const RATE_RULE: &str =
+    "a rate limit needs at least 1 call, and a period that is not zero";
+
+pub(crate) fn is_concurrency(calls: usize) -> bool {
+    (1..=100_000).contains(&calls)
+}
+
+pub(crate) fn rate(calls: u32, period: Duration) -> Option<Rate> {
+    let period = period.min(FOREVER);
+    Some(Rate::new(calls, period))
+}
+
+pub(crate) fn is_rate(rate: Option<Rate>) -> bool {
+    rate.is_none_or(|rate| rate.calls > 0 && !rate.period.is_zero())
+}
+
+fn first_broken<const N: usize>(rules: [(bool, &'static str); N]) -> Option<&'static str> {
+    rules
+        .into_iter()
+        .find_map(|(holds, rule)| (!holds).then_some(rule))
+}

@@ -1,0 +1,93 @@
+//! The topics of a route, and the one subscription that covers all routes.
+
+use std::fmt;
+
+use coordinator_actor::Subscription;
+use regex::Regex;
+
+use super::settings::{NAMES_SHOWN, RouteSettings};
+use crate::error::abridged;
+use crate::handle::topics::is_topic_name;
+use crate::{ConsumerHandle, Result};
+
+#[derive(Debug)]
+pub(crate) enum Topics {
+    Names(Vec<String>),
+    /// With its compiled form, unless it is invalid.
+    Pattern(String, Option<Regex>),
+}
+
+impl Topics {
+    /// A pattern matches whole names, as in a subscription.
+    pub(crate) fn pattern(pattern: &str) -> Self {
+        Self::Pattern(
+            pattern.to_owned(),
+            Regex::new(&format!("^(?:{pattern})$")).ok(),
+        )
+    }
+
+    pub(crate) const fn is_pattern(&self) -> bool {
+        matches!(self, Self::Pattern(..))
+    }
+
+    pub(crate) const fn is_empty(&self) -> bool {
+        match self {
+            Self::Names(names) => names.is_empty(),
+            Self::Pattern(pattern, _) => pattern.is_empty(),
+        }
+    }
+
+    pub(crate) fn listed(&self) -> &[String] {
+        match self {
+            Self::Names(names) => names,
+            Self::Pattern(..) => &[],
+        }
+    }
+
+    pub(crate) fn has_valid_names(&self) -> bool {
+        self.listed().iter().all(|name| is_topic_name(name))
+    }
+
+    pub(crate) fn names(&self, topic: &str) -> bool {
+        self.listed().iter().any(|name| name == topic)
+    }
+
+    pub(crate) fn matches(&self, topic: &str) -> bool {
+        matches!(self, Self::Pattern(_, Some(regex)) if regex.is_match(topic))
+    }
+
+    /// Checked apart from the subscription, so that the error quotes the application's own pattern.
+    pub(crate) fn check(&self) -> Result<()> {
+        if let Self::Pattern(pattern, None) = self {
+            Subscription::Pattern(pattern.as_str().into()).check()?;
+        }
+        Ok(())
+    }
+}
+
+impl fmt::Display for Topics {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Names(names) => write!(f, "{}", abridged(names, NAMES_SHOWN)),
+            Self::Pattern(pattern, _) => f.write_str(pattern),
+        }
+    }
+}
+
+/// A member subscribes either to names or to one pattern, so names join the pattern if there is any.
+pub(crate) async fn subscribe(consumer: &ConsumerHandle, routes: &[RouteSettings]) -> Result<()> {
+    let names = routes.iter().flat_map(|route| route.topics.listed());
+    let patterns = routes.iter().filter_map(|route| match &route.topics {
+        Topics::Pattern(pattern, _) => Some(format!("(?:{pattern})")),
+        Topics::Names(_) => None,
+    });
+    let mut choices: Vec<_> = patterns.collect();
+    if choices.is_empty() {
+        let names: Vec<_> = names.collect();
+        return consumer.subscribe(names).await;
+    }
+    // A dot is the only character of a topic name with a meaning in a pattern.
+    choices.extend(names.clone().map(|name| name.replace('.', r"\.")));
+    let named = names.map(|name| name.as_str().into()).collect();
+    consumer.subscribe_covering(&choices.join("|"), named).await
+}

@@ -1,0 +1,74 @@
+//! Lets a caller wait until a transaction has committed one particular record.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+
+use processor_machine::Receipt;
+use tokio::time::sleep;
+
+use super::{Shared, State};
+use crate::processor::model::assignment::Assignment;
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(10);
+
+#[derive(Debug, Default)]
+pub(crate) struct AwaitedRecords(Mutex<Vec<Weak<AwaitedRecord>>>);
+
+#[derive(Debug)]
+pub(crate) struct AwaitedRecord {
+    assignment: Arc<Assignment>,
+    receipt: Receipt,
+    /// Set under the scheduler's lock, in the step that finishes the record.
+    is_committed: AtomicBool,
+}
+
+impl AwaitedRecords {
+    /// Must be called before the record is staged.
+    pub(crate) fn add(&self, assignment: Arc<Assignment>, receipt: Receipt) -> Arc<AwaitedRecord> {
+        let record = Arc::new(AwaitedRecord {
+            assignment,
+            receipt,
+            is_committed: false.into(),
+        });
+        self.lock().push(Arc::downgrade(&record));
+        record
+    }
+
+    /// Applies a transaction's outcome with `end`, and marks the records that it finishes as committed.
+    pub(crate) fn observe<R>(&self, state: &mut State, end: impl FnOnce(&mut State) -> R) -> R {
+        let mut records = self.lock();
+        records.retain(|record| record.strong_count() > 0);
+        let awaited = records.iter().filter_map(Weak::upgrade);
+        let unfinished: Vec<_> = awaited
+            .filter(|record| record.is_unfinished(state))
+            .collect();
+        let result = end(state);
+        for record in unfinished {
+            (record.is_committed).store(!record.is_unfinished(state), Ordering::Relaxed);
+        }
+        result
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Vec<Weak<AwaitedRecord>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl AwaitedRecord {
+    /// Returns `false` if a revocation, a rewind or the processor's end comes before the commit.
+    pub(crate) async fn committed(&self, shared: &Shared) -> bool {
+        while shared.with(|state| self.is_unfinished(state)) {
+            sleep(CHECK_INTERVAL).await;
+        }
+        self.is_committed.load(Ordering::Relaxed)
+    }
+
+    fn is_unfinished(&self, state: &mut State) -> bool {
+        let partition = &self.assignment.partition;
+        let is_current = |current| Arc::ptr_eq(current, &self.assignment);
+        state.assignments.get(partition).is_some_and(is_current)
+            && (state.scheduler.tracker(partition))
+                .is_some_and(|tracker| tracker.is_unfinished(self.receipt))
+    }
+}

@@ -1,0 +1,51 @@
+//! What the processor remembers of each partition's commits.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use coordinator_actor::BoundOffsets;
+use processor_machine::MAX_METADATA_LENGTH;
+use tokio::time::Instant;
+
+use super::renewal::Renewal;
+use crate::{OffsetAndMetadata, TopicPartition};
+
+/// A lowered metadata limit doubles after this time, since the broker's limit may have been raised.
+const RECOVERY_INTERVAL: Duration = Duration::from_secs(60);
+
+#[derive(Default)]
+pub(crate) struct CommitState {
+    /// The last commit of each partition, unless it failed.
+    pub(crate) sent: BoundOffsets,
+    /// For partitions whose metadata the broker rejected: the lowered limit, and its time.
+    limits: BTreeMap<TopicPartition, (usize, Instant)>,
+    /// Under transactions, what the group has stored for each partition.
+    pub(crate) stored: BTreeMap<TopicPartition, OffsetAndMetadata>,
+    pub(crate) renewal: Renewal,
+}
+
+impl CommitState {
+    pub(crate) fn forget(&mut self, partition: &TopicPartition) {
+        self.sent.remove(partition);
+        self.limits.remove(partition);
+        self.stored.remove(partition);
+        self.renewal.forget(partition);
+    }
+
+    pub(crate) fn metadata_limit(&self, partition: &TopicPartition) -> usize {
+        self.limits
+            .get(partition)
+            .map_or(MAX_METADATA_LENGTH, |(limit, since)| {
+                let doublings = since.elapsed().as_secs() / RECOVERY_INTERVAL.as_secs();
+                (limit << doublings.min(MAX_METADATA_LENGTH.ilog2().into()))
+                    .min(MAX_METADATA_LENGTH)
+            })
+    }
+
+    pub(crate) fn shorten(&mut self, partition: &TopicPartition, rejected_length: usize) {
+        let limit = self.metadata_limit(partition).min(rejected_length / 2);
+        // No metadata fits into one byte either, but doubling can raise that limit again.
+        self.limits
+            .insert(partition.clone(), (limit.max(1), Instant::now()));
+    }
+}

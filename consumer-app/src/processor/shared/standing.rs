@@ -1,0 +1,29 @@
+//! What the coordinator knows about the membership.
+
+use std::time::Duration;
+
+use actor_kit::Inspect;
+use coordinator_actor::Standing;
+use tokio::time::sleep;
+
+use super::Shared;
+
+pub(crate) const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Completes when the member learns that it was removed from the group.
+pub(crate) async fn removal(shared: &Shared) {
+    loop {
+        sleep(CHECK_INTERVAL).await;
+        if standing(shared)
+            .await
+            .is_some_and(|standing| standing.is_removed)
+        {
+            return;
+        }
+    }
+}
+
+pub(crate) async fn standing(shared: &Shared) -> Option<Standing> {
+    let coordinator = shared.consumer.ports.coordinator.as_ref()?;
+    coordinator.send(Inspect::<Standing>::default()).await.ok()
+}

@@ -1,0 +1,87 @@
+//! Makes handlers that never wait share their thread, above all with the shutdown signal.
+//!
+//! Tokio makes a task yield after a number of operations, however long each takes. A worker here also yields after a time, so that
+//! the runtime can receive a signal, and as soon as the signal's task has been woken.
+
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Wake, Waker};
+use std::time::{Duration, Instant};
+
+use futures_util::task::AtomicWaker;
+use tokio::task::{coop, yield_now};
+
+const LENGTH: Duration = Duration::from_millis(5);
+
+/// A worker does not wait for the signal's task without limit, because the application may have stopped polling it.
+const MAX_YIELDS: usize = 1000;
+
+/// The time for which a task has run without waiting.
+#[derive(Debug)]
+pub(crate) struct TimeSlice {
+    ends: Instant,
+}
+
+impl TimeSlice {
+    pub(crate) fn new() -> Self {
+        Self {
+            ends: actor_kit::now() + LENGTH,
+        }
+    }
+
+    pub(crate) fn restart(&mut self, now: Instant) {
+        self.ends = now + LENGTH;
+    }
+
+    pub(crate) fn is_over(&self, now: Instant, signal: &Signal) -> bool {
+        now >= self.ends || signal.is_woken.load(Ordering::Relaxed)
+    }
+
+    /// Returns the time afterwards. Cancel-safe.
+    pub(crate) async fn yield_if_over(&mut self, signal: &Signal) -> Instant {
+        coop::consume_budget().await;
+        let mut now = actor_kit::now();
+        for _ in 0..MAX_YIELDS {
+            if !self.is_over(now, signal) {
+                return now;
+            }
+            yield_now().await;
+            now = actor_kit::now();
+            self.restart(now);
+        }
+        signal.is_woken.store(false, Ordering::Relaxed);
+        now
+    }
+}
+
+/// Stands between the application's shutdown future and the task that polls it.
+#[derive(Debug, Default)]
+pub(crate) struct Signal {
+    /// The future has been woken, and not polled since.
+    is_woken: AtomicBool,
+    task: AtomicWaker,
+}
+
+impl Signal {
+    /// Waits for `shutdown`.
+    pub(crate) async fn watch(self: Arc<Self>, shutdown: impl Future) {
+        let waker = Waker::from(Arc::clone(&self));
+        let mut shutdown = pin!(shutdown);
+        poll_fn(|task| {
+            self.task.register(task.waker());
+            self.is_woken.store(false, Ordering::Relaxed);
+            let poll = shutdown.as_mut().poll(&mut Context::from_waker(&waker));
+            poll.map(drop)
+        })
+        .await;
+    }
+}
+
+impl Wake for Signal {
+    fn wake(self: Arc<Self>) {
+        self.is_woken.store(true, Ordering::Relaxed);
+        self.task.wake();
+    }
+}

@@ -1,0 +1,52 @@
+//! What the loop of transactions shares with the rebalance listener, the handlers and the health.
+
+use std::sync::OnceLock;
+
+use producer_actor::{Producer, RetriedError};
+use tokio::sync::{Mutex, Notify, watch};
+
+use super::awaited::AwaitedRecords;
+use crate::health::TransactionWait;
+
+#[derive(Debug, Default)]
+pub(crate) struct Transactions {
+    /// Held during the producer's start and during each round.
+    pub(crate) turn: Mutex<()>,
+    /// The next round should begin at once.
+    pub(crate) wanted: Notify,
+    pub(crate) rounds: watch::Sender<Rounds>,
+    wait: watch::Sender<Option<TransactionWait>>,
+    pub(crate) producer: OnceLock<Producer>,
+    pub(crate) awaited: AwaitedRecords,
+}
+
+impl Transactions {
+    pub(crate) fn wait(&self) -> Option<TransactionWait> {
+        *self.wait.borrow()
+    }
+
+    /// The failure that prolongs the [`wait`](Self::wait).
+    pub(crate) fn retried_error(&self) -> Option<RetriedError> {
+        self.producer.get()?.retried_error()
+    }
+
+    /// Shows a call of the producer in the health while it lasts.
+    pub(crate) async fn wait_for<T>(
+        &self,
+        wait: TransactionWait,
+        call: impl Future<Output = T>,
+    ) -> T {
+        self.wait.send_replace(Some(wait));
+        let result = call.await;
+        self.wait.send_replace(None);
+        result
+    }
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Rounds {
+    pub(crate) begun: u64,
+    /// The latest round that left nothing to commit of what was staged when it began.
+    pub(crate) complete: u64,
+    pub(crate) has_failed: bool,
+}
