@@ -26,6 +26,7 @@ use crate::processor::model::delivery::{Delivery, Received};
 use crate::processor::model::error::{BoxError, Failure, Outage, ProcessorError, Unavailable};
 use crate::processor::model::settings::WITHDRAWAL_INTERVAL;
 use crate::processor::shared::Shared;
+use crate::processor::shared::completion::Outputs;
 use crate::processor::shared::time_slice::TimeSlice;
 
 /// Tokio makes a task yield after 128 operations. Each yield can move the work to another thread, which costs as much as many solo calls.
@@ -126,9 +127,7 @@ impl Attempt {
     {
         let route = self.first.received.assignment.route;
         let timeout = self.shared.settings.policy_of(route).handler_timeout;
-        let is_transactional = self.shared.settings.is_transactional();
-        // A transaction keeps the record until its commit, and a share group until its acknowledgement.
-        let is_reused = !is_transactional && !self.shared.settings.is_share_group;
+        let completion = self.shared.completion;
         let (mut now, mut solo_calls) = (actor_kit::now(), 0_u32);
         loop {
             let is_solo = self.work.as_ref().is_some_and(Work::is_solo);
@@ -159,7 +158,7 @@ impl Attempt {
                 Some(Err(failure)) => return self.fail(failure),
                 None => return self.interrupted(),
             };
-            if !outputs.is_empty() && !is_transactional {
+            if !outputs.is_empty() && completion.outputs() == Outputs::Written {
                 // Boxed, so that the workers of other entry points stay small.
                 let Some(written) =
                     Box::pin(self.write_outputs(std::mem::take(&mut outputs))).await
@@ -180,14 +179,11 @@ impl Attempt {
                     true => state.scheduler.waited(route),
                     false => state.scheduler.returned_at_once(route, now - entered),
                 }
-                state.finish_with(self.work.take()?, Finish::Succeeded, &outputs, now);
+                completion.finish(state, self.work.take()?, Finish::Succeeded, &outputs, now);
                 self.work = may_continue.then(|| state.scheduler.start(route, now))?;
                 let next = delivery(&self.work.as_ref()?.first);
                 let finished = std::mem::replace(&mut self.first, next).received;
-                match is_reused {
-                    true => state.spent.offer(finished),
-                    false => Some(finished),
-                }
+                state.spent.offer(finished)
             });
             drop((unused, outputs));
             if self.work.is_none() {
@@ -331,8 +327,11 @@ impl Attempt {
 
     fn finish_with(mut self, how: Finish, outputs: Vec<Message>) {
         if let Some(work) = self.work.take() {
-            self.shared
-                .with(|state| state.finish_with(work, how, &outputs, actor_kit::now()));
+            self.shared.with(|state| {
+                self.shared
+                    .completion
+                    .finish(state, work, how, &outputs, actor_kit::now())
+            });
         }
     }
 }

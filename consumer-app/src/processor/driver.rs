@@ -14,27 +14,22 @@ pub(crate) mod until_end;
 pub(crate) mod workers;
 
 use std::convert::Infallible;
-use std::future::ready;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::FutureExt;
-use futures_util::future::Either;
 use tokio::time::{Instant, timeout_at};
 
 use self::intake::Intake;
 use self::stuck::StuckWatch;
 use crate::processor::attempt::letters;
-use crate::processor::commit::{offsets, transactions};
+use crate::processor::commit::{Commits, LastCommit};
+use crate::processor::model::settings::CLOSE_TIMEOUT;
 use crate::processor::shared::{Shared, log};
 use crate::{Consumer, Error, ShareConsumer};
 
-/// The limit for the final commit after a full drain, and again for leaving the group.
-pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
-
 pub(crate) enum Member {
-    Consumer(Box<Consumer>),
+    Consumer(Box<Consumer>, &'static dyn Commits),
     Share(Box<ShareConsumer>),
 }
 
@@ -42,7 +37,9 @@ pub(crate) async fn drive(shared: &Arc<Shared>, mut member: Member) {
     let stuck = StuckWatch::register(shared);
     let run = async {
         match &mut member {
-            Member::Consumer(consumer) => run_consumer_group(shared, consumer).await,
+            Member::Consumer(consumer, commits) => {
+                run_consumer_group(shared, consumer, *commits).await
+            }
             Member::Share(consumer) => share_group::run(shared, consumer).await,
         }
     };
@@ -65,46 +62,34 @@ pub(crate) async fn drive(shared: &Arc<Shared>, mut member: Member) {
     log::stopped(shared);
 }
 
-async fn run_consumer_group(shared: &Arc<Shared>, consumer: &mut Consumer) -> Result<(), Error> {
+async fn run_consumer_group(
+    shared: &Arc<Shared>,
+    consumer: &mut Consumer,
+    commits: &dyn Commits,
+) -> Result<(), Error> {
     let drained = async {
         shared.stopping.wait().await;
         let (partitions, drain_timeout) = (shared.assigned(), shared.settings.drain_timeout);
         let close_at = Instant::now() + drain_timeout + CLOSE_TIMEOUT;
-        handover::end_handlers(shared, &partitions, drain_timeout, CLOSE_TIMEOUT).await;
-        if shared.settings.is_transactional() {
-            let committed = transactions::commit_finally(shared, &partitions, close_at).await;
-            return (Either::Left(ready(committed)), CLOSE_TIMEOUT);
-        }
-        let deadline = close_at + CLOSE_TIMEOUT;
-        let mut commit =
-            Box::pin(async move { offsets::commit_finally(shared, &partitions, deadline).await });
-        // A commit that waits for a rebalance is sent only when the close abandons the join.
-        tokio::select! {
-            biased;
-            committed = &mut commit => (Either::Left(ready(committed)), CLOSE_TIMEOUT),
-            _ = timeout_at(close_at, offsets::until_held(shared)) => {
-                (Either::Right(commit), deadline.saturating_duration_since(Instant::now()))
-            }
-        }
+        handover::end_handlers(shared, commits, &partitions, drain_timeout, CLOSE_TIMEOUT).await;
+        commits
+            .commit_at_shutdown(shared, partitions, close_at)
+            .await
     };
-    let commits = async {
-        if shared.settings.is_transactional() {
-            transactions::run(shared).await
-        } else {
-            offsets::commit_periodically(shared).await
-        }
-    };
-    let (commit, close_timeout) = tokio::select! {
+    let LastCommit {
+        result,
+        close_timeout,
+    } = tokio::select! {
         biased;
         drained = drained => drained,
         never = fence::watch_membership(shared) => match never {},
-        never = until_end::run(shared) => match never {},
-        never = commits => match never {},
+        never = until_end::run(shared, commits) => match never {},
+        never = commits.run(shared) => match never {},
         never = Intake::new(shared).run(consumer) => match never {},
     };
     // The close revokes the partitions, which must not start a second final commit.
     handover::release(shared, &shared.assigned());
-    let (committed, closed) = tokio::join!(commit, consumer.close(close_timeout));
+    let (committed, closed) = tokio::join!(result, consumer.close(close_timeout));
     committed.and(closed)
 }
 

@@ -2,6 +2,7 @@
 
 pub(crate) mod awaited;
 pub(crate) mod commit_state;
+pub(crate) mod completion;
 pub(crate) mod log;
 pub(crate) mod outage_log;
 pub(crate) mod position;
@@ -17,13 +18,14 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
 use actor_kit::Jitter;
-use processor_machine::{Finish, RouteId, RouteSet, Scheduler, Work};
-use producer_actor::{Message, Producer};
+use processor_machine::{RouteId, RouteSet, Scheduler, Work};
+use producer_actor::Producer;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, OnceCell, SetOnce};
 use tracing::error;
 
 use self::commit_state::CommitState;
+use self::completion::Completion;
 use self::log::ErrorLog;
 use self::outage_log::OutageLog;
 use self::spent::Spent;
@@ -32,13 +34,14 @@ use self::transaction_state::Transactions;
 use crate::processor::model::assignment::Assignment;
 use crate::processor::model::delivery::Received;
 use crate::processor::model::error::ProcessorError;
-use crate::processor::model::metrics::{ProcessorMetrics, TransactionMetrics};
+use crate::processor::model::metrics::ProcessorMetrics;
 use crate::processor::model::settings::{RouteSettings, Settings};
 use crate::share::AcknowledgeType;
 use crate::{ConsumerHandle, Error, TopicPartition};
 
 pub(crate) struct Shared {
     pub(crate) settings: Settings,
+    pub(crate) completion: &'static dyn Completion,
     pub(crate) consumer: ConsumerHandle,
     /// The application's runtime.
     pub(crate) runtime: Handle,
@@ -77,7 +80,6 @@ pub(crate) struct State {
     pub(crate) is_halted: bool,
     pub(crate) error: Option<ProcessorError>,
     pub(crate) spent: Spent,
-    is_transactional: bool,
     /// As of the latest access.
     signals: Signals,
 }
@@ -98,38 +100,13 @@ enum Wake {
     NewlyStartable,
 }
 
-impl State {
-    pub(crate) fn finish(&mut self, work: Work<Arc<Received>>, how: Finish, now: Instant) {
-        self.finish_with(work, how, &[], now);
-    }
-
-    /// `outputs` are for a transaction, and otherwise empty.
-    pub(crate) fn finish_with(
-        &mut self,
-        work: Work<Arc<Received>>,
-        how: Finish,
-        outputs: &[Message],
-        now: Instant,
-    ) {
-        if self.is_transactional {
-            return self.scheduler.stage(work, outputs, how, now);
-        }
-        self.totals.count(how, work.len());
-        if work.first.record.delivery_count.is_some() {
-            let kind = match how {
-                Finish::Skipped => AcknowledgeType::Reject,
-                // A reject could make the broker write a second dead letter.
-                _ => AcknowledgeType::Accept,
-            };
-            let records = work.jobs().map(|job| (Arc::clone(&job.record), kind));
-            self.acknowledgements.extend(records);
-        }
-        self.scheduler.settle(work, how.outcome(), now);
-    }
-}
-
 impl Shared {
-    pub(crate) fn new(settings: Settings, consumer: ConsumerHandle, runtime: Handle) -> Self {
+    pub(crate) fn new(
+        settings: Settings,
+        completion: &'static dyn Completion,
+        consumer: ConsumerHandle,
+        runtime: Handle,
+    ) -> Self {
         // The consumer was started with one half of the configured budget; this is the other.
         let bytes = consumer.config().buffer_memory();
         let limits = settings.limits(
@@ -138,8 +115,24 @@ impl Shared {
         );
         let routes = settings.routes.iter().map(RouteSettings::limits);
         let scheduler = Scheduler::new(limits, routes, Jitter::new(fastrand::u64(..)));
-        let is_transactional = settings.is_transactional();
+        let mut state = State {
+            scheduler,
+            assignments: BTreeMap::new(),
+            takeovers: 0,
+            is_assignment_settled: false,
+            commits: CommitState::default(),
+            acknowledgements: Vec::new(),
+            totals: ProcessorMetrics::default(),
+            outage_log: OutageLog::default(),
+            is_halted: false,
+            error: None,
+            spent: Spent::new(0),
+            signals: Signals::default(),
+        };
+        completion.prepare(&mut state, bytes);
         Self {
+            completion,
+            state: Mutex::new(state),
             work_ready: settings.routes.iter().map(|_| Notify::new()).collect(),
             settings,
             consumer,
@@ -154,24 +147,6 @@ impl Shared {
             transactions: Transactions::default(),
             producer: OnceCell::new(),
             error_log: ErrorLog::default(),
-            state: Mutex::new(State {
-                scheduler,
-                assignments: BTreeMap::new(),
-                takeovers: 0,
-                is_assignment_settled: false,
-                commits: CommitState::default(),
-                acknowledgements: Vec::new(),
-                totals: ProcessorMetrics {
-                    transactions: is_transactional.then(TransactionMetrics::default),
-                    ..ProcessorMetrics::default()
-                },
-                outage_log: OutageLog::default(),
-                is_halted: false,
-                error: None,
-                spent: Spent::new(limits.bytes),
-                is_transactional,
-                signals: Signals::default(),
-            }),
         }
     }
 

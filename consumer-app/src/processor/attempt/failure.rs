@@ -10,6 +10,7 @@ use super::{Attempt, span};
 use crate::processor::model::dead_letter::{DeadLetter, Destination, summary};
 use crate::processor::model::error::{Failure, Mark, Named, ProcessorError};
 use crate::processor::model::settings::LastResort;
+use crate::processor::shared::completion::Outputs;
 use crate::processor::shared::outage_log::Line;
 
 impl Attempt {
@@ -213,7 +214,7 @@ impl Attempt {
             group: self.shared.group().to_owned(),
         };
         if let Destination::Topic(topic) = &destination
-            && self.shared.settings.is_transactional()
+            && self.shared.completion.outputs() == Outputs::Staged
         {
             self.finish_with(Finish::DeadLettered, vec![letter.to_message(topic)]);
             return true;

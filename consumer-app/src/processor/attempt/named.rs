@@ -58,7 +58,9 @@ impl Attempt {
             state.scheduler.note_error(&work, error);
             let remains = state.scheduler.settle_each(work, outcome, verdicts, now);
             for single in remains.finished {
-                state.finish(single, Finish::Succeeded, now);
+                shared
+                    .completion
+                    .finish(state, single, Finish::Succeeded, &[], now);
             }
             remains.chains
         });

@@ -2,17 +2,26 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::future::ready;
+use std::sync::Arc;
 use std::time::Duration;
 
 use coordinator_actor::{BoundOffset, BoundOffsets, CommitOutcome};
 use futures_util::StreamExt;
+use futures_util::future::{BoxFuture, LocalBoxFuture};
 use futures_util::stream::FuturesUnordered;
-use processor_machine::Checkpoint;
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout_at};
+use processor_machine::{Checkpoint, Finish, Work};
+use producer_actor::Message;
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout, timeout_at};
 use tracing::warn;
 
+use super::{Commits, LastCommit, Restored, Stored};
+use crate::processor::model::delivery::Received;
+use crate::processor::model::settings::CLOSE_TIMEOUT;
+use crate::processor::shared::completion::Completion;
 use crate::processor::shared::position::synchronise;
 use crate::processor::shared::renewal::{self};
+use crate::processor::shared::spent::Spent;
 use crate::processor::shared::{Shared, State};
 use crate::{Error, ErrorCode, GroupError, OffsetAndMetadata, Result, TopicPartition};
 
@@ -32,7 +41,108 @@ enum Scope {
     All,
 }
 
-pub(crate) async fn commit_periodically(shared: &Shared) -> Infallible {
+/// The completion of an at-least-once processor.
+pub(crate) struct Offsets;
+
+impl Completion for Offsets {
+    fn finish(
+        &self,
+        state: &mut State,
+        work: Work<Arc<Received>>,
+        how: Finish,
+        _: &[Message],
+        now: std::time::Instant,
+    ) {
+        state.totals.count(how, work.len());
+        state.scheduler.settle(work, how.outcome(), now);
+    }
+
+    /// Only this completion keeps no finished record, so only here can the intake reuse them.
+    fn prepare(&self, state: &mut State, budget: u64) {
+        state.spent = Spent::new(budget);
+    }
+}
+
+impl Commits for Offsets {
+    fn run<'a>(&self, shared: &'a Arc<Shared>) -> LocalBoxFuture<'a, Infallible> {
+        Box::pin(commit_periodically(shared))
+    }
+
+    fn restore<'a>(
+        &self,
+        shared: &'a Shared,
+        partitions: &'a [TopicPartition],
+        limit: Duration,
+    ) -> BoxFuture<'a, Restored> {
+        Box::pin(async move {
+            let fetched = timeout(limit, shared.consumer.committed(partitions))
+                .await
+                .ok();
+            let stored =
+                fetched.and_then(|fetched| fetched.map_err(|error| shared.tolerate(error)).ok());
+            Ok(stored.unwrap_or_else(|| {
+                warn!("cannot fetch the commit metadata; finished records after the committed offsets will be redelivered");
+                Stored::new()
+            }))
+        })
+    }
+
+    fn hasten<'a>(
+        &self,
+        shared: &'a Shared,
+        partitions: &'a [TopicPartition],
+        are_finished: bool,
+    ) -> BoxFuture<'a, bool> {
+        // The periodic and the final commit report any failure that lasts.
+        let commit = commit_finally(shared, partitions, Instant::now() + CLOSE_TIMEOUT);
+        Box::pin(async move { are_finished && commit.await.is_ok() })
+    }
+
+    fn may_start_in_drain(&self, state: &mut State, partition: &TopicPartition) -> bool {
+        encode(state, partition).is_some_and(|(_, fits)| !fits)
+    }
+
+    fn commit_finally<'a>(
+        &self,
+        shared: &'a Shared,
+        partitions: &'a [TopicPartition],
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<()>> {
+        warn_of_repeats(shared, partitions);
+        Box::pin(commit_finally(shared, partitions, deadline))
+    }
+
+    fn commit_at_shutdown<'a>(
+        &self,
+        shared: &'a Shared,
+        partitions: Vec<TopicPartition>,
+        close_at: Instant,
+    ) -> LocalBoxFuture<'a, LastCommit<'a>> {
+        let deadline = close_at + CLOSE_TIMEOUT;
+        let mut commit =
+            Box::pin(async move { Self.commit_finally(shared, &partitions, deadline).await });
+        Box::pin(async move {
+            // A commit that waits for a rebalance is sent only when the close abandons the join.
+            tokio::select! {
+                biased;
+                committed = &mut commit => LastCommit { result: Box::pin(ready(committed)), close_timeout: CLOSE_TIMEOUT },
+                _ = timeout_at(close_at, until_held(shared)) => {
+                    LastCommit { result: commit, close_timeout: deadline.saturating_duration_since(Instant::now()) }
+                }
+            }
+        })
+    }
+}
+
+fn warn_of_repeats(shared: &Shared, partitions: &[TopicPartition]) {
+    for partition in partitions {
+        if let Some((next, false)) = shared.with(|state| encode(state, partition)) {
+            warn!(%partition, offset = next.offset, "the commit metadata cannot list all finished records; the rest will be redelivered");
+        }
+    }
+}
+
+async fn commit_periodically(shared: &Shared) -> Infallible {
     let mut ticks = interval(shared.settings.commit_interval());
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut pending = FuturesUnordered::new();
@@ -61,7 +171,7 @@ fn report(shared: &Shared, result: Result<Failures>) {
 }
 
 /// The last commit before these partitions are released. A deleted topic has no records to redeliver, so it causes no error.
-pub(crate) async fn commit_finally(
+async fn commit_finally(
     shared: &Shared,
     partitions: &[TopicPartition],
     deadline: Instant,
@@ -100,7 +210,7 @@ pub(crate) async fn commit_finally(
 }
 
 /// Completes when commits wait for the end of a rebalance.
-pub(crate) async fn until_held(shared: &Shared) {
+async fn until_held(shared: &Shared) {
     loop {
         sleep(HOLD_CHECK_INTERVAL).await;
         if shared.consumer.are_commits_held().await {
@@ -201,10 +311,7 @@ fn collect(shared: &Shared, partitions: &[TopicPartition], scope: Scope) -> Boun
 }
 
 /// A partition's commit, and whether its metadata has room for all finished offsets.
-pub(crate) fn encode(
-    state: &mut State,
-    partition: &TopicPartition,
-) -> Option<(OffsetAndMetadata, bool)> {
+fn encode(state: &mut State, partition: &TopicPartition) -> Option<(OffsetAndMetadata, bool)> {
     let Checkpoint {
         position, finished, ..
     } = state.scheduler.tracker(partition)?.checkpoint()?;

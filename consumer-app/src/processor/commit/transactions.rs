@@ -3,6 +3,7 @@
 //! Periodic and final commits are rounds of the same loop, so outputs and offsets always come from one selection. The producer
 //! settles each transaction before it returns. If it cannot tell the outcome, the group's committed offsets do.
 
+mod completion;
 mod rebalances;
 mod renewals;
 
@@ -21,7 +22,7 @@ use producer_actor::{
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{debug, warn};
 
-pub(crate) use self::rebalances::{commit_finally, revoke, settled};
+pub(crate) use self::completion::Transactional;
 use crate::config::GroupProtocol;
 use crate::health::TransactionWait;
 use crate::processor::attempt::Attempt;
@@ -120,7 +121,7 @@ struct Part {
     selection: Selection<Arc<Received>>,
 }
 
-pub(crate) async fn run(shared: &Arc<Shared>) -> Infallible {
+async fn run(shared: &Arc<Shared>) -> Infallible {
     let Err(error) = commit_until_failure(shared).await;
     shared
         .transactions

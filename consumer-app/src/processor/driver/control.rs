@@ -16,6 +16,7 @@ use crate::processor::model::settings::{
     CONCURRENCY_RULE, LastResort, RATE_RULE, WITHDRAWAL_INTERVAL, is_concurrency, is_rate, rate,
 };
 use crate::processor::shared::Shared;
+use crate::processor::shared::completion::Outputs;
 
 const WITHDRAWAL_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -246,8 +247,8 @@ impl ProcessorHandle {
         let cause = last_error.map_or_else(String::new, |error| format!("; last error: {error}"));
         let failure =
             Failure::Error(format!("given up through the processor's handle{cause}").into());
-        let is_staged =
-            shared.settings.is_transactional() && matches!(destination, Destination::Topic(_));
+        let is_staged = shared.completion.outputs() == Outputs::Staged
+            && matches!(destination, Destination::Topic(_));
         let assignment = Arc::clone(&attempt.first.received.assignment);
         let awaited = is_staged.then(|| shared.transactions.awaited.add(assignment, receipt));
         // A task, so that dropping this future does not abandon the write.

@@ -1,6 +1,5 @@
 //! Takes partitions over from their last commit, and hands them back: drain, cancel, commit, release.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,7 +12,7 @@ use tracing::warn;
 use super::handle::ProcessorHandle;
 use super::log_start;
 use crate::group::Callbacks;
-use crate::processor::commit::{offsets, transactions};
+use crate::processor::commit::Commits;
 use crate::processor::model::assignment::Assignment;
 use crate::processor::model::error::ProcessorError;
 use crate::processor::model::settings::EntryPoint;
@@ -24,14 +23,13 @@ use crate::{
 
 pub(crate) const DRAIN_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
-const LOOKUP_BACKOFF: Duration = Duration::from_millis(200);
-
 /// How long cancelled handlers have to be dropped. One that blocks its thread is not waited for any longer.
 pub(crate) const CANCEL_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The processor's rebalance listener. It calls the application's listener when no handler of the partitions is running.
 pub(crate) struct Listener {
     pub(crate) processor: ProcessorHandle,
+    pub(crate) commits: &'static dyn Commits,
     pub(crate) application: Option<Arc<dyn Callbacks>>,
 }
 
@@ -44,7 +42,7 @@ impl Callbacks for Listener {
         Box::pin(async move {
             let shared = self.processor.shared();
             if let Some(shared) = &shared {
-                rebalance(shared, &event).await;
+                rebalance(shared, self.commits, &event).await;
             }
             let is_assigned = matches!(event, RebalanceEvent::Assigned(_));
             if let Some(listener) = self.application.clone() {
@@ -58,7 +56,7 @@ impl Callbacks for Listener {
     }
 }
 
-async fn rebalance(shared: &Shared, event: &RebalanceEvent) {
+async fn rebalance(shared: &Shared, commits: &dyn Commits, event: &RebalanceEvent) {
     log::rebalance(shared, event);
     // A listener call that takes all of this interval costs the membership.
     let interval = shared.consumer.config().max_poll_interval();
@@ -69,10 +67,12 @@ async fn rebalance(shared: &Shared, event: &RebalanceEvent) {
     });
     match event {
         RebalanceEvent::Checkpoint => {}
-        RebalanceEvent::Assigned(partitions) => take_over(shared, partitions, interval / 2).await,
+        RebalanceEvent::Assigned(partitions) => {
+            take_over(shared, commits, partitions, interval / 2).await
+        }
         RebalanceEvent::Revoked(partitions) => {
             let drain_timeout = shared.settings.drain_timeout.min(interval / 2);
-            match hand_back(shared, partitions, drain_timeout, interval / 4).await {
+            match hand_back(shared, commits, partitions, drain_timeout, interval / 4).await {
                 Ok(()) => {}
                 // A shutdown has overtaken this revocation, and its own commit decides the result.
                 Err(_) if shared.consumer.ports.status.is_closed() => {}
@@ -89,12 +89,18 @@ async fn rebalance(shared: &Shared, event: &RebalanceEvent) {
                 shared.fail(Error::from(error).into());
             }
             release(shared, partitions);
-            drain(shared, partitions, CANCEL_TIMEOUT.min(interval / 8)).await;
+            drain(
+                shared,
+                commits,
+                partitions,
+                CANCEL_TIMEOUT.min(interval / 8),
+            )
+            .await;
         }
     }
     if let RebalanceEvent::Revoked(partitions) | RebalanceEvent::Lost(partitions) = event {
         if !partitions.is_empty() {
-            transactions::revoke(shared).await;
+            commits.released(shared).await;
         }
         // The coordinator would remember these records, and take a later assignment's commit below them for a stale one.
         for partition in partitions {
@@ -105,7 +111,12 @@ async fn rebalance(shared: &Shared, event: &RebalanceEvent) {
     }
 }
 
-async fn take_over(shared: &Shared, partitions: &[TopicPartition], limit: Duration) {
+async fn take_over(
+    shared: &Shared,
+    commits: &dyn Commits,
+    partitions: &[TopicPartition],
+    limit: Duration,
+) {
     if partitions.is_empty() {
         return;
     }
@@ -119,13 +130,12 @@ async fn take_over(shared: &Shared, partitions: &[TopicPartition], limit: Durati
     let committed = tokio::select! {
         biased;
         _ = shared.stopping.wait() => return,
-        committed = last_commits(shared, partitions, limit) => committed,
+        committed = commits.restore(shared, partitions, limit) => committed,
     };
-    if shared.settings.is_transactional()
-        && let Some(error) = unreadable(&committed)
-    {
-        return shared.fail(error);
-    }
+    let committed = match committed {
+        Ok(committed) => committed,
+        Err(error) => return shared.fail(error),
+    };
     let trackers = partitions.iter().zip(&routes).map(|(partition, route)| {
         let has_deadline = shared.settings.policy_of(*route).retry_for.is_some();
         let committed = committed.get(partition).and_then(Option::as_ref);
@@ -148,12 +158,7 @@ async fn take_over(shared: &Shared, partitions: &[TopicPartition], limit: Durati
             return;
         }
         state.takeovers += 1;
-        if shared.settings.is_transactional() {
-            let stored = committed
-                .into_iter()
-                .filter_map(|(partition, next)| Some((partition, next?)));
-            state.commits.stored.extend(stored);
-        }
+        commits.restored(state, committed);
         let added = trackers.into_iter().zip(&routes);
         (state.scheduler)
             .assign(added.map(|((partition, tracker), route)| (partition, *route, tracker)));
@@ -165,46 +170,6 @@ async fn take_over(shared: &Shared, partitions: &[TopicPartition], limit: Durati
     shared.assigned_changed.notify_one();
     // The scheduler starts with no partition paused, whereas the consumer may keep a pause through a rebalance.
     drop(shared.consumer.resume(partitions));
-}
-
-type Commits = BTreeMap<TopicPartition, Option<OffsetAndMetadata>>;
-
-/// Without the metadata some records are repeated, which only an at-least-once processor can accept.
-async fn last_commits(shared: &Shared, partitions: &[TopicPartition], limit: Duration) -> Commits {
-    if shared.settings.is_transactional() {
-        transactions::settled(shared).await;
-        loop {
-            match shared.consumer.committed(partitions).await {
-                Ok(committed) => return committed,
-                Err(error) if error.needs_operator() => shared.fail(error.into()),
-                Err(error) => shared.tolerate(error),
-            }
-            sleep(LOOKUP_BACKOFF).await;
-        }
-    }
-    let fetched = timeout(limit, shared.consumer.committed(partitions))
-        .await
-        .ok();
-    let committed =
-        fetched.and_then(|fetched| fetched.map_err(|error| shared.tolerate(error)).ok());
-    committed.unwrap_or_else(|| {
-        warn!("cannot fetch the commit metadata; finished records after the committed offsets will be redelivered");
-        Commits::new()
-    })
-}
-
-fn unreadable(committed: &Commits) -> Option<ProcessorError> {
-    committed.iter().find_map(|(partition, next)| {
-        let OffsetAndMetadata {
-            offset, metadata, ..
-        } = next.as_ref()?;
-        let is_unreadable =
-            Finished::is_ours(metadata) && Finished::decode(metadata, partition, *offset).is_err();
-        is_unreadable.then(|| ProcessorError::UnreadableCommit {
-            partition: partition.clone(),
-            offset: *offset,
-        })
-    })
 }
 
 /// A single handler also gets the topics to which the application has subscribed the consumer itself.
@@ -237,19 +202,16 @@ fn restore(
 }
 
 /// Ends the processing of these partitions within the sum of the two timeouts. Returns the result of the last commit.
-pub(crate) async fn hand_back(
+async fn hand_back(
     shared: &Shared,
+    commits: &dyn Commits,
     partitions: &[TopicPartition],
     drain_timeout: Duration,
     commit_timeout: Duration,
 ) -> Result<()> {
     let deadline = Instant::now() + drain_timeout + commit_timeout;
-    end_handlers(shared, partitions, drain_timeout, commit_timeout).await;
-    let result = if shared.settings.is_transactional() {
-        transactions::commit_finally(shared, partitions, deadline).await
-    } else {
-        offsets::commit_finally(shared, partitions, deadline).await
-    };
+    end_handlers(shared, commits, partitions, drain_timeout, commit_timeout).await;
+    let result = commits.commit_finally(shared, partitions, deadline).await;
     release(shared, partitions);
     result
 }
@@ -257,6 +219,7 @@ pub(crate) async fn hand_back(
 /// Drains, then cancels. Cancelled handlers get up to half of `commit_timeout`.
 pub(crate) async fn end_handlers(
     shared: &Shared,
+    commits: &dyn Commits,
     partitions: &[TopicPartition],
     drain_timeout: Duration,
     commit_timeout: Duration,
@@ -266,35 +229,36 @@ pub(crate) async fn end_handlers(
             .iter()
             .for_each(|partition| state.scheduler.flush(partition))
     });
-    if !drain(shared, partitions, drain_timeout).await {
+    if !drain(shared, commits, partitions, drain_timeout).await {
         warn!(
             ?drain_timeout,
             "cancelling handlers that did not finish in time; their records will be redelivered"
         );
     }
     cancel(shared, partitions);
-    drain(shared, partitions, CANCEL_TIMEOUT.min(commit_timeout / 2)).await;
-    for partition in partitions
-        .iter()
-        .filter(|_| !shared.settings.is_transactional())
-    {
-        if let Some((next, false)) = shared.with(|state| offsets::encode(state, partition)) {
-            warn!(%partition, offset = next.offset, "the commit metadata cannot list all finished records; the rest will be redelivered");
-        }
-    }
+    drain(
+        shared,
+        commits,
+        partitions,
+        CANCEL_TIMEOUT.min(commit_timeout / 2),
+    )
+    .await;
 }
 
 /// Waits for running handlers, and returns whether they ended in time. A sink writes its waiting records. Other waiting records
 /// start only while the commit metadata cannot hold all finished offsets, because the next owner would repeat the rest.
-async fn drain(shared: &Shared, partitions: &[TopicPartition], limit: Duration) -> bool {
+async fn drain(
+    shared: &Shared,
+    commits: &dyn Commits,
+    partitions: &[TopicPartition],
+    limit: Duration,
+) -> bool {
     let is_active = |partition: &&TopicPartition| {
         shared.with(|state| {
             let assignment = state.assignments.get(*partition);
             let is_open = !state.is_halted
-                && !shared.settings.is_transactional()
                 && assignment.is_some_and(|assignment| !assignment.is_cancelled())
-                && (shared.settings.is_sink()
-                    || offsets::encode(state, partition).is_some_and(|(_, fits)| !fits));
+                && (shared.settings.is_sink() || commits.may_start_in_drain(state, partition));
             state.scheduler.set_open(partition, is_open);
             state.scheduler.is_active(partition)
         })

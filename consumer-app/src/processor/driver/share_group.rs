@@ -13,11 +13,12 @@ use record_batch::PackedRecord;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::warn;
 
-use super::CLOSE_TIMEOUT;
 use super::handover::{self, CANCEL_TIMEOUT, DRAIN_CHECK_INTERVAL};
 use crate::processor::model::assignment::Assignment;
 use crate::processor::model::delivery::Received;
-use crate::processor::model::settings::{EntryPoint, LOCK_OVERHEAD, RECORD_OVERHEAD};
+use crate::processor::model::settings::{
+    CLOSE_TIMEOUT, EntryPoint, LOCK_OVERHEAD, RECORD_OVERHEAD,
+};
 use crate::processor::shared::{Shared, State};
 use crate::share::{Receipt, ShareRecord, ShareRecords, Unconfirmed};
 use crate::{Result, ShareConsumer, TopicPartition};

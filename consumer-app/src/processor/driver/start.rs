@@ -4,20 +4,26 @@ use std::convert::Infallible;
 use std::future::{Pending, pending};
 use std::sync::Arc;
 
-use futures_util::FutureExt;
 use tokio::runtime::{Builder, Handle};
+use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::sync::oneshot;
 use tokio::sync::watch;
 
 use super::control::{self, EarlyControls};
+use super::handle::ProcessorHandle;
 use super::handover::Listener;
 use super::workers::Worker;
 use super::{Member, drive};
 use crate::ConsumerBuilder;
 use crate::builder::ActorThread;
+use crate::processor::commit::Commits;
+use crate::processor::commit::acknowledgements::Acknowledgements;
+use crate::processor::commit::offsets::Offsets;
+use crate::processor::commit::transactions::Transactional;
 use crate::processor::model::error::ProcessorError;
-use crate::processor::model::settings::Settings;
+use crate::processor::model::settings::{Guarantee, Settings};
 use crate::processor::model::topics::{self, Topics};
+use crate::processor::shared::completion::Completion;
 use crate::processor::shared::{Shared, log};
 use crate::producer::{Writes, keys};
 use crate::{Error, ShareConsumer};
@@ -89,24 +95,7 @@ impl<S> Processor<S> {
         // The application's listener may block, which must not delay heartbeats. Outputs keep the actors' thread busy enough.
         let needs_thread =
             self.builder.has_listener() || !matches!(self.settings.writes(), Writes::DeadLetters);
-        let (builder, share_events) = if self.settings.is_share_group {
-            let (builder, events) = self.builder.for_share_processor();
-            (builder, Some(events))
-        } else {
-            if self.settings.is_transactional() {
-                // Outputs of an aborted input could not be taken back.
-                self.builder = self.builder.set("isolation.level", "read_committed");
-            }
-            (
-                self.builder.for_processor(|application| {
-                    Arc::new(Listener {
-                        processor,
-                        application,
-                    })
-                }),
-                None,
-            )
-        };
+        let (builder, group) = Group::configure(&self.settings, self.builder, processor);
         let (consumer, host) = if self.settings.is_local {
             (builder.spawn_local()?, Host::Local)
         } else if needs_thread {
@@ -119,17 +108,20 @@ impl<S> Processor<S> {
         if let Some(rule) = keys::violation(handle.config(), self.settings.writes()) {
             return Err(ProcessorError::InvalidSetting(rule));
         }
-        let member = if let Some(events) = share_events {
-            let mut consumer = ShareConsumer::new(consumer, events);
-            consumer
-                .subscribe(self.settings.routes[0].topics.listed())
-                .await?;
-            Member::Share(Box::new(consumer))
-        } else {
-            topics::subscribe(&handle, &self.settings.routes).await?;
-            Member::Consumer(Box::new(consumer))
+        let (member, completion): (_, &dyn Completion) = match group {
+            Group::Share(events) => {
+                let mut consumer = ShareConsumer::new(consumer, events);
+                consumer
+                    .subscribe(self.settings.routes[0].topics.listed())
+                    .await?;
+                (Member::Share(Box::new(consumer)), &Acknowledgements)
+            }
+            Group::Consumer(commits) => {
+                topics::subscribe(&handle, &self.settings.routes).await?;
+                (Member::Consumer(Box::new(consumer), commits), commits)
+            }
         };
-        let shared = Arc::new(Shared::new(self.settings, handle, runtime));
+        let shared = Arc::new(Shared::new(self.settings, completion, handle, runtime));
         {
             let mut early = self.early.lock();
             for (route, control) in early.drain(..) {
@@ -146,6 +138,43 @@ impl<S> Processor<S> {
         };
         host.spawn(shared, member, end)?;
         Ok((running, self.shutdown, self.workers))
+    }
+}
+
+/// The kind of group that the processor joins.
+enum Group {
+    Consumer(&'static dyn Commits),
+    Share(UnboundedReceiver<share_actor::Event>),
+}
+
+impl Group {
+    /// Chooses the completion, and prepares the consumer for it.
+    fn configure(
+        settings: &Settings,
+        builder: ConsumerBuilder,
+        processor: ProcessorHandle,
+    ) -> (ConsumerBuilder, Self) {
+        let (builder, commits): (_, &dyn Commits) =
+            match (settings.is_share_group, settings.guarantee) {
+                (true, _) => {
+                    let (builder, events) = builder.for_share_processor();
+                    return (builder, Self::Share(events));
+                }
+                (false, Guarantee::AtLeastOnce) => (builder, &Offsets),
+                // Outputs of an aborted input could not be taken back.
+                (false, _) => (
+                    builder.set("isolation.level", "read_committed"),
+                    &Transactional,
+                ),
+            };
+        let builder = builder.for_processor(|application| {
+            Arc::new(Listener {
+                processor,
+                commits,
+                application,
+            })
+        });
+        (builder, Self::Consumer(commits))
     }
 }
 

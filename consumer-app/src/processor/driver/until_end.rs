@@ -14,11 +14,10 @@ use processor_machine::{Cut, Progress};
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
-use super::CLOSE_TIMEOUT;
 use crate::backlog::survey::Survey;
 use crate::backlog::{END, END_SPEC, SharedBacklog, open_transaction};
 use crate::facade::read_limit;
-use crate::processor::commit::offsets;
+use crate::processor::commit::Commits;
 use crate::processor::shared::Shared;
 use crate::processor::shared::position::synchronise;
 use crate::{Error, ErrorCode, TopicPartition};
@@ -35,15 +34,17 @@ const HANDOVER_WAIT: Duration = Duration::from_secs(15);
 
 struct Job<'a> {
     shared: &'a Shared,
+    commits: &'a dyn Commits,
     backlog: SharedBacklog,
     /// The assigned partitions are finished, so only the rest of the backlog keeps the member running.
     is_waiting: Cell<bool>,
 }
 
-pub(crate) async fn run(shared: &Shared) -> Infallible {
+pub(crate) async fn run(shared: &Shared, commits: &dyn Commits) -> Infallible {
     if shared.settings.is_bounded {
         let job = Job {
             shared,
+            commits,
             backlog: SharedBacklog::default(),
             is_waiting: Cell::new(false),
         };
@@ -158,7 +159,9 @@ impl Job<'_> {
             committed_after.take_if(|after| !is_finished || *after != takeovers);
             if has_all_records && committed_after.is_none() && now >= next_commit {
                 next_commit = now + LOOKUP_INTERVAL;
-                committed_after = self.hasten_commit(&assigned).await.then_some(takeovers);
+                // Neither this member nor those that wait for its commits should wait for a long commit interval.
+                let is_committed = self.commits.hasten(shared, &assigned, is_finished).await;
+                committed_after = is_committed.then_some(takeovers);
             }
         }
     }
@@ -192,21 +195,6 @@ impl Job<'_> {
             }),
             _ => Ok(()),
         }
-    }
-
-    /// Neither this member nor those that wait for its commits should wait for a long commit interval. Returns whether the finished
-    /// partitions are known to be committed.
-    async fn hasten_commit(&self, assigned: &[TopicPartition]) -> bool {
-        let (shared, deadline) = (self.shared, Instant::now() + CLOSE_TIMEOUT);
-        if shared.settings.is_transactional() {
-            shared.transactions.wanted.notify_one();
-            return false;
-        }
-        // The periodic and the final commit report any failure that lasts.
-        self.is_waiting.get()
-            && offsets::commit_finally(shared, assigned, deadline)
-                .await
-                .is_ok()
     }
 }
 

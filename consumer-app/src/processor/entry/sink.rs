@@ -1,6 +1,5 @@
 //! The entry point that collects the records of all partitions into batches, and the error with which it names the bad ones.
 
-use std::error::Error as StdError;
 use std::time::Duration;
 
 use crate::processor::driver::start::Processor;

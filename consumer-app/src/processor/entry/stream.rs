@@ -65,9 +65,7 @@ impl<S: Future + Send + 'static> Processor<S> {
             let (mut running, mut slice) = state?;
             let shared = Arc::clone(&running.shared);
             shared.is_stream_waiting.store(true, Ordering::Relaxed);
-            if shared.settings.is_share_group {
-                shared.intake_changed.notify_one();
-            }
+            shared.completion.stream_waits(&shared);
             tokio::select! {
                 biased;
                 mut attempt = Attempt::next(&shared, RouteId::ONLY, &mut slice) => {

@@ -27,6 +27,9 @@ pub(crate) const NAMES_SHOWN: usize = 10;
 /// The time between two tries to take a record whose call is being cancelled.
 pub(crate) const WITHDRAWAL_INTERVAL: Duration = Duration::from_millis(10);
 
+/// The limit for the final commit after a full drain, and again for leaving the group.
+pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// Which records are handled one after another, in offset order. Different partitions are always independent.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]

@@ -9,13 +9,13 @@ use crate::processor::shared::{Shared, standing};
 use crate::{ErrorCode, GroupError, TopicPartition};
 
 /// Waits until the producer has started, and has settled any transaction that may hold offsets of an earlier assignment.
-pub(crate) async fn settled(shared: &Shared) {
+pub(super) async fn settled(shared: &Shared) {
     drop(shared.transactions.turn.lock().await);
 }
 
 /// Keeps a transaction that has outlasted a revocation from committing. The broker would not always reject it: under KIP-848, a member
 /// that must revoke further partitions keeps its epoch, and the current epoch may commit any partition.
-pub(crate) async fn revoke(shared: &Shared) {
+pub(super) async fn revoke(shared: &Shared) {
     if let Some(TransactionWait::Outcome(_)) = shared.transactions.wait()
         && let Ok(producer) = shared.producer().await
     {
@@ -25,7 +25,7 @@ pub(crate) async fn revoke(shared: &Shared) {
 
 /// Commits all that has been staged and can be listed. What remains is handled again by the partition's next owner. At a shutdown, a
 /// timeout with a known cause becomes the processor's result instead of this function's.
-pub(crate) async fn commit_finally(
+pub(super) async fn commit_finally(
     shared: &Shared,
     partitions: &[TopicPartition],
     deadline: Instant,
