@@ -10,6 +10,7 @@
 
 mod admission;
 mod breaker;
+mod dispatch;
 mod ends;
 mod gates;
 mod outage;
@@ -37,6 +38,7 @@ use slab::Slab;
 use self::admission::Overdraft;
 pub use self::admission::{Arrival, Oversized, Quota};
 pub use self::breaker::Blame;
+use self::dispatch::Dispatch;
 pub use self::ends::{Cut, Lookup, Progress};
 use self::gates::{Gate, Gates};
 use self::outage::Topic;
@@ -57,7 +59,7 @@ use self::writes::Collector;
 pub use self::writes::WriteLimits;
 use crate::budget::Budget;
 use crate::handler_time::HandlerTime;
-use crate::queue::{Batch, Job};
+use crate::queue::{Batch, Job, Queue};
 use crate::tracker::Tracker;
 
 /// A partition that becomes active is this much slot time ahead of the busy ones, however long it was idle.
@@ -108,7 +110,7 @@ pub struct Scheduler<T> {
     topics: Slab<Topic>,
     routes: Vec<Route>,
     limiter: Option<Limiter>,
-    collector: Option<Collector>,
+    dispatch: Dispatch,
     backoffs: Backoffs<T>,
     /// When each topic in an outage is probed next.
     rounds: BTreeSet<(Instant, usize)>,
@@ -145,7 +147,9 @@ impl<T> Scheduler<T> {
             topics: Slab::new(),
             routes: routes.into_iter().map(Route::new).collect(),
             limiter: limits.rate.map(Limiter::new),
-            collector: limits.writes.map(Collector::new),
+            dispatch: limits.writes.map_or(Dispatch::PerPartition, |limits| {
+                Dispatch::Sink(Box::new(Collector::new(limits)))
+            }),
             backoffs: Backoffs::default(),
             rounds: BTreeSet::new(),
             jitter,
@@ -186,10 +190,10 @@ impl<T> Scheduler<T> {
             Some((_, id)) => self.partitions[*id].topic,
             None => self.topics.insert(Topic::new(route)),
         };
-        let is_sink = self.collector.is_some();
+        let queue = Queue::new(self.dispatch.collector().is_some());
         let id = self
             .partitions
-            .insert(Partition::new(name.clone(), topic, route, is_sink));
+            .insert(Partition::new(name.clone(), topic, route, queue));
         self.topics[topic].partitions.push(id);
         self.by_name.insert(name, id);
         id
@@ -254,7 +258,7 @@ impl<T> Scheduler<T> {
     pub fn is_active(&self, name: &TopicPartition) -> bool {
         self.get(name).is_some_and(|partition| {
             let route = &self.routes[partition.route.0];
-            let will_start = match &self.collector {
+            let will_start = match self.dispatch.collector() {
                 None => partition.is_open && partition.jobs > 0,
                 Some(_) => partition.is_ready,
             };
@@ -264,7 +268,10 @@ impl<T> Scheduler<T> {
 
     /// A drain waits neither for a resume nor for the end of a sink's outage.
     fn is_worth_draining(&self, route: &Route) -> bool {
-        let is_sink_down = (self.collector.as_ref()).is_some_and(|collector| collector.outages > 0);
+        let is_sink_down = self
+            .dispatch
+            .collector()
+            .is_some_and(|collector| collector.outages > 0);
         !(route.is_paused || (is_sink_down && route.held_until.is_some()))
     }
 
@@ -277,7 +284,7 @@ impl<T> Scheduler<T> {
             retries += partition.brake.as_ref().map_or(0, |brake| brake.calls());
         }
         // A sink has one slot by default, so a record in backoff takes a place in the batch instead.
-        let (retried_calls, retried_records) = match self.collector {
+        let (retried_calls, retried_records) = match self.dispatch.collector() {
             None => (retries, 0),
             Some(_) => (0, retries.min(self.limits.batch_size / 2)),
         };
@@ -322,19 +329,7 @@ impl<T> Scheduler<T> {
         if !self.can_start(route) {
             return None;
         }
-        if self.collector.is_some() {
-            return self.start_write(now);
-        }
-        let id = self.routes[route.0].turns.first()?.partition;
-        let is_exempt = self.holds_overdraft(id);
-        let partition = &mut self.partitions[id];
-        let (batch, purpose) =
-            partition.pop(self.limits.batch_size, is_exempt, &mut self.jitter)?;
-        if purpose == Purpose::FirstAttempt && batch.first.retries == 0 {
-            partition.advanced_at = Some(now);
-        }
-        let call = self.begin_call(route, purpose, batch.len(), now);
-        Some(Work::new(call, self.run(id, &batch), batch))
+        self.take(route, now)
     }
 
     /// Takes a slot.
@@ -344,9 +339,9 @@ impl<T> Scheduler<T> {
         route.running += 1;
         route.first_attempts += usize::from(purpose != Purpose::Retry);
         route.last_call = self.calls;
-        let is_solo = self.collector.is_none() && route.solo.begin(self.calls, route.fresh, now);
+
         Call {
-            is_solo,
+            is_solo: false,
             route: id,
             number: self.calls,
             started: now,
@@ -406,14 +401,14 @@ impl<T> Scheduler<T> {
     /// Ends a call: returns its slot, and finishes its records or schedules their retry.
     pub fn settle(&mut self, work: Work<T>, outcome: Outcome, now: Instant) {
         let mut call = work.call;
-        let is_write = self.collector.is_some() && call.stage != Stage::WithoutSlot;
+        let had_slot = call.stage != Stage::WithoutSlot;
         self.end_call(&mut call, outcome, now);
         let (first, rest) = (work.first, work.rest);
         self.settle_part(work.owner, Batch { first, rest }, &call, outcome, now);
         for (owner, batch) in work.others {
             self.settle_part(owner, batch, &call, outcome, now);
         }
-        if is_write {
+        if had_slot {
             self.collect_again();
         }
     }
@@ -439,11 +434,8 @@ impl<T> Scheduler<T> {
                 self.remove(id, job);
             }
             self.succeeded(id, call.purpose, call.started, now);
-        } else if let Some(batch) = self.return_to_queue(id, batch, call, outcome) {
-            self.back_off(id, batch, outcome, call.retry, now);
-            if outcome == Outcome::Outage && self.collector.is_none() {
-                self.met_outage(id, call.purpose, now);
-            }
+        } else {
+            self.retry(id, batch, call, outcome, now);
         }
         self.end_outage_if_over(self.partitions[id].topic);
         self.refresh(id);

@@ -164,7 +164,10 @@ impl<T> Brake<T> {
 impl<T> Scheduler<T> {
     /// The keys of all topics whose latest call met an outage. A sink's batch counts as one.
     pub fn failing_keys(&self) -> usize {
-        let is_sink_down = (self.collector.as_ref()).is_some_and(|collector| collector.outages > 0);
+        let is_sink_down = self
+            .dispatch
+            .collector()
+            .is_some_and(|collector| collector.outages > 0);
         let keys: usize = self
             .topics
             .iter()

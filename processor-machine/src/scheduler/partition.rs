@@ -79,14 +79,14 @@ pub(super) struct Partition<T> {
 }
 
 impl<T> Partition<T> {
-    pub(super) fn new(name: TopicPartition, topic: usize, route: RouteId, is_sink: bool) -> Self {
+    pub(super) fn new(name: TopicPartition, topic: usize, route: RouteId, queue: Queue<T>) -> Self {
         Self {
             name,
             topic,
             route,
             tracker: None,
             revocations: 0,
-            queue: Queue::new(is_sink),
+            queue,
             brake: None,
             jobs: 0,
             bytes: 0,

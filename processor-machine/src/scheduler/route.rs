@@ -209,25 +209,19 @@ impl<T> Scheduler<T> {
     pub fn is_waiting_by_design(&self, name: &TopicPartition) -> bool {
         self.get(name).is_some_and(|partition| {
             let route = &self.routes[partition.route.0];
-            let is_limited =
-                route.limiter.is_some() || self.limiter.is_some() || self.collector.is_some();
+            let is_limited = route.limiter.is_some()
+                || self.limiter.is_some()
+                || self.dispatch.collector().is_some();
             let is_untried =
                 partition.is_ready && partition.running == 0 && partition.last_error.is_none();
             route.is_paused || (is_limited && is_untried)
         })
     }
 
-    /// A partition whose next records are about to be admitted keeps its turn, or a slow one would take its slot.
     fn is_runnable(&self, route: &Route) -> bool {
-        let has_work = || match &self.collector {
-            None => {
-                (route.turns.first()).is_some_and(|turn| self.partitions[turn.partition].is_ready)
-            }
-            Some(collector) => collector.has_retry() || self.is_write_due(collector),
-        };
         !route.solo.is_running()
             && route.running < route.concurrency
-            && has_work()
+            && self.has_work(route)
             && self.allowed_calls(route) > 0
     }
 
@@ -269,7 +263,7 @@ impl<T> Scheduler<T> {
             .held_until
             .take_if(|until| *until <= now);
         self.limiters(route).for_each(|limiter| limiter.expire(now));
-        if let Some(collector) = &mut self.collector {
+        if let Some(collector) = self.dispatch.collector_mut() {
             collector.advance_to(now);
         }
     }
@@ -278,8 +272,8 @@ impl<T> Scheduler<T> {
     pub(super) fn next_wait_end(&self) -> Option<Instant> {
         let reopens_at = |limiter: &Option<Limiter>| limiter.as_ref()?.reopens_at();
         let write = self
-            .collector
-            .as_ref()
+            .dispatch
+            .collector()
             .and_then(|collector| collector.next_due());
         let mut next = earlier(reopens_at(&self.limiter), write);
         for route in &self.routes {

@@ -76,8 +76,14 @@ mod tests {
 
     #[test]
     fn the_first_turn_is_the_lowest() {
-        let partition =
-            |id| Partition::<()>::new(TopicPartition::new("t", id), 0, RouteId::ONLY, false);
+        let partition = |id| {
+            Partition::<()>::new(
+                TopicPartition::new("t", id),
+                0,
+                RouteId::ONLY,
+                crate::queue::Queue::new(false),
+            )
+        };
         let mut partitions = Slab::from_iter((0..20).map(partition).enumerate());
         let (mut turns, mut model) = (Turns::default(), BTreeMap::new());
         let mut random = fastrand::Rng::with_seed(1);

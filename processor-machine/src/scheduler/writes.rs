@@ -88,10 +88,6 @@ impl Collector {
         }
     }
 
-    pub(super) fn has_retry(&self) -> bool {
-        !self.retries.is_empty()
-    }
-
     pub(super) fn advance_to(&mut self, now: Instant) {
         self.clock = self.clock.max(Some(now));
     }
@@ -107,8 +103,8 @@ impl Collector {
 
 impl<T> Scheduler<T> {
     /// Makes a sink write without waiting for more records.
-    pub const fn set_flushing(&mut self, is_flushing: bool) {
-        if let Some(collector) = &mut self.collector {
+    pub fn set_flushing(&mut self, is_flushing: bool) {
+        if let Some(collector) = self.dispatch.collector_mut() {
             collector.is_flushing = is_flushing;
         }
     }
@@ -121,7 +117,11 @@ impl<T> Scheduler<T> {
         }
     }
 
-    pub(super) fn is_write_due(&self, collector: &Collector) -> bool {
+    pub(super) fn has_write(&self, collector: &Collector) -> bool {
+        !collector.retries.is_empty() || self.is_write_due(collector)
+    }
+
+    fn is_write_due(&self, collector: &Collector) -> bool {
         !collector.due.is_empty()
             && (collector.next_due().is_none()
                 || collector.is_flushing
@@ -133,7 +133,7 @@ impl<T> Scheduler<T> {
 
     /// Updates the partition's contribution to the next write.
     pub(super) fn collect(&mut self, id: usize) {
-        let Some(limits) = self.collector.as_ref().map(|collector| collector.limits) else {
+        let Some(limits) = self.dispatch.collector().map(|collector| collector.limits) else {
             return;
         };
         let partition = &self.partitions[id];
@@ -153,7 +153,7 @@ impl<T> Scheduler<T> {
         let is_full = new.due.is_some() && self.is_full(id);
         let has_retry = partition.is_open && partition.queue.has_retry();
         let old = std::mem::replace(&mut self.partitions[id].collected, new);
-        let Some(collector) = &mut self.collector else {
+        let Some(collector) = self.dispatch.collector_mut() else {
             return;
         };
         collector.records = collector.records - old.records + new.records;
@@ -178,8 +178,8 @@ impl<T> Scheduler<T> {
 
     /// Takes the next write. Retries and batches alternate, so that during an outage both serve as probes.
     pub(super) fn start_write(&mut self, now: Instant) -> Option<Work<T>> {
-        let is_due = self.is_write_due(self.collector.as_ref()?);
-        let collector = self.collector.as_mut()?;
+        let is_due = self.is_write_due(self.dispatch.collector()?);
+        let collector = self.dispatch.collector_mut()?;
         collector.prefers_retry = !collector.prefers_retry;
         if collector.prefers_retry || !is_due {
             // The record that has failed least often goes first, so that the probes rotate.
@@ -221,19 +221,19 @@ impl<T> Scheduler<T> {
         Some(work)
     }
 
-    /// Returns the records of a write to their queue. Gives the batch back if it is a single record that backs off as usual.
-    pub(super) fn return_to_queue(
+    /// Returns the records of a write to their queue. A single record backs off as it does without a sink.
+    pub(super) fn write_again(
         &mut self,
         id: usize,
         batch: Batch<T>,
         call: &Call,
         outcome: Outcome,
-    ) -> Option<Batch<T>> {
+        now: Instant,
+    ) {
         let limit = match outcome {
-            _ if self.collector.is_none() => return Some(batch),
             Outcome::Named => 1,
             Outcome::Abandoned => UNLIMITED,
-            _ if call.records == 1 => return Some(batch),
+            _ if call.records == 1 => return self.back_off(id, batch, outcome, call.retry, now),
             // An open breaker may be wrong, so the search for a faulty record continues at the pace of the probes.
             Outcome::Outage if !self.is_breaker_open(call.route) => UNLIMITED,
             _ => u32::try_from(call.records.div_ceil(2)).unwrap_or(UNLIMITED - 1),
@@ -243,12 +243,11 @@ impl<T> Scheduler<T> {
             job.batch_limit = job.batch_limit.min(limit);
             self.partitions[id].queue.put_back(job);
         }
-        None
     }
 
     /// Delays the next write after a failed one. A sink has one destination, so an outage delays all of its records.
     pub(super) fn pace_writes(&mut self, call: &Call, outcome: Outcome, now: Instant) {
-        let Some(collector) = &mut self.collector else {
+        let Some(collector) = self.dispatch.collector_mut() else {
             return;
         };
         let route = &mut self.routes[call.route.0];
@@ -278,7 +277,11 @@ impl<T> Scheduler<T> {
 
     /// A write has freed memory, so partitions that were full can wait for more records again.
     pub(super) fn collect_again(&mut self) {
-        let full = self.collector.iter().flat_map(|collector| &collector.full);
+        let full = self
+            .dispatch
+            .collector()
+            .into_iter()
+            .flat_map(|collector| &collector.full);
         for id in Vec::from_iter(full.copied()) {
             self.refresh(id);
         }
