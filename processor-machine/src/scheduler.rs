@@ -11,6 +11,7 @@
 mod admission;
 mod breaker;
 mod dispatch;
+mod drain;
 mod ends;
 mod gates;
 mod outage;
@@ -24,6 +25,7 @@ mod solo;
 mod staging;
 mod turns;
 mod verdicts;
+mod wait;
 mod withdrawal;
 mod work;
 mod writes;
@@ -39,6 +41,8 @@ use self::admission::Overdraft;
 pub use self::admission::{Arrival, Oversized, Quota};
 pub use self::breaker::Blame;
 use self::dispatch::Dispatch;
+use self::drain::{Closing, Life};
+pub use self::drain::{Drain, Stop};
 pub use self::ends::{Cut, Lookup, Progress};
 use self::gates::{Gate, Gates};
 use self::outage::Topic;
@@ -52,6 +56,7 @@ pub use self::route::{Control, MAX_ROUTES, RouteId, RouteLimits, RouteSet};
 pub use self::staging::{Selection, Staged, output_bytes};
 use self::turns::Turn;
 pub use self::verdicts::{Chain, Remains, Verdict};
+pub use self::wait::Wait;
 pub use self::withdrawal::Withdrawal;
 use self::work::{Call, Owner, Purpose, Stage};
 pub use self::work::{Finish, Outcome, Retry, Work};
@@ -64,6 +69,16 @@ use crate::tracker::Tracker;
 
 /// A partition that becomes active is this much slot time ahead of the busy ones, however long it was idle.
 const HEAD_START: Duration = Duration::from_secs(1);
+
+/// Where a processor's records come from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Source {
+    /// A consumer group reads the log, so a record that has not started can be read again at no cost.
+    Log,
+    /// Each admitted record has spent a delivery attempt, so neither an outage nor a shutdown prevents its first call.
+    ShareGroup,
+}
 
 /// The settings that apply to all routes.
 #[derive(Debug, Clone, Copy)]
@@ -81,8 +96,8 @@ pub struct Limits {
     pub writes: Option<WriteLimits>,
     /// Each partition stops at an [end](ends).
     pub is_bounded: bool,
-    /// Every admitted record has spent a delivery attempt, so an outage does not delay its first call.
-    pub is_share_group: bool,
+    /// Where the records come from.
+    pub source: Source,
 }
 
 impl Limits {
@@ -95,7 +110,7 @@ impl Limits {
             rate: None,
             writes: None,
             is_bounded: false,
-            is_share_group: false,
+            source: Source::Log,
         }
     }
 }
@@ -131,6 +146,9 @@ pub struct Scheduler<T> {
     is_waiting_for_commit: bool,
     is_intake_due: bool,
     is_suspended: bool,
+    life: Life,
+    /// The draining partitions that may still start calls.
+    closing: BTreeSet<(Closing, usize)>,
 }
 
 impl<T> Scheduler<T> {
@@ -165,6 +183,8 @@ impl<T> Scheduler<T> {
             is_waiting_for_commit: false,
             is_intake_due: false,
             is_suspended: false,
+            life: Life::Running,
+            closing: BTreeSet::new(),
         }
     }
 
@@ -176,7 +196,7 @@ impl<T> Scheduler<T> {
                 None => self.insert(name, route),
             };
             self.partitions[id].tracker = Some(tracker);
-            self.partitions[id].is_open = true;
+            self.partitions[id].is_open = !self.is_halted();
             self.reset_end(id);
             self.apply_outage(id);
         }
@@ -204,6 +224,9 @@ impl<T> Scheduler<T> {
         let mut discarded = Vec::new();
         for name in names {
             if let Some(&id) = self.by_name.get(name) {
+                if let Some(closing) = self.partitions[id].closing.take() {
+                    self.closing.remove(&(closing, id));
+                }
                 discarded.extend(self.partitions[id].revoke().map(|job| (id, job)));
                 self.prune_stage(id);
                 self.refresh(id);
@@ -246,35 +269,6 @@ impl<T> Scheduler<T> {
         self.partitions[*self.by_name.get(name)?].tracker.as_mut()
     }
 
-    /// Allows or forbids the start of a partition's records.
-    pub fn set_open(&mut self, name: &TopicPartition, is_open: bool) {
-        if let Some(&id) = self.by_name.get(name) {
-            self.partitions[id].is_open = is_open;
-            self.refresh(id);
-        }
-    }
-
-    /// Whether a record of the partition is running, or will start later. A sink's records count only if no backoff delays them.
-    pub fn is_active(&self, name: &TopicPartition) -> bool {
-        self.get(name).is_some_and(|partition| {
-            let route = &self.routes[partition.route.0];
-            let will_start = match self.dispatch.collector() {
-                None => partition.is_open && partition.jobs > 0,
-                Some(_) => partition.is_ready,
-            };
-            partition.running > 0 || (will_start && self.is_worth_draining(route))
-        })
-    }
-
-    /// A drain waits neither for a resume nor for the end of a sink's outage.
-    fn is_worth_draining(&self, route: &Route) -> bool {
-        let is_sink_down = self
-            .dispatch
-            .collector()
-            .is_some_and(|collector| collector.outages > 0);
-        !(route.is_paused || (is_sink_down && route.held_until.is_some()))
-    }
-
     /// How many more records of a share group could start at once, with room kept for those that wait or are in backoff.
     pub fn vacancies(&self) -> usize {
         let route = &self.routes[RouteId::ONLY.0];
@@ -311,12 +305,6 @@ impl<T> Scheduler<T> {
         self.budget.free()
     }
 
-    /// Whether a record is running or ready to start.
-    pub fn is_busy(&self) -> bool {
-        let is_ready = |route: &Route| !route.turns.is_empty() && self.is_worth_draining(route);
-        self.running_records > 0 || self.routes.iter().any(is_ready)
-    }
-
     /// Forbids or allows all starts. Returns the previous value.
     pub const fn set_suspended(&mut self, is_suspended: bool) -> bool {
         std::mem::replace(&mut self.is_suspended, is_suspended)
@@ -326,6 +314,9 @@ impl<T> Scheduler<T> {
     pub fn start(&mut self, route: RouteId, now: Instant) -> Option<Work<T>> {
         self.end_waits(route, now);
         self.check_next_gate(route);
+        if !self.closing.is_empty() {
+            self.close_late_partitions(now);
+        }
         if !self.can_start(route) {
             return None;
         }
@@ -379,8 +370,9 @@ impl<T> Scheduler<T> {
             let route = &mut self.routes[call.route.0];
             route.first_attempts -= usize::from(call.purpose != Purpose::Retry);
             route.solo.end(call.number);
-            self.handler_time
-                .add(now.saturating_duration_since(call.started));
+            let duration = now.saturating_duration_since(call.started);
+            route.returned(duration, now);
+            self.handler_time.add(duration);
         }
     }
 
@@ -471,12 +463,12 @@ impl<T> Scheduler<T> {
         let fresh = partition.startable_fresh(is_exempt);
         let route = &mut self.routes[partition.route.0];
         route.fresh = route.fresh - std::mem::replace(&mut partition.counted_fresh, fresh) + fresh;
-        partition.is_ready = partition.is_open && (fresh > 0 || partition.has_startable_retry());
+        partition.wait = Self::partition_wait(partition, fresh);
         let is_expected = self.request_records(id);
 
         let partition = &mut self.partitions[id];
         let route = &mut self.routes[partition.route.0];
-        let has_turn = partition.is_ready || is_expected;
+        let has_turn = partition.wait.is_none() || is_expected;
         if !std::mem::replace(&mut partition.is_active, has_turn || partition.running > 0) {
             let earliest = route.slot_time.saturating_sub(HEAD_START);
             partition.slot_time = partition.slot_time.max(earliest);

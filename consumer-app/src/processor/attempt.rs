@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::select_all;
-use processor_machine::{Finish, Job, Outcome, Retry, RouteId, Work};
+use processor_machine::{Finish, Job, Retry, RouteId, Work};
 use producer_actor::Message;
 use tokio::task::coop;
 use tracing::{Instrument, Span};
@@ -339,17 +339,8 @@ impl Attempt {
 impl Drop for Attempt {
     fn drop(&mut self) {
         if let Some(work) = self.work.take() {
-            let Shared {
-                settings, stopping, ..
-            } = &*self.shared;
-            // A stopping share group still starts records. These remain unacknowledged, so closing releases them.
-            let outcome = if settings.is_share_group && stopping.initialized() {
-                Outcome::GivenUp
-            } else {
-                Outcome::Abandoned
-            };
             self.shared
-                .with(|state| state.scheduler.settle(work, outcome, actor_kit::now()));
+                .with(|state| state.scheduler.abandon(work, actor_kit::now()));
         }
     }
 }

@@ -18,7 +18,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
 use actor_kit::Jitter;
-use processor_machine::{RouteId, RouteSet, Scheduler, Work};
+use processor_machine::{RouteId, RouteSet, Scheduler, Stop, Work};
 use producer_actor::Producer;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, OnceCell, SetOnce};
@@ -58,6 +58,8 @@ pub(crate) struct Shared {
     pub(crate) is_stream_waiting: AtomicBool,
     pub(crate) transactions: Transactions,
     producer: OnceCell<Producer>,
+    /// Wakes the tasks in [`until`](Self::until).
+    changed: Notify,
     /// For each route.
     work_ready: Vec<Notify>,
     error_log: ErrorLog,
@@ -76,10 +78,10 @@ pub(crate) struct State {
     pub(crate) acknowledgements: Vec<(Arc<Received>, AcknowledgeType)>,
     pub(crate) totals: ProcessorMetrics,
     pub(crate) outage_log: OutageLog,
-    /// No further record may start, not even to complete a drain.
-    pub(crate) is_halted: bool,
     pub(crate) error: Option<ProcessorError>,
     pub(crate) spent: Spent,
+    /// A task waits for the next change.
+    is_watched: bool,
     /// As of the latest access.
     signals: Signals,
 }
@@ -98,6 +100,8 @@ struct Signals {
 enum Wake {
     Startable,
     NewlyStartable,
+    /// Like `NewlyStartable`, for a task in [`Shared::until`]. Two such tasks would otherwise keep waking each other.
+    ByWatcher,
 }
 
 impl Shared {
@@ -124,7 +128,7 @@ impl Shared {
             acknowledgements: Vec::new(),
             totals: ProcessorMetrics::default(),
             outage_log: OutageLog::default(),
-            is_halted: false,
+            is_watched: false,
             error: None,
             spent: Spent::new(0),
             signals: Signals::default(),
@@ -145,6 +149,7 @@ impl Shared {
             concurrency_changed: Notify::new(),
             assigned_changed: Notify::new(),
             transactions: Transactions::default(),
+            changed: Notify::new(),
             producer: OnceCell::new(),
             error_log: ErrorLog::default(),
         }
@@ -175,6 +180,21 @@ impl Shared {
         self.access(Wake::NewlyStartable, access)
     }
 
+    /// Calls `check` now and after each change of the state, until it returns a result. Cancel-safe.
+    pub(crate) async fn until<R>(&self, mut check: impl FnMut(&mut State) -> Option<R>) -> R {
+        loop {
+            let changed = self.changed.notified();
+            let result = self.access(Wake::ByWatcher, |state| {
+                state.is_watched = true;
+                check(state)
+            });
+            if let Some(result) = result {
+                return result;
+            }
+            changed.await;
+        }
+    }
+
     fn access<R>(&self, wake: Wake, access: impl FnOnce(&mut State) -> R) -> R {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let result = access(&mut state);
@@ -185,10 +205,14 @@ impl Shared {
             startable: state.scheduler.startable(),
         };
         let old = std::mem::replace(&mut state.signals, new);
+        let is_watched = !matches!(wake, Wake::ByWatcher) && std::mem::take(&mut state.is_watched);
         drop(state);
+        if is_watched {
+            self.changed.notify_waiters();
+        }
         let routes = match wake {
             Wake::Startable => new.startable,
-            Wake::NewlyStartable => new.startable.without(old.startable),
+            Wake::NewlyStartable | Wake::ByWatcher => new.startable.without(old.startable),
         };
         for route in routes {
             self.work_ready[route.index()].notify_one();
@@ -221,43 +245,26 @@ impl Shared {
         }
     }
 
-    /// Begins a graceful shutdown.
-    pub(crate) fn stop(&self) {
+    /// Begins a shutdown.
+    pub(crate) fn stop(&self, cause: Stop) {
         let _ = self.stopping.set(());
-        self.with(|state| {
-            state.scheduler.end_round();
-            state.scheduler.set_flushing(true);
-            // A share group's waiting records have spent a delivery attempt, so they still start.
-            if self.settings.is_share_group && !state.is_halted {
-                return;
-            }
-            for name in state.assignments.keys() {
-                state.scheduler.set_open(name, false);
-            }
-        });
+        self.with(|state| state.scheduler.stop(cause));
     }
 
-    /// Begins a shutdown that starts no further record.
-    pub(crate) fn halt(&self) {
-        self.with(|state| state.is_halted = true);
-        self.stop();
-    }
-
-    /// Halts, or in a share group stops, as long as the handler works. The first error becomes the processor's result.
+    /// Stops because of an error. The first error becomes the processor's result.
     pub(crate) fn fail(&self, error: ProcessorError) {
         error!(
             group = self.group(),
             error = error.to_string(),
             "processor is stopping"
         );
-        let has_handler = !matches!(error, ProcessorError::HandlerUnavailable(_));
+        let cause = match error {
+            ProcessorError::HandlerUnavailable(_) => Stop::NoHandler,
+            _ => Stop::Error,
+        };
         let mut error = Some(error);
         self.with(|state| state.error = state.error.take().or_else(|| error.take()));
-        if self.settings.is_share_group && has_handler {
-            self.stop();
-        } else {
-            self.halt();
-        }
+        self.stop(cause);
     }
 
     /// Reports an error that does not stop the processor.

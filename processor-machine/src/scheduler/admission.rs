@@ -12,8 +12,8 @@ use std::time::Instant;
 use buffer_actor::JumpCause;
 use kafka_types::TopicPartition;
 
-use super::Scheduler;
 use super::route::Route;
+use super::{Scheduler, Source};
 use crate::queue::{Job, OrderKey, UNLIMITED};
 use crate::tracker::{Position, Receipt};
 
@@ -212,9 +212,11 @@ impl<T> Scheduler<T> {
 
     /// Whether the handlers have more records than they can start.
     pub fn is_saturated(&self) -> bool {
-        self.routes
-            .iter()
-            .any(|route| route.fresh >= self.enough(route) || route.is_paused)
+        match self.limits.source {
+            Source::Log => (self.routes.iter())
+                .any(|route| route.fresh >= self.enough(route) || route.is_paused()),
+            Source::ShareGroup => self.vacancies() == 0,
+        }
     }
 
     /// Begins the turn of a partition that has leased records, and has begun a batch of `batch_bytes`.

@@ -36,9 +36,8 @@ impl<T> Scheduler<T> {
     /// or a slow partition would take its slot.
     pub(super) fn has_work(&self, route: &super::Route) -> bool {
         match &self.dispatch {
-            Dispatch::PerPartition => {
-                (route.turns.first()).is_some_and(|turn| self.partitions[turn.partition].is_ready)
-            }
+            Dispatch::PerPartition => (route.turns.first())
+                .is_some_and(|turn| self.partitions[turn.partition].wait.is_none()),
             Dispatch::Sink(collector) => self.has_write(collector),
         }
     }

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use actor_kit::Jitter;
 
 use super::work::Purpose;
-use super::{RouteId, Scheduler};
+use super::{RouteId, Scheduler, Source};
 use crate::queue::{Batch, Job};
 
 /// An outage begins with this many failing keys in a topic, and ends below half as many.
@@ -190,7 +190,7 @@ impl<T> Scheduler<T> {
         if topic.outage.is_some() && partition.tracker.is_some() {
             let credit = (INITIAL_CREDIT.0 / topic.partitions.len()).clamp(1, INITIAL_CREDIT.1);
             partition.brake.get_or_insert(Brake {
-                credit: (!self.limits.is_share_group).then_some(credit),
+                credit: (self.limits.source == Source::Log).then_some(credit),
                 has_succeeded: false,
                 probes: 0,
                 has_arrivals: false,

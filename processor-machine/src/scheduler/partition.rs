@@ -5,14 +5,15 @@ use std::time::{Duration, Instant};
 use actor_kit::Jitter;
 use kafka_types::TopicPartition;
 
-use super::RouteId;
 use super::admission::{Backlog, Deferred};
+use super::drain::Closing;
 use super::ends::End;
 use super::gates::Gate;
 use super::outage::Brake;
 use super::staging::Stage;
 use super::work::Purpose;
 use super::writes::Collected;
+use super::{RouteId, Wait};
 use crate::queue::{Batch, Job, Queue};
 use crate::tracker::{Receipt, Tracker};
 
@@ -43,6 +44,7 @@ pub(super) struct Partition<T> {
     pub(super) is_paused: bool,
     /// It is being handed back, so a sink writes its records without waiting.
     pub(super) is_flushing: bool,
+    pub(super) closing: Option<Closing>,
     pub(super) end: End,
     /// The offset and the error of its lowest failing record.
     pub(super) last_error: Option<(i64, String)>,
@@ -67,7 +69,8 @@ pub(super) struct Partition<T> {
     // The rest is derived by `Scheduler::refresh`.
     /// Its place in its route's [`Turns`](super::turns::Turns).
     pub(super) turn: Option<usize>,
-    pub(super) is_ready: bool,
+    /// Why none of its records is ready.
+    pub(super) wait: Option<Wait>,
     pub(super) gate: Gate,
     /// It counts in `Gates::repaying`.
     pub(super) is_repaying: bool,
@@ -109,7 +112,8 @@ impl<T> Partition<T> {
             last_finish: None,
             prefers_retry: false,
             turn: None,
-            is_ready: false,
+            wait: Some(Wait::Closed),
+            closing: None,
             gate: Gate::Open,
             is_repaying: false,
             is_active: false,

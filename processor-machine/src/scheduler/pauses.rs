@@ -151,7 +151,7 @@ impl<T> Scheduler<T> {
         for (index, topic) in &self.topics {
             let route = &self.routes[topic.route.0];
             // The records of a paused route would only wait.
-            if route.is_paused {
+            if route.is_paused() {
                 continue;
             }
             let has_idle_slots = route.running < route.concurrency && route.turns.is_empty();

@@ -90,11 +90,6 @@ impl<T> Scheduler<T> {
         (self.routes[route.0].breaker.as_ref()).is_some_and(Breaker::is_open)
     }
 
-    /// Whether the application has paused the partition's route.
-    pub fn is_route_paused(&self, name: &TopicPartition) -> bool {
-        (self.by_name.get(name)).is_some_and(|&id| self.route_of(id).is_paused)
-    }
-
     /// Whether records after the partition's oldest unfinished one have finished, and others still can.
     pub fn is_overtaken(&self, name: &TopicPartition, since: Instant) -> bool {
         self.by_name.get(name).is_some_and(|&id| {
@@ -131,7 +126,7 @@ impl<T> Scheduler<T> {
             .map(|(index, route)| RouteReport {
                 concurrency: route.concurrency,
                 running: route.running,
-                is_paused: route.is_paused,
+                is_paused: route.is_paused(),
                 is_breaker_open: self.is_breaker_open(RouteId(index)),
             });
         Report {

@@ -3,19 +3,21 @@
 use std::time::{Duration, Instant};
 
 use actor_kit::Backoff;
-use kafka_types::TopicPartition;
 
-use super::Scheduler;
 use super::breaker::Breaker;
 use super::rate::{Limiter, Rate};
 use super::solo::Solo;
 use super::turns::Turns;
+use super::{Scheduler, Wait};
 
-/// A set of routes is one word.
+/// The most routes of a processor. [`RouteSet`] is a `u64` with one bit per route.
 pub const MAX_ROUTES: usize = u64::BITS as usize;
 
 /// The time that a call of a paused or held route is taken to last, when its memory is weighed against another route's.
 const STOPPED_PACE: Duration = Duration::from_secs(60);
+
+/// Calls of this length make the health report the partitions that wait for them.
+const SLOW_CALL: Duration = Duration::from_secs(15);
 
 /// A route's index, in the order of their definitions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,6 +48,12 @@ impl RouteSet {
     /// The routes that are not in `other`.
     pub const fn without(self, other: Self) -> Self {
         Self(self.0 & !other.0)
+    }
+}
+
+impl FromIterator<RouteId> for RouteSet {
+    fn from_iter<I: IntoIterator<Item = RouteId>>(routes: I) -> Self {
+        Self(routes.into_iter().fold(0, |set, route| set | 1 << route.0))
     }
 }
 
@@ -99,15 +107,35 @@ pub enum Control {
     Rate(Option<Rate>),
 }
 
+/// A time in which a route starts no call.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Hold {
+    pub(super) until: Instant,
+    /// A sink's write has met an outage.
+    pub(super) is_outage: bool,
+}
+
+impl Hold {
+    pub(super) const fn wait(self) -> Wait {
+        if self.is_outage {
+            Wait::Outage
+        } else {
+            Wait::Hold(self.until)
+        }
+    }
+}
+
 #[derive(Debug)]
 pub(super) struct Route {
     pub(super) concurrency: usize,
     pub(super) backoff: Backoff,
     pub(super) limiter: Option<Limiter>,
     pub(super) breaker: Option<Breaker>,
-    pub(super) is_paused: bool,
-    /// No call starts before this time.
-    pub(super) held_until: Option<Instant>,
+    is_paused: bool,
+    pub(super) hold: Option<Hold>,
+    /// The longest of its recent calls. Each shorter call lowers it by an eighth.
+    pub(super) recent_call_time: Duration,
+    last_return: Option<Instant>,
     /// The partitions that claim a slot, in order.
     pub(super) turns: Turns,
     /// The highest slot time of a partition at one of its starts.
@@ -130,7 +158,9 @@ impl Route {
             limiter: limits.rate.map(Limiter::new),
             breaker: limits.has_breaker.then(Breaker::default),
             is_paused: false,
-            held_until: None,
+            hold: None,
+            recent_call_time: Duration::ZERO,
+            last_return: None,
             turns: Turns::default(),
             slot_time: Duration::ZERO,
             running: 0,
@@ -141,13 +171,26 @@ impl Route {
         }
     }
 
-    pub(super) fn hold(&mut self, until: Instant) {
-        self.held_until = self.held_until.max(Some(until));
+    pub(super) const fn is_paused(&self) -> bool {
+        self.is_paused
     }
 
-    /// Whether it starts no call, however long its records wait for a slot or the rate limit.
-    pub(super) const fn is_stopped(&self) -> bool {
-        self.is_paused || self.held_until.is_some()
+    pub(super) fn hold(&mut self, hold: Hold) {
+        self.hold = self.hold.max(Some(hold));
+    }
+
+    pub(super) fn returned(&mut self, duration: Duration, now: Instant) {
+        self.last_return = Some(now);
+        if duration > self.recent_call_time {
+            self.recent_call_time = duration;
+        } else {
+            self.recent_call_time -= self.recent_call_time / 8;
+        }
+    }
+
+    /// Whether a partition that waits for a slot is merely queueing, as opposed to waiting behind slow or hanging calls.
+    pub(super) fn calls_are_ending(&self, now: Instant) -> bool {
+        self.recent_call_time < SLOW_CALL && self.last_return.is_some_and(|at| now < at + SLOW_CALL)
     }
 
     /// The least time between two calls of one partition, on average, that its limits allow.
@@ -177,7 +220,7 @@ impl<T> Scheduler<T> {
         for route in routes {
             match control {
                 Control::Pause => route.is_paused = true,
-                Control::Resume => (route.is_paused, route.held_until) = (false, None),
+                Control::Resume => (route.is_paused, route.hold) = (false, None),
                 Control::Concurrency(calls) => route.concurrency = calls,
                 Control::Rate(rate) => Limiter::update(&mut route.limiter, rate),
             }
@@ -191,7 +234,10 @@ impl<T> Scheduler<T> {
 
     /// Starts no call of the route before `until`.
     pub fn hold(&mut self, route: RouteId, until: Instant) {
-        self.routes[route.0].hold(until);
+        self.routes[route.0].hold(Hold {
+            until,
+            is_outage: false,
+        });
     }
 
     /// The calls that pauses, holds and rate limits allow now, whether or not they have slots.
@@ -205,40 +251,11 @@ impl<T> Scheduler<T> {
         available(&route.limiter).min(available(&self.limiter))
     }
 
-    /// Whether the partition's oldest record waits because the application wants it to: for a resume, the rate limit or a sink's batch.
-    pub fn is_waiting_by_design(&self, name: &TopicPartition) -> bool {
-        self.get(name).is_some_and(|partition| {
-            let route = &self.routes[partition.route.0];
-            let is_limited = route.limiter.is_some()
-                || self.limiter.is_some()
-                || self.dispatch.collector().is_some();
-            let is_untried =
-                partition.is_ready && partition.running == 0 && partition.last_error.is_none();
-            route.is_paused || (is_limited && is_untried)
-        })
-    }
-
-    fn is_runnable(&self, route: &Route) -> bool {
-        !route.solo.is_running()
-            && route.running < route.concurrency
-            && self.has_work(route)
-            && self.allowed_calls(route) > 0
-    }
-
-    /// Routes take turns under the processor's rate limit, or the one whose handlers wake first would use all of it.
-    pub(super) fn can_start(&self, id: RouteId) -> bool {
-        let route = &self.routes[id.0];
-        let has_priority =
-            |other: &Route| other.last_call < route.last_call && self.is_runnable(other);
-        !self.is_suspended
-            && self.is_runnable(route)
-            && (self.limiter.is_none() || !self.routes.iter().any(has_priority))
-    }
-
-    /// The routes for which [`start`](Self::start) has work.
-    pub fn startable(&self) -> RouteSet {
-        let routes = (0..self.routes.len()).filter(|index| self.can_start(RouteId(*index)));
-        RouteSet(routes.fold(0, |set, index| set | 1 << index))
+    /// A rate limit that allows the route no further call.
+    pub(super) fn exhausted_limiter<'a>(&'a self, route: &'a Route) -> Option<&'a Limiter> {
+        let is_exhausted = |limiter: &&Limiter| limiter.available() == 0;
+        (route.limiter.as_ref().filter(is_exhausted))
+            .or_else(|| self.limiter.as_ref().filter(is_exhausted))
     }
 
     /// Reserves a call in the rate limits. Returns whether there are any.
@@ -259,9 +276,7 @@ impl<T> Scheduler<T> {
 
     /// Ends the route's waits that are over.
     pub(super) fn end_waits(&mut self, route: RouteId, now: Instant) {
-        self.routes[route.0]
-            .held_until
-            .take_if(|until| *until <= now);
+        self.routes[route.0].hold.take_if(|hold| hold.until <= now);
         self.limiters(route).for_each(|limiter| limiter.expire(now));
         if let Some(collector) = self.dispatch.collector_mut() {
             collector.advance_to(now);
@@ -277,7 +292,13 @@ impl<T> Scheduler<T> {
             .and_then(|collector| collector.next_due());
         let mut next = earlier(reopens_at(&self.limiter), write);
         for route in &self.routes {
-            next = earlier(next, earlier(route.held_until, reopens_at(&route.limiter)));
+            next = earlier(
+                next,
+                earlier(
+                    route.hold.map(|hold| hold.until),
+                    reopens_at(&route.limiter),
+                ),
+            );
             next = earlier(next, route.solo.next_check());
         }
         next

@@ -6,8 +6,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use kafka_types::TopicPartition;
-
+use super::route::Hold;
 use super::work::{Call, Purpose};
 use super::{Outcome, Retry, RouteId, Scheduler, Work};
 use crate::queue::{Batch, Room, UNLIMITED};
@@ -106,14 +105,6 @@ impl<T> Scheduler<T> {
     pub fn set_flushing(&mut self, is_flushing: bool) {
         if let Some(collector) = self.dispatch.collector_mut() {
             collector.is_flushing = is_flushing;
-        }
-    }
-
-    /// Makes a sink write this partition's records without waiting, until it is revoked.
-    pub fn flush(&mut self, name: &TopicPartition) {
-        if let Some(&id) = self.by_name.get(name) {
-            self.partitions[id].is_flushing = true;
-            self.refresh(id);
         }
     }
 
@@ -271,7 +262,10 @@ impl<T> Scheduler<T> {
             _ => backoff.map(|attempt| route.backoff.delay(attempt, self.jitter.next())),
         };
         if let Some(delay) = delay {
-            route.hold(now + delay);
+            route.hold(Hold {
+                until: now + delay,
+                is_outage: outcome == Outcome::Outage,
+            });
         }
     }
 

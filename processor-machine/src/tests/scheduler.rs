@@ -69,7 +69,7 @@ impl Model {
             rate: None,
             writes,
             is_bounded: false,
-            is_share_group: false,
+            source: crate::Source::Log,
         };
         let route = RouteLimits {
             concurrency: rng.usize(1..8),

@@ -1,12 +1,13 @@
 //! Takes partitions over from their last commit, and hands them back: drain, cancel, commit, release.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use coordinator_actor::RebalanceEvent;
 use futures_util::future::BoxFuture;
-use processor_machine::{Checkpoint, Finished, Position, RouteId, Tracker};
-use tokio::time::{Instant, sleep, timeout};
+use processor_machine::{Checkpoint, Drain, Finished, Position, RouteId, Tracker};
+use tokio::time::{Instant, timeout};
 use tracing::warn;
 
 use super::handle::ProcessorHandle;
@@ -16,12 +17,13 @@ use crate::processor::commit::Commits;
 use crate::processor::model::assignment::Assignment;
 use crate::processor::model::error::ProcessorError;
 use crate::processor::model::settings::EntryPoint;
-use crate::processor::shared::{Shared, log};
+use crate::processor::shared::{Shared, State, log};
 use crate::{
     Error, ErrorCode, GroupError, OffsetAndMetadata, RebalanceContext, Result, TopicPartition,
 };
 
-pub(crate) const DRAIN_CHECK_INTERVAL: Duration = Duration::from_millis(10);
+/// Encoding a commit takes time in proportion to the unfinished records, so a drain does not do it after every call.
+const ENCODING_INTERVAL: Duration = Duration::from_millis(10);
 
 /// How long cancelled handlers have to be dropped. One that blocks its thread is not waited for any longer.
 pub(crate) const CANCEL_TIMEOUT: Duration = Duration::from_millis(500);
@@ -224,11 +226,6 @@ pub(crate) async fn end_handlers(
     drain_timeout: Duration,
     commit_timeout: Duration,
 ) {
-    shared.with(|state| {
-        partitions
-            .iter()
-            .for_each(|partition| state.scheduler.flush(partition))
-    });
     if !drain(shared, commits, partitions, drain_timeout).await {
         warn!(
             ?drain_timeout,
@@ -245,36 +242,46 @@ pub(crate) async fn end_handlers(
     .await;
 }
 
-/// Waits for running handlers, and returns whether they ended in time. A sink writes its waiting records. Other waiting records
-/// start only while the commit metadata cannot hold all finished offsets, because the next owner would repeat the rest.
+/// Waits for the running calls and for those that the scheduler still starts. Returns whether they ended in time.
 async fn drain(
     shared: &Shared,
     commits: &dyn Commits,
     partitions: &[TopicPartition],
     limit: Duration,
 ) -> bool {
-    let is_active = |partition: &&TopicPartition| {
-        shared.with(|state| {
-            let assignment = state.assignments.get(*partition);
-            let is_open = !state.is_halted
-                && assignment.is_some_and(|assignment| !assignment.is_cancelled())
-                && (shared.settings.is_sink() || commits.may_start_in_drain(state, partition));
-            state.scheduler.set_open(partition, is_open);
-            state.scheduler.is_active(partition)
-        })
-    };
-    let drained = async {
-        while partitions.iter().filter(is_active).count() > 0 {
-            sleep(DRAIN_CHECK_INTERVAL).await;
+    let began = actor_kit::now();
+    let period = began..began + limit;
+    let mut goals = BTreeMap::new();
+    let is_drained = |state: &mut State| {
+        let now = actor_kit::now();
+        let mut is_active = false;
+        for partition in partitions {
+            let is_owned = (state.assignments.get(partition))
+                .is_some_and(|assignment| !assignment.is_cancelled());
+            let goal = match goals.get(partition) {
+                _ if !is_owned => Drain::Running,
+                Some(&(Drain::All, at)) if now < at + ENCODING_INTERVAL => Drain::All,
+                _ => {
+                    let goal = if commits.may_start_in_drain(state, partition) {
+                        Drain::All
+                    } else {
+                        Drain::Collected
+                    };
+                    goals.insert(partition, (goal, now));
+                    goal
+                }
+            };
+            is_active |= state.scheduler.drain(partition, goal, &period, now);
         }
+        (!is_active).then_some(())
     };
-    timeout(limit, drained).await.is_ok()
+    timeout(limit, shared.until(is_drained)).await.is_ok()
 }
 
 pub(crate) fn cancel(shared: &Shared, partitions: &[TopicPartition]) {
     for partition in partitions {
         let assignment = shared.with(|state| {
-            state.scheduler.set_open(partition, false);
+            state.scheduler.close(partition);
             state.assignments.get(partition).cloned()
         });
         if let Some(assignment) = assignment {

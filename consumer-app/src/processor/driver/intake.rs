@@ -88,7 +88,9 @@ impl<'a> Intake<'a> {
                 Ok(()) => {}
                 Err(error) if !error.needs_operator() => shared.tolerate(error),
                 // The first error is the result; this one repeats until the close.
-                Err(_) if shared.with(|state| state.is_halted) => sleep(REVIEW_INTERVAL).await,
+                Err(_) if shared.with(|state| state.scheduler.is_halted()) => {
+                    sleep(REVIEW_INTERVAL).await
+                }
                 Err(error) => shared.fail(error.into()),
             }
         }

@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use processor_machine::{Arrival, RouteId, Tracker};
 use record_batch::PackedRecord;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 use tracing::warn;
 
-use super::handover::{self, CANCEL_TIMEOUT, DRAIN_CHECK_INTERVAL};
+use super::handover::{self, CANCEL_TIMEOUT};
 use crate::processor::model::assignment::Assignment;
 use crate::processor::model::delivery::Received;
 use crate::processor::model::settings::{
@@ -26,6 +26,9 @@ use crate::{Result, ShareConsumer, TopicPartition};
 /// Polls carry the acknowledgements, so they are short while handlers run.
 const BUSY_POLL: Duration = Duration::from_millis(100);
 const IDLE_POLL: Duration = Duration::from_millis(500);
+
+/// How often a stopping member looks for the records of a late ShareFetch response.
+const RESPONSE_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Kafka's default `share.delivery.count.limit`; a member cannot learn its group's. The broker makes the last delivery singly, so
 /// that a record that kills its consumer is dropped alone. Acquiring more beside it would undo that.
@@ -125,14 +128,18 @@ impl Feed<'_> {
     async fn take_leftovers(&mut self, limit: Duration) -> Result<()> {
         let deadline = Instant::now() + limit;
         while Instant::now() < deadline
-            && !self.shared.with(|state| state.is_halted)
+            && !self.shared.with(|state| state.scheduler.is_halted())
             && self.consumer.expects_records().await
         {
             let records = self.consumer.take_acquired(self.demand());
             self.admit(&records);
             self.acknowledge()?;
             self.consumer.commit_async();
-            let _ = timeout(DRAIN_CHECK_INTERVAL, self.shared.intake_changed.notified()).await;
+            let _ = timeout(
+                RESPONSE_CHECK_INTERVAL,
+                self.shared.intake_changed.notified(),
+            )
+            .await;
         }
         Ok(())
     }
@@ -255,13 +262,17 @@ impl Feed<'_> {
     /// Acknowledges records as they finish, and returns whether all handlers ended in time.
     async fn drain(&mut self, deadline: Instant) -> Result<bool> {
         loop {
-            let is_busy = self.shared.with(|state| state.scheduler.is_busy());
+            let is_busy = |state: &mut State| state.scheduler.is_busy(deadline.into_std());
+            let has_news = |state: &mut State| {
+                (!is_busy(state) || !state.acknowledgements.is_empty()).then_some(())
+            };
+            let _ = timeout_at(deadline, self.shared.until(has_news)).await;
+            let is_busy = self.shared.with(is_busy);
             self.acknowledge()?;
             if !is_busy || Instant::now() >= deadline {
                 return Ok(!is_busy);
             }
             self.consumer.commit_async();
-            sleep(DRAIN_CHECK_INTERVAL).await;
         }
     }
 }
@@ -276,7 +287,7 @@ fn assignment(state: &mut State, partition: &TopicPartition) -> Arc<Assignment> 
                 state
                     .scheduler
                     .assign([(partition.clone(), RouteId::ONLY, Tracker::unordered())]);
-                state.scheduler.set_open(partition, !state.is_halted);
+
                 Assignment::new(partition.clone(), RouteId::ONLY)
             }),
     )

@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::future::{Pending, pending};
 use std::sync::Arc;
 
+use processor_machine::Stop;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::sync::oneshot;
@@ -72,7 +73,7 @@ impl Running {
 
 impl Drop for Running {
     fn drop(&mut self) {
-        self.shared.halt();
+        self.shared.stop(Stop::NoHandler);
     }
 }
 

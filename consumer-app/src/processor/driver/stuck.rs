@@ -8,6 +8,7 @@ use std::convert::Infallible;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use processor_machine::Wait;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
@@ -46,9 +47,11 @@ impl StuckWatch {
             quiet_intervals = quiet_intervals.saturating_add(1);
             let (mut next, mut stuck) = (Intervals::new(), Vec::new());
             for record in self.shared.metrics().oldest_unfinished {
-                if (self.shared)
-                    .with(|state| state.scheduler.is_waiting_by_design(&record.partition))
-                {
+                if (self.shared).with(|state| {
+                    state
+                        .scheduler
+                        .is_waiting_by_design(&record.partition, actor_kit::now())
+                }) {
                     continue;
                 }
                 let id = (record.partition.clone(), record.offset);
@@ -110,7 +113,7 @@ impl Handlers for StuckWatch {
                     .is_some_and(|count| *count >= STUCK_INTERVALS),
                 is_paused: self
                     .shared
-                    .with(|state| state.scheduler.is_route_paused(&record.partition)),
+                    .with(|state| state.scheduler.wait(&record.partition) == Some(Wait::Paused)),
                 is_overtaken: self
                     .shared
                     .with(|state| state.scheduler.is_overtaken(&record.partition, recently)),
@@ -120,13 +123,7 @@ impl Handlers for StuckWatch {
         });
         HandlerReport {
             unfinished: unfinished.collect(),
-            is_saturated: self.shared.with(|state| {
-                if self.shared.settings.is_share_group {
-                    state.scheduler.vacancies() == 0
-                } else {
-                    state.scheduler.is_saturated()
-                }
-            }),
+            is_saturated: self.shared.with(|state| state.scheduler.is_saturated()),
             is_stopping: self.shared.stopping.initialized(),
             metrics: Some(metrics),
             transaction_wait: self.shared.transactions.wait(),

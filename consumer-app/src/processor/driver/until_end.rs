@@ -10,7 +10,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use processor_machine::{Cut, Progress};
+use processor_machine::{Cut, Progress, Stop};
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
@@ -55,7 +55,7 @@ pub(crate) async fn run(shared: &Shared, commits: &dyn Commits) -> Infallible {
             never = survey.run(|| job.is_waiting.get(), |error| report(shared, error)) => match never {},
             never = job.look_up_ends() => match never {},
             result = job.until_finished() => match result {
-                Ok(()) => shared.stop(),
+                Ok(()) => shared.stop(Stop::Requested),
                 Err(error) => shared.fail(error.into()),
             },
         }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use futures_util::TryFutureExt;
 use futures_util::future::BoxFuture;
-use processor_machine::RouteId;
+use processor_machine::{RouteId, Stop};
 use producer_actor::Message;
 use tokio::task::JoinSet;
 
@@ -93,7 +93,7 @@ impl<S: Future> Processor<S> {
         tokio::select! {
             biased;
             result = running.result() => return result,
-            () = Arc::clone(&shared.signal).watch(shutdown) => shared.stop(),
+            () = Arc::clone(&shared.signal).watch(shutdown) => shared.stop(Stop::Requested),
             error = supervised => shared.fail(ProcessorError::HandlerUnavailable(error.into())),
         }
         running.result().await

@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use actor_kit::Backoff;
-use processor_machine::{Limits, MAX_ROUTES, Rate, RouteId, RouteLimits, WallTime, WriteLimits};
+use processor_machine::{
+    Limits, MAX_ROUTES, Rate, RouteId, RouteLimits, Source, WallTime, WriteLimits,
+};
 
 use super::dead_letter::Destination;
 use super::topics::Topics;
@@ -236,9 +238,12 @@ impl Settings {
         limits.batch_size = self.batch_size;
         limits.rate = self.rate;
         limits.is_bounded = self.is_bounded;
-        limits.is_share_group = self.is_share_group;
+        let (source, overhead) = match self.is_share_group {
+            false => (Source::Log, RECORD_OVERHEAD),
+            true => (Source::ShareGroup, RECORD_OVERHEAD + LOCK_OVERHEAD),
+        };
+        limits.source = source;
         if let EntryPoint::Sink { wait } = self.entry_point {
-            let overhead = RECORD_OVERHEAD + u64::from(self.is_share_group) * LOCK_OVERHEAD;
             limits.writes = Some(WriteLimits::new(
                 wait,
                 self.batch_bytes.unwrap_or(u64::MAX),

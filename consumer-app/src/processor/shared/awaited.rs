@@ -2,15 +2,11 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
-use std::time::Duration;
 
 use processor_machine::Receipt;
-use tokio::time::sleep;
 
 use super::{Shared, State};
 use crate::processor::model::assignment::Assignment;
-
-const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
 #[derive(Debug, Default)]
 pub(crate) struct AwaitedRecords(Mutex<Vec<Weak<AwaitedRecord>>>);
@@ -58,9 +54,9 @@ impl AwaitedRecords {
 impl AwaitedRecord {
     /// Returns `false` if a revocation, a rewind or the processor's end comes before the commit.
     pub(crate) async fn committed(&self, shared: &Shared) -> bool {
-        while shared.with(|state| self.is_unfinished(state)) {
-            sleep(CHECK_INTERVAL).await;
-        }
+        shared
+            .until(|state| (!self.is_unfinished(state)).then_some(()))
+            .await;
         self.is_committed.load(Ordering::Relaxed)
     }
 

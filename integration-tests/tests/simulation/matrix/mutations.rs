@@ -53,9 +53,9 @@ const MUTATIONS: [Mutation; 8] = [
     // One record's backoff delays all calls.
     Mutation {
         promise: 5,
-        file: "processor-machine/src/scheduler/route.rs",
-        original: "&& self.is_runnable(route)",
-        replacement: "&& self.is_runnable(route) && !(MUTATED && self.backoffs.calls() > 0)",
+        file: "processor-machine/src/scheduler/wait.rs",
+        original: "is_runnable(route) &&",
+        replacement: "is_runnable(route) && !(MUTATED && self.backoffs.calls() > 0) &&",
         within: "handler=RetryAfter",
     },
     // The processor takes a hundred times its budget.

@@ -1,0 +1,167 @@
+//! Decides which calls still start while a partition is handed back, or while the processor stops.
+//!
+//! A call that is cancelled at the deadline may already have had its effect, which the next owner then repeats. A drain therefore
+//! starts no call that might not end in time, and waits for none that cannot start.
+
+use std::ops::Range;
+use std::time::{Duration, Instant};
+
+use kafka_types::TopicPartition;
+
+use super::{Outcome, RouteId, Scheduler, Source, Wait, Work};
+
+/// A call starts only if this many times the route's recent calls fit into the rest of the drain.
+const SAFETY_FACTOR: u32 = 2;
+
+/// Why the processor stops.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Stop {
+    /// The application has requested it, or a job is done.
+    Requested,
+    /// An error has occurred, and the handler still works.
+    Error,
+    /// No further call is possible.
+    NoHandler,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Life {
+    Running,
+    /// Only a drain starts calls.
+    Stopping,
+    /// Records still start, because each has spent a delivery attempt.
+    UsingUpAcquired,
+    /// No call starts.
+    Halted,
+}
+
+/// Which waiting records a drain starts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Drain {
+    /// None; it only waits for the running calls.
+    Running,
+    /// Those that a sink has collected.
+    Collected,
+    /// All, including retries, because the commit cannot list the records that have overtaken them.
+    All,
+}
+
+/// The time in which a draining partition may start calls.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Closing {
+    deadline: Instant,
+    /// No call starts this close to the deadline, however short the recent ones were.
+    margin: Duration,
+}
+
+impl<T> Scheduler<T> {
+    /// Begins a shutdown.
+    pub fn stop(&mut self, cause: Stop) {
+        self.life = self.life.max(match (cause, self.limits.source) {
+            (Stop::Requested, Source::Log) => Life::Stopping,
+            (Stop::Requested | Stop::Error, Source::ShareGroup) => Life::UsingUpAcquired,
+            (Stop::Error, Source::Log) | (Stop::NoHandler, _) => Life::Halted,
+        });
+        self.end_round();
+        self.set_flushing(true);
+        if self.life != Life::UsingUpAcquired {
+            for id in Vec::from_iter(self.by_name.values().copied()) {
+                self.set_open(id, false);
+            }
+        }
+    }
+
+    /// Whether no further call starts, not even in a drain.
+    pub fn is_halted(&self) -> bool {
+        self.life == Life::Halted
+    }
+
+    /// Ends a call that has no result. Its records are retried, unless a share group is stopping, whose close releases them.
+    pub fn abandon(&mut self, work: Work<T>, now: Instant) {
+        let outcome = match self.life {
+            Life::UsingUpAcquired => Outcome::GivenUp,
+            Life::Running | Life::Stopping | Life::Halted => Outcome::Abandoned,
+        };
+        self.settle(work, outcome, now);
+    }
+
+    /// Starts no further record of the partition.
+    pub fn close(&mut self, name: &TopicPartition) {
+        if let Some(&id) = self.by_name.get(name) {
+            self.set_open(id, false);
+        }
+    }
+
+    fn set_open(&mut self, id: usize, is_open: bool) {
+        self.partitions[id].is_open = is_open;
+        self.refresh(id);
+    }
+
+    /// Lets the partition start the records of `drain` for as long as their calls can end within `period`. Returns whether a call is
+    /// running or still to come. Call it after each change, until it returns `false`.
+    pub fn drain(
+        &mut self,
+        name: &TopicPartition,
+        drain: Drain,
+        period: &Range<Instant>,
+        now: Instant,
+    ) -> bool {
+        let Some(&id) = self.by_name.get(name) else {
+            return false;
+        };
+        // An unwritten batch is merely read again, so a sink keeps half of the time for a write that is slower than usual.
+        let margin = match (drain, self.dispatch.collector()) {
+            (Drain::Running, _) | (Drain::Collected, None) => None,
+            (Drain::Collected, Some(_)) => Some((period.end - period.start) / 2),
+            (Drain::All, _) => Some(Duration::ZERO),
+        };
+        let closing = margin.map(|margin| Closing {
+            deadline: period.end,
+            margin,
+        });
+        let last_start = closing.and_then(|closing| self.last_start(closing, id));
+        let last_start = last_start.filter(|last| now <= *last && !self.is_halted());
+        let partition = &mut self.partitions[id];
+        partition.is_flushing = true;
+        if let Some(old) = std::mem::replace(&mut partition.closing, closing) {
+            self.closing.remove(&(old, id));
+        }
+        self.closing.extend(closing.map(|closing| (closing, id)));
+        self.set_open(id, last_start.is_some());
+        let will_start = last_start.is_some_and(|last| match self.wait_of(id) {
+            Some(Wait::Backoff | Wait::Outage) if drain == Drain::All => true,
+            wait => wait.is_none_or(|wait| wait.ends_by(last)),
+        });
+        will_start || self.partitions[id].running > 0
+    }
+
+    fn last_start(&self, closing: Closing, id: usize) -> Option<Instant> {
+        let needed = self
+            .route_of(id)
+            .recent_call_time
+            .saturating_mul(SAFETY_FACTOR);
+        closing.deadline.checked_sub(needed.max(closing.margin))
+    }
+
+    /// Closes the draining partitions whose time is up. A worker takes its next call before the drain can look again.
+    pub(super) fn close_late_partitions(&mut self, now: Instant) {
+        while let Some(&(closing, id)) = self.closing.first()
+            && self.last_start(closing, id) < Some(now)
+        {
+            self.closing.pop_first();
+            self.set_open(id, false);
+        }
+    }
+
+    /// Whether a share group has a call that is running, or that can start by `deadline`.
+    pub fn is_busy(&self, deadline: Instant) -> bool {
+        let route = &self.routes[RouteId::ONLY.0];
+        let will_start = !route.turns.is_empty()
+            && self
+                .route_wait(route)
+                .is_none_or(|wait| wait.ends_by(deadline));
+        self.running_records > 0 || will_start
+    }
+}

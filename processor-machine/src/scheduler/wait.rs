@@ -1,0 +1,203 @@
+//! Why a call does not start.
+//!
+//! Every condition that holds a call back is a variant of [`Wait`]. To add one, add its variant, and return it from
+//! [`Scheduler::route_wait`] if it concerns a whole route, or else from [`Scheduler::partition_wait`]. The compiler then lists the
+//! matches that must know it: whether a drain waits for it, whether the health reports it, and whether its route counts as stopped.
+
+use std::time::Instant;
+
+use kafka_types::TopicPartition;
+
+use super::gates::Gate;
+use super::partition::Partition;
+use super::route::Route;
+use super::{RouteId, RouteSet, Scheduler};
+
+/// The reason why a partition's next call does not start.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Wait {
+    /// The application has paused the route.
+    Paused,
+    /// The coordinator has not confirmed the membership within the session timeout, so another member may own the partition.
+    Unconfirmed,
+    /// The partition is being handed back, or the processor is stopping.
+    Closed,
+    /// The partition has no record to start, or only those that are ordered after a running call.
+    NoRecord,
+    /// Outputs fill the partition's memory until a transaction commits.
+    Commit,
+    /// The partition's records are in backoff, or are ordered after one that is.
+    Backoff,
+    /// The dependency is down, so only probes start.
+    Outage,
+    /// The handler has requested that no call starts before this time, or a sink is spacing its failed writes.
+    Hold(Instant),
+    /// A rate limit allows the next call at this time, if that is known yet.
+    RateLimit(Option<Instant>),
+    /// All slots of the route are taken.
+    Slots,
+    /// The route's calls are so short that they run one after another.
+    Solo,
+    /// A sink is waiting for its batch to fill.
+    Batch,
+    /// Another partition or route has its turn first.
+    Turn,
+}
+
+impl Wait {
+    /// Whether the wait can last any time, however fast the calls are. Memory that such a route takes is lost to the others.
+    pub(super) const fn stops_route(self) -> bool {
+        match self {
+            Self::Paused | Self::Outage | Self::Hold(_) => true,
+            Self::Unconfirmed
+            | Self::Closed
+            | Self::NoRecord
+            | Self::Commit
+            | Self::Backoff
+            | Self::RateLimit(_)
+            | Self::Slots
+            | Self::Solo
+            | Self::Batch
+            | Self::Turn => false,
+        }
+    }
+
+    /// Whether a drain that starts calls until `last_start` should wait for this to end.
+    pub(super) fn ends_by(self, last_start: Instant) -> bool {
+        match self {
+            Self::Slots | Self::Solo | Self::Batch | Self::Turn | Self::RateLimit(None) => true,
+            Self::Hold(until) | Self::RateLimit(Some(until)) => until <= last_start,
+            Self::Paused
+            | Self::Unconfirmed
+            | Self::Closed
+            | Self::NoRecord
+            | Self::Commit
+            | Self::Backoff
+            | Self::Outage => false,
+        }
+    }
+
+    /// Whether the application has chosen this wait, so that its length is no sign of trouble. `is_paced` says that the route's calls
+    /// are ending, and that a rate limit or a sink's batches make partitions queue for them.
+    const fn is_by_design(self, is_paced: bool) -> bool {
+        match self {
+            Self::Paused | Self::RateLimit(_) | Self::Batch => true,
+            Self::Slots | Self::Solo | Self::Turn => is_paced,
+            Self::Unconfirmed
+            | Self::Closed
+            | Self::NoRecord
+            | Self::Commit
+            | Self::Backoff
+            | Self::Outage
+            | Self::Hold(_) => false,
+        }
+    }
+}
+
+impl Route {
+    /// The waits that depend on nothing but the route.
+    pub(super) const fn own_wait(&self) -> Option<Wait> {
+        match self.hold {
+            _ if self.is_paused() => Some(Wait::Paused),
+            Some(hold) => Some(hold.wait()),
+            None => None,
+        }
+    }
+
+    pub(super) fn is_stopped(&self) -> bool {
+        self.own_wait().is_some_and(Wait::stops_route)
+    }
+}
+
+impl<T> Scheduler<T> {
+    /// Why the route starts no call, whichever records are ready.
+    #[inline]
+    pub(super) fn route_wait(&self, route: &Route) -> Option<Wait> {
+        if route.solo.is_running() {
+            Some(Wait::Solo)
+        } else if let Some(wait) = route.own_wait() {
+            Some(wait)
+        } else if self.is_suspended {
+            Some(Wait::Unconfirmed)
+        } else if let Some(limiter) = self.exhausted_limiter(route) {
+            Some(Wait::RateLimit(limiter.reopens_at()))
+        } else if route.running >= route.concurrency {
+            Some(Wait::Slots)
+        } else {
+            None
+        }
+    }
+
+    /// Why none of the partition's records is ready, whatever its route allows. [`refresh`](Self::refresh) caches the answer.
+    pub(super) fn partition_wait(partition: &Partition<T>, startable_fresh: usize) -> Option<Wait> {
+        if !partition.is_open {
+            Some(Wait::Closed)
+        } else if startable_fresh > 0 || partition.has_startable_retry() {
+            None
+        } else if partition.gate != Gate::Open {
+            Some(Wait::Commit)
+        } else if partition.is_braked() {
+            Some(Wait::Outage)
+        } else if partition.running == 0 && partition.jobs > 0 {
+            Some(Wait::Backoff)
+        } else {
+            Some(Wait::NoRecord)
+        }
+    }
+
+    /// Routes take turns under the processor's rate limit, or the one whose handlers wake first would use all of it.
+    #[inline]
+    pub(super) fn can_start(&self, id: RouteId) -> bool {
+        let is_runnable = |route: &Route| self.route_wait(route).is_none() && self.has_work(route);
+        let route = &self.routes[id.0];
+        let goes_first = |other: &Route| other.last_call < route.last_call && is_runnable(other);
+        is_runnable(route) && (self.limiter.is_none() || !self.routes.iter().any(goes_first))
+    }
+
+    /// The routes for which [`start`](Self::start) has work.
+    pub fn startable(&self) -> RouteSet {
+        let routes = (0..self.routes.len()).map(RouteId);
+        routes.filter(|route| self.can_start(*route)).collect()
+    }
+
+    pub(super) fn wait_of(&self, id: usize) -> Option<Wait> {
+        let (partition, route) = (&self.partitions[id], self.route_of(id));
+        // A pause explains everything else, also a retry that does not start.
+        if route.is_paused() {
+            return Some(Wait::Paused);
+        }
+        partition
+            .wait
+            .or_else(|| self.route_wait(route))
+            .or_else(|| match self.dispatch.collector() {
+                Some(_) => (!self.has_work(route)).then_some(Wait::Batch),
+                None => {
+                    let is_first = route.turns.first().is_some_and(|turn| turn.partition == id);
+                    (!is_first || !self.can_start(partition.route)).then_some(Wait::Turn)
+                }
+            })
+    }
+
+    /// Why the partition's next call does not start; `None` if it can start now.
+    pub fn wait(&self, name: &TopicPartition) -> Option<Wait> {
+        self.by_name
+            .get(name)
+            .map_or(Some(Wait::Closed), |id| self.wait_of(*id))
+    }
+
+    /// Whether the partition's oldest record waits because the application wants it to, and so is not stuck.
+    pub fn is_waiting_by_design(&self, name: &TopicPartition, now: Instant) -> bool {
+        let Some(&id) = self.by_name.get(name) else {
+            return false;
+        };
+        let (partition, route) = (&self.partitions[id], self.route_of(id));
+        let is_limited = route.limiter.is_some()
+            || self.limiter.is_some()
+            || self.dispatch.collector().is_some();
+        let is_paced = is_limited && route.calls_are_ending(now);
+        let is_untried = partition.running == 0 && partition.last_error.is_none();
+        (self.wait_of(id)).map_or(is_paced, |wait| wait.is_by_design(is_paced))
+            && (is_untried || route.is_paused())
+    }
+}
