@@ -266,14 +266,14 @@ impl Tracker {
     }
 
     /// Registers a failure of an unfinished record, and returns the time of its first. Another host's clock may be ahead.
-    pub fn failed(&mut self, receipt: Receipt, now: WallTime) -> WallTime {
+    pub(crate) fn failed(&mut self, receipt: Receipt, now: WallTime) -> WallTime {
         let since = self.failing_since.entry(receipt).or_insert(now);
         *since = now.min(*since);
         *since
     }
 
     /// When the record's first failure was registered.
-    pub fn failing_since(&self, receipt: Receipt) -> Option<WallTime> {
+    pub(crate) fn failing_since(&self, receipt: Receipt) -> Option<WallTime> {
         self.failing_since.get(&receipt).copied()
     }
 

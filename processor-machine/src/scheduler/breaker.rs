@@ -33,8 +33,7 @@ enum Failing {
 
 /// Whose fault a failed call is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Blame {
+pub(super) enum Blame {
     /// The failure uses an attempt.
     Record,
     /// It would use the last attempt, but other records are about to show whether this is an outage.
@@ -106,7 +105,7 @@ impl Breaker {
 
 impl<T> Scheduler<T> {
     /// Judges the ordinary failure of a call that has [returned](Self::returned). `is_last` says that blaming the record would give it up.
-    pub fn blame(&mut self, work: &mut Work<T>, is_last: bool, now: Instant) -> Blame {
+    pub(super) fn blame(&mut self, work: &mut Work<T>, is_last: bool, now: Instant) -> Blame {
         let route = &mut self.routes[work.call.route.0];
         let Some(breaker) = &mut route.breaker else {
             return Blame::Record;

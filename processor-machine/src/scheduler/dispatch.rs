@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use super::work::{Call, Purpose};
 use super::writes::Collector;
-use super::{Outcome, RouteId, Scheduler, Work};
+use super::{Next, Outcome, RouteId, Scheduler, Work};
 use crate::queue::Batch;
 
 #[derive(Debug)]
@@ -16,6 +16,10 @@ pub(super) enum Dispatch {
 }
 
 impl Dispatch {
+    pub(super) fn after_failed_batch(&self) -> Next {
+        self.collector().map_or(Next::Singly, |_| Next::InParts)
+    }
+
     pub(super) fn collector(&self) -> Option<&Collector> {
         match self {
             Self::PerPartition => None,

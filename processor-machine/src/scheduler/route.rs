@@ -75,6 +75,10 @@ pub struct RouteLimits {
     pub concurrency: usize,
     /// The delays between a record's attempts.
     pub backoff: Backoff,
+    /// The attempts per record, including the first.
+    pub max_attempts: u32,
+    /// The time after its first failure for which a record is retried.
+    pub retry_for: Option<Duration>,
     /// Its own limit, in addition to [`Limits::rate`](super::Limits::rate).
     pub rate: Option<Rate>,
     /// Whether a circuit breaker judges its failures.
@@ -82,11 +86,13 @@ pub struct RouteLimits {
 }
 
 impl RouteLimits {
-    /// A route without a rate limit or a breaker.
+    /// A route that retries without a limit, and has neither a rate limit nor a breaker.
     pub const fn new(concurrency: usize, backoff: Backoff) -> Self {
         Self {
             concurrency,
             backoff,
+            max_attempts: u32::MAX,
+            retry_for: None,
             rate: None,
             has_breaker: false,
         }
@@ -129,6 +135,8 @@ impl Hold {
 pub(super) struct Route {
     pub(super) concurrency: usize,
     pub(super) backoff: Backoff,
+    pub(super) max_attempts: u32,
+    pub(super) retry_for: Option<Duration>,
     pub(super) limiter: Option<Limiter>,
     pub(super) breaker: Option<Breaker>,
     is_paused: bool,
@@ -155,6 +163,8 @@ impl Route {
         Self {
             concurrency: limits.concurrency,
             backoff: limits.backoff,
+            max_attempts: limits.max_attempts,
+            retry_for: limits.retry_for,
             limiter: limits.rate.map(Limiter::new),
             breaker: limits.has_breaker.then(Breaker::default),
             is_paused: false,
@@ -230,14 +240,6 @@ impl<T> Scheduler<T> {
     /// The route's slots.
     pub fn concurrency(&self, route: RouteId) -> usize {
         self.routes[route.0].concurrency
-    }
-
-    /// Starts no call of the route before `until`.
-    pub fn hold(&mut self, route: RouteId, until: Instant) {
-        self.routes[route.0].hold(Hold {
-            until,
-            is_outage: false,
-        });
     }
 
     /// The calls that pauses, holds and rate limits allow now, whether or not they have slots.

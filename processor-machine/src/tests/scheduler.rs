@@ -7,7 +7,7 @@ use kafka_types::TopicPartition;
 
 use crate::queue::OrderKey;
 use crate::scheduler::{
-    Arrival, Limits, Outcome, Oversized, RouteId, RouteLimits, Scheduler, Verdict, Withdrawal,
+    Arrival, Limits, Outcome, Oversized, RecordResult, RouteId, RouteLimits, Scheduler, Withdrawal,
     Work, WriteLimits,
 };
 use crate::tracker::{Position, Tracker};
@@ -77,6 +77,8 @@ impl Model {
                 base: Duration::from_millis(1),
                 max: Duration::from_millis(50),
             },
+            max_attempts: 3,
+            retry_for: None,
             rate: None,
             has_breaker: false,
         };
@@ -227,7 +229,7 @@ impl Model {
     }
 
     fn settle_each(&mut self, work: Work<Item>) {
-        use Verdict::{Faulty, Hopeless, Unwritten, Written};
+        use RecordResult::{Faulty, Hopeless, Unwritten, Written};
         let choices = [Written, Written, Written, Unwritten, Faulty, Hopeless];
         let verdicts = Vec::from_iter((0..work.len()).map(|_| choices[self.rng.usize(..6)]));
         let remains = (self.scheduler).settle_each(work, Outcome::Failed, verdicts, self.now);

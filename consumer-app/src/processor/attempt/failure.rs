@@ -1,17 +1,17 @@
-//! Decides what follows a failed call: a retry, a skip, a dead letter or a stop.
+//! Carries out the scheduler's verdict on a failed call: a retry, a skip, a dead letter or a stop.
 
-use std::sync::Arc;
-
-use processor_machine::{Blame, Finish, Outcome, Retry};
+use processor_machine::{Fault, Finish, Next};
 use tracing::warn;
 
 use super::named::errors_by_index;
 use super::{Attempt, span};
 use crate::processor::model::dead_letter::{DeadLetter, Destination, summary};
-use crate::processor::model::error::{Failure, Mark, Named, ProcessorError};
+use crate::processor::model::error::{Failure, Named, ProcessorError};
 use crate::processor::model::settings::LastResort;
 use crate::processor::shared::completion::Outputs;
 use crate::processor::shared::outage_log::Line;
+
+pub(super) const UNTIL_OUTAGE_ENDS: &str = "retrying with backoff until the outage ends";
 
 impl Attempt {
     pub(crate) fn fail(mut self, mut failure: Failure) {
@@ -31,82 +31,29 @@ impl Attempt {
                 }
             }
         }
-        let (mark, delay, error) = (failure.mark(), failure.delay(), summary(&failure));
-        let (is_batch, now) = (self.len() > 1, actor_kit::now());
-        let shared = Arc::clone(&self.shared);
-        let (Some(work), received) = (&mut self.work, &self.first.received) else {
-            return;
-        };
-        let (route, receipt) = (work.route(), work.first.receipt);
-        let policy = shared.settings.policy_of(route);
-        let deadline = policy
-            .retry_for
-            .filter(|_| !is_batch)
-            .map(|limit| (limit, shared.settings.wall_time()));
-        let (blame, is_last, time_left) = shared.with(|state| {
-            let (scheduler, partition) = (&mut state.scheduler, &received.assignment.partition);
-            scheduler.returned(work, now);
-            scheduler.note_error(work, &error);
-            let time_left = deadline.map(|(limit, now)| {
-                let since = scheduler
-                    .tracker(partition)
-                    .and_then(|tracker| tracker.failing_since(receipt));
-                limit.saturating_sub(now.since(since.unwrap_or(now)))
-            });
-            let is_last = mark == Some(Mark::Permanent)
-                || self.first.attempt >= policy.max_attempts()
-                || time_left.is_some_and(|left| left.is_zero() || delay > Some(left));
-            let blame = match mark {
-                Some(Mark::Outage) => Blame::Outage,
-                Some(Mark::Permanent) => Blame::Record,
-                None => scheduler.blame(work, is_last, now),
-            };
-            if let (Some(Mark::Outage), Some(delay)) = (mark, delay) {
-                scheduler.hold(route, now + delay);
-            }
-            if let (Blame::Record, Some((_, now))) = (blame, deadline)
-                && let Some(tracker) = scheduler.tracker(partition)
-            {
-                tracker.failed(receipt, now);
-            }
-            (blame, is_last, time_left)
+        let (error, at) = (summary(&failure), self.shared.settings.wall_time());
+        let fault = Fault::new(&error, failure.mark(), failure.delay(), at);
+        let Some(work) = self.work.take() else { return };
+        let verdict = self.shared.with(|state| {
+            let verdict = state.scheduler.failed(work, fault, actor_kit::now());
+            state.totals.retries += u64::from(verdict.next != Next::GiveUp);
+            verdict
         });
-        let retry = match (delay, time_left) {
-            // The hold delays this record too, and a resume can end it.
-            (Some(delay), _) if mark == Some(Mark::Outage) => Retry::Within(delay),
-            (Some(delay), _) => Retry::After(delay),
-            (None, Some(left)) if blame == Blame::Record => Retry::Within(left),
-            (None, _) => Retry::Backoff,
-        };
-        work.set_retry(retry);
-        match blame {
-            Blame::Outage => {
-                self.log_outage(&error, mark.is_none());
-                self.retry(Outcome::Outage);
-            }
-            _ if is_batch => {
-                self.log(
-                    &error,
-                    match shared.settings.is_sink() {
-                        true => "retrying the batch in halves",
-                        false => "retrying the records of the batch one by one",
-                    },
-                );
-                self.retry(Outcome::Failed);
-            }
-            Blame::Undecided => {
-                self.log(
-                    &error,
-                    "retrying once other records have shown whether this is an outage",
-                );
-                self.retry(Outcome::Failed);
-            }
-            Blame::Record if is_last => self.give_up(failure, &error),
-            _ => {
-                work.first.failures = self.first.attempt;
-                self.log(&error, "retrying with backoff");
-                self.retry(Outcome::Failed);
-            }
+        self.work = verdict.given_up;
+        match verdict.next {
+            Next::GiveUp => self.give_up(failure, &error),
+            Next::Outage => self.log_outage(&error, UNTIL_OUTAGE_ENDS),
+            Next::BreakerOpen => self.log_outage(
+                &error,
+                "the circuit breaker is open; retrying with backoff until a call succeeds",
+            ),
+            Next::Singly => self.log(&error, "retrying the records of the batch one by one"),
+            Next::InParts => self.log(&error, "retrying the batch in halves"),
+            Next::AwaitEvidence => self.log(
+                &error,
+                "retrying once other records have shown whether this is an outage",
+            ),
+            _ => self.log(&error, "retrying with backoff"),
         }
     }
 
@@ -116,19 +63,13 @@ impl Attempt {
         warn!(%partition, offset, attempt, error, "handler failed; {action}");
     }
 
-    pub(super) fn log_outage(&self, error: &str, is_breaker: bool) {
+    pub(super) fn log_outage(&self, error: &str, action: &str) {
         let received = &self.first.received;
         match self
             .shared
             .with(|state| state.outage_log.failed(actor_kit::now()))
         {
-            Some(Line::Call) if is_breaker => {
-                self.log(
-                    error,
-                    "the circuit breaker is open; retrying with backoff until a call succeeds",
-                );
-            }
-            Some(Line::Call) => self.log(error, "retrying with backoff until the outage ends"),
+            Some(Line::Call) => self.log(error, action),
             Some(Line::Summary { failed_calls }) => warn!(
                 failed_calls,
                 partition = %received.assignment.partition,
@@ -138,14 +79,6 @@ impl Attempt {
             ),
             None => {}
         }
-    }
-
-    fn retry(mut self, outcome: Outcome) {
-        let Some(work) = self.work.take() else { return };
-        self.shared.with(|state| {
-            state.totals.retries += 1;
-            state.scheduler.settle(work, outcome, actor_kit::now());
-        });
     }
 
     /// Gives up a record whose outputs the broker has rejected in a transaction.

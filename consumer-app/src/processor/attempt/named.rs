@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use processor_machine::{Finish, Outcome, Retry, Verdict};
+use processor_machine::{Finish, Mark, Outcome, RecordResult, Retry};
 
 use super::Attempt;
+use super::failure::UNTIL_OUTAGE_ENDS;
 use crate::processor::model::dead_letter::summary;
-use crate::processor::model::error::{Failure, Mark, Named};
+use crate::processor::model::error::{Failure, Named};
 use crate::processor::model::settings::LastResort;
 
 /// A record that needs no further write, with its error unless the sink has written it.
@@ -26,7 +27,7 @@ impl Attempt {
             .values()
             .any(|error| error.mark() == Some(Mark::Outage));
         if is_outage {
-            self.log_outage(error, false);
+            self.log_outage(error, UNTIL_OUTAGE_ENDS);
         } else {
             self.log(error, "retrying or giving up the records that it names");
         }
@@ -39,13 +40,13 @@ impl Attempt {
             shared.settings.policy_of(work.route()).last_resort(),
             LastResort::Stop
         );
-        let verdicts = (0..work.len()).map(|index| match errors.get(&index).map(Failure::mark) {
-            None if are_others_written => Verdict::Written,
-            None | Some(Some(Mark::Outage)) => Verdict::Unwritten,
-            Some(Some(Mark::Permanent)) if may_give_up => Verdict::Hopeless,
-            Some(_) => Verdict::Faulty,
+        let results = (0..work.len()).map(|index| match errors.get(&index).map(Failure::mark) {
+            None if are_others_written => RecordResult::Written,
+            None | Some(Some(Mark::Outage)) => RecordResult::Unwritten,
+            Some(Some(Mark::Permanent)) if may_give_up => RecordResult::Hopeless,
+            Some(_) => RecordResult::Faulty,
         });
-        let verdicts = Vec::from_iter(verdicts);
+        let results = Vec::from_iter(results);
         let delay = errors.values().filter_map(Failure::delay).max();
         work.set_retry(delay.map_or(Retry::Backoff, Retry::After));
         let outcome = match (is_outage, are_others_written) {
@@ -56,7 +57,7 @@ impl Attempt {
         let chains = shared.with(|state| {
             state.totals.retries += 1;
             state.scheduler.note_error(&work, error);
-            let remains = state.scheduler.settle_each(work, outcome, verdicts, now);
+            let remains = state.scheduler.settle_each(work, outcome, results, now);
             for single in remains.finished {
                 shared
                     .completion

@@ -6,6 +6,8 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use processor_machine::Mark;
+
 use super::settings::FOREVER;
 use crate::{Error, TopicPartition};
 
@@ -214,12 +216,6 @@ impl RetryAfter {
     pub fn new(error: impl Into<BoxError>, delay: Duration) -> Self {
         Self(Delayed(error.into(), delay))
     }
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Mark {
-    Permanent,
-    Outage,
 }
 
 /// A boxed `anyhow::Error` hides the type of its outermost error but not of the sources, so the mark is one level down.

@@ -188,6 +188,8 @@ impl RouteSettings {
     pub(crate) fn limits(&self) -> RouteLimits {
         let mut limits = RouteLimits::new(self.policy.concurrency(), self.policy.backoff());
         limits.rate = self.rate;
+        limits.max_attempts = self.policy.max_attempts();
+        limits.retry_for = self.policy.retry_for;
         limits.has_breaker = self.policy.has_breaker;
         limits
     }

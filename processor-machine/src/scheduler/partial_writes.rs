@@ -13,7 +13,7 @@ use crate::queue::Batch;
 /// What a sink has reported about one record of a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Verdict {
+pub enum RecordResult {
     /// The sink has stored it.
     Written,
     /// It is not at fault, and joins a later write.
@@ -39,25 +39,27 @@ pub struct Remains<T> {
 }
 
 impl<T> Scheduler<T> {
-    /// Ends a write with one verdict per record, and returns those to their queues that must be written again.
+    /// Ends a write with one result per record, and returns those to their queues that must be written again.
     pub fn settle_each(
         &mut self,
         work: Work<T>,
         outcome: Outcome,
-        verdicts: Vec<Verdict>,
+        results: Vec<RecordResult>,
         now: Instant,
     ) -> Remains<T> {
         let (mut finished, mut chains) = (Vec::new(), Vec::<Chain<T>>::new());
         let (mut retried_keys, mut chain_of_key) = (BTreeSet::new(), BTreeMap::new());
         let mut retries = Vec::new();
-        let singles = self.divide(work, outcome, now).into_iter().zip(verdicts);
-        for (index, (single, verdict)) in singles.enumerate() {
+        let singles = self.divide(work, outcome, now).into_iter().zip(results);
+        for (index, (single, result)) in singles.enumerate() {
             let key = (single.first.key).map(|key| (single.owner.partition, key));
             let follows_retry = key.is_some_and(|key| retried_keys.contains(&key));
-            let retry = match (verdict, follows_retry) {
-                (Verdict::Unwritten, _) | (Verdict::Written, true) => Some(Outcome::Abandoned),
-                (Verdict::Faulty, _) | (Verdict::Hopeless, true) => Some(Outcome::Named),
-                (Verdict::Written | Verdict::Hopeless, false) => None,
+            let retry = match (result, follows_retry) {
+                (RecordResult::Unwritten, _) | (RecordResult::Written, true) => {
+                    Some(Outcome::Abandoned)
+                }
+                (RecordResult::Faulty, _) | (RecordResult::Hopeless, true) => Some(Outcome::Named),
+                (RecordResult::Written | RecordResult::Hopeless, false) => None,
             };
             let chain = key.and_then(|key| chain_of_key.get(&key).copied());
             if let Some(retry) = retry {
@@ -65,7 +67,7 @@ impl<T> Scheduler<T> {
                 retries.push((single, retry));
             } else if let Some(chain) = chain.and_then(|chain: usize| chains.get_mut(chain)) {
                 chain.push((index, single));
-            } else if verdict == Verdict::Hopeless {
+            } else if result == RecordResult::Hopeless {
                 chain_of_key.extend(key.map(|key| (key, chains.len())));
                 chains.push(vec![(index, single)]);
             } else {

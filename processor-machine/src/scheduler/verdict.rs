@@ -1,0 +1,148 @@
+//! Decides what follows a failed call: a retry, or giving its record up.
+
+use std::time::{Duration, Instant};
+
+use super::breaker::Blame;
+use super::route::Hold;
+use super::{Outcome, Retry, Scheduler, Work};
+use crate::wall_time::WallTime;
+
+/// What the handler has said about the cause of its error.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Mark {
+    /// The record is at fault, and no retry can succeed.
+    Permanent,
+    /// The dependency is at fault.
+    Outage,
+}
+
+/// The failure of a call.
+#[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
+pub struct Fault<'a> {
+    /// The error, for the health.
+    pub text: &'a str,
+    /// `None` for an ordinary error, a panic or a timeout.
+    pub mark: Option<Mark>,
+    /// The time until the retry, if the handler has chosen it.
+    pub delay: Option<Duration>,
+    /// When it occurred, for [`RouteLimits::retry_for`](super::RouteLimits::retry_for).
+    pub at: WallTime,
+}
+
+impl<'a> Fault<'a> {
+    /// A failure that occurred `at` this time.
+    pub const fn new(
+        text: &'a str,
+        mark: Option<Mark>,
+        delay: Option<Duration>,
+        at: WallTime,
+    ) -> Self {
+        Self {
+            text,
+            mark,
+            delay,
+            at,
+        }
+    }
+}
+
+/// The result of [`Scheduler::failed`].
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Verdict<T> {
+    /// What happens to the records.
+    pub next: Next,
+    /// With [`Next::GiveUp`], the record. It still counts as running.
+    pub given_up: Option<Work<T>>,
+}
+
+/// What follows a failed call.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Next {
+    /// The record has used an attempt, and is retried after a backoff.
+    Backoff,
+    /// The handler has reported an outage, so the call uses no attempt.
+    Outage,
+    /// The circuit breaker takes the failure for an outage.
+    BreakerOpen,
+    /// The records of the batch are retried one by one.
+    Singly,
+    /// The sink's write is retried in parts.
+    InParts,
+    /// The record's last attempt is repeated once other records have shown whether this is an outage.
+    AwaitEvidence,
+    /// The record has no attempt left. The caller skips it, writes its dead letter or stops.
+    GiveUp,
+}
+
+impl<T> Scheduler<T> {
+    /// Ends a call that has failed, and schedules its retry unless its record must be given up.
+    pub fn failed(&mut self, mut work: Work<T>, fault: Fault<'_>, now: Instant) -> Verdict<T> {
+        self.returned(&mut work, now);
+        self.note_error(&work, fault.text);
+        let time_left = self.time_left(&work, fault.at);
+        let attempt = work.first.failures.saturating_add(1);
+        let is_last = fault.mark == Some(Mark::Permanent)
+            || attempt >= self.routes[work.call.route.0].max_attempts
+            || time_left.is_some_and(|left| left.is_zero() || fault.delay > Some(left));
+        let blame = match fault.mark {
+            Some(Mark::Outage) => Blame::Outage,
+            Some(Mark::Permanent) => Blame::Record,
+            None => self.blame(&mut work, is_last, now),
+        };
+        if let (Blame::Record, Some(_), Some(tracker)) = (
+            blame,
+            time_left,
+            &mut self.partitions[work.owner.partition].tracker,
+        ) {
+            tracker.failed(work.first.receipt, fault.at);
+        }
+        work.call.retry = match (fault.delay, time_left) {
+            // The hold delays this record too, and a resume can end it.
+            (Some(delay), _) if fault.mark == Some(Mark::Outage) => {
+                self.routes[work.call.route.0].hold(Hold {
+                    until: now + delay,
+                    is_outage: false,
+                });
+                Retry::Within(delay)
+            }
+            (Some(delay), _) => Retry::After(delay),
+            (None, Some(left)) if blame == Blame::Record => Retry::Within(left),
+            (None, _) => Retry::Backoff,
+        };
+        let (next, outcome) = match blame {
+            Blame::Outage if fault.mark.is_some() => (Next::Outage, Outcome::Outage),
+            Blame::Outage => (Next::BreakerOpen, Outcome::Outage),
+            _ if work.len() > 1 => (self.dispatch.after_failed_batch(), Outcome::Failed),
+            Blame::Undecided => (Next::AwaitEvidence, Outcome::Failed),
+            Blame::Record if is_last => {
+                return Verdict {
+                    next: Next::GiveUp,
+                    given_up: Some(work),
+                };
+            }
+            Blame::Record => {
+                work.first.failures = attempt;
+                (Next::Backoff, Outcome::Failed)
+            }
+        };
+        self.settle(work, outcome, now);
+        Verdict {
+            next,
+            given_up: None,
+        }
+    }
+
+    /// The rest of the record's retry deadline. A batch has none, because its records may not be at fault.
+    fn time_left(&self, work: &Work<T>, now: WallTime) -> Option<Duration> {
+        let limit = self.routes[work.call.route.0]
+            .retry_for
+            .filter(|_| work.len() == 1)?;
+        let tracker = self.partitions[work.owner.partition].tracker.as_ref();
+        let since = tracker.and_then(|tracker| tracker.failing_since(work.first.receipt));
+        Some(limit.saturating_sub(now.since(since.unwrap_or(now))))
+    }
+}
