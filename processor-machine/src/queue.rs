@@ -7,7 +7,8 @@ mod writes;
 use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::hash::{BuildHasherDefault, Hasher};
 
-pub(crate) use self::writes::{Room, UNLIMITED};
+use self::writes::Unclaimed;
+pub(crate) use self::writes::{Pick, Room, UNLIMITED};
 use crate::sorted::SortedMap;
 use crate::tracker::Receipt;
 
@@ -61,6 +62,8 @@ pub struct Job<T> {
     pub(crate) is_in_outage: bool,
     /// The handler chose its latest backoff.
     pub(crate) has_delay: bool,
+    /// It waits in a sink's backoff without holding its key, and then joins a write with others.
+    pub(crate) is_delayed: bool,
     /// The most records of a sink's write that includes it.
     pub(crate) batch_limit: u32,
     /// The number of its first failed call, for the circuit breaker; 0 if there was none.
@@ -131,8 +134,8 @@ pub(crate) struct Queue<T> {
     blocked: BTreeMap<(OrderKey, u64), Job<T>>,
     /// Keys with a job that is ready, running or in backoff.
     held_keys: Keys,
-    /// For a sink, whose jobs take their keys only [when they are written](writes): the bytes of the fresh ones.
-    sink_bytes: Option<u64>,
+    /// Set for a sink, whose jobs take their keys only [when they are written](writes).
+    sink: Option<Box<Unclaimed>>,
 }
 
 type Keys = HashSet<OrderKey, BuildHasherDefault<Identity>>;
@@ -146,7 +149,7 @@ impl<T> Queue<T> {
             retries_by_age: BTreeMap::new(),
             blocked: BTreeMap::new(),
             held_keys: Keys::default(),
-            sink_bytes: is_sink.then_some(0),
+            sink: is_sink.then(Box::default),
         }
     }
 
@@ -166,7 +169,7 @@ impl<T> Queue<T> {
     /// Adds a job that does not hold its key.
     pub(crate) fn push(&mut self, job: Job<T>) {
         match job.key {
-            _ if self.sink_bytes.is_some() => self.push_unclaimed(job),
+            _ if self.sink.is_some() => self.push_unclaimed(job),
             Some(key) if !self.held_keys.insert(key) => {
                 self.blocked.insert((key, job.sequence), job);
             }
@@ -180,6 +183,9 @@ impl<T> Queue<T> {
     }
 
     pub(crate) fn push_retry(&mut self, batch: Batch<T>) {
+        if batch.first.is_delayed {
+            return self.put_back(batch.first);
+        }
         self.retried_records += batch.len();
         (self.retries_by_age).insert(batch.first.sequence, batch.first.receipt);
         self.retries.push_back(batch);
@@ -213,7 +219,9 @@ impl<T> Queue<T> {
             0 => self.fresh.pop_first()?,
             _ => self.fresh.remove_nth(index)?,
         };
-        self.sink_bytes = self.sink_bytes.map(|bytes| bytes - job.bytes);
+        if let Some(sink) = &mut self.sink {
+            sink.remove(&job);
+        }
         Some(job)
     }
 
@@ -282,12 +290,12 @@ impl<T> Queue<T> {
 
     /// A job has left for good, so the next one of its key may start.
     pub(crate) fn release(&mut self, job: &Job<T>) {
+        if self.sink.is_some() {
+            self.unblock_after(job);
+        }
         let Some(key) = job.key.filter(|_| job.holds_key) else {
             return;
         };
-        if self.sink_bytes.is_some() {
-            self.unblock(key);
-        }
         let sequence = self.successor(key).map(|next| next.sequence);
         if let Some(next) = sequence.and_then(|sequence| self.blocked.remove(&(key, sequence))) {
             self.make_ready(next);
@@ -303,7 +311,7 @@ impl<T> Queue<T> {
     pub(crate) fn take_all(&mut self) -> impl Iterator<Item = Job<T>> + use<T> {
         self.retried_records = 0;
         self.retries_by_age.clear();
-        self.sink_bytes = self.sink_bytes.map(|_| 0);
+        self.sink = self.sink.take().map(|_| Box::default());
         let mut fresh = std::mem::take(&mut self.fresh);
         let retries = std::mem::take(&mut self.retries);
         std::iter::from_fn(move || fresh.pop_first())

@@ -10,6 +10,7 @@
 
 mod admission;
 mod breaker;
+mod collector;
 mod dispatch;
 mod drain;
 mod ends;
@@ -40,6 +41,8 @@ use slab::Slab;
 
 use self::admission::Overdraft;
 pub use self::admission::{Arrival, Oversized, Quota};
+use self::collector::Collector;
+pub use self::collector::WriteLimits;
 use self::dispatch::Dispatch;
 use self::drain::{Closing, Life};
 pub use self::drain::{Drain, Stop};
@@ -61,8 +64,6 @@ pub use self::wait::Wait;
 pub use self::withdrawal::Withdrawal;
 use self::work::{Call, Owner, Purpose, Stage};
 pub use self::work::{Finish, Outcome, Retry, Work};
-use self::writes::Collector;
-pub use self::writes::WriteLimits;
 use crate::budget::Budget;
 use crate::handler_time::HandlerTime;
 use crate::queue::{Batch, Job, Queue};
@@ -334,6 +335,7 @@ impl<T> Scheduler<T> {
 
         Call {
             is_solo: false,
+            partitions: 1,
             route: id,
             number: self.calls,
             started: now,
@@ -425,6 +427,9 @@ impl<T> Scheduler<T> {
                 }
                 self.partitions[id].finish(job.receipt, now);
                 self.remove(id, job);
+            }
+            if outcome == Outcome::Succeeded {
+                self.written(id);
             }
             self.succeeded(id, call.purpose, call.started, now);
         } else {

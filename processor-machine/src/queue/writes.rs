@@ -2,6 +2,11 @@
 //!
 //! A write may hold all waiting records of a key, so these are all fresh, and their number says when a write is full. They take their
 //! keys when they are written. A record is blocked only once a write has found its key held by another call or by a backoff.
+//!
+//! A *suspect* is a record of a failed write, which is written only with others of the same `batch_limit`. Later records may overtake
+//! the suspects, unless they share a key with one.
+
+use std::collections::BTreeSet;
 
 use super::{Batch, Job, Keys, OrderKey, Queue};
 
@@ -54,59 +59,166 @@ impl Room {
     }
 }
 
+/// Which records a write takes from a queue.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Pick {
+    /// The oldest ones, which continues the search among the suspects.
+    Oldest,
+    /// Those that are no suspects.
+    Unsuspected,
+    /// Those that have never been written, which may have other keys than those that keep failing.
+    Untried,
+}
+
+impl Pick {
+    const fn takes<T>(self, job: &Job<T>) -> bool {
+        match self {
+            Self::Oldest => true,
+            Self::Unsuspected => job.batch_limit == UNLIMITED,
+            Self::Untried => job.batch_limit == UNLIMITED && job.retries == 0,
+        }
+    }
+}
+
+/// What a sink's queue knows about its fresh and its delayed jobs.
+#[derive(Debug, Default)]
+pub(super) struct Unclaimed {
+    /// The bytes of the fresh jobs that are no suspects.
+    bytes: u64,
+    suspects: usize,
+    /// Every other fresh job shares a key with a suspect. Remembering this saves a scan before each write of the search.
+    is_overtaking_futile: bool,
+    /// The key and the sequence number of each delayed job. Only the later jobs of that key wait for it.
+    delayed: BTreeSet<(OrderKey, u64)>,
+}
+
+impl Unclaimed {
+    const fn add<T>(&mut self, job: &Job<T>) {
+        if job.batch_limit == UNLIMITED {
+            self.bytes += job.bytes;
+            self.is_overtaking_futile = false;
+        } else {
+            self.suspects += 1;
+        }
+    }
+
+    pub(super) const fn remove<T>(&mut self, job: &Job<T>) {
+        if job.batch_limit == UNLIMITED {
+            self.bytes -= job.bytes;
+        } else {
+            self.suspects -= 1;
+        }
+    }
+
+    fn has_delayed_before(&self, key: OrderKey, sequence: u64) -> bool {
+        !self.delayed.is_empty()
+            && self
+                .delayed
+                .range((key, 0)..(key, sequence))
+                .next()
+                .is_some()
+    }
+}
+
 impl<T> Queue<T> {
     pub(crate) fn first_fresh(&self) -> Option<&Job<T>> {
         Some(self.fresh.first()?.1)
     }
 
-    pub(crate) fn fresh_bytes(&self) -> u64 {
-        self.sink_bytes.unwrap_or_default()
+    pub(crate) fn suspects(&self) -> usize {
+        self.sink.as_ref().map_or(0, |sink| sink.suspects)
+    }
+
+    /// The number and the bytes of the jobs that [`Pick::Unsuspected`] may find.
+    pub(crate) fn unsuspected(&self) -> (usize, u64) {
+        let sink = self
+            .sink
+            .as_ref()
+            .filter(|sink| sink.suspects == 0 || !sink.is_overtaking_futile);
+        sink.map_or((0, 0), |sink| {
+            (self.fresh.len() - sink.suspects, sink.bytes)
+        })
     }
 
     pub(super) fn push_unclaimed(&mut self, job: Job<T>) {
-        self.sink_bytes = self.sink_bytes.map(|bytes| bytes + job.bytes);
+        if let Some(sink) = &mut self.sink {
+            sink.add(&job);
+        }
         self.fresh.insert(job.sequence, job);
     }
 
-    /// Returns a job of a write to its place, and releases its key.
+    /// Returns a job of a write or of a delay to its place, and releases its key.
     pub(crate) fn put_back(&mut self, mut job: Job<T>) {
         self.release(&job);
-        job.holds_key = false;
+        (job.holds_key, job.is_delayed) = (false, false);
         self.push_unclaimed(job);
     }
 
-    pub(super) fn unblock(&mut self, key: OrderKey) {
-        let jobs = self
-            .blocked
-            .extract_if((key, 0)..=(key, u64::MAX), |_, _| true);
-        for job in Vec::from_iter(jobs.map(|(_, job)| job)) {
-            self.push_unclaimed(job);
+    /// Makes the later jobs of this job's key wait until it is put back or released. Earlier ones may still be written.
+    pub(crate) fn delay(&mut self, job: &mut Job<T>) {
+        self.release(job);
+        (job.holds_key, job.is_delayed) = (false, true);
+        if let (Some(sink), Some(key)) = (&mut self.sink, job.key) {
+            sink.delayed.insert((key, job.sequence));
         }
     }
 
-    /// Takes the oldest jobs that fit into the write. `size` converts a job's bytes to those that the write counts.
+    /// Makes the jobs fresh again that have waited for this one.
+    pub(super) fn unblock_after(&mut self, job: &Job<T>) {
+        let (Some(sink), Some(key)) = (&mut self.sink, job.key) else {
+            return;
+        };
+        if job.holds_key || (job.is_delayed && sink.delayed.remove(&(key, job.sequence))) {
+            let jobs = self
+                .blocked
+                .extract_if((key, 0)..=(key, u64::MAX), |_, _| true);
+            for job in Vec::from_iter(jobs.map(|(_, job)| job)) {
+                self.push_unclaimed(job);
+            }
+        }
+    }
+
+    /// Takes the oldest jobs of `pick` that fit into the write. `size` converts a job's bytes to those that the write counts.
     pub(crate) fn pop_for_write(
         &mut self,
+        pick: Pick,
         room: &mut Room,
         size: impl Fn(u64) -> u64,
     ) -> Option<Batch<T>> {
         let (mut jobs, mut own_keys) = (Vec::new(), Keys::default());
-        while let Some(next) = self.first_fresh() {
-            let held =
-                (next.key).filter(|key| !own_keys.contains(key) && self.held_keys.contains(key));
-            if held.is_none() && !room.take(next.batch_limit, size(next.bytes)) {
+        let (mut overtaken, mut overtaken_keys) = (Vec::new(), Keys::default());
+        while let (Some((_, next)), Some(sink)) = (self.fresh.first(), &self.sink) {
+            let held = next.key.filter(|key| {
+                (!own_keys.contains(key) && self.held_keys.contains(key))
+                    || sink.has_delayed_before(*key, next.sequence)
+            });
+            let is_overtaken =
+                !pick.takes(next) || next.key.is_some_and(|key| overtaken_keys.contains(&key));
+            if held.is_none() && !is_overtaken && !room.take(next.batch_limit, size(next.bytes)) {
                 break;
             }
-            let mut job = self.take_fresh(0)?;
+            let Some(mut job) = self.take_fresh(0) else {
+                break;
+            };
             if let Some(key) = held {
                 // The record that holds its key explains the failure of the write that they shared.
                 job.batch_limit = UNLIMITED;
                 self.blocked.insert((key, job.sequence), job);
+            } else if is_overtaken {
+                overtaken_keys.extend(job.key);
+                overtaken.push(job);
             } else {
                 job.holds_key =
                     (job.key).is_none_or(|key| own_keys.insert(key) && self.held_keys.insert(key));
                 jobs.push(job);
             }
+        }
+        let is_futile = pick == Pick::Unsuspected && !overtaken.is_empty() && self.fresh.len() == 0;
+        overtaken
+            .into_iter()
+            .for_each(|job| self.push_unclaimed(job));
+        if let Some(sink) = &mut self.sink {
+            sink.is_overtaking_futile |= is_futile;
         }
         Batch::from_jobs(jobs)
     }

@@ -493,6 +493,7 @@ impl<T> Scheduler<T> {
             is_isolated: failures > 0,
             is_in_outage: false,
             has_delay: false,
+            is_delayed: false,
             batch_limit: if failures > 0 { 1 } else { UNLIMITED },
             first_failure,
         });

@@ -2,8 +2,8 @@
 
 use std::time::Instant;
 
+use super::collector::Collector;
 use super::work::{Call, Purpose};
-use super::writes::Collector;
 use super::{Next, Outcome, RouteId, Scheduler, Work};
 use crate::queue::Batch;
 

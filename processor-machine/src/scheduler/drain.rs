@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use kafka_types::TopicPartition;
 
-use super::{Outcome, RouteId, Scheduler, Source, Wait, Work};
+use super::{Outcome, Scheduler, Source, Wait, Work};
 
 /// A call starts only if this many times the route's recent calls fit into the rest of the drain.
 const SAFETY_FACTOR: u32 = 2;
@@ -157,11 +157,7 @@ impl<T> Scheduler<T> {
 
     /// Whether a share group has a call that is running, or that can start by `deadline`.
     pub fn is_busy(&self, deadline: Instant) -> bool {
-        let route = &self.routes[RouteId::ONLY.0];
-        let will_start = !route.turns.is_empty()
-            && self
-                .route_wait(route)
-                .is_none_or(|wait| wait.ends_by(deadline));
-        self.running_records > 0 || will_start
+        let will_start = |(id, _)| self.wait_of(id).is_none_or(|wait| wait.ends_by(deadline));
+        self.running_records > 0 || self.partitions.iter().any(will_start)
     }
 }

@@ -4,11 +4,15 @@
 //! upsert would otherwise keep the older value.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+use super::collector::Standing;
 use super::work::Stage;
-use super::{Outcome, Scheduler, Work};
+use super::{Outcome, Retry, Scheduler, Work};
 use crate::queue::Batch;
+
+/// A partition counts as down if a write has this many of its records, and the sink names all with an outage. Fewer may be one key.
+const DOWN_RECORDS: usize = 8;
 
 /// What a sink has reported about one record of a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -16,10 +20,12 @@ use crate::queue::Batch;
 pub enum RecordResult {
     /// The sink has stored it.
     Written,
-    /// It is not at fault, and joins a later write.
+    /// It is not at fault, and joins the next write.
     Unwritten,
-    /// It is retried alone.
-    Faulty,
+    /// The store cannot take it for now. It joins a later write after this delay, or else after a backoff.
+    Unavailable(Option<Duration>),
+    /// It is retried alone, after this delay if there is one.
+    Faulty(Option<Duration>),
     /// It may be given up without another write.
     Hopeless,
 }
@@ -43,22 +49,29 @@ impl<T> Scheduler<T> {
     pub fn settle_each(
         &mut self,
         work: Work<T>,
-        outcome: Outcome,
         results: Vec<RecordResult>,
         now: Instant,
     ) -> Remains<T> {
         let (mut finished, mut chains) = (Vec::new(), Vec::<Chain<T>>::new());
         let (mut retried_keys, mut chain_of_key) = (BTreeSet::new(), BTreeMap::new());
         let mut retries = Vec::new();
+        self.note_partitions_that_are_down(&work, &results, now);
+        let outcome = if results.contains(&RecordResult::Written) {
+            Outcome::Succeeded
+        } else {
+            Outcome::Named
+        };
         let singles = self.divide(work, outcome, now).into_iter().zip(results);
         for (index, (single, result)) in singles.enumerate() {
             let key = (single.first.key).map(|key| (single.owner.partition, key));
             let follows_retry = key.is_some_and(|key| retried_keys.contains(&key));
             let retry = match (result, follows_retry) {
                 (RecordResult::Unwritten, _) | (RecordResult::Written, true) => {
-                    Some(Outcome::Abandoned)
+                    Some((Outcome::Abandoned, None))
                 }
-                (RecordResult::Faulty, _) | (RecordResult::Hopeless, true) => Some(Outcome::Named),
+                (RecordResult::Unavailable(delay), _) => Some((Outcome::Unavailable, delay)),
+                (RecordResult::Faulty(delay), _) => Some((Outcome::Named, delay)),
+                (RecordResult::Hopeless, true) => Some((Outcome::Named, None)),
                 (RecordResult::Written | RecordResult::Hopeless, false) => None,
             };
             let chain = key.and_then(|key| chain_of_key.get(&key).copied());
@@ -85,10 +98,45 @@ impl<T> Scheduler<T> {
                 single.first.holds_key = place == last;
             }
         }
-        for (single, retry) in retries {
-            self.settle(single, retry, now);
+        for (mut single, (outcome, delay)) in retries {
+            single.call.retry = delay.map_or(Retry::Backoff, Retry::After);
+            self.settle(single, outcome, now);
         }
         Remains { finished, chains }
+    }
+
+    /// A backlog that the store rejects would otherwise be sent to it as fast as it can be read.
+    fn note_partitions_that_are_down(
+        &mut self,
+        work: &Work<T>,
+        mut results: &[RecordResult],
+        now: Instant,
+    ) {
+        let others = work
+            .others
+            .iter()
+            .map(|(owner, batch)| (*owner, batch.len()));
+        for (owner, records) in std::iter::once((work.owner, 1 + work.rest.len())).chain(others) {
+            let Some(own) = results.split_off(..records) else {
+                return;
+            };
+            let partition = &mut self.partitions[owner.partition];
+            if records >= DOWN_RECORDS.min(self.limits.batch_size)
+                && partition.queue.fresh() > 0
+                && own
+                    .iter()
+                    .all(|result| matches!(result, RecordResult::Unavailable(_)))
+            {
+                partition.writer.standing = Standing::Down;
+                if self
+                    .dispatch
+                    .collector()
+                    .is_some_and(|collector| collector.probes.0 == 0)
+                {
+                    self.space_probes(now);
+                }
+            }
+        }
     }
 
     /// Returns the write's slot, and its records singly.

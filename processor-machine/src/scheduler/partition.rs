@@ -6,13 +6,13 @@ use actor_kit::Jitter;
 use kafka_types::TopicPartition;
 
 use super::admission::{Backlog, Deferred};
+use super::collector::{Standing, Writer};
 use super::drain::Closing;
 use super::ends::End;
 use super::gates::Gate;
 use super::outage::Brake;
 use super::staging::Stage;
 use super::work::Purpose;
-use super::writes::Collected;
 use super::{RouteId, Wait};
 use crate::queue::{Batch, Job, Queue};
 use crate::tracker::{Receipt, Tracker};
@@ -78,7 +78,7 @@ pub(super) struct Partition<T> {
     pub(super) is_active: bool,
     /// Its part of `Route::fresh`.
     pub(super) counted_fresh: usize,
-    pub(super) collected: Collected,
+    pub(super) writer: Writer,
 }
 
 impl<T> Partition<T> {
@@ -118,7 +118,7 @@ impl<T> Partition<T> {
             is_repaying: false,
             is_active: false,
             counted_fresh: 0,
-            collected: Collected::default(),
+            writer: Writer::default(),
         }
     }
 
@@ -136,6 +136,7 @@ impl<T> Partition<T> {
         self.claim = None;
         self.deferred = None;
         self.last_finish = None;
+        self.writer.standing = Standing::Clear;
         self.release_brake();
         self.queue.take_all()
     }

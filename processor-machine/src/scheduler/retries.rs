@@ -68,6 +68,20 @@ impl<T> Scheduler<T> {
             job.has_delay = matches!(retry, Retry::After(_));
             self.set_in_outage(id, job, outcome == Outcome::Outage && job.holds_key);
         }
+        if outcome == Outcome::Outage {
+            return self.retry_at(due, id, batch);
+        }
+        for mut job in batch.into_jobs() {
+            job.is_isolated = true;
+            if job.holds_key {
+                self.retry_at(due, id, Batch::single(job));
+            } else {
+                self.partitions[id].queue.push(job);
+            }
+        }
+    }
+
+    pub(super) fn retry_at(&mut self, due: Instant, id: usize, batch: Batch<T>) {
         if let Some(overdraft) = self
             .overdraft
             .as_mut()
@@ -75,19 +89,9 @@ impl<T> Scheduler<T> {
         {
             overdraft.retry_at = Some(due);
         }
-        let backoffs = &mut self.backoffs.0;
-        if outcome == Outcome::Outage {
-            backoffs.insert((due, batch.first.sequence), (id, batch));
-            return;
-        }
-        for mut job in batch.into_jobs() {
-            job.is_isolated = true;
-            if job.holds_key {
-                backoffs.insert((due, job.sequence), (id, Batch::single(job)));
-            } else {
-                self.partitions[id].queue.push(job);
-            }
-        }
+        self.backoffs
+            .0
+            .insert((due, batch.first.sequence), (id, batch));
     }
 
     /// When to call [`end_backoffs`](Self::end_backoffs).

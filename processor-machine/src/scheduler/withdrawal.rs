@@ -59,6 +59,7 @@ impl<T> Scheduler<T> {
     pub(super) fn dismissal(&mut self, id: usize, batch: Batch<T>, now: Instant) -> Work<T> {
         let call = Call {
             is_solo: false,
+            partitions: 1,
             route: self.partitions[id].route,
             number: self.calls,
             started: now,

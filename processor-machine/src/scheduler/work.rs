@@ -33,6 +33,7 @@ pub(super) struct Call {
     pub(super) started: Instant,
     pub(super) purpose: Purpose,
     pub(super) records: usize,
+    pub(super) partitions: u32,
     pub(super) stage: Stage,
     pub(super) is_metered: bool,
     pub(super) is_solo: bool,
@@ -77,10 +78,12 @@ pub enum Outcome {
     Succeeded,
     /// The records were skipped or became dead letters.
     GivenUp,
-    /// A record may be at fault, so each is retried alone. A sink's write is retried in halves.
+    /// A record may be at fault, so each is retried alone. A sink's write is retried in parts.
     Failed,
     /// A sink has named the record as faulty, so it is written alone.
     Named,
+    /// A sink has named the record with an outage, so it joins a later write after a backoff of its own.
+    Unavailable,
     /// No record is at fault, so the call is retried whole.
     Outage,
     /// The call ended without a result. It is retried after the longest backoff, or in a sink's next write.

@@ -1,218 +1,169 @@
-//! Collects the records of all partitions into a sink's writes, and halves a write that fails.
+//! Starts a sink's writes, and narrows a failed one down to its cause.
 //!
-//! A failed write returns its records to their queues with a lower `batch_limit`. They are still the oldest there, so the halves are
-//! written in offset order before any later record. A record's attempts begin when it is alone in a write.
+//! A failed write of several partitions is repeated with half as many. A failed write of one partition returns its records to the
+//! queue as suspects, which are written in halves, oldest first. A record's attempts begin when it is alone in a write. Only an outage
+//! of the whole write delays the whole sink.
 
-use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
+use super::collector::{Standing, Track};
 use super::route::Hold;
-use super::work::{Call, Purpose};
+use super::work::{Call, Owner, Purpose};
 use super::{Outcome, Retry, RouteId, Scheduler, Work};
-use crate::queue::{Batch, Room, UNLIMITED};
+use crate::queue::{Batch, Pick, Room, UNLIMITED};
 
-/// When a sink's batch is complete, apart from its number of records.
-#[derive(Debug, Clone, Copy)]
-#[non_exhaustive]
-pub struct WriteLimits {
-    /// The longest time for which a record waits for others.
-    pub wait: Duration,
-    /// The most bytes per write.
-    pub bytes: u64,
-    /// The part of a job's bytes that is bookkeeping, and does not count against `bytes`.
-    pub record_overhead: u64,
-}
-
-impl WriteLimits {
-    /// Limits a write to `bytes`, and its delay to `wait`.
-    pub const fn new(wait: Duration, bytes: u64, record_overhead: u64) -> Self {
-        Self {
-            wait,
-            bytes,
-            record_overhead,
-        }
-    }
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Due {
-    /// Its records are flushed, or were in a failed write.
-    Now,
-    At(Instant),
-}
-
-/// What one partition contributes to the [`Collector`].
-#[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Collected {
-    due: Option<Due>,
-    records: usize,
-    bytes: u64,
-}
-
-#[derive(Debug)]
-pub(super) struct Collector {
-    limits: WriteLimits,
-    /// The partitions with records to write, the longest waiting first.
-    due: BTreeSet<(Due, usize)>,
-    /// The partitions with a single record whose backoff has ended.
-    retries: BTreeSet<usize>,
-    /// The partitions with records to write and no room for more. They make a write due, but do not get ahead of the others.
-    full: BTreeSet<usize>,
-    records: usize,
-    bytes: u64,
-    clock: Option<Instant>,
-    /// No more records will come, so none waits for others.
-    is_flushing: bool,
-    prefers_retry: bool,
-    /// No write has succeeded since the latest failed one.
-    has_failed: bool,
-    /// The writes that have met an outage since the latest success.
-    pub(super) outages: u32,
-}
-
-impl Collector {
-    pub(super) const fn new(limits: WriteLimits) -> Self {
-        Self {
-            limits,
-            due: BTreeSet::new(),
-            retries: BTreeSet::new(),
-            full: BTreeSet::new(),
-            records: 0,
-            bytes: 0,
-            clock: None,
-            is_flushing: false,
-            prefers_retry: false,
-            has_failed: false,
-            outages: 0,
-        }
-    }
-
-    pub(super) fn advance_to(&mut self, now: Instant) {
-        self.clock = self.clock.max(Some(now));
-    }
-
-    /// When the oldest record will have waited long enough, unless it has already.
-    pub(super) fn next_due(&self) -> Option<Instant> {
-        match self.due.first()?.0 {
-            Due::At(due) if Some(due) > self.clock => Some(due),
-            _ => None,
-        }
-    }
-}
+/// A partition's search continues through this many failed writes before another partition's turn. That reaches several single
+/// records, which the circuit breaker needs as evidence.
+const SEARCH_STREAK: u8 = 16;
 
 impl<T> Scheduler<T> {
-    /// Makes a sink write without waiting for more records.
-    pub fn set_flushing(&mut self, is_flushing: bool) {
-        if let Some(collector) = self.dispatch.collector_mut() {
-            collector.is_flushing = is_flushing;
-        }
-    }
-
-    pub(super) fn has_write(&self, collector: &Collector) -> bool {
-        !collector.retries.is_empty() || self.is_write_due(collector)
-    }
-
-    fn is_write_due(&self, collector: &Collector) -> bool {
-        !collector.due.is_empty()
-            && (collector.next_due().is_none()
-                || collector.is_flushing
-                || !collector.full.is_empty()
-                || collector.records >= self.limits.batch_size
-                || collector.bytes >= collector.limits.bytes
-                || self.budget.free() == 0)
-    }
-
-    /// Updates the partition's contribution to the next write.
-    pub(super) fn collect(&mut self, id: usize) {
-        let Some(limits) = self.dispatch.collector().map(|collector| collector.limits) else {
-            return;
-        };
-        let partition = &self.partitions[id];
-        let oldest = partition.queue.first_fresh().filter(|_| partition.is_open);
-        let new = oldest.map_or_else(Collected::default, |oldest| {
-            let is_urgent = partition.is_flushing || oldest.batch_limit != UNLIMITED;
-            let tracker = partition.tracker.as_ref().filter(|_| !is_urgent);
-            let received = tracker.and_then(|tracker| tracker.received_at(oldest.receipt.offset));
-            let records = partition.queue.fresh();
-            let overhead = records as u64 * limits.record_overhead;
-            Collected {
-                due: Some(received.map_or(Due::Now, |at| Due::At(at + limits.wait))),
-                records,
-                bytes: partition.queue.fresh_bytes().saturating_sub(overhead),
-            }
-        });
-        let is_full = new.due.is_some() && self.is_full(id);
-        let has_retry = partition.is_open && partition.queue.has_retry();
-        let old = std::mem::replace(&mut self.partitions[id].collected, new);
-        let Some(collector) = self.dispatch.collector_mut() else {
-            return;
-        };
-        collector.records = collector.records - old.records + new.records;
-        collector.bytes = collector.bytes - old.bytes + new.bytes;
-        if old.due != new.due {
-            if let Some(due) = old.due {
-                collector.due.remove(&(due, id));
-            }
-            collector.due.extend(new.due.map(|due| (due, id)));
-        }
-        for (set, is_member) in [
-            (&mut collector.retries, has_retry),
-            (&mut collector.full, is_full),
-        ] {
-            if is_member {
-                set.insert(id);
-            } else {
-                set.remove(&id);
-            }
-        }
-    }
-
-    /// Takes the next write. Retries and batches alternate, so that during an outage both serve as probes.
     pub(super) fn start_write(&mut self, now: Instant) -> Option<Work<T>> {
-        let is_due = self.is_write_due(self.dispatch.collector()?);
-        let collector = self.dispatch.collector_mut()?;
-        collector.prefers_retry = !collector.prefers_retry;
-        if collector.prefers_retry || !is_due {
-            // The record that has failed least often goes first, so that the probes rotate.
-            let queue = |id: usize| &self.partitions[id].queue;
-            let retries = collector.retries.iter().copied();
-            if let Some(id) =
-                retries.min_by_key(|id| queue(*id).next_retry().map(|job| job.retries))
-            {
-                let batch = self.partitions[id].queue.pop_retry()?;
-                let call = self.begin_call(RouteId::ONLY, Purpose::Retry, batch.len(), now);
-                return Some(Work::new(call, self.run(id, &batch), batch));
+        for track in self.dispatch.collector()?.turns() {
+            if !self.is_due(self.dispatch.collector()?, track) {
+                continue;
+            }
+            let work = match track {
+                Track::Shared | Track::Trial | Track::Down => self.start_batch(track, now),
+                Track::Search => self.start_search(now),
+                Track::Retry => self.start_retry(now),
+            };
+            if work.is_some() {
+                self.dispatch.collector_mut()?.took_turn(track);
+                return work;
             }
         }
-        let mut room = Room::new(self.limits.batch_size, collector.limits.bytes);
-        let overhead = collector.limits.record_overhead;
-        let mut parts = Vec::new();
-        for id in Vec::from_iter(collector.due.iter().map(|(_, id)| *id)) {
-            // The overdraft's own job has no size.
-            let overdraft = self.overdraft.filter(|record| record.partition == id);
-            let least = overdraft.map_or(0, |record| record.bytes);
-            let partition = &mut self.partitions[id];
-            let size = |bytes: u64| bytes.max(least).saturating_sub(overhead);
-            match partition.queue.pop_for_write(&mut room, size) {
-                Some(batch) => {
-                    partition.advanced_at = Some(now);
-                    parts.push((self.run(id, &batch), batch));
-                }
-                None => self.refresh(id),
+        None
+    }
+
+    /// The record that has failed least often goes first, so that the probes of an outage rotate.
+    fn start_retry(&mut self, now: Instant) -> Option<Work<T>> {
+        let retries = self.dispatch.collector()?.retries.iter().copied();
+        let id = retries.min_by_key(|id| {
+            self.partitions[*id]
+                .queue
+                .next_retry()
+                .map(|job| job.retries)
+        })?;
+        let batch = self.partitions[id].queue.pop_retry()?;
+        let call = self.begin_call(RouteId::ONLY, Purpose::Retry, batch.len(), now);
+        Some(Work::new(call, self.run(id, &batch), batch))
+    }
+
+    fn start_search(&mut self, now: Instant) -> Option<Work<T>> {
+        let &(_, id) = self.dispatch.collector()?.searches.first()?;
+        let search = &mut self.partitions[id].writer.search;
+        *search = if search.1 < SEARCH_STREAK {
+            (search.0, search.1 + 1)
+        } else {
+            (self.calls, 0)
+        };
+        let mut room = self.room_of_write()?;
+        let part = self.take_part(id, Pick::Oldest, &mut room, now)?;
+        self.begin_write(vec![part], &room, now)
+    }
+
+    fn start_batch(&mut self, track: Track, now: Instant) -> Option<Work<T>> {
+        let collector = self.dispatch.collector()?;
+        // The oldest records may be those of the keys that are down, so every other probe takes new ones.
+        let prefers_untried = track == Track::Down && collector.probes.0 % 2 == 1;
+        let (mut room, mut parts, mut group) = (self.room_of_write()?, Vec::new(), None);
+        for id in collector.queued(track) {
+            let standing = self.standing(id);
+            if group.is_some_and(|group| group != standing) {
+                continue;
             }
-            if room.is_full() {
+            let untried =
+                prefers_untried.then(|| self.take_part(id, Pick::Untried, &mut room, now));
+            let Some(part) = untried
+                .flatten()
+                .or_else(|| self.take_part(id, Pick::Unsuspected, &mut room, now))
+            else {
+                continue;
+            };
+            let writer = &mut self.partitions[id].writer;
+            (writer.served, writer.is_split) = (Some((now, self.calls + 1)), false);
+            self.collect(id);
+            parts.push(part);
+            group = Some(standing);
+            if room.is_full() || standing == Standing::Doubted(parts.len()) {
                 break;
             }
         }
-        let mut parts = parts.into_iter();
+        let work = self.begin_write(parts, &room, now)?;
+        if track == Track::Down {
+            self.space_probes(now);
+        }
+        Some(work)
+    }
+
+    fn room_of_write(&self) -> Option<Room> {
+        Some(Room::new(
+            self.limits.batch_size,
+            self.dispatch.collector()?.limits.bytes,
+        ))
+    }
+
+    fn take_part(
+        &mut self,
+        id: usize,
+        pick: Pick,
+        room: &mut Room,
+        now: Instant,
+    ) -> Option<(Owner, Batch<T>)> {
+        let overhead = self.dispatch.collector()?.limits.record_overhead;
+        // The overdraft's own job has no size.
+        let overdraft = self.overdraft.filter(|record| record.partition == id);
+        let least = overdraft.map_or(0, |record| record.bytes);
+        let size = |bytes: u64| bytes.max(least).saturating_sub(overhead);
+        let Some(batch) = self.partitions[id].queue.pop_for_write(pick, room, size) else {
+            self.refresh(id);
+            return None;
+        };
+        self.partitions[id].advanced_at = Some(now);
+        Some((self.run(id, &batch), batch))
+    }
+
+    fn begin_write(
+        &mut self,
+        parts: Vec<(Owner, Batch<T>)>,
+        room: &Room,
+        now: Instant,
+    ) -> Option<Work<T>> {
+        let (partitions, mut parts) = (parts.len(), parts.into_iter());
         let (owner, batch) = parts.next()?;
-        let call = self.begin_call(RouteId::ONLY, Purpose::FirstAttempt, room.taken(), now);
+        let mut call = self.begin_call(RouteId::ONLY, Purpose::FirstAttempt, room.taken(), now);
+        call.partitions = u32::try_from(partitions).unwrap_or(u32::MAX);
         let mut work = Work::new(call, owner, batch);
         work.others.extend(parts);
         Some(work)
     }
 
-    /// Returns the records of a write to their queue. A single record backs off as it does without a sink.
+    /// Lets the next write of [`Track::Down`] wait for a growing backoff.
+    pub(super) fn space_probes(&mut self, now: Instant) {
+        if let Some(collector) = self.dispatch.collector_mut() {
+            let (count, backoff) = (collector.probes.0, self.routes[RouteId::ONLY.0].backoff);
+            collector.probes = (
+                count.saturating_add(1),
+                Some(now + backoff.delay(count, self.jitter.next())),
+            );
+        }
+    }
+
+    /// The sink has stored records of the partition, so its next ones may share a write again.
+    pub(super) fn written(&mut self, id: usize) {
+        let (Some(collector), writer) = (
+            self.dispatch.collector_mut(),
+            &mut self.partitions[id].writer,
+        ) else {
+            return;
+        };
+        if std::mem::take(&mut writer.standing) == Standing::Down {
+            collector.probes = (0, None);
+        }
+        writer.search = (self.calls, 0);
+    }
+
+    /// Returns one partition's records of a write to their queue. A single record backs off as it does without a sink.
     pub(super) fn write_again(
         &mut self,
         id: usize,
@@ -223,61 +174,73 @@ impl<T> Scheduler<T> {
     ) {
         let limit = match outcome {
             Outcome::Named => 1,
-            Outcome::Abandoned => UNLIMITED,
+            Outcome::Abandoned | Outcome::Unavailable => UNLIMITED,
             _ if call.records == 1 => return self.back_off(id, batch, outcome, call.retry, now),
             // An open breaker may be wrong, so the search for a faulty record continues at the pace of the probes.
             Outcome::Outage if !self.is_breaker_open(call.route) => UNLIMITED,
-            _ => u32::try_from(call.records.div_ceil(2)).unwrap_or(UNLIMITED - 1),
+            _ => self.narrow_down(id, call),
         };
+        let backoff = self.routes[call.route.0].backoff;
         for mut job in batch.into_jobs() {
-            self.set_in_outage(id, &mut job, false);
+            self.set_in_outage(id, &mut job, outcome == Outcome::Unavailable);
             job.batch_limit = job.batch_limit.min(limit);
-            self.partitions[id].queue.put_back(job);
+            let delay = match (call.retry, outcome) {
+                (Retry::After(delay), _) => delay,
+                // The records of one write get the same jitter, so that they can share the next.
+                (_, Outcome::Unavailable) => {
+                    backoff.delay(job.retries, actor_kit::Jitter::new(call.number).next())
+                }
+                _ => {
+                    self.partitions[id].queue.put_back(job);
+                    continue;
+                }
+            };
+            job.retries = job.retries.saturating_add(1);
+            job.has_delay = matches!(call.retry, Retry::After(_));
+            self.partitions[id].queue.delay(&mut job);
+            self.retry_at(now + delay, id, Batch::single(job));
         }
     }
 
-    /// Delays the next write after a failed one. A sink has one destination, so an outage delays all of its records.
+    /// Halves the partitions of a failed write, or else its records. Returns their `batch_limit`.
+    fn narrow_down(&mut self, id: usize, call: &Call) -> u32 {
+        let writer = &mut self.partitions[id].writer;
+        writer.standing = Standing::Doubted(call.partitions.div_ceil(2) as usize);
+        writer.is_split = call.partitions > 1;
+        if writer.is_split {
+            UNLIMITED
+        } else {
+            u32::try_from(call.records.div_ceil(2)).unwrap_or(UNLIMITED - 1)
+        }
+    }
+
+    /// Delays the whole sink after a write that suggests that the whole store is failing.
     pub(super) fn pace_writes(&mut self, call: &Call, outcome: Outcome, now: Instant) {
         let Some(collector) = self.dispatch.collector_mut() else {
             return;
         };
-        let route = &mut self.routes[call.route.0];
-        let backoff = match outcome {
+        let failures = match outcome {
             Outcome::Succeeded => {
                 (collector.has_failed, collector.outages) = (false, 0);
-                None
+                return;
             }
             Outcome::Outage => {
                 collector.outages = collector.outages.saturating_add(1);
-                Some(collector.outages - 1)
+                collector.outages - 1
             }
             // A growing backoff would make the search for one faulty record take minutes.
-            Outcome::Failed if call.records > 1 => {
-                std::mem::replace(&mut collector.has_failed, true).then_some(0)
+            Outcome::Failed
+                if call.records > 1 && std::mem::replace(&mut collector.has_failed, true) =>
+            {
+                0
             }
-            _ => None,
+            _ => return,
         };
-        let delay = match call.retry {
-            Retry::After(delay) if call.records > 1 || outcome != Outcome::Failed => Some(delay),
-            _ => backoff.map(|attempt| route.backoff.delay(attempt, self.jitter.next())),
-        };
-        if let Some(delay) = delay {
-            route.hold(Hold {
-                until: now + delay,
-                is_outage: outcome == Outcome::Outage,
-            });
-        }
-    }
-
-    /// A write has freed memory, so partitions that were full can wait for more records again.
-    pub(super) fn collect_again(&mut self) {
-        let full = self
-            .dispatch
-            .collector()
-            .into_iter()
-            .flat_map(|collector| &collector.full);
-        for id in Vec::from_iter(full.copied()) {
-            self.refresh(id);
-        }
+        let route = &mut self.routes[call.route.0];
+        let until = now + route.backoff.delay(failures, self.jitter.next());
+        route.hold(Hold {
+            until,
+            is_outage: outcome == Outcome::Outage,
+        });
     }
 }

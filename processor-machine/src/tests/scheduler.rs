@@ -229,10 +229,23 @@ impl Model {
     }
 
     fn settle_each(&mut self, work: Work<Item>) {
-        use RecordResult::{Faulty, Hopeless, Unwritten, Written};
-        let choices = [Written, Written, Written, Unwritten, Faulty, Hopeless];
-        let verdicts = Vec::from_iter((0..work.len()).map(|_| choices[self.rng.usize(..6)]));
-        let remains = (self.scheduler).settle_each(work, Outcome::Failed, verdicts, self.now);
+        use RecordResult::{Faulty, Hopeless, Unavailable, Unwritten, Written};
+        let delay = self
+            .rng
+            .bool()
+            .then(|| Duration::from_millis(self.rng.u64(..80)));
+        let choices = [
+            Written,
+            Written,
+            Written,
+            Unwritten,
+            Faulty(delay),
+            Hopeless,
+            Unavailable(delay),
+        ];
+        let first = if self.rng.u8(..4) == 0 { 6 } else { 0 };
+        let verdicts = Vec::from_iter((0..work.len()).map(|_| choices[self.rng.usize(first..7)]));
+        let remains = (self.scheduler).settle_each(work, verdicts, self.now);
         let chained = remains
             .chains
             .into_iter()

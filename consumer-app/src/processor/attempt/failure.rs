@@ -1,6 +1,6 @@
 //! Carries out the scheduler's verdict on a failed call: a retry, a skip, a dead letter or a stop.
 
-use processor_machine::{Fault, Finish, Next};
+use processor_machine::{Fault, Finish, Mark, Next};
 use tracing::warn;
 
 use super::named::errors_by_index;
@@ -24,7 +24,8 @@ impl Attempt {
             && let Some(mut errors) = errors_by_index(named, self.len())
         {
             match errors.remove(&0) {
-                Some(own) if self.len() == 1 => failure = own,
+                // An outage that names its record concerns no other, even if the write has no other.
+                Some(own) if self.len() == 1 && own.mark() != Some(Mark::Outage) => failure = own,
                 first => {
                     errors.extend(first.map(|error| (0, error)));
                     return self.fail_named(errors, named.are_others_written, &summary(&failure));

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use processor_machine::{Finish, Mark, Outcome, RecordResult, Retry};
+use processor_machine::{Finish, Mark, RecordResult};
 
 use super::Attempt;
 use super::failure::UNTIL_OUTAGE_ENDS;
@@ -31,7 +31,7 @@ impl Attempt {
         } else {
             self.log(error, "retrying or giving up the records that it names");
         }
-        let Some(mut work) = self.work.take() else {
+        let Some(work) = self.work.take() else {
             return;
         };
         let (shared, now) = (&self.shared, actor_kit::now());
@@ -40,24 +40,21 @@ impl Attempt {
             shared.settings.policy_of(work.route()).last_resort(),
             LastResort::Stop
         );
-        let results = (0..work.len()).map(|index| match errors.get(&index).map(Failure::mark) {
+        let result = |index| match errors
+            .get(&index)
+            .map(|error| (error.mark(), error.delay()))
+        {
             None if are_others_written => RecordResult::Written,
-            None | Some(Some(Mark::Outage)) => RecordResult::Unwritten,
-            Some(Some(Mark::Permanent)) if may_give_up => RecordResult::Hopeless,
-            Some(_) => RecordResult::Faulty,
-        });
-        let results = Vec::from_iter(results);
-        let delay = errors.values().filter_map(Failure::delay).max();
-        work.set_retry(delay.map_or(Retry::Backoff, Retry::After));
-        let outcome = match (is_outage, are_others_written) {
-            (true, _) => Outcome::Outage,
-            (false, true) => Outcome::Succeeded,
-            (false, false) => Outcome::Failed,
+            None => RecordResult::Unwritten,
+            Some((Some(Mark::Outage), delay)) => RecordResult::Unavailable(delay),
+            Some((Some(Mark::Permanent), _)) if may_give_up => RecordResult::Hopeless,
+            Some((_, delay)) => RecordResult::Faulty(delay),
         };
+        let results = Vec::from_iter((0..work.len()).map(result));
         let chains = shared.with(|state| {
             state.totals.retries += 1;
             state.scheduler.note_error(&work, error);
-            let remains = state.scheduler.settle_each(work, outcome, results, now);
+            let remains = state.scheduler.settle_each(work, results, now);
             for single in remains.finished {
                 shared
                     .completion

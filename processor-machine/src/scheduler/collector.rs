@@ -1,0 +1,331 @@
+//! Keeps track of what a sink could write next, and of whose turn it is.
+//!
+//! Healthy partitions share their writes. A partition with trouble moves to another [`Track`], so that its records cannot make the
+//! others' writes fail. The tracks take turns at the sink's slots.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use super::Scheduler;
+use super::route::earlier;
+
+/// The shared batches that may precede each write of the other tracks, which leaves healthy partitions most of their rate.
+const SHARED_STREAK: u8 = 2;
+
+/// When a sink's batch is complete, apart from its number of records.
+#[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
+pub struct WriteLimits {
+    /// The longest time for which a record waits for others.
+    pub wait: Duration,
+    /// The most bytes per write.
+    pub bytes: u64,
+    /// The part of a job's bytes that is bookkeeping, and does not count against `bytes`.
+    pub record_overhead: u64,
+}
+
+impl WriteLimits {
+    /// Limits a write to `bytes`, and its delay to `wait`.
+    pub const fn new(wait: Duration, bytes: u64, record_overhead: u64) -> Self {
+        Self {
+            wait,
+            bytes,
+            record_overhead,
+        }
+    }
+}
+
+/// A kind of write.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Track {
+    /// A batch of the partitions that have no trouble.
+    Shared,
+    /// A batch of a few partitions that were in a failed write, or of one partition's records that overtake its suspects.
+    Trial,
+    /// A probe of the partitions whose records the sink names with an outage.
+    Down,
+    /// A part of one partition's failed write.
+    Search,
+    /// One record whose backoff has ended.
+    Retry,
+}
+
+/// What a partition's latest writes have shown.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Standing {
+    #[default]
+    Clear,
+    /// It was in a write that has failed, so its next write has at most this many partitions.
+    Doubted(usize),
+    Down,
+}
+
+/// The order of the partitions in a batch.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Due {
+    /// Its records were in a failed write of twice this many partitions. Small groups go first, which finds one faulty partition
+    /// without trying all when the whole store is failing.
+    Split(usize),
+    Flushed,
+    At(Instant),
+}
+
+/// A sink's state of one partition.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Writer {
+    pub(super) standing: Standing,
+    /// Its records have waited for their batch already, and that has failed.
+    pub(super) is_split: bool,
+    /// The start and the number of its latest batch. It queues behind the others after each, however old its backlog is.
+    pub(super) served: Option<(Instant, u64)>,
+    /// Its place in the search, and the writes that it has had in that place.
+    pub(super) search: (u64, u8),
+    entry: Entry,
+}
+
+/// What one partition contributes to the [`Collector`].
+#[derive(Debug, Clone, Copy, Default)]
+struct Entry {
+    /// The index of its [`Batches`], and its place there.
+    place: Option<(usize, Due, u64)>,
+    records: usize,
+    bytes: u64,
+    search: Option<u64>,
+}
+
+/// The records that are collected for one track.
+#[derive(Debug, Default)]
+struct Batches {
+    partitions: BTreeSet<(Due, u64, usize)>,
+    /// Those that have no room for more records. They make a write due, but do not get ahead of the others.
+    full: BTreeSet<usize>,
+    records: usize,
+    bytes: u64,
+}
+
+#[derive(Debug)]
+pub(super) struct Collector {
+    pub(super) limits: WriteLimits,
+    /// For [`Track::Shared`], [`Track::Trial`] and [`Track::Down`].
+    batches: [Batches; 3],
+    pub(super) searches: BTreeSet<(u64, usize)>,
+    pub(super) retries: BTreeSet<usize>,
+    clock: Option<Instant>,
+    /// No more records will come, so none waits for others.
+    is_flushing: bool,
+    /// The other tracks, the one that has waited longest first.
+    rotation: [Track; 4],
+    shared_streak: u8,
+    /// No write has succeeded since the latest failed one.
+    pub(super) has_failed: bool,
+    /// The writes that have met an outage since the latest success.
+    pub(super) outages: u32,
+    /// The failed writes of [`Track::Down`] since its latest success, and the time of its next one.
+    pub(super) probes: (u32, Option<Instant>),
+}
+
+impl Collector {
+    pub(super) fn new(limits: WriteLimits) -> Self {
+        Self {
+            limits,
+            batches: Default::default(),
+            searches: BTreeSet::new(),
+            retries: BTreeSet::new(),
+            clock: None,
+            is_flushing: false,
+            rotation: [Track::Trial, Track::Search, Track::Retry, Track::Down],
+            shared_streak: 0,
+            has_failed: false,
+            outages: 0,
+            probes: (0, None),
+        }
+    }
+
+    pub(super) fn advance_to(&mut self, now: Instant) {
+        self.clock = self.clock.max(Some(now));
+        self.probes.1.take_if(|due| *due <= now);
+    }
+
+    /// When a track's next write becomes due through the passing of time.
+    pub(super) fn next_due(&self) -> Option<Instant> {
+        let [shared, trial, _] = &self.batches;
+        earlier(
+            earlier(self.waits_until(shared), self.waits_until(trial)),
+            self.probes.1,
+        )
+    }
+
+    fn waits_until(&self, batches: &Batches) -> Option<Instant> {
+        match batches.partitions.first()?.0 {
+            Due::At(due) if Some(due) > self.clock => Some(due),
+            _ => None,
+        }
+    }
+
+    /// The tracks in the order in which they may have the next write.
+    pub(super) const fn turns(&self) -> [Track; 5] {
+        let [first, second, third, fourth] = self.rotation;
+        if self.shared_streak < SHARED_STREAK {
+            [Track::Shared, first, second, third, fourth]
+        } else {
+            [first, second, third, fourth, Track::Shared]
+        }
+    }
+
+    pub(super) fn took_turn(&mut self, track: Track) {
+        if let Some(index) = self.rotation.iter().position(|other| *other == track) {
+            self.rotation[index..].rotate_left(1);
+            self.shared_streak = 0;
+        } else {
+            self.shared_streak = self.shared_streak.saturating_add(1);
+        }
+    }
+
+    /// The partitions of a track that collects batches, the longest waiting first.
+    pub(super) fn queued(&self, track: Track) -> Vec<usize> {
+        let batches = self.batches.get(track as usize).into_iter();
+        batches
+            .flat_map(|batches| &batches.partitions)
+            .map(|(.., id)| *id)
+            .collect()
+    }
+
+    fn replace(&mut self, id: usize, old: Entry, new: Entry, is_full: bool) {
+        if let Some((index, due, served)) = old.place {
+            let batches = &mut self.batches[index];
+            (batches.records, batches.bytes) =
+                (batches.records - old.records, batches.bytes - old.bytes);
+            batches.full.remove(&id);
+            if old.place != new.place {
+                batches.partitions.remove(&(due, served, id));
+            }
+        }
+        if let Some((index, due, served)) = new.place {
+            let batches = &mut self.batches[index];
+            (batches.records, batches.bytes) =
+                (batches.records + new.records, batches.bytes + new.bytes);
+            batches.full.extend(is_full.then_some(id));
+            batches.partitions.insert((due, served, id));
+        }
+        if let Some(place) = old.search {
+            self.searches.remove(&(place, id));
+        }
+        self.searches.extend(new.search.map(|place| (place, id)));
+    }
+}
+
+impl<T> Scheduler<T> {
+    /// Makes a sink write without waiting for more records.
+    pub fn set_flushing(&mut self, is_flushing: bool) {
+        if let Some(collector) = self.dispatch.collector_mut() {
+            collector.is_flushing = is_flushing;
+        }
+    }
+
+    pub(super) fn has_write(&self, collector: &Collector) -> bool {
+        (collector.turns().into_iter()).any(|track| self.is_due(collector, track))
+    }
+
+    pub(super) fn is_due(&self, collector: &Collector, track: Track) -> bool {
+        let batches = match track {
+            Track::Search => return !collector.searches.is_empty(),
+            Track::Retry => return !collector.retries.is_empty(),
+            Track::Shared | Track::Trial | Track::Down => &collector.batches[track as usize],
+        };
+        let is_complete = || {
+            collector.waits_until(batches).is_none()
+                || collector.is_flushing
+                || !batches.full.is_empty()
+                || batches.records >= self.limits.batch_size
+                || batches.bytes >= collector.limits.bytes
+                || self.budget.free() == 0
+        };
+        !batches.partitions.is_empty()
+            && if track == Track::Down {
+                collector.probes.1.is_none()
+            } else {
+                is_complete()
+            }
+    }
+
+    /// Updates the partition's contribution to the next write.
+    pub(super) fn collect(&mut self, id: usize) {
+        let Some(limits) = self.dispatch.collector().map(|collector| collector.limits) else {
+            return;
+        };
+        let partition = &self.partitions[id];
+        let (queue, is_ready) = (&partition.queue, partition.wait.is_none());
+        let (records, bytes) = queue.unsuspected();
+        let new = Entry {
+            place: (is_ready && records > 0).then(|| self.place(id, limits.wait)),
+            records,
+            bytes: bytes.saturating_sub(records as u64 * limits.record_overhead),
+            search: (is_ready && queue.suspects() > 0).then_some(partition.writer.search.0),
+        };
+        let (is_full, has_retry) = (
+            new.place.is_some() && self.is_full(id),
+            is_ready && queue.has_retry(),
+        );
+        let old = std::mem::replace(&mut self.partitions[id].writer.entry, new);
+        if let Some(collector) = self.dispatch.collector_mut() {
+            collector.replace(id, old, new, is_full);
+            if has_retry {
+                collector.retries.insert(id);
+            } else {
+                collector.retries.remove(&id);
+            }
+        }
+    }
+
+    fn place(&self, id: usize, wait: Duration) -> (usize, Due, u64) {
+        let partition = &self.partitions[id];
+        let (served_at, served) = partition.writer.served.unzip();
+        let track = match self.standing(id) {
+            Standing::Clear => Track::Shared,
+            Standing::Doubted(_) => Track::Trial,
+            Standing::Down => Track::Down,
+        };
+        let due = || {
+            let oldest = partition.queue.first_fresh()?;
+            let received = partition
+                .tracker
+                .as_ref()?
+                .received_at(oldest.receipt.offset)?;
+            // Records that return from a backoff wait for a batch again, or each of many would cause a write of its own.
+            let rest = if oldest.retries > 0 {
+                wait
+            } else {
+                Duration::ZERO
+            };
+            Some(received + wait).max(served_at.map(|at| at + rest))
+        };
+        let due = match partition.writer.standing {
+            Standing::Doubted(partitions) if partition.writer.is_split => Due::Split(partitions),
+            _ if partition.is_flushing => Due::Flushed,
+            _ => due().map_or(Due::Flushed, Due::At),
+        };
+        (track as usize, due, served.unwrap_or(0))
+    }
+
+    /// A partition with suspects is written alone, because its next records may be as bad.
+    pub(super) fn standing(&self, id: usize) -> Standing {
+        match self.partitions[id].writer.standing {
+            Standing::Clear | Standing::Doubted(_) if self.partitions[id].queue.suspects() > 0 => {
+                Standing::Doubted(1)
+            }
+            standing => standing,
+        }
+    }
+
+    /// A write has freed memory, so partitions that were full can wait for more records again.
+    pub(super) fn collect_again(&mut self) {
+        let batches = self
+            .dispatch
+            .collector()
+            .into_iter()
+            .flat_map(|collector| &collector.batches);
+        for id in Vec::from_iter(batches.flat_map(|batches| &batches.full).copied()) {
+            self.refresh(id);
+        }
+    }
+}
