@@ -157,10 +157,7 @@ pub(crate) fn handle(
         Request::EndTxn(request) => {
             respond(context, &transactions::end(cluster, context, &request))
         }
-        Request::TxnOffsetCommit(request) => respond(
-            context,
-            &txn_offset_commit::handle(cluster, context, &request),
-        ),
+        Request::TxnOffsetCommit(commit) => txn_offset_commit::handle(cluster, context, &commit),
         Request::ListOffsets(request) => {
             respond(context, &list_offsets::handle(cluster, context, &request))
         }

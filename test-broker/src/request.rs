@@ -3,6 +3,7 @@
 mod offset_commit;
 mod share;
 mod summary;
+mod txn_offset_commit;
 
 use bytes::Bytes;
 use kafka_protocol::messages::{
@@ -13,12 +14,13 @@ use kafka_protocol::messages::{
     InitProducerIdRequest, JoinGroupRequest, LeaveGroupRequest, ListGroupsRequest,
     ListOffsetsRequest, MetadataRequest, OffsetCommitRequest, OffsetFetchRequest,
     OffsetForLeaderEpochRequest, ProduceRequest, PushTelemetryRequest, SaslAuthenticateRequest,
-    SaslHandshakeRequest, ShareGroupHeartbeatRequest, SyncGroupRequest, TxnOffsetCommitRequest,
+    SaslHandshakeRequest, ShareGroupHeartbeatRequest, SyncGroupRequest,
 };
 use kafka_protocol::protocol::Decodable;
 
 pub(crate) use offset_commit::COMMIT_BY_TOPIC_ID;
 pub(crate) use share::{ShareFetchOptions, ShareRequest};
+pub(crate) use txn_offset_commit::{TXN_COMMIT_BY_TOPIC_ID, TxnOffsetCommit};
 
 use crate::cluster::{Cluster, PartitionId};
 use crate::wire::{Malformed, check};
@@ -34,7 +36,7 @@ pub(crate) enum Request {
     AddPartitionsToTxn(AddPartitionsToTxnRequest),
     AddOffsetsToTxn(AddOffsetsToTxnRequest),
     EndTxn(EndTxnRequest),
-    TxnOffsetCommit(TxnOffsetCommitRequest),
+    TxnOffsetCommit(TxnOffsetCommit),
     Produce(ProduceRequest),
     Fetch(FetchRequest),
     ListOffsets(ListOffsetsRequest),
@@ -76,7 +78,9 @@ impl Request {
             ApiKey::AddPartitionsToTxn => Self::AddPartitionsToTxn(decoded(body, version)?),
             ApiKey::AddOffsetsToTxn => Self::AddOffsetsToTxn(decoded(body, version)?),
             ApiKey::EndTxn => Self::EndTxn(decoded(body, version)?),
-            ApiKey::TxnOffsetCommit => Self::TxnOffsetCommit(decoded(body, version)?),
+            ApiKey::TxnOffsetCommit => {
+                Self::TxnOffsetCommit(TxnOffsetCommit::decode(body, version)?)
+            }
             ApiKey::Produce => Self::Produce(decoded(body, version)?),
             ApiKey::Fetch => Self::Fetch(decoded(body, version)?),
             ApiKey::ListOffsets => Self::ListOffsets(decoded(body, version)?),
@@ -178,8 +182,9 @@ impl Request {
                 .v3_and_below_topics
                 .iter()
                 .any(|own| own.name.as_str() == topic && own.partitions.iter().any(|own| is(*own))),
-            Self::TxnOffsetCommit(request) => request.topics.iter().any(|own| {
-                own.name.as_str() == topic && own.partitions.iter().any(|p| is(p.partition_index))
+            Self::TxnOffsetCommit(commit) => commit.topics().any(|(own_id, own)| {
+                own_id.map_or_else(|| own.name.as_str() == topic, |own| Some(own) == id)
+                    && own.partitions.iter().any(|p| is(p.partition_index))
             }),
             // A null topic list requests all topics.
             Self::OffsetFetch(request) => {

@@ -12,6 +12,7 @@ mod report;
 mod setup;
 mod side;
 mod transaction;
+mod txn_offset_commit;
 
 pub(crate) use compared::Compared;
 pub(crate) use connection::{Connection, Received};

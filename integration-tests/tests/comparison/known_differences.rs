@@ -5,7 +5,7 @@ use crate::engine::{ABSENT, Known};
 const ANY: std::ops::RangeInclusive<i16> = i16::MIN..=i16::MAX;
 
 /// Each of these differences must occur, and any other difference is a failure.
-pub(crate) const KNOWN_DIFFERENCES: [Known; 19] = [
+pub(crate) const KNOWN_DIFFERENCES: [Known; 18] = [
     Known {
         subject: "share_acquisition",
         case: "share-retention: * the log start",
@@ -50,15 +50,6 @@ pub(crate) const KNOWN_DIFFERENCES: [Known; 19] = [
         real: "5",
         ours: "3",
         reason: "only brokers send the later versions of AddPartitionsToTxn",
-    },
-    Known {
-        subject: "api_versions",
-        case: "*",
-        versions: ANY,
-        field: "api_keys[28].max_version",
-        real: "6",
-        ours: "5",
-        reason: "the protocol crate does not have the newest version of TxnOffsetCommit",
     },
     Known {
         subject: "api_versions",

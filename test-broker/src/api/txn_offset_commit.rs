@@ -1,23 +1,30 @@
 //! TxnOffsetCommit, which stores offsets that stay pending until their transaction ends.
 
-use kafka_protocol::ResponseError;
-use kafka_protocol::messages::txn_offset_commit_request::TxnOffsetCommitRequestPartition;
-use kafka_protocol::messages::txn_offset_commit_response::{
-    TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
-};
-use kafka_protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
+use std::sync::Arc;
 
-use super::RequestContext;
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::offset_commit_response::{
+    OffsetCommitResponsePartition, OffsetCommitResponseTopic,
+};
+use kafka_protocol::messages::txn_offset_commit_request::TxnOffsetCommitRequestPartition;
+use kafka_protocol::messages::{OffsetCommitResponse, TxnOffsetCommitRequest};
+
 use super::offset_commit::check_batch_size;
+use super::{RequestContext, Step, frame};
 use crate::cluster::{Cluster, PartitionId};
 use crate::groups::classic::Caller;
 use crate::groups::{Committed, partition_of};
+use crate::request::{COMMIT_BY_TOPIC_ID, TXN_COMMIT_BY_TOPIC_ID, TxnOffsetCommit};
 use crate::transactions::{Participant, Producer, Protocol};
 
+/// The first version with tagged fields (KIP-482).
+const FLEXIBLE: i16 = 3;
 /// The first version that knows TRANSACTION_ABORTABLE.
 const ABORTABLE: i16 = 4;
 /// The first version that adds the group to the transaction (KIP-890).
 const TRANSACTIONS_V2: i16 = 5;
+/// The first version that reports GROUP_ID_NOT_FOUND and STALE_MEMBER_EPOCH in place of ILLEGAL_GENERATION (KIP-1319).
+const GROUP_ERRORS: i16 = 6;
 
 /// A requested offset that reaches the group coordinator.
 struct Entry<'a> {
@@ -30,50 +37,70 @@ struct Entry<'a> {
 pub(super) fn handle(
     cluster: &mut Cluster,
     context: &RequestContext,
-    request: &TxnOffsetCommitRequest,
-) -> TxnOffsetCommitResponse {
+    commit: &TxnOffsetCommit,
+) -> Step {
+    // The name of an unknown id is `None`.
+    let names = commit.topics().map(|(id, topic)| match id {
+        Some(id) => cluster.topics.name_of(id).map(Arc::clone),
+        None => Some(topic.name.as_str().into()),
+    });
+    let names = Vec::from_iter(names);
     let mut entries = Vec::new();
-    for topic in &request.topics {
+    for (topic, name) in commit.request.topics.iter().zip(&names) {
         let partitions = topic.partitions.iter();
-        entries.extend(partitions.flat_map(|own| resolve(cluster, context, &topic.name, own)));
+        entries.extend(partitions.flat_map(|own| resolve(cluster, context, name.as_deref(), own)));
     }
     let stored = match entries.is_empty() {
         true => Ok(()),
-        false => store(cluster, context, request, entries),
+        false => store(cluster, context, &commit.request, entries),
     };
-    let topics = request.topics.iter().map(|topic| {
+    let topics = commit.topics().zip(&names).map(|((id, topic), name)| {
+        let name = name.as_deref();
         let partitions = topic.partitions.iter().map(|requested| {
-            let error = match context.forced_at(&topic.name, requested.partition_index) {
+            let index = requested.partition_index;
+            let error = match context.forced_at(name.unwrap_or_default(), index) {
                 Some(forced) => Some(forced.error),
-                None => resolve(cluster, context, &topic.name, requested)
+                None => resolve(cluster, context, name, requested)
                     .and(stored)
                     .and(metadata(cluster, requested))
                     .err(),
             };
-            TxnOffsetCommitResponsePartition::default()
-                .with_partition_index(requested.partition_index)
+            OffsetCommitResponsePartition::default()
+                .with_partition_index(index)
                 .with_error_code(error.map_or(0, |error| error.code()))
         });
-        TxnOffsetCommitResponseTopic::default()
+        OffsetCommitResponseTopic::default()
             .with_name(topic.name.clone())
+            .with_topic_id(id.unwrap_or_default())
             .with_partitions(partitions.collect())
     });
-    TxnOffsetCommitResponse::default()
+    let response = OffsetCommitResponse::default()
         .with_throttle_time_ms(context.throttle_ms)
-        .with_topics(topics.collect())
+        .with_topics(topics.collect());
+    frame(context.correlation_id, layout(context.version), &response)
+}
+
+/// The version of OffsetCommit whose response has the same layout. `kafka-protocol` lacks TxnOffsetCommit v6.
+const fn layout(version: i16) -> i16 {
+    match version {
+        ..FLEXIBLE => 7,
+        FLEXIBLE..TXN_COMMIT_BY_TOPIC_ID => 9,
+        _ => COMMIT_BY_TOPIC_ID,
+    }
 }
 
 fn resolve<'a>(
     cluster: &Cluster,
     context: &RequestContext,
-    topic: &'a str,
+    topic: Option<&'a str>,
     requested: &'a TxnOffsetCommitRequestPartition,
 ) -> Result<Entry<'a>, ResponseError> {
     let index = requested.partition_index;
-    let forced = context.forced_at(topic, index);
+    let forced = context.forced_at(topic.unwrap_or_default(), index);
     if let Some(forced) = forced.filter(|forced| !forced.after_applying) {
         return Err(forced.error);
     }
+    let topic = topic.ok_or(ResponseError::UnknownTopicId)?;
     cluster.topics.authorize(topic)?;
     let found = cluster.topics.get(topic);
     let found = found.filter(|found| found.partition(index).is_some());
@@ -133,6 +160,7 @@ fn store(
     let fitting: Vec<_> = fitting.collect();
     check_member(
         cluster,
+        context,
         request,
         fitting.iter().map(|(entry, _)| entry.partition),
     )?;
@@ -160,6 +188,7 @@ fn store(
 /// member may commit any partition, even during a rebalance.
 fn check_member(
     cluster: &Cluster,
+    context: &RequestContext,
     request: &TxnOffsetCommitRequest,
     mut partitions: impl Iterator<Item = PartitionId>,
 ) -> Result<(), ResponseError> {
@@ -171,6 +200,7 @@ fn check_member(
     let Some(group) = cluster.groups.get(&request.group_id) else {
         return match caller.generation {
             ..0 => Ok(()),
+            _ if context.version >= GROUP_ERRORS => Err(ResponseError::GroupIdNotFound),
             _ => Err(ResponseError::IllegalGeneration),
         };
     };
@@ -181,7 +211,9 @@ fn check_member(
         (_, Some(consumer)) => partitions
             .try_for_each(|own| consumer.check_commit(caller.member, caller.generation, &own))
             .map_err(|error| match error {
-                ResponseError::StaleMemberEpoch => ResponseError::IllegalGeneration,
+                ResponseError::StaleMemberEpoch if context.version < GROUP_ERRORS => {
+                    ResponseError::IllegalGeneration
+                }
                 error => error,
             }),
     }

@@ -31,7 +31,7 @@ const SERVED: [(ApiKey, RangeInclusive<i16>); 29] = [
     (ApiKey::AddPartitionsToTxn, 0..=3),
     (ApiKey::AddOffsetsToTxn, 0..=4),
     (ApiKey::EndTxn, 0..=5),
-    (ApiKey::TxnOffsetCommit, 0..=5),
+    (ApiKey::TxnOffsetCommit, 0..=6),
     (ApiKey::OffsetForLeaderEpoch, 2..=4),
     (ApiKey::SaslAuthenticate, 0..=2),
 ];

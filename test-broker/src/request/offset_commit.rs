@@ -31,17 +31,22 @@ pub(super) fn decode(mut body: Bytes, version: i16) -> Result<OffsetCommitReques
             let partition = OffsetCommitRequestPartition::decode(body, COMMIT_BY_TOPIC_ID - 1);
             topic.partitions.push(partition.map_err(undecodable)?);
         }
-        for _tagged_field in 0..varint(body)? {
-            varint(body)?;
-            let length = varint(body)?;
-            take(body, length)?;
-        }
+        skip_tagged_fields(body)?;
         request.topics.push(topic);
     }
     Ok(request)
 }
 
-fn string(body: &mut Bytes) -> Result<Option<StrBytes>, Malformed> {
+pub(super) fn skip_tagged_fields(body: &mut Bytes) -> Result<(), Malformed> {
+    for _ in 0..varint(body)? {
+        varint(body)?;
+        let length = varint(body)?;
+        take(body, length)?;
+    }
+    Ok(())
+}
+
+pub(super) fn string(body: &mut Bytes) -> Result<Option<StrBytes>, Malformed> {
     let Some(length) = varint(body)?.checked_sub(1) else {
         return Ok(None);
     };
@@ -57,7 +62,7 @@ fn take(body: &mut Bytes, length: usize) -> Result<Bytes, Malformed> {
     Ok(body.split_to(length))
 }
 
-fn varint(body: &mut Bytes) -> Result<usize, Malformed> {
+pub(super) fn varint(body: &mut Bytes) -> Result<usize, Malformed> {
     let mut value = 0;
     for shift in (0..32).step_by(7) {
         let byte = body.try_get_u8().map_err(|_| Malformed::Truncated)?;
@@ -69,6 +74,6 @@ fn varint(body: &mut Bytes) -> Result<usize, Malformed> {
     Err(Malformed::Varint)
 }
 
-fn undecodable(error: impl ToString) -> Malformed {
+pub(super) fn undecodable(error: impl ToString) -> Malformed {
     Malformed::Undecodable(error.to_string())
 }

@@ -190,11 +190,15 @@ impl Request {
                 producer_epoch: request.producer_epoch,
                 group: request.group_id.to_string(),
             },
-            Self::TxnOffsetCommit(request) => {
-                let all = request.topics.iter().flat_map(|topic| {
-                    topic.partitions.iter().map(|partition| {
-                        let key =
-                            TopicPartition::new(topic.name.as_str(), partition.partition_index);
+            Self::TxnOffsetCommit(commit) => {
+                let request = &commit.request;
+                let all = commit.topics().flat_map(|(id, topic)| {
+                    topic.partitions.iter().map(move |partition| {
+                        let index = partition.partition_index;
+                        let key = match id {
+                            Some(id) => topics.label((id, index)),
+                            None => TopicPartition::new(topic.name.as_str(), index),
+                        };
                         (key, partition.committed_offset)
                     })
                 });

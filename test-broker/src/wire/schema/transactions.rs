@@ -1,6 +1,6 @@
 //! The layouts of the transaction requests.
 
-use super::{BOOLEAN, INT16, INT32, INT64, Layout, Shape, field, layout, list, since};
+use super::{BOOLEAN, INT16, INT32, INT64, Layout, Shape, UUID, field, layout, list, since, span};
 
 // The fields are: transactional id, producer id and epoch, topics {name, partitions}. Later versions, which only brokers
 // send, are not served.
@@ -36,8 +36,8 @@ pub(super) static END: Layout = layout(
     ],
 );
 
-// The fields are: transactional id, group, producer id and epoch, generation, member, instance, topics {name, partitions
-// {index, offset, leader epoch, metadata}}.
+// The fields are: transactional id, group, producer id and epoch, generation, member, instance, topics {name or id,
+// partitions {index, offset, leader epoch, metadata}}.
 pub(super) static OFFSET_COMMIT: Layout = layout(
     3,
     &[
@@ -49,7 +49,8 @@ pub(super) static OFFSET_COMMIT: Layout = layout(
         since(Shape::Text, 3),
         since(Shape::Text, 3),
         field(list(&[
-            field(Shape::Text),
+            span(Shape::Text, 0, 5),
+            since(UUID, 6),
             field(list(&[
                 field(INT32),
                 field(INT64),

@@ -34,6 +34,7 @@ impl Compared for TxnOffsetCommitRequest {
 
     fn fields(response: &TxnOffsetCommitResponse, _names: &Names) -> Fields {
         let mut sorted = response.clone();
+        sorted.topics.sort_by_key(|topic| topic.name.to_string());
         for topic in &mut sorted.topics {
             topic
                 .partitions
