@@ -9,6 +9,7 @@ mod sasl_tests;
 mod task;
 #[cfg(test)]
 mod tests;
+mod txn_offset_commit;
 
 pub use self::coordinator::{find_coordinator, find_transaction_coordinator};
 pub use self::pool::{Link, LinkOptions, Pool};
@@ -147,7 +148,7 @@ impl ControlClient {
     where
         R::Response: Send + 'static,
     {
-        self.call_with::<R>(version, limit, |out| {
+        self.call_with::<R, _>(version, version, limit, |out| {
             request
                 .encode(out, version)
                 .map_err(|error| error.to_string())
@@ -155,16 +156,15 @@ impl ControlClient {
         .await
     }
 
-    /// Like [`call_version`](Self::call_version), with the body that `write` appends.
-    async fn call_with<R: Request>(
+    /// Like [`call_version`](Self::call_version), with the body that `write` appends. The response is validated as `R`'s in
+    /// `version`, and decoded as `T` in the version `layout`, which must have the same fields.
+    async fn call_with<R: Request, T: Decodable + HeaderVersion + Send + 'static>(
         &self,
         version: i16,
+        layout: i16,
         limit: Duration,
         write: impl FnOnce(&mut BytesMut) -> Result<(), String>,
-    ) -> Result<R::Response, WireError>
-    where
-        R::Response: Send + 'static,
-    {
+    ) -> Result<T, WireError> {
         let api = api::<R>();
         let Some(schema) = guard::response(api) else {
             return Err(WireError::Unguarded { api });
@@ -188,7 +188,8 @@ impl ControlClient {
             deadline: deadline(limit),
             limit,
             finish: Box::new(move |frame| {
-                let decoded = frame.and_then(|frame| decode(&peer, api, schema, version, frame));
+                let decoded =
+                    frame.and_then(|frame| decode_as(&peer, api, schema, version, layout, frame));
                 let failed = decoded.as_ref().err().cloned();
                 // Sending fails only if the caller dropped its future, which needs no response.
                 let _ = sender.send(decoded);
@@ -246,16 +247,27 @@ pub(super) fn decode<T: Decodable + HeaderVersion>(
     api: ApiKey,
     schema: &'static guard::Schema,
     version: i16,
+    frame: Bytes,
+) -> Result<T, WireError> {
+    decode_as(peer, api, schema, version, version, frame)
+}
+
+fn decode_as<T: Decodable + HeaderVersion>(
+    peer: &Peer,
+    api: ApiKey,
+    schema: &'static guard::Schema,
+    version: i16,
+    layout: i16,
     mut frame: Bytes,
 ) -> Result<T, WireError> {
-    let header_version = T::header_version(version);
+    let header_version = T::header_version(layout);
     let mut body = header::take_response_tags(&mut frame, schema.name(), version, header_version)
         .and_then(|()| guard::admit(schema, version, frame))
         .map_err(|source| WireError::Malformed {
             peer: peer.clone(),
             source,
         })?;
-    T::decode(&mut body, version).map_err(|error| WireError::Decode {
+    T::decode(&mut body, layout).map_err(|error| WireError::Decode {
         peer: peer.clone(),
         api,
         version,

@@ -8,6 +8,7 @@ use std::time::Duration;
 use kafka_protocol::messages::ApiKey;
 use kafka_types::{ErrorCode, TopicPartition};
 use kafka_wire::WireError;
+use uuid::Uuid;
 
 use crate::error::suffix;
 use crate::{Message, ProduceError, RetriedError, SendFailure};
@@ -87,6 +88,8 @@ pub struct InputOffset {
     pub leader_epoch: Option<i32>,
     /// The commit metadata.
     pub metadata: String,
+    /// The id of the topic that the records were read from, if it is known.
+    pub topic_id: Option<Uuid>,
 }
 
 impl InputOffset {
@@ -96,7 +99,17 @@ impl InputOffset {
             offset,
             leader_epoch,
             metadata,
+            topic_id: None,
         }
+    }
+
+    /// Binds the offset to a topic id. If that topic has been deleted, the transaction fails with [`AbortCause::Offsets`], even
+    /// if another topic has its name by then. That needs TxnOffsetCommit v6 (KIP-1319) and `transaction.version` 2; otherwise
+    /// the id has no effect.
+    #[must_use]
+    pub const fn with_topic_id(mut self, topic_id: Option<Uuid>) -> Self {
+        self.topic_id = topic_id;
+        self
     }
 }
 

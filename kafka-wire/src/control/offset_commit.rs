@@ -10,7 +10,7 @@ use super::ControlClient;
 use crate::error::WireError;
 use crate::header::{NO_TAGS, put_length};
 
-const VERSION: i16 = 10;
+pub(super) const VERSION: i16 = 10;
 const NULL: u8 = 0;
 
 impl ControlClient {
@@ -35,8 +35,10 @@ impl ControlClient {
         request: &OffsetCommitRequest,
         limit: Duration,
     ) -> Result<OffsetCommitResponse, WireError> {
-        self.call_with::<OffsetCommitRequest>(VERSION, limit, |out| encode(request, out))
-            .await
+        self.call_with::<OffsetCommitRequest, _>(VERSION, VERSION, limit, |out| {
+            encode(request, out)
+        })
+        .await
     }
 }
 
@@ -44,10 +46,7 @@ fn encode(request: &OffsetCommitRequest, out: &mut BytesMut) -> Result<(), Strin
     put_string(out, &request.group_id);
     out.put_i32(request.generation_id_or_member_epoch);
     put_string(out, &request.member_id);
-    match &request.group_instance_id {
-        Some(id) => put_string(out, id),
-        None => out.put_u8(NULL),
-    }
+    put_nullable_string(out, request.group_instance_id.as_deref());
     put_length(out, request.topics.len());
     for topic in &request.topics {
         out.put_slice(topic.topic_id.as_bytes());
@@ -63,7 +62,14 @@ fn encode(request: &OffsetCommitRequest, out: &mut BytesMut) -> Result<(), Strin
     Ok(())
 }
 
-fn put_string(out: &mut BytesMut, text: &str) {
+pub(super) fn put_nullable_string(out: &mut BytesMut, text: Option<&str>) {
+    match text {
+        Some(text) => put_string(out, text),
+        None => out.put_u8(NULL),
+    }
+}
+
+pub(super) fn put_string(out: &mut BytesMut, text: &str) {
     put_length(out, text.len());
     out.put_slice(text.as_bytes());
 }

@@ -1,7 +1,7 @@
 //! The schemas of the responses to an idempotent or transactional producer, in the versions that this client sends.
 
 use super::groups::COMMIT_RESULTS;
-use super::schema::{Field, INT16, INT32, INT64, Kind, Schema};
+use super::schema::{Field, INT16, INT32, INT64, Kind, Schema, UUID};
 
 /// InitProducerIdResponse, v0 to v5.
 pub static INIT_PRODUCER_ID: Schema = Schema {
@@ -50,17 +50,18 @@ pub static ADD_OFFSETS_TO_TXN: Schema = Schema {
     ],
 };
 
-/// TxnOffsetCommitResponse, v0 to v5.
+/// TxnOffsetCommitResponse, v0 to v6.
 pub static TXN_OFFSET_COMMIT: Schema = Schema {
     name: "TxnOffsetCommitResponse",
-    versions: (0, 5),
+    versions: (0, 6),
     flexible_since: 3,
     fields: &[
         Field::new("throttle_time_ms", INT32),
         Field::new(
             "topics",
             Kind::Array(&Kind::Struct(&[
-                Field::new("name", Kind::String),
+                Field::new("name", Kind::String).until(5),
+                Field::new("topic_id", UUID).since(6),
                 COMMIT_RESULTS,
             ])),
         ),

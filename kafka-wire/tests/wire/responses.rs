@@ -341,7 +341,7 @@ fn leave_group(random: &mut Random, version: i16) -> LeaveGroupResponse {
     }))
 }
 
-fn offset_commit(random: &mut Random, version: i16) -> OffsetCommitResponse {
+pub(crate) fn offset_commit(random: &mut Random, version: i16) -> OffsetCommitResponse {
     use kafka_protocol::messages::offset_commit_response::*;
     let topics = random.list(|random| {
         let partitions = random.list(|random| {

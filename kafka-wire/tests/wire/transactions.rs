@@ -38,8 +38,19 @@ pub(crate) const ADD_OFFSETS_TO_TXN: Case =
             .with_unknown_tagged_fields(random.tags())
     });
 
-pub(crate) const TXN_OFFSET_COMMIT: Case =
-    case!(TxnOffsetCommitResponse, TXN_OFFSET_COMMIT, offset_commit);
+pub(crate) const TXN_OFFSET_COMMIT: Case = Case {
+    schema: &guard::TXN_OFFSET_COMMIT,
+    versions: VersionRange { min: 0, max: 6 },
+    // The crate lacks version 6, which has the layout of OffsetCommit v10.
+    encode: |random, version| match version {
+        6 => encoded(&crate::responses::offset_commit(random, 10), 10),
+        _ => encoded(&offset_commit(random), version),
+    },
+    decode: |bytes, version| match version {
+        6 => decoded::<OffsetCommitResponse>(bytes, 10),
+        _ => decoded::<TxnOffsetCommitResponse>(bytes, version),
+    },
+};
 
 pub(crate) const END_TXN: Case = case!(EndTxnResponse, END_TXN, |random, version| {
     EndTxnResponse::default()
@@ -70,7 +81,7 @@ fn add_partitions(random: &mut Random, _: i16) -> AddPartitionsToTxnResponse {
         .with_unknown_tagged_fields(random.tags())
 }
 
-fn offset_commit(random: &mut Random, _: i16) -> TxnOffsetCommitResponse {
+fn offset_commit(random: &mut Random) -> TxnOffsetCommitResponse {
     use kafka_protocol::messages::txn_offset_commit_response::*;
     let topics = random.list(|random| {
         let partitions = random.list(|random| {

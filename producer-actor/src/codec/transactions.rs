@@ -1,5 +1,7 @@
 //! Sends the requests to the transaction coordinator and the group coordinator, and converts their responses.
 
+use std::collections::BTreeMap;
+
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use kafka_protocol::messages::txn_offset_commit_request::{
     TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
@@ -11,8 +13,10 @@ use kafka_protocol::messages::{
 use kafka_types::{ErrorCode, TopicPartition};
 use kafka_wire::WireError;
 use kafka_wire::control::{ControlClient, find_coordinator, find_transaction_coordinator};
+use uuid::Uuid;
 
-use super::{assigned, by_topic, call, millis, text, valid_id, versions};
+use super::{assigned, by_topic, call, millis, text, topic_name, valid_id, versions};
+use crate::InputOffset;
 use crate::machine::{Call, Protocol, Request, Response, Session};
 
 /// The first version of TxnOffsetCommit and of EndTxn that selects protocol version 2.
@@ -93,19 +97,11 @@ pub(crate) async fn coordinate(
             done(response.error_code)
         }
         Request::CommitOffsets(Session { producer, protocol }, member, offsets) => {
-            let partitions = offsets.iter().map(|(partition, input)| {
-                let entry = TxnOffsetCommitRequestPartition::default()
-                    .with_partition_index(partition.partition())
-                    .with_committed_offset(input.offset)
-                    .with_committed_leader_epoch(input.leader_epoch.unwrap_or(-1))
-                    .with_committed_metadata(Some(text(&input.metadata)));
-                (partition, entry)
-            });
-            let topics = by_topic(partitions).map(|(name, partitions)| {
-                TxnOffsetCommitRequestTopic::default()
-                    .with_name(name)
-                    .with_partitions(partitions)
-            });
+            // Version 6 implies protocol version 2, as version 5 does.
+            let is_by_id = protocol == Protocol::V2
+                && client.can_txn_commit_by_topic_id()
+                && offsets.values().all(|input| input.topic_id.is_some());
+            let (topics, topic_ids) = offset_topics(&offsets, is_by_id);
             let request = TxnOffsetCommitRequest::default()
                 .with_transactional_id(transactional_id)
                 .with_producer_id(producer.id.into())
@@ -114,8 +110,14 @@ pub(crate) async fn coordinate(
                 .with_generation_id(member.generation)
                 .with_member_id(text(&member.member_id))
                 .with_group_instance_id(member.instance_id.as_deref().map(text))
-                .with_topics(topics.collect());
-            let response = call(client, of_protocol(protocol, KAFKA_2_5), request, timeout).await?;
+                .with_topics(topics);
+            let response = if is_by_id {
+                client
+                    .txn_commit_by_topic_id(&request, &topic_ids, timeout)
+                    .await?
+            } else {
+                call(client, of_protocol(protocol, KAFKA_2_5), request, timeout).await?
+            };
             let codes = response.topics.iter().flat_map(|topic| {
                 topic.partitions.iter().map(|result| {
                     let partition =
@@ -147,6 +149,31 @@ pub(crate) async fn coordinate(
         }
     };
     Ok(response.unwrap_or_else(Response::Error))
+}
+
+/// The topics of a TxnOffsetCommit request, and their ids if it is sent by id. A name then has two entries if the topic was
+/// recreated while the offsets were being chosen.
+fn offset_topics(
+    offsets: &BTreeMap<TopicPartition, InputOffset>,
+    is_by_id: bool,
+) -> (Vec<TxnOffsetCommitRequestTopic>, Vec<Uuid>) {
+    let mut topics = BTreeMap::<_, Vec<_>>::new();
+    for (partition, input) in offsets {
+        let entry = TxnOffsetCommitRequestPartition::default()
+            .with_partition_index(partition.partition())
+            .with_committed_offset(input.offset)
+            .with_committed_leader_epoch(input.leader_epoch.unwrap_or(-1))
+            .with_committed_metadata(Some(text(&input.metadata)));
+        let topic = (partition.topic(), input.topic_id.filter(|_| is_by_id));
+        topics.entry(topic).or_default().push(entry);
+    }
+    let topic_ids = topics.keys().filter_map(|(_, id)| *id).collect();
+    let topics = topics.into_iter().map(|((name, _), partitions)| {
+        TxnOffsetCommitRequestTopic::default()
+            .with_name(topic_name(name))
+            .with_partitions(partitions)
+    });
+    (topics.collect(), topic_ids)
 }
 
 const fn done(error_code: i16) -> Result<Response, ErrorCode> {

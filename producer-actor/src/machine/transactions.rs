@@ -394,7 +394,7 @@ impl Transactions {
                 self.active = Some(Active {
                     call,
                     member,
-                    offsets: Vec::from_iter((!offsets.is_empty()).then(|| Arc::new(offsets))),
+                    offsets: requests::by_identification(offsets),
                     partitions: Vec::new(),
                     started: now,
                     is_flushed: false,

@@ -1,6 +1,7 @@
 //! Transactions, in both protocol versions.
 
 mod recovery;
+mod topic_ids;
 
 use std::collections::BTreeMap;
 

@@ -149,7 +149,9 @@ impl Failure {
         // The gravest code decides, and OPERATION_NOT_ATTEMPTED only refers to another partition's.
         let (partition, &code) = rejected.iter().max_by_key(|(_, code)| match **code {
             ErrorCode::OPERATION_NOT_ATTEMPTED => 0,
-            ErrorCode::UNKNOWN_TOPIC_OR_PARTITION | ErrorCode::OFFSET_METADATA_TOO_LARGE => 2,
+            ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+            | ErrorCode::UNKNOWN_TOPIC_ID
+            | ErrorCode::OFFSET_METADATA_TOO_LARGE => 2,
             code if code.is_retriable() => 1,
             _ => 3,
         })?;
@@ -164,7 +166,9 @@ impl Failure {
             }
             // The next transaction looks the topic up again, and reports it if it is still missing.
             ErrorCode::UNKNOWN_TOPIC_OR_PARTITION if !of_offsets => transient(api, code),
+            // Kafka calls an unknown topic retriable, but a deleted one would hold all other partitions until the timeout.
             ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+            | ErrorCode::UNKNOWN_TOPIC_ID
             | ErrorCode::OFFSET_METADATA_TOO_LARGE
             | ErrorCode::INVALID_COMMIT_OFFSET_SIZE
                 if of_offsets =>

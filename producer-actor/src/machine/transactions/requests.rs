@@ -69,6 +69,20 @@ impl Request {
     }
 }
 
+/// Divides offsets among TxnOffsetCommit requests. A request has either ids or names, so a single offset without a topic id would
+/// otherwise let all the others reach a recreated topic.
+pub(super) fn by_identification(
+    offsets: BTreeMap<TopicPartition, InputOffset>,
+) -> Vec<Arc<BTreeMap<TopicPartition, InputOffset>>> {
+    let (by_id, by_name): (BTreeMap<_, _>, _) =
+        (offsets.into_iter()).partition(|(_, offset)| offset.topic_id.is_some());
+    let requests = [by_name, by_id].into_iter();
+    requests
+        .filter(|offsets| !offsets.is_empty())
+        .map(Arc::new)
+        .collect()
+}
+
 #[derive(Debug)]
 pub(crate) enum Response {
     Coordinator(Peer),
