@@ -21,6 +21,7 @@ use producer_actor::{
 };
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{debug, warn};
+use uuid::Uuid;
 
 pub(crate) use self::completion::Transactional;
 use crate::config::GroupProtocol;
@@ -37,8 +38,8 @@ use crate::{ErrorCode, OffsetAndMetadata, TopicPartition};
 /// For how long transactions omit a partition whose topic the coordinator does not know, so that the others can commit.
 const UNKNOWN_TOPIC_BACKOFF: Duration = Duration::from_secs(5);
 
-/// TxnOffsetCommit v5 has no topic ids, and a full buffer sends no Fetch. The metadata is therefore refreshed at most this long after each
-/// transaction, so that the position in a recreated topic soon replaces any offset of the deleted one.
+/// A full buffer sends no Fetch that would reveal a recreated topic. The metadata is therefore refreshed at most this long after each
+/// transaction, so that the position in the new topic soon replaces the old one, which only TxnOffsetCommit v6 rejects.
 const TOPIC_ID_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 const JOIN_CHECK_INTERVAL: Duration = Duration::from_millis(50);
@@ -117,6 +118,7 @@ impl Restrictions {
 /// One partition's part of a transaction.
 struct Part {
     partition: TopicPartition,
+    topic_id: Option<Uuid>,
     next: OffsetAndMetadata,
     selection: Selection<Arc<Received>>,
 }
@@ -222,7 +224,9 @@ async fn round(
     let records = parts.iter().flat_map(|part| &part.selection.records);
     let mut messages = Vec::with_capacity(records.clone().map(|record| record.outputs.len()).sum());
     records.for_each(|record| messages.extend_from_slice(&record.outputs));
-    let offsets = parts.iter().map(|part| (&part.partition, &part.next));
+    let offsets = parts
+        .iter()
+        .map(|part| (&part.partition, part.topic_id, &part.next));
     let began = Instant::now();
     let result = transact(shared, producer, messages, member, offsets).await;
     let error = match result {
@@ -262,11 +266,11 @@ async fn transact(
     producer: &Producer,
     messages: Vec<Message>,
     member: Member,
-    offsets: impl Iterator<Item = (&TopicPartition, &OffsetAndMetadata)>,
+    offsets: impl Iterator<Item = (&TopicPartition, Option<Uuid>, &OffsetAndMetadata)>,
 ) -> Result<(), TransactionError> {
-    let offsets = offsets.map(|(partition, next)| {
+    let offsets = offsets.map(|(partition, topic_id, next)| {
         let next = InputOffset::new(next.offset, next.leader_epoch, next.metadata.clone());
-        (partition.clone(), next)
+        (partition.clone(), next.with_topic_id(topic_id))
     });
     let call = producer.transact(Transaction::new(messages, member, offsets.collect()));
     let wait = TransactionWait::Outcome(actor_kit::now());
@@ -311,6 +315,8 @@ fn select(shared: &Shared, restrictions: &mut Restrictions) -> Vec<Part> {
         cap.div_ceil(partitions.len().max(1) as u64)
     });
     let parts = partitions.into_iter().filter_map(|partition| {
+        // The id is read before the position, so that a checkpoint of a deleted topic never gets the id of its successor.
+        let topic_id = shared.consumer.ports.shared.owned(&partition)?.topic_id();
         synchronise(shared, &partition).then_some(())?;
         shared.with(|state| {
             // The broker has accepted the stored length, and the ranges in it cannot be dropped.
@@ -346,6 +352,7 @@ fn select(shared: &Shared, restrictions: &mut Restrictions) -> Vec<Part> {
             }
             Some(Part {
                 partition: partition.clone(),
+                topic_id,
                 next,
                 selection,
             })
@@ -436,6 +443,7 @@ fn end(
         partition,
         next,
         selection,
+        ..
     } in parts
     {
         let is_owned = state.scheduler.is_owned(&selection);

@@ -4,6 +4,7 @@ mod fatal_errors;
 mod field_reports;
 mod memory;
 mod recovery;
+mod recreation;
 
 use consumer_app::OffsetReset;
 use consumer_app::processor::Order;

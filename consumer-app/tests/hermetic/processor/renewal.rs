@@ -156,11 +156,12 @@ fn an_idle_processor_renews_all_partitions_in_one_transaction_every_ten_seconds(
     });
 }
 
-/// TxnOffsetCommit names the topic without its id, and a full buffer sends no Fetch that would reveal the change.
+/// TxnOffsetCommit v5 names the topic without its id, and a full buffer sends no Fetch that would reveal the change.
 #[test]
 fn a_renewal_commits_no_offset_of_a_deleted_topic_to_its_successor() {
     run(async {
-        let broker = cluster(TestBroker::builder(), 1, 0);
+        let builder = TestBroker::builder().api_versions(ApiKey::TxnOffsetCommit, 0..=5);
+        let broker = cluster(builder, 1, 0);
         (0..50).for_each(|_| append(&broker, 0, [0; 100], 1000));
         let processor = member(&broker).set("buffer.memory", "2097152");
         let service = start(processor.processor(["t"]).exactly_once(), |record| {

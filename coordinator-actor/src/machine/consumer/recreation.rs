@@ -2,7 +2,8 @@
 //!
 //! The coordinator assigns the new topic without waiting for the owners of the old one, because the ids differ. An
 //! owner that continued would read the new topic along with its real owner. An owner that revoked the partitions in the
-//! usual way could commit old offsets to the new topic, because a transaction commits by topic name.
+//! usual way could commit old offsets to the new topic, because a transaction commits by topic name before
+//! TxnOffsetCommit v6.
 //!
 //! The member learns of the new id from the metadata, or from a target assignment that lacks the old id. An ordinary
 //! rebalance can have such a target too, so the member first requests the topic's current id.

@@ -15,7 +15,7 @@ use std::fmt::Display;
 
 pub(super) use self::explained::STALL;
 pub(super) use self::recovery::BURST_TIME;
-use super::axes::{Start, Topic};
+use super::axes::{Cluster, Start, Topic};
 use super::history::{History, Input, Record};
 use super::limits::Limit;
 
@@ -157,6 +157,8 @@ fn may_be_passed_over(history: &History, record: &Record) -> Option<Limit> {
     {
         Some(Limit::ResetToLatest)
     } else {
-        (is_early && has_new_log && scenario.api.is_exactly_once()).then_some(Limit::RecreatedInput)
+        let commits_by_name =
+            scenario.api.is_exactly_once() && scenario.cluster == Cluster::OldTransactions;
+        (is_early && has_new_log && commits_by_name).then_some(Limit::RecreatedInput)
     }
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use producer_actor::{AbortCause, Producer, TransactionError};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::{debug, warn};
+use uuid::Uuid;
 
 use super::{cannot_write, count, identity, is_same, transact};
 use crate::processor::model::error::ProcessorError;
@@ -34,11 +35,13 @@ pub(super) async fn renew_if_due(
     };
     loop {
         let member = identity(shared).await?;
-        offsets.retain(|(partition, _)| shared.assignment(partition).is_some());
+        offsets.retain(|(partition, ..)| shared.assignment(partition).is_some());
         let mut result = Ok(());
         if !offsets.is_empty() {
-            let pairs = offsets.iter().map(|(partition, next)| (partition, next));
-            result = transact(shared, producer, Vec::new(), member, pairs).await;
+            let entries = offsets
+                .iter()
+                .map(|(partition, id, next)| (partition, *id, next));
+            result = transact(shared, producer, Vec::new(), member, entries).await;
             shared.with(|state| count_renewal(state, result.as_ref().err(), are_records_failing));
         }
         let Err(error) = result else { break };
@@ -52,7 +55,7 @@ pub(super) async fn renew_if_due(
         let sent = offsets.len();
         // An offset that the broker rejects waits for the next renewal, so that it does not make the others expire.
         if let TransactionError::Aborted(AbortCause::Offsets(rejected)) = &error {
-            offsets.retain(|(partition, _)| !rejected.contains_key(partition));
+            offsets.retain(|(partition, ..)| !rejected.contains_key(partition));
         }
         if offsets.len() == sent {
             shared.with(|state| state.commits.renewal.failed(Instant::now()));
@@ -70,30 +73,33 @@ pub(super) async fn renew_if_due(
 }
 
 /// The offsets that the group has, which no other transaction can change while the loop has its turn. The processor's own copy would
-/// not do: TxnOffsetCommit v5 has no topic ids, so it could give the offset of a deleted topic to its successor.
+/// not do: before version 6, TxnOffsetCommit could give the offset of a deleted topic to its successor. Each topic id is read before
+/// the lookup, so that it is never newer than its offset.
 async fn look_up(
     shared: &Shared,
     partitions: &[TopicPartition],
-) -> Option<Vec<(TopicPartition, OffsetAndMetadata)>> {
+) -> Option<Vec<(TopicPartition, Option<Uuid>, OffsetAndMetadata)>> {
     let own_copy = |partition| shared.with(|state| state.commits.stored.get(partition).cloned());
+    let topic_id = |partition| Some(shared.consumer.ports.shared.owned(partition)?.topic_id());
     // A first assignment has nothing to renew.
     let stored = partitions
         .iter()
-        .filter_map(|partition| Some((partition, own_copy(partition)?)));
+        .filter_map(|partition| Some((partition, topic_id(partition)?, own_copy(partition)?)));
     let stored = Vec::from_iter(stored);
     if stored.is_empty() {
         return Some(Vec::new());
     }
     let lookup = shared
         .consumer
-        .committed(stored.iter().map(|(partition, _)| *partition));
+        .committed(stored.iter().map(|(partition, ..)| *partition));
     let found = timeout(TIMEOUT, lookup).await.ok()?;
     let mut found = found.map_err(|error| shared.tolerate(error)).ok()?;
-    let offsets = stored.into_iter().filter_map(|(partition, own)| {
+    let offsets = stored.into_iter().filter_map(|(partition, topic_id, own)| {
         let found = found.remove(partition)??;
         // The own copy has the leader epoch, which brokers do not always return.
         Some((
             partition.clone(),
+            topic_id,
             if is_same(&own, &found) { own } else { found },
         ))
     });

@@ -225,12 +225,13 @@ fn t09_staged_records_from_before_a_change_of_the_topic_id_commit_only_in_order(
     });
 }
 
-/// TxnOffsetCommit names the topic without its id, and a full buffer sends no Fetch that would reveal the change.
+/// TxnOffsetCommit v5 names the topic without its id, and a full buffer sends no Fetch that would reveal the change.
 #[test]
 fn a_restart_skips_nothing_of_a_topic_recreated_behind_a_full_buffer() {
-    for is_paused in [false, true] {
+    for (is_paused, version) in [(false, 5), (true, 5), (false, 6), (true, 6)] {
         run(async {
-            let broker = versioned(2, 1, 0);
+            let builder = TestBroker::builder().api_versions(ApiKey::TxnOffsetCommit, 0..=version);
+            let broker = cluster(builder, 1, 0);
             (0..50).for_each(|_| append(&broker, 0, [0; 100], 1000));
             let new_records = Arc::new(Mutex::new(BTreeSet::new()));
             let instance = || {
