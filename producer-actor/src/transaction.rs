@@ -193,7 +193,7 @@ pub enum TransientCause {
 pub enum FatalError {
     /// Another instance has the `transactional.id`. All later calls fail too.
     #[error(
-        "the transaction failed: {}; another instance has taken over the transactional id; check that no two running instances share a group.instance.id",
+        "the transaction failed: {}; another instance has taken over the transactional id; check that no two running instances of the group share a group.instance.id",
         ErrorCode::PRODUCER_FENCED
     )]
     Fenced,

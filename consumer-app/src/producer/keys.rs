@@ -59,10 +59,14 @@ pub(crate) fn apply(
 
 /// Each instance needs its own id. A static member keeps it, so that a restart aborts the predecessor's transaction at once.
 pub(crate) fn transactional_id(config: &ConsumerConfig) -> String {
+    let group = config.group_id().unwrap_or_default();
     let prefix = config.transactional_id().filter(|id| !id.is_empty());
-    let prefix = prefix.or_else(|| config.group_id()).unwrap_or_default();
+    let prefix = prefix.unwrap_or(group);
     match config.group_instance_id() {
-        Some(instance) => format!("{prefix}-{instance}"),
+        Some(instance) if prefix == group => format!("{prefix}-{instance}"),
+        // An instance id is unique only within its group, and cannot contain `@`. The group comes last, so that a prefixed ACL can
+        // name the instance.
+        Some(instance) => format!("{prefix}-{instance}@{group}"),
         None => format!("{prefix}-{:032x}", fastrand::u128(..)),
     }
 }

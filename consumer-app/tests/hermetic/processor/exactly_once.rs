@@ -2,6 +2,7 @@
 
 mod fatal_errors;
 mod field_reports;
+mod ids;
 mod memory;
 mod recovery;
 mod recreation;

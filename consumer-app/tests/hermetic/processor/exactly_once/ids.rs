@@ -1,0 +1,67 @@
+//! The transactional ids of static members.
+
+use super::*;
+
+fn ids(broker: &TestBroker) -> Vec<String> {
+    let transactions = broker.transactions().into_iter();
+    let mut ids = Vec::from_iter(transactions.map(|found| found.transactional_id));
+    ids.sort();
+    ids
+}
+
+#[test]
+fn groups_that_share_a_prefix_and_an_instance_id_do_not_fence_each_other() {
+    run(async {
+        let broker = versioned(2, 1, 5);
+        // A hyphen before the group would give the last two the same id.
+        let members = [
+            ("payments", "pod"),
+            ("audit", "pod"),
+            ("eu-billing", "pod"),
+            ("billing", "pod-eu"),
+        ];
+        let services = members.map(|(group, instance)| {
+            let builder = member(&broker)
+                .set("group.id", group)
+                .set("group.instance.id", instance)
+                .set("transactional.id", "payments");
+            start(pipeline(builder), succeed)
+        });
+        sleep(SECOND * 20).await;
+        extend(&broker, 0, 5..10);
+        sleep(SECOND * 20).await;
+        for ((group, _), service) in members.into_iter().zip(services) {
+            assert_eq!(service.stop().await.len(), 10);
+            assert_eq!(broker.committed(group, "t", 0).unwrap().offset, 10);
+        }
+        let expected = [
+            "payments-pod",
+            "payments-pod-eu@billing",
+            "payments-pod@audit",
+            "payments-pod@eu-billing",
+        ];
+        assert_eq!(ids(&broker), expected);
+    });
+}
+
+/// The successor cannot abort this transaction, whose EndTxn may still arrive.
+#[test]
+fn a_static_member_with_a_new_transactional_id_waits_for_its_predecessors_transaction() {
+    for (version, delay) in VERSIONS.map(|own| [(own, 6), (own, 25)]).concat() {
+        run(async {
+            let broker = versioned(version, 1, 0);
+            let instance = || member(&broker).set("group.instance.id", "a");
+            let (network, processor) = cuttable(&broker, instance());
+            let first = start(processor, succeed);
+            sleep(SECOND * 10).await;
+            broker.inject(Fault::delay(SECOND * delay).on(ApiKey::EndTxn).times(1));
+            extend(&broker, 0, 0..20);
+            sleep(SECOND).await;
+            network.cut_all();
+            first.task.abort();
+            let second = start(pipeline(instance().set("transactional.id", "new")), succeed);
+            complete(&broker, 1, 20).await;
+            second.stop().await;
+        });
+    }
+}
