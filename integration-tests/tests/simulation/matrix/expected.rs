@@ -3,13 +3,12 @@
 //! None of them may excuse a lost record, a wrong order or a false success.
 
 use super::axes::{
-    Api, Broker, Cluster, Controls, Group, Handler, Identity, Life, Load, Member, Remedy, Scenario,
-    Topic,
+    Api, Broker, Cluster, Controls, Group, Handler, Life, Load, Member, Remedy, Scenario, Topic,
 };
 use super::promises::Breach::{
     self, BystanderStarved, Ended, GoodRecordGivenUp, Hangs, RebalanceUnexplained, RemedyFailed,
     Repeated, SettingIgnored, SlowAfterTrouble, StallUnexplained, StandbyNotReady,
-    StoppedForOneTopic, TooManyFetches, TooManyWrites, TransactionsLeft, UnhealthyAfterTrouble,
+    StoppedForOneTopic, TooManyFetches, TooManyWrites, UnhealthyAfterTrouble,
 };
 
 pub(super) struct Expected {
@@ -137,13 +136,6 @@ pub(super) const EXPECTED: &[Expected] = &[
         breaches: &[RemedyFailed],
         within: |s| s.api.is_exactly_once() && matches!(s.remedy, Remedy::Skip | Remedy::DeadLetter),
         example: "api=ExactlyOnce,topic=OutputLeaderless,remedy=Skip",
-    },
-    // Every start leaves a transactional id on the broker.
-    Expected {
-        id: "X12",
-        breaches: &[TransactionsLeft],
-        within: |s| s.api.is_exactly_once() && s.identity == Identity::Dynamic,
-        example: "api=ExactlyOnce,topic=InputDenied",
     },
     // A denied output topic, or a missing or denied dead-letter topic, stops the records that do not need it.
     Expected {

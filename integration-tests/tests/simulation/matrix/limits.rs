@@ -29,6 +29,7 @@ limits! {
     ClassicRebalance = "classic-rebalance",
     OpenTransaction = "open-transaction",
     BreakerNeedsEvidence = "breaker-needs-evidence",
+    TransactionalIds = "transactional-ids",
     StaticIdInUse = "static-id-in-use",
     ChosenDelay = "chosen-delay",
     OwnLoop = "own-loop",

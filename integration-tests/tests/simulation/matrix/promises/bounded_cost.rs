@@ -4,9 +4,10 @@
 use consumer_app::health::RebalanceKind;
 
 use super::{Breach, Findings};
-use crate::matrix::axes::{Handler, Load, Member};
+use crate::matrix::axes::{Handler, Identity, Load, Member};
 use crate::matrix::handler::FAN_OUT_BYTES;
 use crate::matrix::history::{History, Input};
+use crate::matrix::limits::Limit;
 use crate::matrix::members::SLOTS;
 use crate::matrix::world::{CONCURRENCY, MAX_OUTPUT_BYTES};
 
@@ -73,12 +74,16 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
     let has_ended_cleanly = scenario.member.is_graceful()
         && !scenario.broker.loses_requests()
         && scenario.member != Member::Churn;
-    if totals.transactional_ids > 2 * SLOTS || totals.open_transactions > 0 && has_ended_cleanly {
-        let detail = format_args!(
-            "{} transactional ids remain, {} of them open",
-            totals.transactional_ids, totals.open_transactions
-        );
+    if totals.open_transactions > 0 && has_ended_cleanly {
+        let detail = format_args!("{} transactions remain open", totals.open_transactions);
         findings.add(Breach::TransactionsLeft, None, detail);
+    }
+    if totals.transactional_ids > 2 * SLOTS {
+        let is_one_per_start = scenario.identity == Identity::Dynamic
+            && totals.transactional_ids <= history.processes.len();
+        let limit = is_one_per_start.then_some(Limit::TransactionalIds);
+        let detail = format_args!("{} transactional ids remain", totals.transactional_ids);
+        findings.add(Breach::TransactionsLeft, limit, detail);
     }
 }
 
