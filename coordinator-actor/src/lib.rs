@@ -14,6 +14,7 @@ mod machine;
 pub mod messages;
 mod model;
 mod poll_clock;
+mod renewal;
 mod report;
 mod stats;
 
@@ -33,6 +34,8 @@ pub use model::{
 };
 #[doc(hidden)]
 pub use poll_clock::{PollClock, Polling};
+#[doc(hidden)]
+pub use renewal::{RenewalKind, RenewalSchedule};
 #[doc(hidden)]
 pub use report::{AssignmentChange, GroupReport, Standing};
 pub use stats::{GroupCounts, Timing};

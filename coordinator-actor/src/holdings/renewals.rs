@@ -5,15 +5,13 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use buffer_actor::PartitionState;
 use kafka_types::TopicPartition;
 
 use crate::commit::{BoundOffset, BoundOffsets};
-
-/// An offset that was committed this recently is not repeated, so frequent commits do not each carry all partitions.
-const RECENT: Duration = Duration::from_secs(1);
+use crate::renewal::RenewalSchedule;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Source {
@@ -26,51 +24,48 @@ enum Source {
 struct Last {
     offset: BoundOffset,
     source: Source,
-    sent_at: Option<Instant>,
     /// Its latest commit was a renewal.
     is_renewal: bool,
 }
 
-/// The latest offset of each owned partition, with its metadata.
 #[derive(Debug, Default)]
-pub(super) struct Renewals(BTreeMap<TopicPartition, Last>);
+pub(super) struct Renewals {
+    /// The latest offset of each owned partition, with its metadata.
+    last: BTreeMap<TopicPartition, Last>,
+    schedule: RenewalSchedule,
+}
 
 impl Renewals {
     /// A response may be older than a commit of this member, so it never replaces one.
     pub(super) fn found(&mut self, name: &TopicPartition, offset: BoundOffset) {
-        if self.0.get(name).is_none_or(|last| last.sent_at.is_none()) {
-            self.insert(name, offset, Source::Inherited, None);
+        if !self.schedule.has_committed(name) {
+            self.insert(name, offset, Source::Inherited);
         }
     }
 
     /// Notes a commit when it begins, so that no renewal of an earlier offset can follow it.
     pub(super) fn sent(&mut self, name: &TopicPartition, offset: &BoundOffset, now: Instant) {
-        self.insert(name, offset.clone(), Source::Committed, Some(now));
+        self.insert(name, offset.clone(), Source::Committed);
+        self.schedule.committed(name, now);
     }
 
-    fn insert(
-        &mut self,
-        name: &TopicPartition,
-        offset: BoundOffset,
-        source: Source,
-        sent_at: Option<Instant>,
-    ) {
+    fn insert(&mut self, name: &TopicPartition, offset: BoundOffset, source: Source) {
         let last = Last {
             offset,
             source,
-            sent_at,
             is_renewal: false,
         };
-        self.0.insert(name.clone(), last);
+        self.last.insert(name.clone(), last);
     }
 
     pub(super) fn forget(&mut self, name: &TopicPartition) {
-        self.0.remove(name);
+        self.last.remove(name);
+        self.schedule.forget(name);
     }
 
     /// Whether an acknowledgement is that of a renewal, which must not cover records that a seek has delivered again.
     pub(super) fn is_renewal(&self, name: &TopicPartition, offset: &BoundOffset) -> bool {
-        (self.0.get(name)).is_some_and(|last| last.is_renewal && last.offset == *offset)
+        (self.last.get(name)).is_some_and(|last| last.is_renewal && last.offset == *offset)
     }
 
     /// Adds the offsets that are due for those of these partitions that the commit lacks.
@@ -83,12 +78,14 @@ impl Renewals {
         for state in states {
             let name = state.name();
             if !offsets.contains_key(name)
-                && let Some(last) = self.0.get_mut(name)
+                && !self.schedule.is_recent(name, now)
+                && let Some(last) = self.last.get_mut(name)
             {
                 // The OffsetFetch response can precede the topic's first metadata.
                 last.offset.topic_id = last.offset.topic_id.or(state.topic_id());
-                if last.is_due(state, now) {
-                    (last.is_renewal, last.sent_at) = (true, Some(now));
+                if last.is_current(state) {
+                    last.is_renewal = true;
+                    self.schedule.committed(name, now);
                     offsets.insert(name.clone(), last.offset.clone());
                 }
             }
@@ -97,11 +94,10 @@ impl Renewals {
 }
 
 impl Last {
-    fn is_due(&self, state: &PartitionState, now: Instant) -> bool {
+    fn is_current(&self, state: &PartitionState) -> bool {
         // An application that receives records and commits none may commit them elsewhere, such as in its own transactions.
         let may_be_outdated = self.source == Source::Inherited && state.has_delivered();
         !may_be_outdated
-            && self.sent_at.is_none_or(|at| at + RECENT <= now)
             && self.offset.topic_id == state.topic_id()
             && state.group_offset() == Some(self.offset.next.offset)
             && state.offsets().given.is_some()

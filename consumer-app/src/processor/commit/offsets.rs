@@ -6,7 +6,7 @@ use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coordinator_actor::{BoundOffset, BoundOffsets, CommitOutcome};
+use coordinator_actor::{BoundOffset, BoundOffsets, CommitOutcome, RenewalKind};
 use futures_util::StreamExt;
 use futures_util::future::{BoxFuture, LocalBoxFuture};
 use futures_util::stream::FuturesUnordered;
@@ -20,7 +20,7 @@ use crate::processor::model::delivery::Received;
 use crate::processor::model::settings::CLOSE_TIMEOUT;
 use crate::processor::shared::completion::Completion;
 use crate::processor::shared::position::synchronise;
-use crate::processor::shared::renewal::{self};
+use crate::processor::shared::renewal;
 use crate::processor::shared::spent::Spent;
 use crate::processor::shared::{Shared, State};
 use crate::{Error, ErrorCode, GroupError, OffsetAndMetadata, Result, TopicPartition};
@@ -154,7 +154,7 @@ async fn commit_periodically(shared: &Shared) -> Infallible {
                 pending.push(commit(shared, shared.assigned(), Scope::Changed, None));
             }
             () = renewal::until_due(shared), if pending.len() < MAX_PENDING => {
-                pending.push(commit(shared, renewal::take_due(shared), Scope::Renewal, None));
+                pending.push(commit(shared, renewal::take_due(shared, RenewalKind::Commit), Scope::Renewal, None));
             }
         }
     }

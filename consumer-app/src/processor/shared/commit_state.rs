@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use coordinator_actor::BoundOffsets;
+use coordinator_actor::{BoundOffsets, RenewalSchedule};
 use processor_machine::MAX_METADATA_LENGTH;
 use tokio::time::Instant;
 
-use super::renewal::Renewal;
 use crate::{OffsetAndMetadata, TopicPartition};
 
 /// A lowered metadata limit doubles after this time, since the broker's limit may have been raised.
@@ -21,7 +20,7 @@ pub(crate) struct CommitState {
     limits: BTreeMap<TopicPartition, (usize, Instant)>,
     /// Under transactions, what the group has stored for each partition.
     pub(crate) stored: BTreeMap<TopicPartition, OffsetAndMetadata>,
-    pub(crate) renewal: Renewal,
+    pub(crate) renewal: RenewalSchedule,
 }
 
 impl CommitState {

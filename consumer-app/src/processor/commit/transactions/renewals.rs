@@ -4,12 +4,14 @@
 
 use std::time::Duration;
 
+use coordinator_actor::RenewalKind;
 use producer_actor::{AbortCause, Producer, TransactionError};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::{debug, warn};
 use uuid::Uuid;
 
 use super::{cannot_write, count, identity, is_same, transact};
+use crate::config::GroupProtocol;
 use crate::processor::model::error::ProcessorError;
 use crate::processor::shared::{Shared, State, renewal, standing};
 use crate::{OffsetAndMetadata, TopicPartition};
@@ -25,7 +27,11 @@ pub(super) async fn renew_if_due(
     producer: &Producer,
     are_records_failing: bool,
 ) -> Result<(), ProcessorError> {
-    let partitions = renewal::take_due(shared);
+    let kind = match shared.consumer.config().group_protocol() {
+        GroupProtocol::Classic => RenewalKind::ClassicTransaction,
+        _ => RenewalKind::Transaction,
+    };
+    let partitions = renewal::take_due(shared, kind);
     if partitions.is_empty() {
         return Ok(());
     }

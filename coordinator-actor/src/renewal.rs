@@ -1,0 +1,105 @@
+//! Decides when the offsets of owned partitions are committed again, so that they do not expire. It has no clock and does no I/O.
+//!
+//! Under KIP-848, and in a group without members, the broker counts an offset's retention, which can be one minute, from its last
+//! commit. It deletes an older offset as soon as the group is empty or has dropped the topic. No timer of a process can guard that
+//! alone, because the process may end first. An offset that is not recent is therefore due with each commit of all partitions. The
+//! processor commits only what has changed, so it has rounds of renewal: at each assignment, periodically, and on request.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use kafka_types::TopicPartition;
+
+/// An offset that was committed this recently needs no renewal, so a busy partition costs none, and frequent commits do not each
+/// carry all partitions.
+const RECENT: Duration = Duration::from_secs(1);
+
+const RETRY_BACKOFF: Duration = Duration::from_secs(1);
+
+/// How the offsets of a round are committed, which decides the time until the next one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum RenewalKind {
+    /// An OffsetCommit request, which is sent as often as Java's automatic commit.
+    Commit,
+    /// A transaction under KIP-848, which costs more.
+    Transaction,
+    /// A transaction in a classic group. The group needs it only if it drops a topic, because it otherwise counts the retention from
+    /// when it became empty (KIP-211).
+    ClassicTransaction,
+}
+
+impl RenewalKind {
+    const fn interval(self) -> Duration {
+        Duration::from_secs(match self {
+            Self::Commit => 5,
+            Self::Transaction => 10,
+            Self::ClassicTransaction => 3600,
+        })
+    }
+}
+
+/// When each partition's offset is due for renewal.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct RenewalSchedule {
+    /// The time of the next round; `None` until the first assignment.
+    due: Option<Instant>,
+    /// The caller's count of assignments when the latest round began.
+    takeovers: u64,
+    /// When each partition was last committed under its current assignment.
+    committed_at: BTreeMap<TopicPartition, Instant>,
+}
+
+impl RenewalSchedule {
+    /// Notes a commit or a renewal of the partition's offset.
+    pub fn committed(&mut self, partition: &TopicPartition, now: impl Into<Instant>) {
+        self.committed_at.insert(partition.clone(), now.into());
+    }
+
+    /// Forgets a partition that is no longer owned.
+    pub fn forget(&mut self, partition: &TopicPartition) {
+        self.committed_at.remove(partition);
+    }
+
+    pub(crate) fn has_committed(&self, partition: &TopicPartition) -> bool {
+        self.committed_at.contains_key(partition)
+    }
+
+    /// Whether the partition's offset has been committed since shortly before `time`, so that it needs no renewal.
+    pub fn is_recent(&self, partition: &TopicPartition, time: impl Into<Instant>) -> bool {
+        (self.committed_at.get(partition)).is_some_and(|at| *at + RECENT > time.into())
+    }
+
+    /// Makes a round due at once.
+    pub fn request(&mut self, now: impl Into<Instant>) {
+        self.due = Some(now.into());
+    }
+
+    /// Makes the next round due after a backoff at the latest.
+    pub fn failed(&mut self, now: impl Into<Instant>) {
+        self.due = self.due.min(Some(now.into() + RETRY_BACKOFF));
+    }
+
+    /// Whether a round is due. `takeovers` is a count that rises with each assignment.
+    pub fn is_round_due(&self, takeovers: u64, now: impl Into<Instant>) -> bool {
+        takeovers != self.takeovers || self.due.is_some_and(|due| due <= now.into())
+    }
+
+    /// Begins a round if one is due, and returns those of the `owned` partitions whose offsets the caller must renew now.
+    pub fn take_due<'a>(
+        &mut self,
+        kind: RenewalKind,
+        takeovers: u64,
+        owned: impl Iterator<Item = &'a TopicPartition>,
+        now: impl Into<Instant>,
+    ) -> Vec<TopicPartition> {
+        let now = now.into();
+        if !self.is_round_due(takeovers, now) {
+            return Vec::new();
+        }
+        (self.takeovers, self.due) = (takeovers, Some(now + kind.interval()));
+        let old = owned.filter(|partition| !self.is_recent(partition, now));
+        old.cloned().collect()
+    }
+}
