@@ -324,7 +324,9 @@ impl SharedState {
         }
     }
 
-    pub(crate) fn is_stale_commit(&self, name: &TopicPartition, offset: i64) -> bool {
+    /// Whether this consumer committed `offset` to a deleted topic of the same name.
+    #[doc(hidden)]
+    pub fn is_stale_commit(&self, name: &TopicPartition, offset: i64) -> bool {
         self.0.stale_commits.get(name).as_deref() == Some(&offset)
     }
 

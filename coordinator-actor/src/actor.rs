@@ -36,8 +36,8 @@ use crate::holdings::Holdings;
 use crate::lasting_failure::LastingFailure;
 use crate::machine::CoordinatorMachine;
 use crate::messages::{
-    Close, Committed, Confirm, FetchCommitted, GetGroupCounts, GetGroupMetadata, GroupFailed,
-    Rebalance, UsePartitionStreams,
+    Close, Committed, Confirm, FetchCommitted, GetGroupCounts, GetGroupMetadata, GetMemberId,
+    GroupFailed, Rebalance, UsePartitionStreams,
 };
 use crate::model::{CallId, Connection, Effect, Note, Request, RequestId, Response};
 use crate::poll_clock::PollClock;
@@ -167,6 +167,7 @@ impl CoordinatorActor {
     pub fn store_offsets_manually(&mut self) {
         self.shared.store_offsets_manually();
         self.machine.store_offsets_manually();
+        self.holdings.store_offsets_manually();
     }
 
     fn run<R>(
@@ -242,7 +243,8 @@ impl CoordinatorActor {
             }
             Effect::Watch(watched) => self.neighbours.watch.do_send(watched),
             Effect::Collect(partitions) => {
-                let offsets = self.holdings.processed(partitions.as_deref(), now);
+                let (offsets, lookups) = self.holdings.processed(partitions.as_deref(), now);
+                self.machine.renew(now, None, lookups);
                 self.machine
                     .collected(now, partitions.as_deref(), offsets, more);
             }
@@ -250,6 +252,10 @@ impl CoordinatorActor {
                 let has_uncommitted = self.holdings.has_uncommitted(&partitions);
                 self.machine
                     .inspected(now, &partitions, has_uncommitted, more);
+            }
+            Effect::LookedUp(found) => {
+                let offsets = self.holdings.looked_up(found, now);
+                self.machine.write_back(now, offsets, more);
             }
             Effect::Acknowledged(offsets) => self.holdings.acknowledge(&offsets),
             Effect::Abandon(partitions) => self.holdings.abandon(&partitions),
@@ -315,6 +321,9 @@ impl CoordinatorActor {
             Note::AutoCommitFailed(error) => {
                 warn!(group, %error, "automatic commit failed");
             }
+            Note::RenewalFailed(error) => {
+                info!(group, %error, "cannot renew the offsets of partitions that have nothing stored; retrying with the next commit");
+            }
             Note::CoordinatorFound(peer) => debug!(group, %peer, "coordinator found"),
             Note::CoordinatorLost(why) => info!(group, why, "rediscovering the coordinator"),
             Note::AssignmentOfOthers(partitions) => {
@@ -364,7 +373,7 @@ impl CoordinatorActor {
                     actor.pool_of(connection).keep(now(), link);
                 }
                 match &response {
-                    Ok(Response::OffsetFetch(Ok(fetched))) => actor.holdings.found(fetched),
+                    Ok(Response::OffsetFetch(Ok(fetched))) => actor.holdings.found(fetched, now()),
                     Ok(_) => {}
                     Err(error) => debug!(%error, "coordinator request failed"),
                 }
@@ -528,8 +537,18 @@ impl Handler<GetGroupMetadata> for CoordinatorActor {
         _: GetGroupMetadata,
         _: &mut Context<Self>,
     ) -> MessageResult<GetGroupMetadata> {
+        self.holdings.share_identity();
         self.machine.polled(self.poll_clock.last());
         MessageResult(self.machine.identity())
+    }
+}
+
+impl Handler<GetMemberId> for CoordinatorActor {
+    type Result = MessageResult<GetMemberId>;
+
+    fn handle(&mut self, _: GetMemberId, _: &mut Context<Self>) -> MessageResult<GetMemberId> {
+        self.machine.polled(self.poll_clock.last());
+        MessageResult(self.machine.identity().member_id)
     }
 }
 

@@ -24,6 +24,16 @@ pub struct BoundOffset {
 /// Offsets to commit, each with its topic id, by partition.
 pub type BoundOffsets = BTreeMap<TopicPartition, BoundOffset>;
 
+/// The partitions whose offsets a renewal must look up, each with its topic id before the lookup.
+pub(crate) type Lookups = BTreeMap<TopicPartition, Option<Uuid>>;
+
+/// The offset that the group has for a partition, if any, and the id of the topic that it belongs to.
+#[derive(Debug)]
+pub(crate) struct GroupOffset {
+    pub(crate) topic_id: Option<Uuid>,
+    pub(crate) next: Option<OffsetAndMetadata>,
+}
+
 impl BoundOffset {
     /// Pairs an offset with a [topic id](PartitionState::topic_id). The caller must read the topic id before the
     /// offset, so that an offset of a deleted topic never gets the id of the recreated topic.

@@ -9,8 +9,8 @@ use std::time::Instant;
 use buffer_actor::{CommittedOffset, PartitionState, SharedState};
 use kafka_types::{ErrorCode, TopicPartition};
 
-use self::renewals::Renewals;
-use crate::commit::{BoundOffset, BoundOffsets};
+use self::renewals::{Renewals, Tenure};
+use crate::commit::{BoundOffset, BoundOffsets, GroupOffset, Lookups};
 use crate::config::{GroupConfig, GroupProtocol};
 use crate::error::GroupError;
 use crate::messages::Selection;
@@ -35,8 +35,11 @@ pub(crate) struct Holdings {
     /// when the commit began. If those records are still uncommitted when the commit ends, it fails with
     /// `PartitionsRevoked`.
     accounts: HashMap<CallId, Vec<Arc<PartitionState>>>,
-    /// `None` in a classic group, whose offsets do not expire while it has members.
-    renewals: Option<Renewals>,
+    renewals: Renewals,
+    /// The offsets of a classic group do not expire while it has members.
+    is_classic: bool,
+    /// A commit carries only stored offsets, rather than the position of every partition.
+    stores_manually: bool,
 }
 
 impl Holdings {
@@ -49,7 +52,9 @@ impl Holdings {
             leaving: BTreeMap::new(),
             released: BTreeMap::new(),
             accounts: HashMap::new(),
-            renewals: (!is_classic).then(Renewals::default),
+            renewals: Renewals::default(),
+            is_classic,
+            stores_manually: false,
         }
     }
 
@@ -61,6 +66,12 @@ impl Holdings {
                     self.released.remove(gone);
                 }
                 self.leaving.insert(gone.clone(), state);
+            }
+        }
+        // An earlier manual assignment of a new partition says nothing about its offset now.
+        for new in assigned.difference(&self.assigned) {
+            if !self.leaving.contains_key(new) {
+                self.renewals.forget(new);
             }
         }
         self.assigned = assigned;
@@ -79,9 +90,7 @@ impl Holdings {
     pub(crate) fn release(&mut self, partitions: &[TopicPartition], reports: bool) {
         for name in partitions {
             self.shared.release(name);
-            if let Some(renewals) = &mut self.renewals {
-                renewals.forget(name);
-            }
+            self.renewals.forget(name);
             if let Some(state) = self.leaving.remove(name)
                 && state.has_uncommitted()
             {
@@ -102,7 +111,7 @@ impl Holdings {
     /// Records that the coordinator has stored these offsets.
     pub(crate) fn acknowledge(&self, offsets: &BoundOffsets) {
         for (name, offset) in offsets {
-            if (self.renewals.as_ref()).is_some_and(|renewals| renewals.is_renewal(name, offset)) {
+            if self.renewals.is_renewal(name, offset) {
                 continue;
             }
             self.shared.committed(name);
@@ -189,12 +198,12 @@ impl Holdings {
         }
     }
 
-    /// The offsets for an automatic commit of these partitions, or of all assigned ones if `None`.
+    /// The offsets for an automatic commit of these partitions, or of all assigned ones if `None`, and the lookups of its renewals.
     pub(crate) fn processed(
         &mut self,
         partitions: Option<&[TopicPartition]>,
         now: Instant,
-    ) -> BoundOffsets {
+    ) -> (BoundOffsets, Lookups) {
         let states = match partitions {
             None => {
                 // Revoked partitions are left out of the automatic commit. They can still appear in the state shared
@@ -213,37 +222,81 @@ impl Holdings {
             }
         };
         let mut offsets = BoundOffset::read(&states, PartitionState::auto_commit_offset);
-        self.renew(&mut offsets, &states, now);
-        offsets
+        let lookups = self.renew(&mut offsets, &states, now);
+        (offsets, lookups)
+    }
+
+    pub(crate) const fn store_offsets_manually(&mut self) {
+        self.stores_manually = true;
+    }
+
+    /// Notes that the application may commit through a transactional producer from now on.
+    pub(crate) const fn share_identity(&mut self) {
+        self.renewals.is_identity_shared = true;
+    }
+
+    /// How the consumer owns a partition; `None` if it does not, or if the partition needs no [renewals].
+    fn tenure(&self, name: &TopicPartition) -> Option<Tenure> {
+        if self.assigned.contains(name) || self.leaving.contains_key(name) {
+            return (!self.is_classic).then_some(Tenure::Member);
+        }
+        let is_assigned = || (self.shared.get(name)).is_some_and(|state| !state.is_revoked());
+        (self.stores_manually && is_assigned()).then_some(Tenure::Manual)
     }
 
     /// Notes the group's offsets in an OffsetFetch response.
-    pub(crate) fn found(&mut self, fetched: &Fetched) {
-        let Some(renewals) = &mut self.renewals else {
-            return;
-        };
+    pub(crate) fn found(&mut self, fetched: &Fetched, now: Instant) {
         for (name, result) in fetched {
-            if let (true, Ok(Some(next))) = (self.assigned.contains(name), result) {
+            if let (Some(_), Ok(next)) = (self.tenure(name), result) {
                 let topic_id = self.shared.owned(name).and_then(|state| state.topic_id());
-                renewals.found(name, BoundOffset::new(topic_id, next.clone()));
+                let next = next.clone();
+                (self.renewals).found(name, GroupOffset { topic_id, next }, now);
             }
         }
     }
 
-    /// Notes the offsets of a commit, and adds the [renewals] that are due among `states`.
-    fn renew(&mut self, offsets: &mut BoundOffsets, states: &[Arc<PartitionState>], now: Instant) {
-        let Some(renewals) = &mut self.renewals else {
-            return;
-        };
+    /// Notes the offsets of a commit, and adds the [renewals] that are due among `states`. Returns those that need a lookup first.
+    fn renew(
+        &mut self,
+        offsets: &mut BoundOffsets,
+        states: &[Arc<PartitionState>],
+        now: Instant,
+    ) -> Lookups {
         for (name, offset) in &*offsets {
-            if self.assigned.contains(name) || self.leaving.contains_key(name) {
-                renewals.sent(name, offset, now);
+            if self.tenure(name).is_some() {
+                self.renewals.sent(name, offset, now);
             }
         }
-        renewals.add_to(offsets, states, now);
+        let mut lookups = Lookups::new();
+        for state in states {
+            if !offsets.contains_key(state.name())
+                && let Some(tenure) = self.tenure(state.name())
+            {
+                self.renewals.add(state, tenure, offsets, &mut lookups, now);
+            }
+        }
+        if self.assigned.is_empty() && !states.is_empty() {
+            // The application changes a manual assignment without notifying this actor.
+            (self.renewals).retain(|name| self.shared.owned(name).is_some());
+        }
+        lookups
     }
 
-    /// Turns a commit call (explicit offsets, or all delivered records) into the offsets to send.
+    /// Returns those offsets of a renewal's lookup that are safe to commit again.
+    pub(crate) fn looked_up(
+        &mut self,
+        found: Vec<(TopicPartition, GroupOffset)>,
+        now: Instant,
+    ) -> BoundOffsets {
+        let offsets = found.into_iter().filter_map(|(name, found)| {
+            let state = self.tenure(&name).and(self.shared.owned(&name))?;
+            let offset = self.renewals.looked_up(&state, found, now)?;
+            (!self.shared.is_stale_commit(&name, offset.next.offset)).then_some((name, offset))
+        });
+        offsets.collect()
+    }
+
+    /// Turns a commit call (explicit offsets, or all delivered records) into the offsets to send, and the lookups of its renewals.
     ///
     /// # Errors
     /// The application chose a partition that this member does not own, or metadata that is too long for a request.
@@ -252,18 +305,15 @@ impl Holdings {
         wanted: Selection,
         is_subscribed: bool,
         now: Instant,
-    ) -> Result<BoundOffsets, GroupError> {
+    ) -> Result<(BoundOffsets, Lookups), GroupError> {
         let mut states = Vec::new();
-        if self.renewals.is_some() && !matches!(wanted, Selection::Chosen(_)) {
-            states.extend(
-                self.assigned
-                    .iter()
-                    .filter_map(|name| self.shared.owned(name)),
-            );
+        if self.stores_manually && !matches!(wanted, Selection::Chosen(_)) {
+            states = self.shared.all();
+            states.retain(|state| !state.is_revoked());
         }
         let mut offsets = self.to_commit(wanted, is_subscribed)?;
-        self.renew(&mut offsets, &states, now);
-        Ok(offsets)
+        let lookups = self.renew(&mut offsets, &states, now);
+        Ok((offsets, lookups))
     }
 
     fn to_commit(

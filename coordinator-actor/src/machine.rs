@@ -3,13 +3,13 @@
 //!
 //! # Inputs
 //!
-//! Each input is a method of [`CoordinatorMachine`]. All but `polled` and `assigned` take the current time and append
+//! Each input is a method of [`CoordinatorMachine`]. All but `polled`, `assigned` and `renew` take the current time and append
 //! to a list of effects.
 //!
 //! - From the application: `subscribe`, `unsubscribe`, `enforce_rebalance`, `commit`, `fetch_committed`, `close`,
 //!   `confirmed` and `polled`.
 //! - From other actors: `cluster_changed` and `look_up`.
-//! - From the shell: `handle_response`, `collected`, `inspected`, `assigned` and `timeout`.
+//! - From the shell: `handle_response`, `collected`, `inspected`, `renew`, `write_back`, `assigned` and `timeout`.
 //!
 //! # Effects
 //!
@@ -24,15 +24,15 @@
 //! - Report the result of every `SendRequest` once to `handle_response`, including failures and timeouts. The machine
 //!   does not time requests out. On `Disconnect`, fail the requests in flight, except FindCoordinator, with
 //!   `WireError::ShutDown`.
-//! - Call `collected` after `Collect`, `inspected` after `Inspect`, `assigned` when the assignment changes, and
-//!   `confirmed` when the application has handled an `Event`.
+//! - Call `collected` after `Collect`, `inspected` after `Inspect`, `write_back` after `LookedUp`, `assigned` when the
+//!   assignment changes, and `confirmed` when the application has handled an `Event`.
 //! - Read [`CoordinatorMachine::poll_timeout`] after each input, and call [`CoordinatorMachine::timeout`] at that time.
 //!
 //! # Parts
 //!
 //! `finder` finds the coordinator. `classic` and `consumer` implement `membership`, and both pass partitions to and
-//! from the application through `ownership`. `commits` and `auto_commit` write offsets, and `offsets` reads them.
-//! `health` decides which failures reach the application. `parts` runs them all after each input.
+//! from the application through `ownership`. `commits` and `auto_commit` write offsets, `offsets` reads them, and
+//! `write_back` renews them. `health` decides which failures reach the application. `parts` runs them all after each input.
 
 mod auto_commit;
 mod classic;
@@ -50,6 +50,7 @@ mod report;
 mod requests;
 #[cfg(test)]
 mod tests;
+mod write_back;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -73,8 +74,9 @@ use self::membership::{FAILED, Membership};
 use self::offsets::CommittedOffsets;
 use self::parts::Parts;
 use self::requests::Requests;
+use self::write_back::WriteBack;
 use crate::assign::AssignError;
-use crate::commit::BoundOffsets;
+use crate::commit::{BoundOffsets, Lookups};
 use crate::config::{GroupConfig, GroupProtocol};
 use crate::error::GroupError;
 use crate::model::{
@@ -91,6 +93,7 @@ pub(crate) struct CoordinatorMachine {
     member: Box<dyn Membership>,
     commits: Commits,
     committed: CommittedOffsets,
+    write_back: WriteBack,
     cluster: Arc<ClusterSnapshot>,
     watched: WatchTopics,
     /// The member's current id and generation.
@@ -168,6 +171,7 @@ impl CoordinatorMachine {
             member,
             commits: Commits::default(),
             committed: CommittedOffsets::default(),
+            write_back: WriteBack::default(),
             cluster: Arc::default(),
             watched: WatchTopics::default(),
             known: KnownIdentity::new(no_member.clone(), now),
@@ -238,6 +242,7 @@ impl CoordinatorMachine {
             member: self.member.as_mut(),
             commits: &mut self.commits,
             committed: &mut self.committed,
+            write_back: &mut self.write_back,
             health: &mut self.health,
             has_failed: &mut self.has_failed,
             auto_commit: &mut self.auto_commit,
@@ -282,7 +287,7 @@ impl CoordinatorMachine {
                 is_subscribed,
             );
         }
-        let is_done = self.member.has_left() && self.commits.is_idle();
+        let is_done = self.member.has_left() && self.commits.is_idle() && self.write_back.is_idle();
         if let Some(closing) = &mut self.closing
             && is_done
             && !closing.collects
@@ -454,6 +459,7 @@ impl CoordinatorMachine {
             + timeout
                 .unwrap_or(Duration::MAX)
                 .min(self.config.api_timeout);
+        self.write_back.cancel(offsets.keys());
         self.commits
             .insert(Requester::Call(call), offsets, deadline);
         self.commits.also_await(self.member.ownership().draining());
@@ -470,14 +476,17 @@ impl CoordinatorMachine {
         offsets: BoundOffsets,
         effects: &mut Vec<Effect>,
     ) {
+        self.write_back.cancel(offsets.keys());
         match (partitions, &mut self.closing) {
             (Some(_), closing) => {
                 let until = self.member.ownership().deadline().unwrap_or(now);
                 let deadline = closing.map_or(until, |closing| closing.until.min(until));
+                self.write_back.hurry(now, deadline);
                 self.commits.insert(Requester::Handover, offsets, deadline);
             }
             (None, Some(closing)) => {
                 closing.collects = false;
+                self.write_back.hurry(now, closing.until);
                 self.commits
                     .insert(Requester::Close, offsets, closing.until);
             }
@@ -487,6 +496,23 @@ impl CoordinatorMachine {
             }
         }
         self.handle(now, effects, |_, _| ());
+    }
+
+    /// Queues the renewals that need a lookup. The `commit` of this `call`, or else `collected`, must follow.
+    pub(crate) fn renew(&mut self, now: Instant, call: Option<CallId>, lookups: Lookups) {
+        (self.write_back).insert(lookups, call, now, self.config.api_timeout);
+    }
+
+    /// Receives the result of an [`Effect::LookedUp`].
+    pub(crate) fn write_back(
+        &mut self,
+        now: Instant,
+        offsets: BoundOffsets,
+        effects: &mut Vec<Effect>,
+    ) {
+        self.handle(now, effects, |parts, context| {
+            parts.write_back(offsets, context)
+        });
     }
 
     /// Receives the result of an [`Effect::Inspect`]: whether these revoked partitions have delivered records that are
@@ -567,6 +593,7 @@ impl CoordinatorMachine {
                 is_over: false,
             });
         }
+        self.write_back.hurry(now, until);
         self.unsubscribe(now, option, effects);
     }
 
@@ -632,7 +659,8 @@ impl CoordinatorMachine {
         let auto_commit = auto_commit.filter(|_| self.closing.is_none());
         let wants_coordinator = (self.member.wants_coordinator() && !self.has_failed)
             || self.commits.wants_coordinator()
-            || self.committed.wants_coordinator();
+            || self.committed.wants_coordinator()
+            || !self.write_back.is_idle();
         let finder = self.finder.due(now).filter(|_| wants_coordinator);
         let commits = self.commits.due(now);
         let committed = self.committed.due(now);
@@ -643,6 +671,7 @@ impl CoordinatorMachine {
             finder,
             commits,
             committed,
+            self.write_back.due(),
             report,
         ]
         .into_iter()

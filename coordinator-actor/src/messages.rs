@@ -180,6 +180,13 @@ pub struct Close {
 #[rtype(result = "GroupMetadata")]
 pub struct GetGroupMetadata;
 
+/// Telemetry -> Coordinator: returns the member id. Unlike [`GetGroupMetadata`], it does not announce a transactional producer.
+#[doc(hidden)]
+#[derive(Debug, Default, Message)]
+#[rtype(result = "Arc<str>")]
+#[non_exhaustive]
+pub struct GetMemberId;
+
 /// Handle -> Coordinator: returns the group metrics.
 #[derive(Debug, Message)]
 #[rtype(result = "GroupCounts")]

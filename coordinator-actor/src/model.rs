@@ -14,7 +14,7 @@ use metadata_actor::messages::WatchTopics;
 use regex::Regex;
 use uuid::Uuid;
 
-use crate::commit::{BoundOffsets, CommitOutcome};
+use crate::commit::{BoundOffsets, CommitOutcome, GroupOffset};
 use crate::error::GroupError;
 
 /// A partition's committed offset.
@@ -364,6 +364,9 @@ pub(crate) enum Effect {
     /// The shell must check whether these revoked partitions have records that were delivered but not committed, and
     /// pass the result to the machine's `inspected`.
     Inspect(Vec<TopicPartition>),
+    /// The shell must choose which of these offsets, which a renewal has looked up, are committed again, and pass them to the
+    /// machine's `write_back`.
+    LookedUp(Vec<(TopicPartition, GroupOffset)>),
     /// The group coordinator has accepted the commit of these offsets, so the shell records them as committed.
     Acknowledged(BoundOffsets),
     /// The shell requests a metadata refresh, because the coordinator does not know this partition, whose topic may
@@ -413,6 +416,7 @@ pub(crate) enum Note {
     PollTooLate,
     Fenced(ErrorCode),
     AutoCommitFailed(GroupError),
+    RenewalFailed(ErrorCode),
     CoordinatorFound(Peer),
     CoordinatorLost(&'static str),
     AssignmentOfOthers(Vec<TopicPartition>),

@@ -62,6 +62,10 @@ impl RenewalSchedule {
         self.committed_at.remove(partition);
     }
 
+    pub(crate) fn retain(&mut self, is_owned: impl Fn(&TopicPartition) -> bool) {
+        self.committed_at.retain(|partition, _| is_owned(partition));
+    }
+
     pub(crate) fn has_committed(&self, partition: &TopicPartition) -> bool {
         self.committed_at.contains_key(partition)
     }

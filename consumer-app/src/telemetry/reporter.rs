@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use actor_kit::Inspect;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
-use coordinator_actor::messages::GetGroupMetadata;
+use coordinator_actor::messages::GetMemberId;
 use futures_util::FutureExt;
 use kafka_protocol::messages::{GetTelemetrySubscriptionsRequest, PushTelemetryRequest};
 use kafka_types::ErrorCode;
@@ -239,7 +239,7 @@ impl Task {
             let report = share.send(Inspect::<ShareReport>::default()).await.ok()?;
             return Some(report.member?.0);
         }
-        let member = self.ports.coordinator.as_ref()?.send(GetGroupMetadata);
-        Some(member.await.ok()?.member_id)
+        let coordinator = self.ports.coordinator.as_ref()?;
+        coordinator.send(GetMemberId::default()).await.ok()
     }
 }

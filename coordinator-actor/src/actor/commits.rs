@@ -52,12 +52,12 @@ impl CoordinatorActor {
         ctx: &mut Context<Self>,
     ) {
         let is_chosen = matches!(selection, Selection::Chosen(_));
-        let offsets =
+        let (offsets, lookups) =
             match self
                 .holdings
                 .commit(selection, self.machine.is_subscribed(), actor_kit::now())
             {
-                Ok(offsets) => offsets,
+                Ok(commit) => commit,
                 Err(error) => return reply.send(CommitOutcome::default().abort([], error)),
             };
         let call = self.next_call();
@@ -66,6 +66,7 @@ impl CoordinatorActor {
             self.holdings.begin_commit(call);
         }
         self.run(ctx, |machine, now, effects| {
+            machine.renew(now, Some(call), lookups);
             machine.commit(now, call, offsets, timeout, effects);
         });
     }

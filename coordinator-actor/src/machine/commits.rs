@@ -126,6 +126,12 @@ impl Commits {
         waiters.any(|waiter| waiter.requester == requester)
     }
 
+    /// Whether an offset of this partition is queued or in flight.
+    pub(super) fn is_pending(&self, name: &TopicPartition) -> bool {
+        let sent = self.in_flight.as_ref().map(|sent| &sent.batch.offsets);
+        self.queued.offsets.contains_key(name) || sent.is_some_and(|sent| sent.contains_key(name))
+    }
+
     /// Whether a manual commit that is queued or in flight includes one of these partitions.
     pub(super) fn concerns(&self, partitions: &[TopicPartition]) -> bool {
         let partitions: BTreeSet<_> = partitions.iter().collect();

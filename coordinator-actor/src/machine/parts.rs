@@ -12,6 +12,8 @@ use super::finder::Finder;
 use super::health::{Activity, Health};
 use super::membership::{FAILED, Membership};
 use super::offsets::CommittedOffsets;
+use super::write_back::WriteBack;
+use crate::commit::BoundOffsets;
 use crate::error::GroupError;
 use crate::model::{Connection, Effect, Identity, RequestId, Response};
 
@@ -22,6 +24,7 @@ pub(super) struct Parts<'a> {
     pub(super) member: &'a mut dyn Membership,
     pub(super) commits: &'a mut Commits,
     pub(super) committed: &'a mut CommittedOffsets,
+    pub(super) write_back: &'a mut WriteBack,
     pub(super) health: &'a mut Health,
     pub(super) has_failed: &'a mut bool,
     pub(super) auto_commit: &'a mut Option<AutoCommit>,
@@ -71,6 +74,13 @@ impl Parts<'_> {
                 .committed
                 .handle_response(response, identity.as_ref(), context);
             self.apply_error(code, failed, context);
+        } else if self.write_back.awaits(id) {
+            let failed = response.as_ref().err().cloned();
+            let code = self.write_back.handle_response(id, response, context);
+            // A renewal must not disturb the membership, whose own requests find the errors that concern it.
+            if code.is_retriable() {
+                self.apply_error(code, failed, context);
+            }
         }
         // A response from the coordinator resets the FindCoordinator backoff, unless it is an error such as
         // NOT_COORDINATOR. Otherwise a broker that keeps returning that error would be rediscovered in a tight loop.
@@ -157,6 +167,7 @@ impl Parts<'_> {
             // unsubscribe they can safely continue: the partitions are reassigned only when the member leaves, and it
             // leaves only after its commits have ended.
             let relinquished = self.member.ownership_mut().take_relinquished();
+            self.write_back.cancel(&relinquished);
             let cause = self.health.cause(Activity::Commit);
             self.commits
                 .cancel_partitions(&relinquished, cause, self.ended, context);
@@ -164,9 +175,16 @@ impl Parts<'_> {
         let deleted = self.member.ownership().deleted().collect();
         self.commits
             .drop_lost_with_topic(&deleted, self.ended, context);
+        self.write_back.cancel(deleted);
         let identity = !self.member.is_identity_pending();
         let identity = identity.then(|| self.member.identity(context));
         self.commits.act(identity, self.ended, context);
+    }
+
+    pub(super) fn write_back(&mut self, offsets: BoundOffsets, context: &mut Context<'_>) {
+        let identity = self.member.identity(context).ok();
+        let identity = identity.filter(|_| !self.member.is_identity_pending());
+        self.write_back.write(offsets, identity, context);
     }
 
     /// Completes the pending revocations that were waiting only for commits that have now ended. Returns whether any
@@ -233,11 +251,16 @@ impl Parts<'_> {
             self.apply_verdict(context);
             self.send_commits(context);
             let by_epoch = self.identity(context).filter(|identity| identity.by_epoch);
-            self.committed.act(by_epoch, context);
+            self.committed.act(by_epoch.clone(), context);
+            self.write_back
+                .act(by_epoch, self.commits, self.ended, context);
             if !self.release(context) && self.ended.is_empty() {
                 break;
             }
             for ended in std::mem::take(self.ended) {
+                let Some(ended) = self.write_back.hold(ended) else {
+                    continue;
+                };
                 if ended.requester == Requester::Handover {
                     self.member.ownership_mut().committed(context);
                 }
@@ -309,5 +332,6 @@ impl Parts<'_> {
         (self.member.wants_coordinator() && !*self.has_failed)
             || self.commits.wants_coordinator()
             || self.committed.wants_coordinator()
+            || !self.write_back.is_idle()
     }
 }

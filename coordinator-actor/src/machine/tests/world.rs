@@ -205,6 +205,7 @@ impl World {
                     self.uncommitted.remove(&name);
                 }
             }
+            Effect::LookedUp(_) => panic!("no renewal was requested"),
             Effect::RefreshMetadata(_) => self.refreshes += 1,
             Effect::Committed(call, outcome) => {
                 let before = self.committed.insert(call, outcome.result());
