@@ -23,6 +23,7 @@ mod rate;
 mod report;
 mod retries;
 mod route;
+mod side_writes;
 mod solo;
 mod staging;
 mod turns;
@@ -382,14 +383,18 @@ impl<T> Scheduler<T> {
     /// Returns the slot.
     fn end_call(&mut self, call: &mut Call, outcome: Outcome, now: Instant) {
         self.end_handler(call, now);
-        if std::mem::replace(&mut call.stage, Stage::WithoutSlot) == Stage::Returned {
-            self.routes[call.route.0].running -= 1;
-            self.pace_writes(call, outcome, now);
-            if outcome == Outcome::Succeeded {
-                self.call_succeeded(call, now);
-            } else {
-                self.waited(call.route);
+        match std::mem::replace(&mut call.stage, Stage::WithoutSlot) {
+            Stage::InHandler | Stage::Returned => self.routes[call.route.0].running -= 1,
+            Stage::Detached { partition, bytes } => {
+                self.partitions[partition as usize].detached_bytes -= u64::from(bytes)
             }
+            Stage::WithoutSlot => return,
+        }
+        self.pace_writes(call, outcome, now);
+        if outcome == Outcome::Succeeded {
+            self.call_succeeded(call, now);
+        } else {
+            self.waited(call.route);
         }
     }
 
@@ -469,7 +474,7 @@ impl<T> Scheduler<T> {
         let fresh = partition.startable_fresh(is_exempt);
         let route = &mut self.routes[partition.route.0];
         route.fresh = route.fresh - std::mem::replace(&mut partition.counted_fresh, fresh) + fresh;
-        partition.wait = Self::partition_wait(partition, fresh);
+        partition.wait = Self::partition_wait(partition, fresh, self.budget.share());
         let is_expected = self.request_records(id);
 
         let partition = &mut self.partitions[id];

@@ -21,7 +21,7 @@ use actor_kit::Jitter;
 use processor_machine::{RouteId, RouteSet, Scheduler, Stop, Work};
 use producer_actor::Producer;
 use tokio::runtime::Handle;
-use tokio::sync::{Notify, OnceCell, SetOnce};
+use tokio::sync::{Notify, OnceCell, Semaphore, SetOnce};
 use tracing::error;
 
 use self::commit_state::CommitState;
@@ -38,6 +38,9 @@ use crate::processor::model::metrics::ProcessorMetrics;
 use crate::processor::model::settings::{RouteSettings, Settings};
 use crate::share::AcknowledgeType;
 use crate::{ConsumerHandle, Error, TopicPartition};
+
+/// A sink has one slot, and can name many bad records in one write.
+const MIN_LETTER_WRITES: usize = 16;
 
 pub(crate) struct Shared {
     pub(crate) settings: Settings,
@@ -57,6 +60,8 @@ pub(crate) struct Shared {
     /// The application waits for the next item of the stream.
     pub(crate) is_stream_waiting: AtomicBool,
     pub(crate) transactions: Transactions,
+    /// Limits the calls of a `DeadLetterSink`, since slow ones give their slots back.
+    pub(crate) letter_writes: Semaphore,
     producer: OnceCell<Producer>,
     /// Wakes the tasks in [`until`](Self::until).
     changed: Notify,
@@ -137,6 +142,7 @@ impl Shared {
         Self {
             completion,
             state: Mutex::new(state),
+            letter_writes: Semaphore::new(settings.slots().max(MIN_LETTER_WRITES)),
             work_ready: settings.routes.iter().map(|_| Notify::new()).collect(),
             settings,
             consumer,

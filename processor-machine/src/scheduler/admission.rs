@@ -13,7 +13,7 @@ use buffer_actor::JumpCause;
 use kafka_types::TopicPartition;
 
 use super::route::Route;
-use super::{Scheduler, Source};
+use super::{Scheduler, Source, Wait};
 use crate::queue::{Job, OrderKey, UNLIMITED};
 use crate::tracker::{Position, Receipt};
 
@@ -202,7 +202,7 @@ impl<T> Scheduler<T> {
         let is_empty = partition.queue.len() == 0;
         // Otherwise the handlers have enough to do until the next periodic round.
         self.is_intake_due |= is_empty || self.route_of(id).fresh < self.low_water(id);
-        is_empty && !partition.is_braked()
+        is_empty && !partition.is_braked() && partition.wait != Some(Wait::SideWrites)
     }
 
     /// Whether the intake should begin a round.

@@ -36,6 +36,8 @@ pub(super) struct Partition<T> {
     pub(super) jobs: usize,
     pub(super) bytes: u64,
     pub(super) running: usize,
+    /// The part of `bytes` that [detached](super::side_writes) calls hold.
+    pub(super) detached_bytes: u64,
     pub(super) stage: Stage<T>,
     /// The open transactions that include it.
     pub(super) selections: usize,
@@ -94,6 +96,7 @@ impl<T> Partition<T> {
             jobs: 0,
             bytes: 0,
             running: 0,
+            detached_bytes: 0,
             stage: Stage::default(),
             selections: 0,
             is_open: false,

@@ -28,6 +28,8 @@ pub enum Wait {
     NoRecord,
     /// Outputs fill the partition's memory until a transaction commits.
     Commit,
+    /// Outputs or dead letters that Kafka has yet to acknowledge fill the partition's memory.
+    SideWrites,
     /// The partition's records are in backoff, or are ordered after one that is.
     Backoff,
     /// The dependency is down, so only probes start.
@@ -55,6 +57,7 @@ impl Wait {
             | Self::Closed
             | Self::NoRecord
             | Self::Commit
+            | Self::SideWrites
             | Self::Backoff
             | Self::RateLimit(_)
             | Self::Slots
@@ -74,6 +77,7 @@ impl Wait {
             | Self::Closed
             | Self::NoRecord
             | Self::Commit
+            | Self::SideWrites
             | Self::Backoff
             | Self::Outage => false,
         }
@@ -89,6 +93,7 @@ impl Wait {
             | Self::Closed
             | Self::NoRecord
             | Self::Commit
+            | Self::SideWrites
             | Self::Backoff
             | Self::Outage
             | Self::Hold(_) => false,
@@ -131,9 +136,15 @@ impl<T> Scheduler<T> {
     }
 
     /// Why none of the partition's records is ready, whatever its route allows. [`refresh`](Self::refresh) caches the answer.
-    pub(super) fn partition_wait(partition: &Partition<T>, startable_fresh: usize) -> Option<Wait> {
+    pub(super) fn partition_wait(
+        partition: &Partition<T>,
+        startable_fresh: usize,
+        share: u64,
+    ) -> Option<Wait> {
         if !partition.is_open {
             Some(Wait::Closed)
+        } else if partition.detached_bytes > share {
+            Some(Wait::SideWrites)
         } else if startable_fresh > 0 || partition.has_startable_retry() {
             None
         } else if partition.gate != Gate::Open {

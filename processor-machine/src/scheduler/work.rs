@@ -55,6 +55,11 @@ pub(super) enum Stage {
     InHandler,
     /// The handler has returned, and the slot is still taken, as for a dead letter.
     Returned,
+    /// That [write](super::side_writes) has taken too long to keep the slot.
+    Detached {
+        partition: u32,
+        bytes: u32,
+    },
     WithoutSlot,
 }
 

@@ -5,10 +5,9 @@ use tracing::warn;
 
 use super::named::errors_by_index;
 use super::{Attempt, span};
-use crate::processor::model::dead_letter::{DeadLetter, Destination, summary};
+use crate::processor::model::dead_letter::summary;
 use crate::processor::model::error::{Failure, Named, ProcessorError};
 use crate::processor::model::settings::LastResort;
-use crate::processor::shared::completion::Outputs;
 use crate::processor::shared::outage_log::Line;
 
 pub(super) const UNTIL_OUTAGE_ENDS: &str = "retrying with backoff until the outage ends";
@@ -134,34 +133,5 @@ impl Attempt {
             }
         }
         None
-    }
-
-    /// Returns whether the letter was written, or staged for a transaction.
-    pub(crate) async fn write_dead_letter(
-        mut self,
-        destination: Destination,
-        failure: Failure,
-    ) -> bool {
-        let letter = DeadLetter {
-            record: self.first.clone(),
-            failure,
-            group: self.shared.group().to_owned(),
-        };
-        if let Destination::Topic(topic) = &destination
-            && self.shared.completion.outputs() == Outputs::Staged
-        {
-            self.finish_with(Finish::DeadLettered, vec![letter.to_message(topic)]);
-            return true;
-        }
-        let write = destination.write(&self.shared, letter);
-        match self.supervise(write).await {
-            Some(Ok(())) => {
-                self.finish(Finish::DeadLettered);
-                return true;
-            }
-            Some(Err(cause)) => self.dead_letter_failed(cause),
-            None => self.interrupted(),
-        }
-        false
     }
 }

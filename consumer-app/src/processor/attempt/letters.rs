@@ -2,24 +2,71 @@
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use actor_kit::Backoff;
 use futures_util::future::join_all;
+use processor_machine::Finish;
 use producer_actor::ProduceError;
 use tokio::time::sleep;
 use tracing::warn;
 
+use super::Attempt;
 use crate::processor::model::dead_letter::{DeadLetter, Destination};
-use crate::processor::model::error::BoxError;
+use crate::processor::model::error::{BoxError, Failure};
 use crate::processor::shared::Shared;
+use crate::processor::shared::completion::Outputs;
 use crate::{ConsumerHandle, ErrorCode};
 
+impl Attempt {
+    /// Returns whether the letter was written, or staged for a transaction.
+    pub(crate) async fn write_dead_letter(
+        mut self,
+        destination: Destination,
+        failure: Failure,
+    ) -> bool {
+        let letter = DeadLetter {
+            record: self.first.clone(),
+            failure,
+            group: self.shared.group().to_owned(),
+        };
+        if let Destination::Topic(topic) = &destination
+            && self.shared.completion.outputs() == Outputs::Staged
+        {
+            self.finish_with(Finish::DeadLettered, vec![letter.to_message(topic)]);
+            return true;
+        }
+        let shared = Arc::clone(&self.shared);
+        let result = {
+            let mut write = pin!(destination.write(&shared, letter));
+            match self.write_in_slot(write.as_mut()).await {
+                Poll::Ready(result) => result,
+                Poll::Pending => self.supervise(write).await,
+            }
+        };
+        match result {
+            Some(Ok(())) => {
+                self.finish(Finish::DeadLettered);
+                return true;
+            }
+            Some(Err(cause)) => self.dead_letter_failed(cause),
+            None => self.interrupted(),
+        }
+        false
+    }
+}
+
 impl Destination {
-    pub(crate) async fn write(&self, shared: &Shared, letter: DeadLetter) -> Result<(), BoxError> {
+    async fn write(&self, shared: &Shared, letter: DeadLetter) -> Result<(), BoxError> {
         let topic = match self {
             Self::Topic(topic) => topic,
-            Self::Sink(sink) => return sink.write_boxed(letter).await,
+            Self::Sink(sink) => {
+                let _permit = shared.letter_writes.acquire().await;
+                return sink.write_boxed(letter).await;
+            }
         };
         let producer = shared.producer().await?;
         loop {

@@ -255,6 +255,14 @@ impl Settings {
         limits
     }
 
+    /// The concurrency of all routes together, at the start.
+    pub(crate) fn slots(&self) -> usize {
+        self.routes
+            .iter()
+            .map(|route| route.policy.concurrency())
+            .sum()
+    }
+
     pub(crate) fn policy_of(&self, route: RouteId) -> &Policy {
         &self.routes[route.index()].policy
     }

@@ -24,14 +24,10 @@ pub(crate) fn start_failed(error: &ProcessorError) {
 pub(crate) async fn lifecycle(shared: &Shared) -> Infallible {
     let (group, settings) = (shared.group(), &shared.settings);
     let topics: Vec<_> = settings.routes.iter().map(|route| &route.topics).collect();
-    let slots = settings
-        .routes
-        .iter()
-        .map(|route| route.policy.concurrency());
     info!(
         group,
         topics = %abridged(&topics, NAMES_SHOWN),
-        concurrency = slots.sum::<usize>(),
+        concurrency = settings.slots(),
         "processor started"
     );
     shared.stopping.wait().await;
