@@ -435,6 +435,8 @@ impl<T> Scheduler<T> {
             }
             if outcome == Outcome::Succeeded {
                 self.written(id);
+            } else {
+                self.close_unfounded_breaker(call.route);
             }
             self.succeeded(id, call.purpose, call.started, now);
         } else {

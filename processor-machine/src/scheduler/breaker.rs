@@ -21,6 +21,9 @@ const MAX_SUSPECTS: usize = 64;
 /// If the breaker was open for this long, the failures until then single no record out.
 const LONG_OUTAGE: Duration = Duration::from_secs(10);
 
+/// An open breaker closes after this time without any record.
+const IDLE: Duration = Duration::from_secs(60);
+
 /// A partition and a key in it.
 type Key = (usize, OrderKey);
 
@@ -50,6 +53,7 @@ pub(super) struct Breaker {
     /// The latest keys with a singled-out record and no success since.
     suspects: VecDeque<Key>,
     opened_at: Option<Instant>,
+    idle_since: Option<Instant>,
     last_success: u64,
     /// The success that ended the latest long outage.
     recovery: u64,
@@ -138,6 +142,33 @@ impl<T> Scheduler<T> {
                 .suspects
                 .retain(|(partition, key)| (*partition, Some(*key)) != (id, job.key));
         }
+    }
+
+    /// Closes an open breaker whose route has no record left. No success could close it, so the health would report an outage for good.
+    pub(super) fn close_unfounded_breaker(&mut self, route: RouteId) {
+        if self.is_breaker_open(route) && !self.has_records(route) {
+            self.routes[route.0].breaker = Some(Breaker::default());
+        }
+    }
+
+    /// Does the same after a revocation, but not at once: an eager rebalance returns the failing records within seconds.
+    pub(super) fn review_breakers(&mut self, now: Instant) {
+        for route in (0..self.routes.len()).map(RouteId) {
+            let is_idle = self.is_breaker_open(route) && !self.has_records(route);
+            if let Some(breaker) = &mut self.routes[route.0].breaker {
+                breaker.idle_since = is_idle.then(|| breaker.idle_since.unwrap_or(now));
+                if breaker.idle_since.is_some_and(|since| now >= since + IDLE) {
+                    self.close_unfounded_breaker(route);
+                }
+            }
+        }
+    }
+
+    fn has_records(&self, route: RouteId) -> bool {
+        let mut partitions = self.partitions.iter().map(|(_, partition)| partition);
+        partitions.any(|partition| {
+            partition.route == route && (partition.jobs > 0 || partition.deferred.is_some())
+        })
     }
 
     /// Retries what failed during the outage at once. Poison records are singled out only while others are still succeeding.

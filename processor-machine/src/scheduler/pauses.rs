@@ -85,6 +85,7 @@ impl<T> Scheduler<T> {
         is_caught_up: impl Fn(&TopicPartition) -> bool,
     ) {
         self.restore_shares();
+        self.review_breakers(now);
         // As an ordinary record it no longer keeps the partition's other keys waiting.
         if self
             .overdraft

@@ -149,6 +149,7 @@ impl<T> Scheduler<T> {
             self.key_succeeded(id, &job);
         }
         self.remove(id, &mut job);
+        self.close_unfounded_breaker(call.route);
         (job.bytes, job.holds_key) = (bytes, false);
         let (partition, offset) = (&mut self.partitions[id], job.receipt.offset);
         self.budget.charge(&mut partition.bytes, bytes);

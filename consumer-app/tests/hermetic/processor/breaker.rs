@@ -170,3 +170,30 @@ fn an_outage_over_one_or_two_keys_gives_up_at_most_two_records() {
         });
     }
 }
+
+#[test]
+fn the_breaker_closes_when_its_failing_records_are_gone() {
+    for is_given_up in [true, false] {
+        run(async {
+            let broker = with_dead_letters(keyed(1, 3, 3));
+            let service = Service::start(guarded(processor(&broker)), |_| fail_if(true));
+            until(|| service.handle.metrics().is_breaker_open).await;
+            if is_given_up {
+                let partition = consumer_app::TopicPartition::new("t", 0);
+                for offset in 0..3 {
+                    assert!(service.handle.metrics().is_breaker_open);
+                    service
+                        .handle
+                        .dead_letter(&partition, offset)
+                        .await
+                        .unwrap();
+                }
+            } else {
+                broker.create_topic("other", 1).unwrap();
+                let consumer = service.handle.consumer().await.unwrap();
+                consumer.subscribe(["other"]).await.unwrap();
+            }
+            until(|| !service.handle.metrics().is_breaker_open).await;
+        });
+    }
+}
