@@ -24,6 +24,9 @@ const LONG_OUTAGE: Duration = Duration::from_secs(10);
 /// An open breaker closes after this time without any record.
 const IDLE: Duration = Duration::from_secs(60);
 
+/// For how long a new owner retries a record whose deadline has passed, unless other records show that it is at fault.
+const GRACE: Duration = Duration::from_secs(10);
+
 /// A partition and a key in it.
 type Key = (usize, OrderKey);
 
@@ -32,6 +35,15 @@ enum Failing {
     /// By its sequence number.
     Record(u64),
     Suspect(Key),
+}
+
+/// Why an attempt is the last.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Last {
+    /// `retry_for` has passed, possibly under an earlier owner.
+    Deadline,
+    /// The attempts are used up, or no further one is possible.
+    Attempt,
 }
 
 /// Whose fault a failed call is.
@@ -108,8 +120,8 @@ impl Breaker {
 }
 
 impl<T> Scheduler<T> {
-    /// Judges the ordinary failure of a call that has [returned](Self::returned). `is_last` says that blaming the record would give it up.
-    pub(super) fn blame(&mut self, work: &mut Work<T>, is_last: bool, now: Instant) -> Blame {
+    /// Judges the ordinary failure of a call that has [returned](Self::returned). `last` says why blaming the record would give it up.
+    pub(super) fn blame(&mut self, work: &mut Work<T>, last: Option<Last>, now: Instant) -> Blame {
         let route = &mut self.routes[work.call.route.0];
         let Some(breaker) = &mut route.breaker else {
             return Blame::Record;
@@ -120,11 +132,17 @@ impl<T> Scheduler<T> {
             _ if breaker.is_open() => Blame::Outage,
             _ => Blame::Record,
         };
-        match blame {
-            Blame::Undecided if !is_last || route.fresh + route.first_attempts == 0 => {
-                Blame::Record
-            }
-            blame => blame,
+        if blame != Blame::Undecided {
+            return blame;
+        }
+        // A commit keeps the deadline but not the breaker, so after a restart the other partitions' records must get time to arrive.
+        let tracker = self.partitions[work.owner.partition].tracker.as_ref();
+        let received = tracker.and_then(|tracker| tracker.received_at(work.first.receipt.offset));
+        let grace = route.retry_for.unwrap_or_default().min(GRACE);
+        match last {
+            Some(Last::Deadline) if received.is_some_and(|at| now < at + grace) => Blame::Undecided,
+            Some(_) if route.fresh + route.first_attempts > 0 => Blame::Undecided,
+            _ => Blame::Record,
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::breaker::Blame;
+use super::breaker::{Blame, Last};
 use super::route::Hold;
 use super::{Outcome, Retry, Scheduler, Work};
 use crate::wall_time::WallTime;
@@ -85,13 +85,17 @@ impl<T> Scheduler<T> {
         self.note_error(&work, fault.text);
         let time_left = self.time_left(&work, fault.at);
         let attempt = work.first.failures.saturating_add(1);
-        let is_last = fault.mark == Some(Mark::Permanent)
-            || attempt >= self.routes[work.call.route.0].max_attempts
-            || time_left.is_some_and(|left| left.is_zero() || fault.delay > Some(left));
+        let is_spent = fault.mark == Some(Mark::Permanent)
+            || attempt >= self.routes[work.call.route.0].max_attempts;
+        let last = match time_left {
+            Some(Duration::ZERO) => Some(Last::Deadline),
+            Some(left) if fault.delay > Some(left) => Some(Last::Attempt),
+            _ => is_spent.then_some(Last::Attempt),
+        };
         let blame = match fault.mark {
             Some(Mark::Outage) => Blame::Outage,
             Some(Mark::Permanent) => Blame::Record,
-            None => self.blame(&mut work, is_last, now),
+            None => self.blame(&mut work, last, now),
         };
         if let (Blame::Record, Some(_), Some(tracker)) = (
             blame,
@@ -118,7 +122,7 @@ impl<T> Scheduler<T> {
             Blame::Outage => (Next::BreakerOpen, Outcome::Outage),
             _ if work.len() > 1 => (self.dispatch.after_failed_batch(), Outcome::Failed),
             Blame::Undecided => (Next::AwaitEvidence, Outcome::Failed),
-            Blame::Record if is_last => {
+            Blame::Record if last.is_some() => {
                 return Verdict {
                     next: Next::GiveUp,
                     given_up: Some(work),

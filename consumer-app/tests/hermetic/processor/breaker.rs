@@ -197,3 +197,27 @@ fn the_breaker_closes_when_its_failing_records_are_gone() {
         });
     }
 }
+
+#[test]
+fn a_restart_after_the_deadline_waits_for_the_other_partitions_as_evidence() {
+    use test_broker::{ApiKey, Fault};
+    run(async {
+        let cluster = TestBroker::builder().nodes(3).topic("t", 3);
+        let broker = with_dead_letters(cluster.start_in_memory().unwrap());
+        for node in 1..=3 {
+            append(&broker, node - 1, 0..5, 1);
+            broker.inject(
+                Fault::delay(SECOND * node as u32)
+                    .on(ApiKey::Fetch)
+                    .node(node),
+            );
+        }
+        for _ in 0..3 {
+            let processor = guarded(processor(&broker)).order(Order::Partition);
+            let service = Service::start(processor.retry_for(SECOND * 30), |_| fail_if(true));
+            sleep(SECOND * 60).await;
+            service.stop().await;
+        }
+        assert_eq!(letters(&broker), 0);
+    });
+}
