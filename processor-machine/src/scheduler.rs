@@ -64,7 +64,7 @@ pub use self::verdict::{Fault, Mark, Next, Verdict};
 pub use self::wait::Wait;
 pub use self::withdrawal::Withdrawal;
 use self::work::{Call, Owner, Purpose, Stage};
-pub use self::work::{Finish, Outcome, Retry, Work};
+pub use self::work::{Contact, Finish, Outcome, Retry, Work};
 use crate::budget::Budget;
 use crate::handler_time::HandlerTime;
 use crate::queue::{Batch, Job, Queue};
@@ -337,6 +337,7 @@ impl<T> Scheduler<T> {
         Call {
             is_solo: false,
             partitions: 1,
+            contact: Contact::Likely,
             route: id,
             number: self.calls,
             started: now,

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::select_all;
-use processor_machine::{Finish, Job, Retry, RouteId, Work};
+use processor_machine::{Contact, Finish, Job, Retry, RouteId, Work};
 use producer_actor::Message;
 use tokio::task::coop;
 use tracing::{Instrument, Span};
@@ -119,6 +119,19 @@ impl Attempt {
         self.first.is_cancelled() || self.other_assignments().any(Assignment::is_cancelled)
     }
 
+    /// Tells the circuit breaker whether the call has used the dependency for a record whose index `counts`.
+    pub(crate) fn note_contact(&mut self, has_waited: bool, counts: impl Fn(usize) -> bool) {
+        let Some(work) = &mut self.work else { return };
+        let mut counted = work.jobs().enumerate().filter(|(index, _)| counts(*index));
+        let is_excluded = counted.all(|(_, job)| job.record.is_excluded.load(Ordering::Relaxed));
+        drop(counted);
+        work.set_contact(match (is_excluded, has_waited) {
+            (true, _) => Contact::None,
+            (false, true) => Contact::Likely,
+            (false, false) => Contact::Unlikely,
+        });
+    }
+
     /// Calls a handler and acts on its result, for as long as each success finds another record ready.
     pub(crate) async fn run<F, E>(mut self, handler: impl Fn(&Self) -> F, slice: &mut TimeSlice)
     where
@@ -126,7 +139,8 @@ impl Attempt {
         E: Into<BoxError>,
     {
         let route = self.first.received.assignment.route;
-        let timeout = self.shared.settings.policy_of(route).handler_timeout;
+        let policy = self.shared.settings.policy_of(route);
+        let (timeout, has_breaker) = (policy.handler_timeout, policy.has_breaker);
         let completion = self.shared.completion;
         let (mut now, mut solo_calls) = (actor_kit::now(), 0_u32);
         loop {
@@ -150,6 +164,9 @@ impl Attempt {
                     }
                 }
             };
+            if has_breaker {
+                self.note_contact(has_waited, |_| true);
+            }
             let mut outputs = match result {
                 Some(Ok(outputs)) => outputs,
                 Some(Err(Failure::Error(error))) if error.is::<Unavailable>() => {

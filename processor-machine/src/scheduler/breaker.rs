@@ -4,11 +4,14 @@
 //! success closes it. A record that such a success has overtaken is *singled out*: the dependency worked while it failed. Its retries
 //! do not open the breaker, and the next records of its key count as one. Otherwise the poison records that remain after a backlog
 //! would keep each other from becoming dead letters.
+//!
+//! A handler that filters records succeeds during an outage too. It can [say so](Contact::None). Even if it does not, successes that
+//! return at once stop counting while they alternate with failures that had to wait.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use super::work::Call;
+use super::work::{Call, Contact, Purpose};
 use super::{RouteId, Scheduler, Work};
 use crate::queue::{Job, OrderKey};
 
@@ -26,6 +29,13 @@ const IDLE: Duration = Duration::from_secs(60);
 
 /// For how long a new owner retries a record whose deadline has passed, unless other records show that it is at fault.
 const GRACE: Duration = Duration::from_secs(10);
+
+/// The doubt that a failure adds if it follows an immediate success; each such success removes 1. It therefore grows while more than a
+/// quarter of the records fail.
+const DOUBT_PER_FAILURE: u8 = 3;
+
+/// Immediate successes are ignored from the first value, and the doubt is capped at the second.
+const DOUBT: (u8, u8) = (6, 48);
 
 /// A partition and a key in it.
 type Key = (usize, OrderKey);
@@ -67,6 +77,10 @@ pub(super) struct Breaker {
     opened_at: Option<Instant>,
     idle_since: Option<Instant>,
     last_success: u64,
+    /// How strongly the immediate successes look like filtered records.
+    doubt: u8,
+    /// The latest first attempt has succeeded at once.
+    follows_immediate_success: bool,
     /// The success that ended the latest long outage.
     recovery: u64,
 }
@@ -105,6 +119,30 @@ impl Breaker {
         Blame::Outage
     }
 
+    fn weigh_failure(&mut self, call: &Call) {
+        if call.purpose != Purpose::Retry
+            && std::mem::take(&mut self.follows_immediate_success)
+            && call.contact == Contact::Likely
+        {
+            self.doubt = (self.doubt + DOUBT_PER_FAILURE).min(DOUBT.1);
+        }
+    }
+
+    /// Returns whether the success shows that the dependency works. A record that has failed before does need the dependency.
+    fn weigh_success(&mut self, call: &Call) -> bool {
+        match call.contact {
+            Contact::None => false,
+            Contact::Unlikely if call.purpose != Purpose::Retry => {
+                (self.doubt, self.follows_immediate_success) = (self.doubt.saturating_sub(1), true);
+                self.doubt < DOUBT.0
+            }
+            Contact::Unlikely | Contact::Likely => {
+                (self.doubt, self.follows_immediate_success) = (0, false);
+                true
+            }
+        }
+    }
+
     /// Returns whether a long outage has ended.
     fn succeeded(&mut self, call: u64, now: Instant) -> bool {
         self.last_success = self.last_success.max(call);
@@ -126,6 +164,7 @@ impl<T> Scheduler<T> {
         let Some(breaker) = &mut route.breaker else {
             return Blame::Record;
         };
+        breaker.weigh_failure(&work.call);
         // A batch is no evidence, because one record can make it fail.
         let blame = match work.call.records {
             1 => breaker.failed(work.owner.partition, &mut work.first, work.call.number, now),
@@ -148,6 +187,7 @@ impl<T> Scheduler<T> {
 
     pub(super) fn call_succeeded(&mut self, call: &Call, now: Instant) {
         if let Some(breaker) = &mut self.routes[call.route.0].breaker
+            && breaker.weigh_success(call)
             && breaker.succeeded(call.number, now)
         {
             self.retry_all(call.route);

@@ -60,6 +60,7 @@ impl<T> Scheduler<T> {
         let call = Call {
             is_solo: false,
             partitions: 1,
+            contact: super::Contact::Likely,
             route: self.partitions[id].route,
             number: self.calls,
             started: now,

@@ -38,6 +38,19 @@ pub(super) struct Call {
     pub(super) is_metered: bool,
     pub(super) is_solo: bool,
     pub(super) retry: Retry,
+    pub(super) contact: Contact,
+}
+
+/// Whether a call has used the handler's dependency. Only then does its success show that the dependency works.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Contact {
+    /// The call has waited for something.
+    Likely,
+    /// It has returned without waiting. It may have blocked its thread instead.
+    Unlikely,
+    /// The handler has reported that it did without the dependency.
+    None,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -153,6 +166,11 @@ impl<T> Work<T> {
     /// Whether it keeps the route's other calls from starting until [`Scheduler::waited`](super::Scheduler::waited).
     pub const fn is_solo(&self) -> bool {
         self.call.is_solo
+    }
+
+    /// Reports what the call says about the dependency. The default is [`Contact::Likely`].
+    pub const fn set_contact(&mut self, contact: Contact) {
+        self.call.contact = contact;
     }
 
     /// Sets when the call is retried if it fails.

@@ -31,6 +31,7 @@ impl Attempt {
         } else {
             self.log(error, "retrying or giving up the records that it names");
         }
+        self.note_contact(true, |index| !errors.contains_key(&index));
         let Some(work) = self.work.take() else {
             return;
         };

@@ -160,12 +160,14 @@ impl<'a> Intake<'a> {
                     old.assignment = Arc::clone(assignment);
                 }
                 (old.record, old.lookups, old.origin) = (packed, 0.into(), origin);
+                old.is_excluded = false.into();
                 spent.expect("it has just been overwritten")
             }
             None => Arc::new(Received {
                 assignment: Arc::clone(assignment),
                 record: packed,
                 lookups: 0.into(),
+                is_excluded: false.into(),
                 delivery_count: None,
                 origin,
             }),

@@ -236,6 +236,7 @@ impl Feed<'_> {
             assignment: Arc::clone(assignment),
             record,
             lookups: 0.into(),
+            is_excluded: false.into(),
             delivery_count: Some(delivered.delivery_count()),
             origin: None,
         });

@@ -93,7 +93,8 @@ pub struct PendingDelivery {
 impl PendingDelivery {
     /// Marks the record as finished. Has no effect on commits once its partition has been released.
     pub fn ack(mut self) {
-        if let Some(attempt) = self.attempt.take() {
+        if let Some(mut attempt) = self.attempt.take() {
+            attempt.note_contact(true, |_| true);
             attempt.finish(Finish::Succeeded);
         }
     }

@@ -1,7 +1,7 @@
 //! The record that a handler receives.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicU32;
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use bytes::Bytes;
 use record_batch::PackedRecord;
@@ -19,6 +19,8 @@ pub(crate) struct Received {
     pub(crate) record: PackedRecord,
     /// The number of schema lookups that are running for it.
     pub(crate) lookups: AtomicU32,
+    /// The handler has called [`Delivery::exclude_from_breaker`] for it.
+    pub(crate) is_excluded: AtomicBool,
     /// In a share group.
     pub(crate) delivery_count: Option<u16>,
     /// Where a dead letter came from, in a redrive.
@@ -49,6 +51,7 @@ impl Delivery {
             assignment: Assignment::new(partition, processor_machine::RouteId::ONLY),
             record,
             lookups: 0.into(),
+            is_excluded: false.into(),
             delivery_count: None,
             origin: None,
         });
@@ -191,6 +194,25 @@ impl Delivery {
             field,
             decoder,
         )
+    }
+
+    /// Reports that the handler has finished this record without its dependency, so that the
+    /// [circuit breaker](crate::processor::Processor::circuit_breaker) does not take the success for a recovery. A batch is excluded if all
+    /// its successful records are.
+    ///
+    /// ```
+    /// # use consumer_app::processor::{BoxError, Delivery};
+    /// # async fn book(_: &Delivery) -> Result<(), BoxError> { Ok(()) }
+    /// async fn handle(record: Delivery) -> Result<(), BoxError> {
+    ///     if record.key() == Some(b"heartbeat") {
+    ///         record.exclude_from_breaker();
+    ///         return Ok(());
+    ///     }
+    ///     book(&record).await
+    /// }
+    /// ```
+    pub fn exclude_from_breaker(&self) {
+        self.received.is_excluded.store(true, Ordering::Relaxed);
     }
 
     /// Completes when the processor has stopped waiting for this record's partition: it was lost, or has drained for a revocation or

@@ -221,3 +221,31 @@ fn a_restart_after_the_deadline_waits_for_the_other_partitions_as_evidence() {
         assert_eq!(letters(&broker), 0);
     });
 }
+
+#[test]
+fn filtered_records_do_not_hide_an_outage() {
+    // The handler that does not exclude them is recognised because they return at once.
+    for (needed_every, is_excluded) in [(2, false), (3, false), (2, true), (5, true)] {
+        run(async {
+            let broker = with_dead_letters(broker(3));
+            let end = Instant::now() + SECOND * 100;
+            let service = Service::start(guarded(processor(&broker)), move |record| async move {
+                let is_needed = record.offset() % needed_every == 0;
+                if is_needed || is_excluded {
+                    sleep(SECOND / 200).await;
+                }
+                if !is_needed && is_excluded {
+                    record.exclude_from_breaker();
+                }
+                fail_if(is_needed && Instant::now() < end).await
+            });
+            for key in 0..600 {
+                (0..3).for_each(|partition| append(&broker, partition, [key], 1));
+                sleep(SECOND / 5).await;
+            }
+            until(|| (0..3).all(|partition| committed(&broker, partition) == 600)).await;
+            assert_eq!(letters(&broker), 0, "{needed_every}, {is_excluded}");
+            assert!(!service.handle.metrics().is_breaker_open);
+        });
+    }
+}

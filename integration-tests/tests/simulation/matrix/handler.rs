@@ -10,7 +10,7 @@ use tokio::time::sleep;
 
 use super::axes::{Controls, Handler, Load, Topic};
 use super::director::TROUBLE;
-use super::history::{Call, Effect, Finish, History, Input, RecordId};
+use super::history::{Call, Effect, Finish, History, Input, Record, RecordId};
 use super::members::Process;
 use super::traffic::id_of;
 use super::world::{MAX_OUTPUT_BYTES, OUTPUTS, SECOND, TROUBLED_OUTPUTS};
@@ -62,6 +62,11 @@ fn is_among(victims: &mut Vec<RecordId>, most: usize, id: RecordId) -> bool {
     victims.contains(&id)
 }
 
+/// Under [`Handler::Filtered`], whether the record needs no dependency.
+pub(super) const fn is_filtered(record: &Record) -> bool {
+    record.offset % 2 == 1
+}
+
 fn verdict(history: &mut History, victims: &mut Victims, id: RecordId, now: Duration) -> Verdict {
     let (scenario, trouble) = (history.scenario, history.handler_trouble);
     let record = &mut history.records[id];
@@ -99,7 +104,7 @@ fn verdict(history: &mut History, victims: &mut Victims, id: RecordId, now: Dura
             Verdict::Outage
         }
         Handler::AllDown => outage,
-        Handler::Filtered if record.offset % 2 == 0 => outage,
+        Handler::Filtered if !is_filtered(record) => outage,
         Handler::Hang if is_victim(1) => Verdict::Hang,
         Handler::Slow if is_victim(3) => Verdict::Slow,
         _ => Verdict::Ok,

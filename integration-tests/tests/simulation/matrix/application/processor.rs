@@ -9,8 +9,8 @@ use futures_util::StreamExt;
 use tokio::task::spawn_local;
 
 use super::{pattern, topics};
-use crate::matrix::axes::{Api, Controls, LastResort, Life, Order, Subscription};
-use crate::matrix::handler::{LetterTable, Running};
+use crate::matrix::axes::{Api, Controls, Handler, LastResort, Life, Order, Subscription};
+use crate::matrix::handler::{LetterTable, Running, is_filtered};
 use crate::matrix::history::SIDE;
 use crate::matrix::members::Process;
 use crate::matrix::traffic::{ORIGIN, id_of};
@@ -102,6 +102,15 @@ fn call(process: &Arc<Process>, records: &[Delivery]) -> Running {
         });
         process.world.history().wrong_deliveries.extend(lines);
     }
+    let history = process.world.history();
+    if history.scenario.handler == Handler::Filtered {
+        let filtered = records
+            .iter()
+            .zip(&ids)
+            .filter(|(_, id)| is_filtered(&history.records[**id]));
+        filtered.for_each(|(record, _)| record.exclude_from_breaker());
+    }
+    drop(history);
     process.call(ids)
 }
 
