@@ -139,7 +139,8 @@ pub(super) struct Route {
     pub(super) retry_for: Option<Duration>,
     pub(super) limiter: Option<Limiter>,
     pub(super) breaker: Option<Breaker>,
-    is_paused: bool,
+    /// The application has paused this route, and the whole processor. Resuming the processor ends only the second.
+    pauses: (bool, bool),
     pub(super) hold: Option<Hold>,
     /// The longest of its recent calls. Each shorter call lowers it by an eighth.
     pub(super) recent_call_time: Duration,
@@ -167,7 +168,7 @@ impl Route {
             retry_for: limits.retry_for,
             limiter: limits.rate.map(Limiter::new),
             breaker: limits.has_breaker.then(Breaker::default),
-            is_paused: false,
+            pauses: (false, false),
             hold: None,
             recent_call_time: Duration::ZERO,
             last_return: None,
@@ -182,7 +183,7 @@ impl Route {
     }
 
     pub(super) const fn is_paused(&self) -> bool {
-        self.is_paused
+        self.pauses.0 | self.pauses.1
     }
 
     pub(super) fn hold(&mut self, hold: Hold) {
@@ -229,8 +230,11 @@ impl<T> Scheduler<T> {
         };
         for route in routes {
             match control {
-                Control::Pause => route.is_paused = true,
-                Control::Resume => (route.is_paused, route.hold) = (false, None),
+                Control::Pause if scope.is_some() => route.pauses.0 = true,
+                Control::Pause => route.pauses.1 = true,
+                Control::Resume => {
+                    (route.pauses, route.hold) = ((route.pauses.0 && scope.is_none(), false), None)
+                }
                 Control::Concurrency(calls) => route.concurrency = calls,
                 Control::Rate(rate) => Limiter::update(&mut route.limiter, rate),
             }

@@ -142,7 +142,8 @@ impl ProcessorHandle {
         self.control(Control::Pause)
     }
 
-    /// Ends a [`pause`](Self::pause), and the hold of an [`Outage::retry_after`](crate::processor::Outage::retry_after).
+    /// Ends a [`pause`](Self::pause), and the hold of an [`Outage::retry_after`](crate::processor::Outage::retry_after). A
+    /// [route](Self::route) that was paused by itself must be resumed by itself.
     ///
     /// # Errors
     /// As [`pause`](Self::pause).
