@@ -314,10 +314,21 @@ impl Settings {
             .map(RouteId::new)
     }
 
+    /// Whether a record that every handler rejects would pass from this route's letters through the routes without end.
+    fn has_letter_cycle(&self, route: &RouteSettings) -> bool {
+        let next = |route: &&RouteSettings| {
+            let reader = self.route_for(route.policy.dead_letter_topic()?)?;
+            self.routes.get(reader.index())
+        };
+        std::iter::successors(Some(route), next)
+            .nth(self.routes.len())
+            .is_some()
+    }
+
     /// The first rule that the settings break. `routed` is the number of routes that have their own handler.
     pub(crate) fn violation(&self, routed: usize) -> Option<&'static str> {
         let all = |holds: &dyn Fn(&RouteSettings) -> bool| self.routes.iter().all(holds);
-        let is_processed = |topic: &Arc<str>| self.route_for(topic).is_some();
+
         let mut names: Vec<_> = self
             .routes
             .iter()
@@ -351,9 +362,8 @@ impl Settings {
                 TOPIC_NAME_RULE,
             ),
             (
-                self.is_redrive
-                    || all(&|route| !route.policy.dead_letter_topic().is_some_and(is_processed)),
-                "dead_letter_topic must not be one of the processed topics",
+                self.is_redrive || all(&|route| !self.has_letter_cycle(route)),
+                "dead_letter_topic must not be one of the processed topics, unless another route reads it and its letters do not return",
             ),
             (
                 is_rate(self.rate) && all(&|route| is_rate(route.rate)),
