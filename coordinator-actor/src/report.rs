@@ -43,6 +43,8 @@ pub struct GroupReport {
 pub struct Standing {
     /// The member was removed from the group, and has received no assignment since.
     pub is_removed: bool,
+    /// The listener is being called for partitions that were lost only because their topic was deleted.
+    pub is_losing_deleted_topic: bool,
     /// The time since the coordinator last renewed the session; zero before the first join.
     pub unconfirmed_for: Duration,
     /// How long a session lasts without a renewal. Under KIP-848 it is estimated from the heartbeat interval.

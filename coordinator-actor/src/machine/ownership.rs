@@ -173,6 +173,10 @@ impl Ownership {
         deleted.flat_map(|handover| &handover.partitions)
     }
 
+    pub(super) fn is_losing_deleted(&self) -> bool {
+        (self.handovers.front()).is_some_and(|handover| handover.kind == Kind::Deleted)
+    }
+
     fn give_up(&mut self, kind: Kind, partitions: Vec<TopicPartition>, context: &mut Context<'_>) {
         if partitions.is_empty() {
             return;

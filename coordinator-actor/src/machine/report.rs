@@ -14,6 +14,7 @@ impl CoordinatorMachine {
     pub(crate) fn standing(&self, now: Instant) -> Standing {
         Standing {
             is_removed: self.member.ownership().is_removed,
+            is_losing_deleted_topic: self.member.ownership().is_losing_deleted(),
             unconfirmed_for: now - self.health.session_renewed.unwrap_or(now),
             session_timeout: self.member.session_timeout(),
         }

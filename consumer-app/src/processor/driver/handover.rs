@@ -17,6 +17,7 @@ use crate::processor::commit::Commits;
 use crate::processor::model::assignment::Assignment;
 use crate::processor::model::error::ProcessorError;
 use crate::processor::model::settings::EntryPoint;
+use crate::processor::shared::standing::standing;
 use crate::processor::shared::{Shared, State, log};
 use crate::{
     Error, ErrorCode, GroupError, OffsetAndMetadata, RebalanceContext, Result, TopicPartition,
@@ -83,7 +84,13 @@ async fn rebalance(shared: &Shared, commits: &dyn Commits, event: &RebalanceEven
             }
         }
         RebalanceEvent::Lost(partitions) => {
-            if shared.stopping.initialized() && !shared.assigned().is_empty() {
+            // A deleted topic has no records to redeliver, and the other partitions can still be committed.
+            if shared.stopping.initialized()
+                && !shared.assigned().is_empty()
+                && !standing(shared)
+                    .await
+                    .is_some_and(|standing| standing.is_losing_deleted_topic)
+            {
                 let error = GroupError::CommitFailed {
                     group: shared.group().into(),
                     error: ErrorCode::NONE,

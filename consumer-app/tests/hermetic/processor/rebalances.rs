@@ -263,3 +263,23 @@ fn a_shutdown_that_overtakes_a_revocation_reports_its_own_commit() {
         assert!(error.to_string().contains("timed out"), "{error}");
     });
 }
+
+#[test]
+fn a_topic_that_is_deleted_during_the_drain_does_not_fail_the_shutdown() {
+    run(async {
+        let broker = keyed(1, 1, 1);
+        broker.create_topic("gone", 1).unwrap();
+        let member = member(&broker).set("group.protocol", "consumer");
+        let processor = member.processor(["t", "gone"]).drain_timeout(SECOND * 100);
+        let service = Service::start(processor, async |_| {
+            sleep(SECOND * 60).await;
+            Ok(())
+        });
+        sleep(SECOND * 20).await;
+        tokio::join!(service.stop(), async {
+            sleep(SECOND).await;
+            broker.delete_topic("gone").unwrap();
+        });
+        assert_eq!(committed(&broker, 0), 1);
+    });
+}
