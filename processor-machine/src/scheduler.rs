@@ -387,6 +387,7 @@ impl<T> Scheduler<T> {
         match std::mem::replace(&mut call.stage, Stage::WithoutSlot) {
             Stage::InHandler | Stage::Returned => self.routes[call.route.0].running -= 1,
             Stage::Detached { partition, bytes } => {
+                self.routes[call.route.0].detached -= 1;
                 self.partitions[partition as usize].detached_bytes -= u64::from(bytes)
             }
             Stage::WithoutSlot => return,

@@ -150,6 +150,8 @@ pub(super) struct Route {
     /// The highest slot time of a partition at one of its starts.
     pub(super) slot_time: Duration,
     pub(super) running: usize,
+    /// The calls that have [returned their slots](super::side_writes).
+    pub(super) detached: usize,
     /// The running calls that are no retries.
     pub(super) first_attempts: usize,
     /// Records that may start their first attempt.
@@ -175,6 +177,7 @@ impl Route {
             turns: Turns::default(),
             slot_time: Duration::ZERO,
             running: 0,
+            detached: 0,
             first_attempts: 0,
             fresh: 0,
             last_call: 0,

@@ -19,18 +19,24 @@ impl<T> Scheduler<T> {
     /// After how long the caller should [detach](Self::detach) this call's write.
     pub fn patience(&self, work: &Work<T>) -> Duration {
         let is_slow = self.partitions[work.owner.partition].detached_bytes > 0;
-        if is_slow && self.budget.free() > 0 {
+        if is_slow && self.may_detach(work) {
             SHORT_PATIENCE
         } else {
             PATIENCE
         }
     }
 
+    /// The outputs of one partition's calls can exceed the budget by themselves, so one more set of calls may run beyond it.
+    fn may_detach(&self, work: &Work<T>) -> bool {
+        let route = &self.routes[work.call.route.0];
+        self.budget.free() > 0 || route.detached < route.concurrency
+    }
+
     /// Returns the call's slot while its record keeps running. Returns `false` if the memory is too full for further calls.
     pub fn detach(&mut self, work: &mut Work<T>, now: Instant) -> bool {
         self.returned(work, now);
         if work.call.stage == Stage::Returned {
-            if self.budget.free() == 0 {
+            if !self.may_detach(work) {
                 return false;
             }
             let (id, bytes) = (
@@ -42,6 +48,7 @@ impl<T> Scheduler<T> {
                 bytes,
             };
             self.routes[work.call.route.0].running -= 1;
+            self.routes[work.call.route.0].detached += 1;
             self.partitions[id].detached_bytes += u64::from(bytes);
             self.refresh(id);
         }
