@@ -12,6 +12,7 @@ mod fairness;
 mod fence;
 mod field_reports;
 mod flow;
+mod isolation;
 mod jobs;
 mod logs;
 mod memory;

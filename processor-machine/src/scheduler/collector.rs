@@ -12,6 +12,9 @@ use super::route::earlier;
 /// The shared batches that may precede each write of the other tracks, which leaves healthy partitions most of their rate.
 const SHARED_STREAK: u8 = 2;
 
+/// After this many failed batches in a row, the whole store may be failing. Only the search can show that to the circuit breaker.
+const FAILING_STORE: u32 = 6;
+
 /// When a sink's batch is complete, apart from its number of records.
 #[derive(Debug, Clone, Copy)]
 #[non_exhaustive]
@@ -116,8 +119,8 @@ pub(super) struct Collector {
     /// The other tracks, the one that has waited longest first.
     rotation: [Track; 4],
     shared_streak: u8,
-    /// No write has succeeded since the latest failed one.
-    pub(super) has_failed: bool,
+    /// The batches that have failed since the latest success.
+    pub(super) failures: u32,
     /// The writes that have met an outage since the latest success.
     pub(super) outages: u32,
     /// The failed writes of [`Track::Down`] since its latest success, and the time of its next one.
@@ -135,7 +138,7 @@ impl Collector {
             is_flushing: false,
             rotation: [Track::Trial, Track::Search, Track::Retry, Track::Down],
             shared_streak: 0,
-            has_failed: false,
+            failures: 0,
             outages: 0,
             probes: (0, None),
         }
@@ -163,8 +166,18 @@ impl Collector {
     }
 
     /// The tracks in the order in which they may have the next write.
-    pub(super) const fn turns(&self) -> [Track; 5] {
-        let [first, second, third, fourth] = self.rotation;
+    pub(super) fn turns(&self) -> [Track; 5] {
+        let mut rotation = self.rotation;
+        // Most partitions of a failed write are innocent, so they do not wait for the search in the guilty one.
+        if self.failures < FAILING_STORE
+            && matches!(
+                self.batches[Track::Trial as usize].partitions.first(),
+                Some((Due::Split(_), ..))
+            )
+        {
+            rotation.sort_by_key(|track| *track != Track::Trial);
+        }
+        let [first, second, third, fourth] = rotation;
         if self.shared_streak < SHARED_STREAK {
             [Track::Shared, first, second, third, fourth]
         } else {
@@ -223,7 +236,11 @@ impl<T> Scheduler<T> {
     }
 
     pub(super) fn has_write(&self, collector: &Collector) -> bool {
-        (collector.turns().into_iter()).any(|track| self.is_due(collector, track))
+        self.is_due(collector, Track::Shared)
+            || collector
+                .rotation
+                .iter()
+                .any(|track| self.is_due(collector, *track))
     }
 
     pub(super) fn is_due(&self, collector: &Collector, track: Track) -> bool {

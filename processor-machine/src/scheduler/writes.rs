@@ -221,7 +221,7 @@ impl<T> Scheduler<T> {
         };
         let failures = match outcome {
             Outcome::Succeeded => {
-                (collector.has_failed, collector.outages) = (false, 0);
+                (collector.failures, collector.outages) = (0, 0);
                 return;
             }
             Outcome::Outage => {
@@ -229,9 +229,11 @@ impl<T> Scheduler<T> {
                 collector.outages - 1
             }
             // A growing backoff would make the search for one faulty record take minutes.
-            Outcome::Failed
-                if call.records > 1 && std::mem::replace(&mut collector.has_failed, true) =>
-            {
+            Outcome::Failed if call.records > 1 => {
+                collector.failures = collector.failures.saturating_add(1);
+                if collector.failures == 1 {
+                    return;
+                }
                 0
             }
             _ => return,

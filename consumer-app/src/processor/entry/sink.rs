@@ -72,8 +72,8 @@ impl<S: Future> Processor<S> {
 /// Names the records that made a [sink's](Processor::run_sink) write fail, which saves the search for them. It is recognized like
 /// [`Permanent`](crate::processor::Permanent).
 ///
-/// A record whose error is `Permanent` is given up as soon as the order allows, and one whose error is an [`Outage`](crate::processor::Outage) joins the next batch
-/// after a backoff. Any other is retried alone. If no record is named, or an index is not in the batch, the batch is halved as usual.
+/// A record whose error is `Permanent` is given up as soon as the order allows, and one whose error is an [`Outage`](crate::processor::Outage) joins a later batch
+/// after its own backoff, which delays only its key. Any other is retried alone. If no record is named, or an index is not in the batch, the batch is halved as usual.
 ///
 /// ```
 /// use consumer_app::processor::{BadRecords, BoxError, Delivery, Permanent};

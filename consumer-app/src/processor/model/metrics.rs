@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 pub use processor_machine::HandlerTime;
-
 use processor_machine::{Finish, Report};
 
 use crate::{Error, TopicPartition};

@@ -12,18 +12,18 @@ const HOUR: Duration = Duration::from_secs(3600);
 
 /// The rows of the successful writes, and the size of every write.
 #[derive(Clone, Default)]
-struct Store {
-    rows: Journal,
+pub(super) struct Store {
+    pub(super) rows: Journal,
     writes: Arc<Mutex<Vec<usize>>>,
 }
 
 impl Store {
-    fn writes(&self) -> Vec<usize> {
+    pub(super) fn writes(&self) -> Vec<usize> {
         self.writes.lock().unwrap().clone()
     }
 
     /// Runs a sink whose writes take 10 ms and are atomic.
-    fn start(
+    pub(super) fn start(
         &self,
         processor: Processor,
         (records, wait): (usize, Duration),
@@ -55,11 +55,11 @@ impl Store {
     }
 }
 
-fn accept(_: &[Delivery]) -> Handled {
+pub(super) fn accept(_: &[Delivery]) -> Handled {
     Ok(())
 }
 
-fn reject_if(condition: bool) -> Handled {
+pub(super) fn reject_if(condition: bool) -> Handled {
     if condition {
         Err("constraint violated".into())
     } else {

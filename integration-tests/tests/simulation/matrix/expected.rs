@@ -6,9 +6,9 @@ use super::axes::{
     Api, Broker, Cluster, Controls, Group, Handler, Life, Load, Member, Remedy, Scenario, Topic,
 };
 use super::promises::Breach::{
-    self, BystanderStarved, Ended, GoodRecordGivenUp, Hangs, RebalanceUnexplained, RemedyFailed,
-    Repeated, SettingIgnored, SlowAfterTrouble, StallUnexplained, StandbyNotReady,
-    StoppedForOneTopic, TooManyFetches, TooManyWrites, UnhealthyAfterTrouble,
+    self, BystanderStarved, Ended, Hangs, RebalanceUnexplained, RemedyFailed, Repeated,
+    SlowAfterTrouble, StallUnexplained, StandbyNotReady, StoppedForOneTopic, TooManyFetches,
+    TooManyWrites, UnhealthyAfterTrouble,
 };
 
 pub(super) struct Expected {
@@ -25,61 +25,12 @@ const STARVED: &[Breach] = &[BystanderStarved, StallUnexplained];
 
 #[rustfmt::skip]
 pub(super) const EXPECTED: &[Expected] = &[
-    // The records that a sink names with `Outage` stay the oldest, and fill every batch.
-    Expected {
-        id: "C04",
-        breaches: &[BystanderStarved, StallUnexplained, SlowAfterTrouble, UnhealthyAfterTrouble],
-        within: |s| s.api.is_sink() && matches!(s.handler, Handler::SomeKeysDown | Handler::Filtered),
-        example: "api=Sink,handler=SomeKeysDown",
-    },
-    // A sink's search for bad records precedes all other records.
-    Expected {
-        id: "C05",
-        breaches: STARVED,
-        within: |s| s.api.is_sink() && (s.handler.is_poison() || s.handler == Handler::Flaky),
-        example: "api=Sink,controls=Breaker,handler=PoisonRun",
-    },
-    // One record's `RetryAfter` holds the whole sink.
-    Expected {
-        id: "C06",
-        breaches: STARVED,
-        within: |s| s.api.is_sink() && s.handler == Handler::RetryAfter,
-        example: "api=Sink,handler=RetryAfter",
-    },
-    // A sink's drain starts writes until its timeout, and cancels the last.
-    Expected {
-        id: "C09",
-        breaches: &[Repeated],
-        within: |s| s.api.is_sink() && (s.load == Load::Backlog || s.handler != Handler::None),
-        example: "api=Sink,load=Backlog,member=Leave",
-    },
     // Each classic rebalance restarts a standby's wait.
     Expected {
         id: "C14",
         breaches: &[StandbyNotReady],
         within: |s| s.life == Life::Ready && s.group != Group::Kip848,
         example: "api=Run,life=Ready,member=Standbys",
-    },
-    // Resuming the processor resumes a route that was paused separately.
-    Expected {
-        id: "C18",
-        breaches: &[SettingIgnored],
-        within: |s| s.controls == Controls::BothPauses,
-        example: "api=Run,subscription=RouteNames,controls=BothPauses",
-    },
-    // The write of a dead letter keeps a sink's only slot.
-    Expected {
-        id: "C20",
-        breaches: STARVED,
-        within: |s| s.api.is_sink() && s.topic.blocks_letters(),
-        example: "api=Sink,handler=Poison,topic=LettersLeaderless",
-    },
-    // The breaker takes any success as proof that the dependency works.
-    Expected {
-        id: "C21",
-        breaches: &[GoodRecordGivenUp],
-        within: |s| s.controls.has_breaker() && s.handler == Handler::Filtered,
-        example: "api=Run,controls=Breaker,handler=Filtered",
     },
     // The wait for one revoked stream stops all others.
     Expected {
@@ -144,13 +95,6 @@ pub(super) const EXPECTED: &[Expected] = &[
         within: |s| matches!(s.topic, Topic::OutputDenied | Topic::LettersMissing | Topic::LettersDenied),
         example: "api=Run,topic=LettersDenied",
     },
-    // A sink writes one partition's whole backlog before any later record of the others.
-    Expected {
-        id: "N02",
-        breaches: &[BystanderStarved, StallUnexplained, SlowAfterTrouble],
-        within: |s| s.api.is_sink() && matches!(s.load, Load::Backlog | Load::SmallBudget),
-        example: "api=Sink,load=Backlog",
-    },
     // The health does not report a partition stream that is stuck, or is dropped again and again.
     Expected {
         id: "N03",
@@ -193,20 +137,6 @@ pub(super) const EXPECTED: &[Expected] = &[
         breaches: &[RebalanceUnexplained],
         within: |_| true,
         example: "api=ExactlyOnce,topic=OutputLeaderless,member=Join",
-    },
-    // Without transactions, the records that wait for an unavailable output or dead-letter topic take all slots.
-    Expected {
-        id: "N09",
-        breaches: &[BystanderStarved],
-        within: |s| s.api == Api::Transform && s.topic.blocks_outputs() || s.handler == Handler::PoisonRun && s.topic.blocks_letters(),
-        example: "api=Transform,order=Unordered,topic=OutputLeaderless",
-    },
-    // The health omits the partitions that wait for a sink's write. After an outage, the backoffs of a sink and of its records add up.
-    Expected {
-        id: "N10",
-        breaches: &[StallUnexplained, UnhealthyAfterTrouble],
-        within: |s| s.api.is_sink() && s.handler != Handler::None,
-        example: "api=Sink,handler=Slow",
     },
     // `commit()` retries the offset of a deleted topic until its timeout, so a loop that awaits it stops.
     Expected {

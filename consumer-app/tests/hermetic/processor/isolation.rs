@@ -1,0 +1,183 @@
+//! A sink's trouble with some records delays no others, and neither does a slow output or dead letter.
+
+use consumer_app::processor::{BadRecords, Outage, RetryAfter};
+
+use super::sink::{Store, accept, reject_if};
+use super::*;
+use crate::support::run;
+
+/// Rejects the whole write, and names the rows of partition 0 below `end`.
+fn name_below(end: i64, error: fn() -> BoxError) -> impl Fn(&[Delivery]) -> Handled {
+    move |rows| {
+        let bad =
+            (rows.iter().enumerate()).filter(|(_, row)| row.partition() == 0 && row.offset() < end);
+        let bad = Vec::from_iter(bad.map(|(index, _)| index));
+        let named = (bad.iter()).fold(BadRecords::nothing_written(), |named, index| {
+            named.with(*index, error())
+        });
+        if bad.is_empty() {
+            Ok(())
+        } else {
+            Err(named.into())
+        }
+    }
+}
+
+/// The time that the sink takes for `count` new keys in `partition`.
+async fn time_for(broker: &TestBroker, store: &Store, partition: i32, count: i64) -> Duration {
+    let (began, written) = (Instant::now(), store.rows.len());
+    append(broker, partition, 1_000_000..1_000_000 + count, 1);
+    until(|| store.rows.len() >= written + count as usize).await;
+    began.elapsed()
+}
+
+#[test]
+fn named_outages_and_delays_hold_only_their_keys() {
+    let errors: [fn() -> BoxError; 3] = [
+        || Outage::new("too many requests").into(),
+        || {
+            Outage::new("too many requests")
+                .retry_after(SECOND * 600)
+                .into()
+        },
+        || RetryAfter::new("locked", SECOND * 600).into(),
+    ];
+    for (error, failing) in errors
+        .into_iter()
+        .flat_map(|error| [(error, 1), (error, 100)])
+    {
+        run(async {
+            let (broker, store) = (broker(2), Store::default());
+            append(&broker, 0, 0..failing, 1);
+            let _service = store.start(
+                processor(&broker),
+                (100, SECOND),
+                name_below(failing, error),
+            );
+            sleep(SECOND * 100).await;
+            for partition in [1, 0] {
+                assert!(time_for(&broker, &store, partition, 300).await < SECOND * 3);
+            }
+            assert!(store.writes().len() < 25, "{:?}", store.writes());
+        });
+    }
+}
+
+#[test]
+fn a_backlog_that_is_named_with_an_outage_is_only_probed() {
+    run(async {
+        let (broker, store) = (broker(2), Store::default());
+        append(&broker, 0, 0..20_000, 1);
+        let end = Instant::now() + SECOND * 600;
+        let down = name_below(i64::MAX, || Outage::new("down").into());
+        let _service = store.start(processor(&broker), (100, SECOND), move |rows| {
+            if Instant::now() < end {
+                down(rows)
+            } else {
+                Ok(())
+            }
+        });
+        sleep(SECOND * 590).await;
+        assert!(store.writes().len() < 40, "{:?}", store.writes());
+        assert!(time_for(&broker, &store, 1, 300).await < SECOND * 3);
+        sleep(SECOND * 60).await;
+        assert_eq!(store.rows.len(), 20_300);
+    });
+}
+
+#[test]
+fn new_records_overtake_the_search_for_bad_ones() {
+    for (has_breaker, partition) in [(false, 0), (false, 1), (true, 0), (true, 1)] {
+        run(async {
+            let (broker, store) = (with_dead_letters(broker(2)), Store::default());
+            append(&broker, 0, 0..300, 1);
+            let sink = processor(&broker).dead_letter_topic("dead");
+            let sink = if has_breaker {
+                sink.circuit_breaker()
+            } else {
+                sink
+            };
+            let _service = store.start(sink, (1000, SECOND), |rows| {
+                reject_if(
+                    rows.iter()
+                        .any(|row| row.partition() == 0 && row.offset() < 300),
+                )
+            });
+            sleep(SECOND * 10).await;
+            let time = time_for(&broker, &store, partition, 100).await;
+            assert!(time < SECOND * if has_breaker { 40 } else { 3 }, "{time:?}");
+        });
+    }
+}
+
+#[test]
+fn a_backlog_takes_turns_with_the_other_partitions() {
+    run(async {
+        let (broker, store) = (broker(2), Store::default());
+        append(&broker, 0, 0..5000, 1);
+        let _service = store.start(
+            processor(&broker).rate_limit(1, SECOND),
+            (10, SECOND),
+            accept,
+        );
+        sleep(SECOND * 20).await;
+        append(&broker, 1, [0], 1);
+        sleep(SECOND * 4).await;
+        assert_eq!(store.rows.offsets(1), [0]);
+    });
+}
+
+#[test]
+fn a_drain_neither_starts_nor_awaits_a_write_that_cannot_end_in_time() {
+    for (write_time, period) in [
+        (SECOND * 2, SECOND),
+        (SECOND * 9, SECOND),
+        (SECOND, SECOND * 60),
+    ] {
+        run(async {
+            let (broker, rows) = (keyed(4, 2000, 2000), Journal::default());
+            let written = rows.clone();
+            let sink = processor(&broker)
+                .rate_limit(1, period)
+                .shutdown_on(sleep(SECOND * 21));
+            let began = Instant::now();
+            let result = sink.run_sink(100, SECOND, move |batch: Vec<Delivery>| {
+                batch.iter().for_each(|row| written.add(row));
+                async move {
+                    sleep(write_time).await;
+                    Handled::Ok(())
+                }
+            });
+            result.await.unwrap();
+            let commits: i64 = (0..4).map(|partition| committed(&broker, partition)).sum();
+            assert_eq!(commits, rows.len() as i64);
+            assert!(began.elapsed() < SECOND * 33);
+        });
+    }
+}
+
+#[test]
+fn letters_that_cannot_be_written_leave_the_slots_to_other_records() {
+    for is_sink in [false, true] {
+        run(async {
+            let (broker, store) = (with_dead_letters(broker(2)), Store::default());
+            broker.remove_leader("dead", 0).unwrap();
+            append(&broker, 0, 0..20, 1);
+            let processor = processor(&broker).max_attempts(1).dead_letter_topic("dead");
+            let is_bad = |row: &Delivery| row.partition() == 0 && row.offset() < 20;
+            let _service = match is_sink {
+                true => store.start(processor, (100, SECOND), move |rows| {
+                    reject_if(rows.iter().any(is_bad))
+                }),
+                false => Service::sharing(&store.rows, processor, move |record| {
+                    fail_if(is_bad(&record))
+                }),
+            };
+            sleep(SECOND * 30).await;
+            for partition in [0, 1] {
+                assert!(time_for(&broker, &store, partition, 100).await < SECOND * 3);
+            }
+            assert_eq!(committed(&broker, 0), 0);
+        });
+    }
+}
