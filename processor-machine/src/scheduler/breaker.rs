@@ -32,10 +32,10 @@ const GRACE: Duration = Duration::from_secs(10);
 
 /// The doubt that a failure adds if it follows an immediate success; each such success removes 1. It therefore grows while more than a
 /// quarter of the records fail.
-const DOUBT_PER_FAILURE: u8 = 3;
+const DOUBT_PER_FAILURE: u16 = 3;
 
 /// Immediate successes are ignored from the first value, and the doubt is capped at the second.
-const DOUBT: (u8, u8) = (6, 48);
+const DOUBT: (u16, u16) = (6, 768);
 
 /// A partition and a key in it.
 type Key = (usize, OrderKey);
@@ -78,9 +78,9 @@ pub(super) struct Breaker {
     idle_since: Option<Instant>,
     last_success: u64,
     /// How strongly the immediate successes look like filtered records.
-    doubt: u8,
-    /// The latest first attempt has succeeded at once.
-    follows_immediate_success: bool,
+    doubt: u16,
+    /// The immediate successes that no failure has followed yet.
+    unpaired: u8,
     /// The success that ended the latest long outage.
     recovery: u64,
 }
@@ -120,10 +120,8 @@ impl Breaker {
     }
 
     fn weigh_failure(&mut self, call: &Call) {
-        if call.purpose != Purpose::Retry
-            && std::mem::take(&mut self.follows_immediate_success)
-            && call.contact == Contact::Likely
-        {
+        if call.purpose != Purpose::Retry && call.contact == Contact::Likely && self.unpaired > 0 {
+            self.unpaired -= 1;
             self.doubt = (self.doubt + DOUBT_PER_FAILURE).min(DOUBT.1);
         }
     }
@@ -133,11 +131,14 @@ impl Breaker {
         match call.contact {
             Contact::None => false,
             Contact::Unlikely if call.purpose != Purpose::Retry => {
-                (self.doubt, self.follows_immediate_success) = (self.doubt.saturating_sub(1), true);
+                (self.doubt, self.unpaired) = (
+                    self.doubt.saturating_sub(1),
+                    self.unpaired.saturating_add(1),
+                );
                 self.doubt < DOUBT.0
             }
             Contact::Unlikely | Contact::Likely => {
-                (self.doubt, self.follows_immediate_success) = (0, false);
+                (self.doubt, self.unpaired) = (0, 0);
                 true
             }
         }
