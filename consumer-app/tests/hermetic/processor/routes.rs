@@ -153,7 +153,7 @@ fn unusable_combinations_are_rejected_at_the_start() {
                 member()
                     .router()
                     .route(route("t").dead_letter_topic("u"))
-                    .route(route("u")),
+                    .route(route("u").dead_letter_topic("t")),
                 "must not be one of the processed",
             ),
             (
@@ -235,4 +235,26 @@ fn a_paused_route_does_not_keep_the_overdraft_from_another() {
         handle.resume().unwrap();
         until(|| counters[0].get() == 1).await;
     });
+}
+
+#[test]
+fn a_route_reads_the_letters_of_another_unless_they_return() {
+    for (last, is_cycle) in [("dead", false), ("first", true), ("retry", true)] {
+        run(async {
+            let broker = topics(&["first", "retry"], 3);
+            let route =
+                |topic, letters| Route::topic(topic, |_| fail_if(true)).dead_letter_topic(letters);
+            let router = member(&broker).router().max_attempts(1).local();
+            let router = router
+                .route(route("first", "retry"))
+                .route(route("retry", last));
+            let result = router.shutdown_on(sleep(SECOND * 30)).run_routes().await;
+            assert_eq!(
+                matches!(result, Err(ProcessorError::InvalidSetting(_))),
+                is_cycle,
+                "{result:?}"
+            );
+            assert_eq!(letters(&broker), if is_cycle { 0 } else { 6 });
+        });
+    }
 }
