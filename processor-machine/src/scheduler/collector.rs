@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use super::Scheduler;
+use super::partition::Partition;
 use super::route::earlier;
 
 /// The shared batches that may precede each write of the other tracks, which leaves healthy partitions most of their rate.
@@ -163,6 +164,15 @@ impl Collector {
             Due::At(due) if Some(due) > self.clock => Some(due),
             _ => None,
         }
+    }
+
+    /// Whether the partition has nothing to write before the next probe of [`Track::Down`].
+    pub(super) fn holds_back<T>(&self, partition: &Partition<T>) -> bool {
+        let Partition { writer, queue, .. } = partition;
+        writer.standing == Standing::Down
+            && self.probes.1.is_some()
+            && queue.suspects() == 0
+            && !queue.has_retry()
     }
 
     /// The tracks in the order in which they may have the next write.

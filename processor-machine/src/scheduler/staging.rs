@@ -39,7 +39,7 @@ pub fn output_bytes(outputs: &[Message]) -> u64 {
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Staged<T> {
-    job: Job<T>,
+    pub(crate) job: Job<T>,
     /// What the transaction writes for it.
     pub outputs: SmallVec<[Message; 1]>,
     /// How it has ended.

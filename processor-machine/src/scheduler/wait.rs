@@ -8,7 +8,6 @@ use std::time::Instant;
 
 use kafka_types::TopicPartition;
 
-use super::collector::Standing;
 use super::gates::Gate;
 use super::partition::Partition;
 use super::route::Route;
@@ -183,12 +182,7 @@ impl<T> Scheduler<T> {
             .wait
             .or_else(|| self.route_wait(route))
             .or_else(|| match self.dispatch.collector() {
-                Some(collector)
-                    if partition.writer.standing == Standing::Down
-                        && collector.probes.1.is_some() =>
-                {
-                    Some(Wait::Outage)
-                }
+                Some(collector) if collector.holds_back(partition) => Some(Wait::Outage),
                 Some(_) => (!self.has_work(route)).then_some(Wait::Batch),
                 None => {
                     let is_first = route.turns.first().is_some_and(|turn| turn.partition == id);

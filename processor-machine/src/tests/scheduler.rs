@@ -11,9 +11,13 @@ use crate::scheduler::{
     Work, WriteLimits,
 };
 use crate::tracker::{Position, Tracker};
+use crate::{Cut, Fault, Finish, Progress, Rate, Selection, WallTime};
 
 const RECORDS: i64 = 60;
 const LARGEST: u64 = 100;
+
+/// What staging adds to a record without outputs.
+const STAGED: u64 = 2 * size_of::<producer_actor::Message>() as u64;
 
 #[derive(Debug, Clone, Copy)]
 struct Item {
@@ -28,7 +32,9 @@ struct Log {
     assignment: u32,
     is_paused: bool,
     sizes: Vec<u64>,
+    /// The records that need a call.
     unfinished: BTreeSet<i64>,
+    staged: BTreeSet<i64>,
     keys: BTreeMap<i64, OrderKey>,
 }
 
@@ -43,6 +49,11 @@ struct Model {
     now: Instant,
     /// Of 10 calls, how many fail.
     failures: u8,
+    /// Finished records are staged, and commit in transactions.
+    is_staging: bool,
+    transaction: Vec<(usize, Selection<Item>)>,
+    /// When each call started.
+    starts: Vec<Instant>,
 }
 
 fn name(partition: usize) -> TopicPartition {
@@ -62,13 +73,19 @@ impl Model {
             record_overhead: 0,
         };
         let writes = (seed % 2 == 1).then_some(writes);
+        let is_staging = seed % 4 == 2;
+        let most = match writes {
+            Some(_) => 40,
+            None if is_staging => 2,
+            None => 5,
+        };
         let limits = Limits {
-            batch_size: rng.usize(1..if writes.is_some() { 40 } else { 5 }),
+            batch_size: rng.usize(1..most),
             poll_records: rng.usize(1..20),
             bytes: rng.u64(50..5000),
-            rate: None,
+            rate: (rng.u8(..4) == 0).then(|| Rate::new(rng.u32(1..4), Duration::from_millis(10))),
             writes,
-            is_bounded: false,
+            is_bounded: rng.bool(),
             source: crate::Source::Log,
         };
         let route = RouteLimits {
@@ -80,7 +97,7 @@ impl Model {
             max_attempts: 3,
             retry_for: None,
             rate: None,
-            has_breaker: false,
+            has_breaker: rng.bool(),
         };
         let keys = [0, 1, 3, 7, 50][rng.usize(..5)];
         let logs = (0..3).map(|_| Log {
@@ -106,6 +123,9 @@ impl Model {
             running: Vec::new(),
             now: actor_kit::now(),
             failures: 2,
+            is_staging,
+            transaction: Vec::new(),
+            starts: Vec::new(),
         }
     }
 
@@ -113,6 +133,9 @@ impl Model {
     fn admit(&mut self) {
         for (name, is_paused) in self.scheduler.take_pauses() {
             self.logs[name.partition() as usize].is_paused = is_paused;
+        }
+        for (name, lookup) in self.scheduler.ends_to_look_up(|_| false) {
+            self.scheduler.set_end(&name, lookup, RECORDS, Cut::Final);
         }
         let first = self.rng.usize(..3);
         for partition in (first..first + 3).map(|index| index % 3) {
@@ -159,9 +182,31 @@ impl Model {
     }
 
     fn start(&mut self) {
+        let is_startable = self.scheduler.startable().count() > 0;
+        let waits = [0, 1, 2].map(|partition| self.scheduler.wait(&name(partition)));
+        assert_eq!(
+            waits.contains(&None),
+            is_startable,
+            "seed {}: {waits:?}",
+            self.seed
+        );
         let Some(work) = self.scheduler.start(RouteId::ONLY, self.now) else {
             return;
         };
+        if let Some(rate) = self.limits.rate {
+            self.scheduler.entered(RouteId::ONLY, self.now);
+            self.starts.push(self.now);
+            let recent = self
+                .starts
+                .iter()
+                .rev()
+                .take_while(|at| **at + rate.period >= self.now);
+            assert!(
+                recent.count() <= rate.calls as usize,
+                "seed {}: too fast",
+                self.seed
+            );
+        }
         let (seed, batch) = (self.seed, items(&work));
         let is_ordered =
             batch.is_sorted_by(|a, b| a.partition != b.partition || a.offset < b.offset);
@@ -210,6 +255,20 @@ impl Model {
         if self.limits.writes.is_some() && self.failures == 2 && self.rng.u8(..5) == 0 {
             return self.settle_each(work);
         }
+        if self.failures == 2 && self.rng.u8(..5) == 0 {
+            let delay = (self.rng.u8(..4) == 0).then(|| Duration::from_millis(self.rng.u64(1..80)));
+            let fault = Fault::new("failed", None, delay, WallTime::from_nanos(0));
+            if let Some(work) = self.scheduler.failed(work, fault, self.now).given_up {
+                assert_eq!(
+                    (work.len(), work.first.failures),
+                    (1, 2),
+                    "seed {}",
+                    self.seed
+                );
+                self.finish(work, Finish::Skipped);
+            }
+            return;
+        }
         if self.rng.u8(..10) < self.failures {
             let outcomes = [
                 Outcome::Failed,
@@ -225,7 +284,7 @@ impl Model {
             };
             return self.scheduler.settle(work, outcome, self.now);
         }
-        self.finish(work, Outcome::Succeeded);
+        self.finish(work, Finish::Succeeded);
     }
 
     fn settle_each(&mut self, work: Work<Item>) {
@@ -261,7 +320,7 @@ impl Model {
                 "seed {}: finished before an earlier record of its key",
                 self.seed
             );
-            self.finish(single, Outcome::Succeeded);
+            self.finish(single, Finish::Succeeded);
         }
     }
 
@@ -275,18 +334,68 @@ impl Model {
                 self.seed
             );
             assert_eq!((work.len(), work.first.record.offset), (1, offset));
-            self.finish(*work, Outcome::GivenUp);
+            self.finish(*work, Finish::Skipped);
         }
     }
 
-    fn finish(&mut self, work: Work<Item>, outcome: Outcome) {
+    fn finish(&mut self, work: Work<Item>, how: Finish) {
         for item in items(&work) {
             let log = &mut self.logs[item.partition];
             if item.assignment == log.assignment {
                 log.unfinished.remove(&item.offset);
+                log.staged.extend(self.is_staging.then_some(item.offset));
             }
         }
-        self.scheduler.settle(work, outcome, self.now);
+        if self.is_staging {
+            self.scheduler.stage(work, &[], how, self.now);
+        } else {
+            self.scheduler.settle(work, how.outcome(), self.now);
+        }
+    }
+
+    /// Begins a transaction, or ends the open one.
+    fn transact(&mut self) {
+        if self.transaction.is_empty() {
+            self.scheduler.begin_transaction();
+            for partition in 0..3 {
+                let (is_in_order, most) = (self.rng.bool(), self.rng.u64(1..3000));
+                let selected = self
+                    .scheduler
+                    .select(&name(partition), is_in_order, most, Some);
+                self.transaction
+                    .extend(selected.map(|(selection, _)| (partition, selection)));
+            }
+            return;
+        }
+        let commits = self.rng.u8(..4) > 0;
+        for (partition, selection) in std::mem::take(&mut self.transaction) {
+            if commits && self.scheduler.is_owned(&selection) {
+                for record in self.scheduler.committed(selection) {
+                    let offset = record.job.record.offset;
+                    assert!(
+                        self.logs[partition].staged.remove(&offset),
+                        "seed {}: committed twice",
+                        self.seed
+                    );
+                }
+            } else {
+                self.scheduler.aborted(selection);
+            }
+        }
+        self.scheduler.end_transaction();
+    }
+
+    fn is_done(&self) -> bool {
+        let is_finished = |log: &Log| log.unfinished.is_empty() && log.staged.is_empty();
+        for (partition, log) in self.logs.iter().enumerate() {
+            let has_ended = self.scheduler.progress(&name(partition)) == Progress::Finished;
+            assert!(
+                !has_ended || is_finished(log),
+                "seed {}: ended early",
+                self.seed
+            );
+        }
+        self.running.is_empty() && self.transaction.is_empty() && self.logs.iter().all(is_finished)
     }
 
     fn reassign(&mut self, partition: usize) {
@@ -302,6 +411,7 @@ impl Model {
         log.next = checkpoint.position.offset;
         log.assignment += 1;
         log.is_paused = false;
+        log.unfinished.append(&mut log.staged);
         assert_eq!(
             log.next,
             *log.unfinished.first().unwrap_or(&RECORDS),
@@ -316,10 +426,10 @@ impl Model {
 
 #[test]
 fn p10_order_and_limits_hold_through_retries_and_reassignments() {
-    for seed in 0..400 {
+    for seed in 0..600 {
         let mut model = Model::new(seed);
         let mut steps = 0..50_000;
-        while !model.running.is_empty() || model.logs.iter().any(|log| !log.unfinished.is_empty()) {
+        while !model.is_done() {
             assert!(steps.next().is_some(), "seed {seed}: no progress");
             let partition = model.rng.usize(..3);
             match model.rng.u8(..100) {
@@ -335,13 +445,20 @@ fn p10_order_and_limits_hold_through_retries_and_reassignments() {
                 6..24 if !model.running.is_empty() => model.settle(),
                 24..50 => model.start(),
                 50..53 => model.give_up(partition),
+                53..60 if model.is_staging => model.transact(),
                 _ => model.admit(),
             }
             model.now += Duration::from_millis(1);
             model.scheduler.end_backoffs(model.now);
             let metrics = model.scheduler.report(model.now);
+            // Each call may stage more than was reserved for it, and so may each partition's oldest record.
+            let overdrawn = if model.is_staging {
+                (2 * model.concurrency as u64 + 3) * (LARGEST + STAGED)
+            } else {
+                0
+            };
             assert!(
-                metrics.held_bytes <= model.limits.bytes + LARGEST,
+                metrics.held_bytes <= model.limits.bytes + LARGEST + overdrawn,
                 "seed {seed}"
             );
         }
