@@ -18,7 +18,16 @@ const STANDBY_AFTER: Duration = Duration::from_secs(30);
 pub(super) struct CatchUp {
     /// Each partition's end at the first check that knew it. A busy partition is rarely at its current end when a probe arrives.
     targets: BTreeMap<TopicPartition, i64>,
-    is_done: bool,
+    stage: Stage,
+}
+
+#[derive(Default, PartialEq, Eq)]
+enum Stage {
+    #[default]
+    Waiting,
+    /// The member is ready until it is assigned a partition.
+    Standby,
+    Done,
 }
 
 /// How far the application has got in an assigned partition.
@@ -50,7 +59,7 @@ impl Progress {
 
 impl CatchUp {
     pub(super) const fn is_done(&self) -> bool {
-        self.is_done
+        matches!(self.stage, Stage::Done)
     }
 
     /// `rest` is what the partitions that are not assigned still lack.
@@ -60,8 +69,11 @@ impl CatchUp {
         progress: &[Progress],
         rest: Option<String>,
     ) -> Option<Problem> {
-        if self.is_done {
+        if self.is_done() {
             return None;
+        }
+        if !progress.is_empty() {
+            self.stage = Stage::Waiting;
         }
         let previous = std::mem::take(&mut self.targets);
         let (mut behind, mut offsets, mut blocked) = (0, 0_i64, None);
@@ -97,21 +109,30 @@ impl CatchUp {
         } else if let Some(rest) = rest {
             rest
         } else if progress.is_empty() {
-            let change = group.and_then(|group| group.changes.iter().map(|change| change.at).max());
-            let unchanged = change.map_or(reports.active, |at| {
-                reports.now.saturating_duration_since(at)
-            });
-            if unchanged >= STANDBY_AFTER {
+            if self.stage == Stage::Standby || time_without_partitions(reports) >= STANDBY_AFTER {
+                self.stage = Stage::Standby;
                 return None;
             }
             "waiting for partitions in which to catch up".to_owned()
         } else {
             *self = Self {
-                is_done: true,
+                stage: Stage::Done,
                 ..Self::default()
             };
             return None;
         };
         Some(Problem::new(ProblemKind::CatchingUp, NotReady, message))
     }
+}
+
+/// The time since the member's last revocation, or else since its first join. A classic rebalance reports an empty assignment to every
+/// member, which must not restart the wait.
+fn time_without_partitions(reports: &Reports) -> Duration {
+    let since = reports.group.as_ref().and_then(|group| {
+        let latest = group.changes.iter().find(|change| change.count > 0);
+        latest.or(group.changes.back())
+    });
+    since.map_or(reports.active, |change| {
+        reports.now.saturating_duration_since(change.at)
+    })
 }

@@ -104,6 +104,26 @@ fn a_standby_becomes_ready_but_waits_again_for_its_first_partition() {
     });
 }
 
+/// Each step of a rolling deployment would otherwise take the standbys out of service.
+#[test]
+fn rebalances_that_assign_nothing_neither_delay_nor_end_the_readiness_of_a_standby() {
+    each(async |protocol| {
+        let broker = broker(1);
+        let mut first = joined(manual(&broker, protocol), 1).await;
+        let standby = manual(&broker, protocol).client_id("z");
+        let mut standby = standby.ready_when_caught_up(true).spawn_local().unwrap();
+        standby.subscribe(["t"]).await.unwrap();
+        for round in 0..12 {
+            first.enforce_rebalance("a deployment").unwrap();
+            tokio::join!(poll_for(&mut first, 10), poll_for(&mut standby, 10));
+            if round >= 3 {
+                assert_healthy(&standby).await;
+            }
+        }
+        assert_eq!(standby.assignment(), []);
+    });
+}
+
 #[test]
 fn a_processor_is_ready_once_its_records_are_handled_whatever_is_committed() {
     run(async {

@@ -7,8 +7,8 @@ use super::axes::{
 };
 use super::promises::Breach::{
     self, BystanderStarved, Ended, Hangs, RebalanceUnexplained, RemedyFailed, Repeated,
-    SlowAfterTrouble, StallUnexplained, StandbyNotReady, StoppedForOneTopic, TooManyFetches,
-    TooManyWrites, UnhealthyAfterTrouble,
+    SlowAfterTrouble, StallUnexplained, StoppedForOneTopic, TooManyFetches, TooManyWrites,
+    UnhealthyAfterTrouble,
 };
 
 pub(super) struct Expected {
@@ -25,13 +25,6 @@ const STARVED: &[Breach] = &[BystanderStarved, StallUnexplained];
 
 #[rustfmt::skip]
 pub(super) const EXPECTED: &[Expected] = &[
-    // Each classic rebalance restarts a standby's wait.
-    Expected {
-        id: "C14",
-        breaches: &[StandbyNotReady],
-        within: |s| s.life == Life::Ready && s.group != Group::Kip848,
-        example: "api=Run,life=Ready,member=Standbys",
-    },
     // The wait for one revoked stream stops all others.
     Expected {
         id: "C23",
