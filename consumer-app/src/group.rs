@@ -2,9 +2,10 @@
 
 mod config;
 mod listener;
+mod preparation;
 mod rebalances;
 
 pub(crate) use self::config::{Membership, group_config};
-pub(crate) use self::listener::Callbacks;
+pub(crate) use self::listener::{Callback, Callbacks};
 pub use self::listener::{RebalanceContext, RebalanceListener};
 pub(crate) use self::rebalances::{GroupPort, Rebalances};

@@ -32,7 +32,7 @@ impl Consumer {
     /// [`Error::Failed`](crate::Error::Failed) or a close through a [`handle`](Self::handle). Dropping it drops the consumer.
     ///
     /// A revocation or a close ends a partition's stream, and waits up to `drain_timeout` for you to drop it. That wait is
-    /// limited to half of `max.poll.interval.ms`, and no partition delivers records during it. The
+    /// limited to half of `max.poll.interval.ms`, and the streams that stay continue during it. The
     /// [`RebalanceListener`](crate::RebalanceListener) and the last automatic commit follow.
     ///
     /// ```no_run

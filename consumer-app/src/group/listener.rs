@@ -277,10 +277,20 @@ impl RebalanceContext {
 }
 
 /// A listener call in progress. It outlives a dropped poll.
-pub(super) type Callback = Pin<Box<dyn Future<Output = ()> + Send>>;
+pub(crate) type Callback = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// A type-erased [`RebalanceListener`].
 pub(crate) trait Callbacks: Send + Sync {
+    /// Returns the work that must precede [`call`](Self::call), such as the drain of revoked partitions. Unlike the call, it runs
+    /// while polls deliver records, so the partitions that stay are not delayed. The event is confirmed only after both.
+    ///
+    /// No record is delivered between its end and the call. For an `Assigned` event, the poll's receiver must decline the records
+    /// of the new partitions until then.
+    fn prepare(self: Arc<Self>, _event: &RebalanceEvent) -> Option<Callback> {
+        None
+    }
+
+    /// Runs inside a poll, which delivers nothing meanwhile.
     fn call(self: Arc<Self>, context: RebalanceContext, event: RebalanceEvent) -> Callback;
 }
 

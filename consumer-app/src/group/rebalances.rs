@@ -1,19 +1,23 @@
 //! The reader's side of a group membership: it receives rebalance events, calls the listener, and confirms each event.
+//!
+//! Events are handled one at a time, in up to two steps. Polls deliver records during an event's *preparation*, and wait for the
+//! listener's call that follows it.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::sync::Arc;
-use std::task::Poll;
+use std::task::{Context, Poll, ready};
 use std::time::Instant;
 
 use coordinator_actor::messages::Rebalance;
-use coordinator_actor::{EventId, GroupError, LastingFailure, PollClock, Polling};
+use coordinator_actor::{EventId, GroupError, LastingFailure, PollClock, Polling, RebalanceEvent};
 use tokio::sync::mpsc;
 
-use super::listener::Callback;
-use super::{Callbacks, RebalanceContext};
+use super::preparation::Preparation;
+use super::{Callback, Callbacks, RebalanceContext};
 use crate::handle::ConsumerHandle;
 use crate::metrics::application::Callback as Called;
+use crate::status::Mode;
 
 /// The reader's connection to the coordinator.
 pub(crate) struct GroupPort {
@@ -28,17 +32,51 @@ pub(crate) struct Rebalances {
     handle: ConsumerHandle,
     /// Events that have been received and not handled yet.
     received: VecDeque<Rebalance>,
-    /// The listener call that a poll has started, until it completes.
+    /// The event that a poll has started to handle, until the listener's call completes.
     running: Option<Running>,
 }
 
-/// A listener call in progress. Dropping it confirms the event to the coordinator.
+/// An event in progress. Dropping it confirms the event to the coordinator.
 struct Running {
     id: EventId,
     handle: ConsumerHandle,
-    callback: Callback,
+    listener: Arc<dyn Callbacks>,
+    step: Step,
     kind: Called,
     began: Instant,
+}
+
+enum Step {
+    Preparing(Preparation, RebalanceContext, RebalanceEvent),
+    /// The preparation, if any, has ended, and the call is next.
+    Prepared(RebalanceContext, RebalanceEvent),
+    Calling(Callback),
+}
+
+impl Running {
+    /// Advances the preparation by means of `poll`. Is ready once no preparation is left.
+    fn prepare(&mut self, poll: impl FnOnce(&mut Preparation) -> Poll<()>) -> Poll<()> {
+        if let Step::Preparing(preparation, context, event) = &mut self.step {
+            ready!(poll(preparation));
+            self.step = Step::Prepared(context.clone(), event.clone());
+        }
+        Poll::Ready(())
+    }
+
+    /// Advances the preparation, and then the call.
+    fn poll(&mut self, task: &mut Context<'_>, poll_clock: &PollClock) -> Poll<()> {
+        loop {
+            match &mut self.step {
+                Step::Preparing(..) => ready!(self.prepare(|preparation| preparation.poll(task))),
+                Step::Prepared(context, event) => {
+                    poll_clock.calls(actor_kit::now());
+                    let call = Arc::clone(&self.listener).call(context.clone(), event.clone());
+                    self.step = Step::Calling(call);
+                }
+                Step::Calling(call) => return call.as_mut().poll(task),
+            }
+        }
+    }
 }
 
 impl Drop for Running {
@@ -93,7 +131,7 @@ impl Rebalances {
         self.port.failure.take_retried()
     }
 
-    /// Receives the queued events. Returns whether there is an event to handle or an unfinished listener call.
+    /// Receives the queued events. Returns whether the poll must handle an event before it delivers records.
     ///
     /// The coordinator notifies the buffer before it sends an event. The caller must complete a round trip to the
     /// buffer after this call and before [`handle_events`](Self::handle_events). That ensures that no record of a
@@ -102,16 +140,40 @@ impl Rebalances {
         while let Ok(rebalance) = self.port.events.try_recv() {
             self.received.push_back(rebalance);
         }
-        self.running.is_some() || !self.received.is_empty()
+        !self.received.is_empty() || (self.running.is_some() && !self.prepare_beside_polls())
     }
 
-    /// Calls the listener for each received event, and confirms it. Cancel-safe.
+    /// Calls the listener for each received event, and confirms it. It leaves the last event's preparation to later polls, if
+    /// they may deliver records meanwhile. Cancel-safe.
     pub(crate) async fn handle_events(&mut self) {
-        self.finish_call().await;
-        while let Some(rebalance) = self.received.pop_front() {
-            self.begin(rebalance);
+        while !self.prepare_beside_polls() {
             self.finish_call().await;
+            let Some(rebalance) = self.received.pop_front() else {
+                return;
+            };
+            self.begin(rebalance);
         }
+    }
+
+    /// Advances a preparation that polls need not await. Returns whether one is still in progress.
+    fn prepare_beside_polls(&mut self) -> bool {
+        let status = &self.handle.ports.status;
+        // A later event or a manual assignment may concern the same partitions, whose records must follow the listener's call.
+        // Without a membership no partition stays, and an application that stops at the poll's error would skip the preparation.
+        let may_deliver = |running: &mut Running| {
+            matches!(running.step, Step::Preparing(..))
+                && self.received.is_empty()
+                && status.mode() == Mode::Subscribed
+                && !(status.is_closed() || status.has_failed())
+                && self.port.failure.get().is_none()
+        };
+        // The event is taken out while it is polled, so that a panic ends it.
+        let Some(mut running) = self.running.take_if(may_deliver) else {
+            return false;
+        };
+        let is_pending = running.prepare(Preparation::advance).is_pending();
+        self.running = Some(running);
+        is_pending
     }
 
     /// Handles events until the coordinator has stopped. It does not wait for a listener call that outlasts the actors.
@@ -126,6 +188,7 @@ impl Rebalances {
 
     async fn handle_remaining_events(&mut self) {
         self.handle_events().await;
+        self.finish_call().await;
         while let Some(rebalance) = self.port.events.recv().await {
             self.begin(rebalance);
             self.finish_call().await;
@@ -138,10 +201,18 @@ impl Rebalances {
                 let began = actor_kit::now();
                 self.port.poll_clock.calls(began);
                 let context = RebalanceContext::new(self.handle.clone(), going);
+                let step = match Arc::clone(listener).prepare(&event) {
+                    Some(work) => {
+                        let buffer = self.handle.ports.buffer.clone().recipient();
+                        Step::Preparing(Preparation::new(work, buffer), context, event)
+                    }
+                    None => Step::Prepared(context, event),
+                };
                 self.running = Some(Running {
                     id,
                     handle: self.handle.clone(),
-                    callback: Arc::clone(listener).call(context, event),
+                    listener: Arc::clone(listener),
+                    step,
                     kind,
                     began,
                 });
@@ -156,7 +227,7 @@ impl Rebalances {
                 return Poll::Ready(());
             };
             // The call is taken out while it is polled, so that a panic ends it.
-            let poll = running.callback.as_mut().poll(task);
+            let poll = running.poll(task, &self.port.poll_clock);
             if poll.is_pending() {
                 self.running = Some(running);
             } else {

@@ -41,7 +41,7 @@ impl Driver {
             drop(consumer.command(coordinator, UsePartitionStreams::default()));
         }
         ports.streams.start();
-        // A listener call that takes the whole interval costs the membership.
+        // A revocation that takes the whole interval costs the membership.
         let drain_timeout = drain_timeout.min(consumer.config().max_poll_interval() / 2);
         consumer.wrap_listener(|application| {
             Arc::new(Listener {

@@ -1,10 +1,10 @@
-//! The rebalance listener that ends the streams of revoked partitions, and waits until they are dropped.
+//! The rebalance listener that ends the streams of revoked partitions, and waits until they are dropped. The other streams continue
+//! during that wait.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use coordinator_actor::RebalanceEvent;
-use futures_util::future::BoxFuture;
 use kafka_types::TopicPartition;
 use tokio::sync::oneshot;
 use tracing::warn;
@@ -12,7 +12,7 @@ use tracing::warn;
 use super::slot::{Slot, Slots};
 use crate::RebalanceContext;
 use crate::facade::{Ports, WakeAt};
-use crate::group::Callbacks;
+use crate::group::{Callback, Callbacks};
 
 pub(super) struct Listener {
     pub(super) ports: Ports,
@@ -22,18 +22,23 @@ pub(super) struct Listener {
 }
 
 impl Callbacks for Listener {
-    fn call(
-        self: Arc<Self>,
-        context: RebalanceContext,
-        event: RebalanceEvent,
-    ) -> BoxFuture<'static, ()> {
-        Box::pin(async move {
-            match &event {
-                RebalanceEvent::Revoked(partitions) => self.drain(&self.end(partitions)).await,
-                // Another member may already own these, so waiting would save no duplicate.
-                RebalanceEvent::Lost(partitions) => drop(self.end(partitions)),
-                RebalanceEvent::Assigned(_) | RebalanceEvent::Checkpoint => {}
+    fn prepare(self: Arc<Self>, event: &RebalanceEvent) -> Option<Callback> {
+        match event {
+            RebalanceEvent::Revoked(partitions) => {
+                let ended = self.end(partitions);
+                Some(Box::pin(async move { self.drain(&ended).await }))
             }
+            RebalanceEvent::Lost(partitions) => {
+                // Another member may already own these, so waiting would save no duplicate.
+                self.end(partitions);
+                None
+            }
+            RebalanceEvent::Assigned(_) | RebalanceEvent::Checkpoint => None,
+        }
+    }
+
+    fn call(self: Arc<Self>, context: RebalanceContext, event: RebalanceEvent) -> Callback {
+        Box::pin(async move {
             let is_assigned = matches!(event, RebalanceEvent::Assigned(_));
             if let Some(listener) = self.application.clone() {
                 listener.call(context, event).await;

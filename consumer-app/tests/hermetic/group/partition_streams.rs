@@ -1,6 +1,7 @@
 //! One stream per partition: its lifetime, its commits, and its independence of the other streams.
 
 mod faults;
+mod handover;
 mod progress;
 
 use std::cell::RefCell;

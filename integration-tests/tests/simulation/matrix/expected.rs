@@ -25,13 +25,6 @@ const STARVED: &[Breach] = &[BystanderStarved, StallUnexplained];
 
 #[rustfmt::skip]
 pub(super) const EXPECTED: &[Expected] = &[
-    // The wait for one revoked stream stops all others.
-    Expected {
-        id: "C23",
-        breaches: &[BystanderStarved],
-        within: |s| s.api.is_streams() && s.handler.has_long_calls() && (s.member != Member::None || s.topic != Topic::None),
-        example: "api=Streams,group=Cooperative,handler=Slow,member=Join",
-    },
     // Each record behind a stuck key takes room in the commit metadata.
     Expected {
         id: "C25",
