@@ -46,7 +46,7 @@ use crate::poll_clock::PollClock;
 const LONGEST_CLOSE: Duration = Duration::from_secs(3600);
 
 /// The idle time after which the second connection to the coordinator is closed. That connection carries only
-/// heartbeats, while a JoinGroup or SyncGroup request blocks the main connection.
+/// heartbeats and commits, while a JoinGroup or SyncGroup request blocks the main connection.
 const SPARE_IDLE: Duration = Duration::from_secs(30);
 
 /// The recipients of the coordinator actor's messages.
@@ -82,8 +82,8 @@ pub struct CoordinatorActor {
     metadata_stale: Option<Recipient<MetadataStale>>,
     pool: Pool,
     turnstile: Arc<Turnstile>,
-    /// The pool for a second connection to the coordinator, which carries heartbeats while JoinGroup or SyncGroup
-    /// blocks the main connection.
+    /// The pool for a second connection to the coordinator, which carries heartbeats and commits while JoinGroup or
+    /// SyncGroup blocks the main connection.
     spare_pool: Pool,
     max_idle: Option<Duration>,
     /// The requests in flight to the coordinator.

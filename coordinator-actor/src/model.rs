@@ -191,7 +191,7 @@ pub(crate) enum Request {
 pub(crate) enum Connection {
     /// The connection that carries the requests to the coordinator, in order.
     Main,
-    /// A second connection, which carries heartbeats while JoinGroup or SyncGroup blocks the main connection.
+    /// A second connection, which carries heartbeats and commits while JoinGroup or SyncGroup blocks the main connection.
     Spare,
 }
 

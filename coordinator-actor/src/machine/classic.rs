@@ -66,6 +66,8 @@ pub(super) struct Classic {
     rejoin: Option<Arc<str>>,
     /// The protocols of the last JoinGroup request, if it listed owned partitions and no assignment has followed.
     unfinished_join: Option<Protocols>,
+    /// The JoinGroup request during which a heartbeat has found the group still waiting for another member.
+    waiting_join: Option<RequestId>,
     retry: Retry,
     heartbeat: Heartbeat,
     leader: Leader,
@@ -128,6 +130,7 @@ impl Classic {
             ownership: Ownership::default(),
             rejoin: None,
             unfinished_join: None,
+            waiting_join: None,
             retry: Retry::default(),
             heartbeat: Heartbeat::new(heartbeat_interval, session_timeout),
             leader: Leader::default(),
@@ -346,6 +349,16 @@ impl Membership for Classic {
                     }
             }
         }
+    }
+
+    /// The broker accepts the old generation until all members have joined, which a busy or crashed one can delay for minutes.
+    fn interim_identity(&self) -> Option<Identity> {
+        let is_waiting = matches!(self.state, State::Joining(id) if self.waiting_join == Some(id));
+        (is_waiting && self.leaving.is_none()).then(|| self.current_identity())
+    }
+
+    fn interim_commit_failed(&mut self) {
+        self.waiting_join = None;
     }
 
     fn rejoin_to_commit(&mut self, now: Instant) -> bool {

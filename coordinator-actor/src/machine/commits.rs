@@ -27,7 +27,7 @@ pub(super) use self::topics::is_replaced;
 use super::context::{Context, Retry};
 use crate::commit::{BoundOffset, BoundOffsets, CommitOutcome};
 use crate::error::GroupError;
-use crate::model::{CallId, Effect, Identity, Note, Request, RequestId};
+use crate::model::{CallId, Connection, Effect, Identity, Note, Request, RequestId};
 
 #[derive(Debug, Default)]
 pub(super) struct Commits {
@@ -46,6 +46,7 @@ struct InFlight {
     batch: Batch,
     split: Split,
     identity: Option<Identity>,
+    connection: Connection,
     /// The partitions that were revoked, or whose topic was deleted, while the OffsetCommit request was in flight, each
     /// with the error to report. Their offsets are not retried if the request fails, because a retry could overwrite
     /// the next owner's commit or reach a new topic of the same name.
@@ -196,6 +197,7 @@ impl Commits {
     pub(super) fn act(
         &mut self,
         identity: Option<Result<Option<Identity>, GroupError>>,
+        connection: Connection,
         ended: &mut Vec<Ended>,
         context: &mut Context<'_>,
     ) {
@@ -231,12 +233,13 @@ impl Commits {
             identity: identity.clone(),
             offsets,
         };
-        if let Some(id) = context.send(request) {
+        if let Some(id) = context.send_on(connection, request) {
             self.in_flight = Some(InFlight {
                 id,
                 batch: std::mem::take(&mut self.queued),
                 split,
                 identity,
+                connection,
                 cancelled: BTreeMap::new(),
             });
         }

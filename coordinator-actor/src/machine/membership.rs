@@ -61,6 +61,15 @@ pub(super) trait Membership: fmt::Debug {
         false
     }
 
+    /// The generation in which commits need not wait for a join after all, because the group is known to be waiting for
+    /// another member. They must be sent on the spare connection.
+    fn interim_identity(&self) -> Option<Identity> {
+        None
+    }
+
+    /// Reports that a commit with the [interim identity](Self::interim_identity) has failed, so that the next one waits.
+    fn interim_commit_failed(&mut self) {}
+
     /// Reports that the broker has rejected the generation because of a rebalance. Returns whether the member, which is
     /// leaving, finishes that rebalance first, so that a retry of its commit can succeed.
     fn rejoin_to_commit(&mut self, _now: Instant) -> bool {

@@ -56,6 +56,9 @@ impl Parts<'_> {
         } else if self.commits.awaits(id) {
             let failed = response.as_ref().err().cloned();
             let identity = self.identity(context);
+            if self.commits.is_interim_failure(&response) {
+                self.member.interim_commit_failed();
+            }
             let rejoins = commits::is_between_generations(&response)
                 && self.member.rejoin_to_commit(context.now);
             let code = self.commits.handle_response(
@@ -176,9 +179,12 @@ impl Parts<'_> {
         self.commits
             .drop_lost_with_topic(&deleted, self.ended, context);
         self.write_back.cancel(deleted);
-        let identity = !self.member.is_identity_pending();
-        let identity = identity.then(|| self.member.identity(context));
-        self.commits.act(identity, self.ended, context);
+        let (identity, connection) = match self.member.interim_identity() {
+            Some(interim) => (Some(Ok(Some(interim))), Connection::Spare),
+            None if self.member.is_identity_pending() => (None, Connection::Main),
+            None => (Some(self.member.identity(context)), Connection::Main),
+        };
+        self.commits.act(identity, connection, self.ended, context);
     }
 
     pub(super) fn write_back(&mut self, offsets: BoundOffsets, context: &mut Context<'_>) {

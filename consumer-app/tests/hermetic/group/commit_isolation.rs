@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use consumer_app::{GroupError, OffsetAndMetadata};
-use test_broker::{ApiKey, Fault, ProducerRecord, ResponseError, TestBroker};
-use tokio::time::Instant;
+use consumer_app::{Consumer, GroupError, OffsetAndMetadata};
+use test_broker::{ApiKey, Fault, GroupState, ProducerRecord, ResponseError, TestBroker};
+use tokio::time::{Instant, timeout};
 
 use super::support::{
-    Protocol, committed, each, group_error, joined, manual, member_id, owns, request_count,
+    Listener, Protocol, committed, each, group_error, joined, manual, member_id, owns,
+    request_count,
 };
 use crate::support::{broker, partitions, produce, read, run};
 
@@ -48,6 +49,76 @@ fn a_deleted_or_denied_topic_does_not_slow_a_loop_that_commits_after_each_poll()
                 assert_eq!(committed(&broker, 0), Some(offset));
             }
             assert!(began.elapsed() < SECOND * 5, "{:?}", began.elapsed());
+        });
+    }
+}
+
+/// Returns a cooperative member with one partition, whose JoinGroup request waits for the second member to poll.
+async fn waiting_for_a_busy_member(broker: &TestBroker) -> (Consumer, Consumer) {
+    let builder = || manual(broker, Protocol::Cooperative);
+    let mut waiting = joined(builder(), 2).await;
+    let mut busy = builder()
+        .rebalance_listener(Listener::default())
+        .spawn_local()
+        .unwrap();
+    busy.subscribe(["t"]).await.unwrap();
+    tokio::join!(owns(&mut waiting, 1), owns(&mut busy, 1));
+    busy.poll(SECOND).await.unwrap();
+    // The member does not join again before its listener has handled this rebalance.
+    busy.enforce_rebalance("test").unwrap();
+    tokio::time::sleep(SECOND * 10).await;
+    waiting.enforce_rebalance("test").unwrap();
+    tokio::time::sleep(SECOND).await;
+    (waiting, busy)
+}
+
+#[test]
+fn a_cooperative_member_commits_while_the_group_waits_for_another_member() {
+    run(async {
+        let broker = broker(2);
+        let (mut consumer, _busy) = waiting_for_a_busy_member(&broker).await;
+        let (own, began) = (consumer.assignment()[0].partition(), Instant::now());
+        for offset in 1..=20 {
+            produce(&broker, own, 1);
+            read(&mut consumer, 1).await;
+            consumer.commit().await.unwrap();
+            assert_eq!(committed(&broker, own), Some(offset));
+        }
+        assert!(began.elapsed() < SECOND * 5, "{:?}", began.elapsed());
+        assert_eq!(
+            broker.group("g").unwrap().state,
+            GroupState::PreparingRebalance
+        );
+    });
+}
+
+#[test]
+fn a_commit_that_fails_while_the_group_waits_is_sent_again_and_does_not_disturb_the_join() {
+    for fault in [
+        Fault::error(ResponseError::IllegalGeneration),
+        Fault::error(ResponseError::RebalanceInProgress),
+        Fault::error(ResponseError::UnknownServerError),
+        Fault::close(),
+    ] {
+        run(async {
+            let broker = broker(2);
+            let (mut consumer, mut busy) = waiting_for_a_busy_member(&broker).await;
+            let (own, joins) = (
+                consumer.assignment(),
+                request_count(&broker, ApiKey::JoinGroup),
+            );
+            produce(&broker, own[0].partition(), 1);
+            read(&mut consumer, 1).await;
+            let fault = broker.inject(fault.on(ApiKey::OffsetCommit));
+            let mut commit = Box::pin(consumer.commit());
+            assert!(timeout(SECOND * 15, &mut commit).await.is_err());
+            assert!((1..=6).contains(&broker.fault_hits(fault)));
+            assert_eq!(request_count(&broker, ApiKey::JoinGroup), joins);
+            broker.remove_fault(fault);
+            busy.poll(SECOND).await.unwrap();
+            commit.await.unwrap();
+            assert_eq!(committed(&broker, own[0].partition()), Some(1));
+            assert_eq!(consumer.assignment(), own);
         });
     }
 }

@@ -93,6 +93,10 @@ impl Classic {
             _ => false,
         };
         self.heartbeat.handle_response(context.now, is_waiting);
+        self.waiting_join = match self.state {
+            State::Joining(id) if is_waiting => Some(id),
+            _ => None,
+        };
         if let Ok(Some(
             error @ (ErrorCode::UNKNOWN_MEMBER_ID
             | ErrorCode::FENCED_INSTANCE_ID

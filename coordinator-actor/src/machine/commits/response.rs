@@ -12,11 +12,11 @@ use super::codes::{
 use super::{Commits, Ended, Requester, Waiter, topics};
 use crate::error::GroupError;
 use crate::machine::context::Context;
-use crate::model::{Effect, Identity, Response};
+use crate::model::{Connection, Effect, Identity, Response};
 
 /// The next step for an offset that was not stored.
 enum Fate {
-    /// The offset did not fit into the OffsetCommit request, and is sent in the next request.
+    /// The offset did not fit into the OffsetCommit request, or has failed during a join. It is sent in the next request.
     Deferred,
     /// The offset is sent again after a backoff. A periodic automatic commit is the exception: it fails, and a new
     /// automatic commit with the latest offsets takes its place.
@@ -40,6 +40,17 @@ pub(in crate::machine) fn is_between_generations(response: &Result<Response, Wir
 }
 
 impl Commits {
+    /// Whether the request in flight was sent during a join, and has failed for a reason other than one of its partitions. The
+    /// join may have ended meanwhile, so that shows nothing about the membership, and the offsets are sent again.
+    pub(in crate::machine) fn is_interim_failure(
+        &self,
+        response: &Result<Response, WireError>,
+    ) -> bool {
+        let is_decided = |code: &ErrorCode| code.is_ok() || is_about_the_partition(*code);
+        (self.in_flight.as_ref()).is_some_and(|sent| sent.connection == Connection::Spare)
+            && !matches!(response, Ok(Response::OffsetCommit(codes)) if codes.values().all(is_decided))
+    }
+
     /// Handles the response to the OffsetCommit request in flight, and returns its most severe error code for the
     /// caller to act on. `identity` is the member's current id and generation. If they have changed since the request
     /// was sent, a membership error such as ILLEGAL_GENERATION is outdated, and `NONE` is returned instead. `rejoins`
@@ -52,6 +63,7 @@ impl Commits {
         ended: &mut Vec<Ended>,
         context: &mut Context<'_>,
     ) -> ErrorCode {
+        let is_interim_failure = self.is_interim_failure(&response);
         let Some(mut sent) = self.in_flight.take() else {
             return ErrorCode::NONE;
         };
@@ -78,6 +90,7 @@ impl Commits {
                     self.size.lower(bytes, context.now);
                     Fate::Deferred
                 }
+                _ if is_interim_failure => Fate::Deferred,
                 (code, _) => {
                     let (code, error) = if code == ErrorCode::GROUP_ID_NOT_FOUND && is_member {
                         // GROUP_ID_NOT_FOUND for a member means that the member was removed and the group was then

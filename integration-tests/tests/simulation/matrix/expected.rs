@@ -3,7 +3,7 @@
 //! None of them may excuse a lost record, a wrong order or a false success.
 
 use super::axes::{
-    Api, Broker, Cluster, Controls, Group, Handler, Life, Load, Member, Remedy, Scenario, Topic,
+    Broker, Cluster, Controls, Group, Handler, Life, Load, Member, Remedy, Scenario, Topic,
 };
 use super::promises::Breach::{
     self, BystanderStarved, Ended, Hangs, RebalanceUnexplained, RemedyFailed, Repeated,
@@ -123,13 +123,6 @@ pub(super) const EXPECTED: &[Expected] = &[
         breaches: &[RebalanceUnexplained],
         within: |_| true,
         example: "api=ExactlyOnce,topic=OutputLeaderless,member=Join",
-    },
-    // `commit()` retries the offset of a deleted topic until its timeout, so a loop that awaits it stops.
-    Expected {
-        id: "N11",
-        breaches: &[BystanderStarved],
-        within: |s| s.api == Api::Poll && s.topic == Topic::InputMissing,
-        example: "api=Poll,group=Cooperative,topic=InputMissing,member=Crash,onset=Later,seed=47",
     },
     // The health times each cause separately, so it misses a stall whose cause changes.
     Expected {
