@@ -53,6 +53,43 @@ fn a_deleted_or_denied_topic_does_not_slow_a_loop_that_commits_after_each_poll()
     }
 }
 
+#[test]
+fn a_loop_that_awaits_its_commits_continues_after_a_topic_is_deleted() {
+    let members = Protocol::ALL.map(|protocol| (Some(protocol), 12));
+    // Metadata version 10 introduced topic ids.
+    for (protocol, metadata) in members.into_iter().chain([(None, 12), (None, 9)]) {
+        println!("{protocol:?}, Metadata v{metadata}");
+        run(async {
+            let builder = TestBroker::builder().auto_create_topics(false);
+            let builder = builder.api_versions(ApiKey::Metadata, 0..=metadata);
+            let broker = builder
+                .topic("t", 1)
+                .topic("u", 1)
+                .start_in_memory()
+                .unwrap();
+            broker.produce("u", 0, [ProducerRecord::new("u")]).unwrap();
+            let builder = manual(&broker, protocol.unwrap_or(Protocol::Eager));
+            let mut consumer = builder.spawn_local().unwrap();
+            let assignment = ["t", "u"].map(|topic| consumer_app::TopicPartition::new(topic, 0));
+            match protocol {
+                Some(_) => consumer.subscribe(["t", "u"]).await.unwrap(),
+                None => consumer.assign(assignment).await.unwrap(),
+            }
+            read(&mut consumer, 1).await;
+            broker.delete_topic("u").unwrap();
+            let began = Instant::now();
+            assert!(consumer.commit().await.is_err());
+            for offset in 1..=10 {
+                produce(&broker, 0, 1);
+                while !(consumer.poll(SECOND).await).is_ok_and(|records| !records.is_empty()) {}
+                drop(consumer.commit().await);
+                assert_eq!(committed(&broker, 0), Some(offset));
+            }
+            assert!(began.elapsed() < SECOND * 15, "{:?}", began.elapsed());
+        });
+    }
+}
+
 /// Returns a cooperative member with one partition, whose JoinGroup request waits for the second member to poll.
 async fn waiting_for_a_busy_member(broker: &TestBroker) -> (Consumer, Consumer) {
     let builder = || manual(broker, Protocol::Cooperative);

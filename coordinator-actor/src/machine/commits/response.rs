@@ -108,9 +108,12 @@ impl Commits {
                     }
                     let fate = match code {
                         // The coordinator does not know the topic, and this consumer, which is not a group member, has
-                        // no topic id for it either. The topic may not have been created yet, so, as in Java, a manual
+                        // never seen it either. The topic may not have been created yet, so, as in Java, a manual
                         // commit is retried until the topic exists or the commit times out.
-                        _ if is_missing(code) && !is_member && offset.topic_id.is_none() => {
+                        _ if is_missing(code)
+                            && !is_member
+                            && !topics::has_existed(&name, offset.topic_id, context.cluster) =>
+                        {
                             Fate::RetriedByCalls(error)
                         }
                         _ if is_missing(code) => {

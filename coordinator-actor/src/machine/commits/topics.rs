@@ -73,6 +73,16 @@ pub(super) fn deleted_since(
         .then(|| commit_error(name, DELETED, context))
 }
 
+/// Whether the client has seen the partition. Before Kafka 2.8 there are no topic ids, but the metadata keeps the
+/// partitions of a deleted topic while they are assigned.
+pub(super) fn has_existed(
+    name: &TopicPartition,
+    topic_id: Option<Uuid>,
+    cluster: &ClusterSnapshot,
+) -> bool {
+    topic_id.is_some() || cluster.leader(name.topic(), name.partition()).is_some()
+}
+
 /// Whether the name `topic` now belongs to another topic than `id`.
 pub(in crate::machine) fn is_replaced(topic: &str, id: Uuid, cluster: &ClusterSnapshot) -> bool {
     let current = cluster.topics.get(topic).map(|known| known.topic.id);
