@@ -37,5 +37,5 @@ pub use poll_clock::{PollClock, Polling};
 #[doc(hidden)]
 pub use renewal::{RenewalKind, RenewalSchedule};
 #[doc(hidden)]
-pub use report::{AssignmentChange, GroupReport, Standing};
+pub use report::{AssignmentChange, GroupReport, RebalanceWait, Standing};
 pub use stats::{GroupCounts, Timing};

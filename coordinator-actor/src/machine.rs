@@ -106,6 +106,8 @@ pub(crate) struct CoordinatorMachine {
     /// its commit was waiting for a rebalance to end. The `max.poll.interval.ms` timer restarts at this time, as it
     /// does at a poll.
     alive_at: Instant,
+    /// The time since which the member has been waiting in a rebalance.
+    waits_since: Option<Instant>,
     auto_commit: Option<AutoCommit>,
     /// The subscribed topics whose non-retriable Metadata error, such as TOPIC_AUTHORIZATION_FAILED, has been reported
     /// to the application. They are remembered so that each error is reported only once.
@@ -178,6 +180,7 @@ impl CoordinatorMachine {
             current_identity: no_member,
             last_poll: LastPoll::At(now),
             alive_at: now,
+            waits_since: None,
             auto_commit: config
                 .auto_commit
                 .map(|interval| AutoCommit::new(interval, now)),
@@ -250,6 +253,7 @@ impl CoordinatorMachine {
         };
         let result = event(&mut parts, &mut context);
         parts.settle(&mut context);
+        self.time_rebalance(now);
         self.publish_changes(now, effects);
         result
     }

@@ -23,6 +23,9 @@ pub struct GroupReport {
     pub coordinator: Option<i32>,
     /// Whether a rebalance is in progress.
     pub is_rebalancing: bool,
+    /// What the latest rebalance is still waiting for, and how long it has lasted. `None` while it only waits for the application's
+    /// next poll.
+    pub rebalance_wait: Option<(RebalanceWait, Duration)>,
     /// The error that ended the membership.
     pub fatal: Option<GroupError>,
     /// If joins, heartbeats or offset lookups are failing: the latest error, and how long they have been failing.
@@ -33,6 +36,18 @@ pub struct GroupReport {
     pub missing_topics: Vec<(Arc<str>, ErrorCode)>,
     /// The most recent assignment changes, newest first.
     pub changes: VecDeque<AssignmentChange>,
+}
+
+/// What a member is waiting for in a rebalance.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum RebalanceWait {
+    /// The drain, the listener or the commit of its own revoked partitions.
+    Handover,
+    /// The coordinator's assignment, which needs all other members of a classic group.
+    Assignment,
+    /// The listener's handling of newly assigned partitions.
+    Takeover,
 }
 
 /// A snapshot of the member's group session: whether the member was removed, and how long ago the session was last

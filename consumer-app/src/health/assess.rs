@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+use coordinator_actor::{GroupReport, RebalanceWait};
+
 use super::HealthStatus::{Degraded, Down, NotReady};
-use super::reports::{Reports, lasting};
+use super::reports::{Reports, STALL, lasting};
 use super::{Health, MemorySnapshot, PartitionSnapshot, PartitionStatus, Problem, ProblemKind};
 use crate::Error;
 use crate::status::Mode;
@@ -96,6 +98,8 @@ fn group(reports: &Reports) -> Vec<Problem> {
             NotReady,
             format!("joining group {id}"),
         ));
+    } else {
+        problems.extend(rebalance(reports, group));
     }
     if let Some(cause) = lasting(&group.commit_failure) {
         let message = format!("group {id}: commits are failing: {cause}");
@@ -111,6 +115,27 @@ fn group(reports: &Reports) -> Vec<Problem> {
         Problem::new(ProblemKind::TopicUnavailable, severity, message)
     }));
     problems
+}
+
+/// The member stays ready, because a rolling deployment would otherwise take the whole group out of service.
+fn rebalance(reports: &Reports, group: &GroupReport) -> Option<Problem> {
+    let (wait, lasted) = group
+        .rebalance_wait
+        .filter(|(_, lasted)| *lasted >= STALL)?;
+    let cause = match wait {
+        RebalanceWait::Handover => "this member is still handing over its revoked partitions",
+        RebalanceWait::Assignment => {
+            "this member is waiting for its assignment; another member may be busy or have crashed"
+        }
+        RebalanceWait::Takeover if reports.handlers.metrics.is_some() => {
+            "the processor is still taking over its new partitions, whose offsets it must look up"
+        }
+        // An application's listener may take its time to load the state of new partitions.
+        _ => return None,
+    };
+    let (id, seconds) = (&group.member.group_id, lasted.as_secs());
+    let message = format!("group {id} has been rebalancing for {seconds} s: {cause}");
+    Some(Problem::new(ProblemKind::Rebalancing, Degraded, message))
 }
 
 /// One problem per status, however many partitions have it.

@@ -27,6 +27,9 @@ use crate::{ConsumerHandle, Result};
 /// Shorter failures, such as a reconnect or a coordinator move, are normal operation.
 pub(super) const GRACE: Duration = Duration::from_secs(5);
 
+/// Work that has made no progress for this long has stalled, however often the cause has changed.
+pub(crate) const STALL: Duration = Duration::from_secs(30);
+
 /// A processor, which reports on the records that polls have returned and its handlers have not finished.
 pub(crate) trait Handlers: Send + Sync {
     fn report(&self) -> HandlerReport;

@@ -93,6 +93,8 @@ pub enum ProblemKind {
     TransactionsStalled,
     /// A job with `until_end` has made no progress for a while, because it waits for another member, a topic or an open transaction.
     WaitingForEnd,
+    /// A rebalance has lasted for 30 s, because it waits for another member, or for this member to hand over or take over partitions.
+    Rebalancing,
 }
 
 impl Health {

@@ -6,6 +6,7 @@ mod lag;
 mod operated;
 mod partitions;
 mod processor;
+mod rebalances;
 
 use std::time::Duration;
 

@@ -8,7 +8,8 @@ use kafka_protocol::messages::ApiKey;
 use super::CoordinatorMachine;
 use super::health::Activity;
 use crate::error::GroupError;
-use crate::report::{GroupReport, Standing};
+use crate::model::LastPoll;
+use crate::report::{GroupReport, RebalanceWait, Standing};
 
 impl CoordinatorMachine {
     pub(crate) fn standing(&self, now: Instant) -> Standing {
@@ -18,6 +19,36 @@ impl CoordinatorMachine {
             unconfirmed_for: now - self.health.session_renewed.unwrap_or(now),
             session_timeout: self.member.session_timeout(),
         }
+    }
+
+    fn rebalance_wait(&self) -> Option<RebalanceWait> {
+        let ownership = self.member.ownership();
+        if !self.member.is_subscribed() {
+            None
+        } else if ownership.is_handing_over() {
+            Some(RebalanceWait::Handover)
+        } else if self.member.is_rejoining() {
+            Some(RebalanceWait::Assignment)
+        } else {
+            ownership.is_announcing().then_some(RebalanceWait::Takeover)
+        }
+    }
+
+    /// Times the rebalance in progress. An application that is still processing its last poll's records is busy, not waiting.
+    pub(super) fn time_rebalance(&mut self, now: Instant) {
+        let changed_at = self
+            .member
+            .ownership()
+            .history
+            .0
+            .front()
+            .map(|change| change.at);
+        let is_busy = matches!(self.last_poll, LastPoll::At(at) if Some(at) < changed_at);
+        self.waits_since = match self.rebalance_wait() {
+            None => None,
+            Some(RebalanceWait::Handover | RebalanceWait::Takeover) if is_busy => None,
+            Some(_) => self.waits_since.or(Some(now)),
+        };
     }
 
     pub(crate) fn report(&self, now: Instant, fatal: Option<GroupError>) -> GroupReport {
@@ -32,11 +63,12 @@ impl CoordinatorMachine {
                 .get(&topic)
                 .map(|error| (topic, *error))
         };
-        let is_changing = self.member.is_rejoining() || self.member.ownership().is_handing_over();
+        let wait = self.rebalance_wait();
         GroupReport {
             member: self.current_identity.clone(),
             coordinator: self.finder.known().and_then(|peer| peer.node),
-            is_rebalancing: self.member.is_subscribed() && is_changing,
+            is_rebalancing: wait.is_some_and(|wait| wait != RebalanceWait::Takeover),
+            rebalance_wait: wait.zip(self.waits_since.map(|since| now - since)),
             fatal,
             failure: failure(Activity::Membership).or_else(|| failure(Activity::Lookup)),
             commit_failure: failure(Activity::Commit),

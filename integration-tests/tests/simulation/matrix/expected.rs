@@ -6,9 +6,8 @@ use super::axes::{
     Broker, Cluster, Controls, Group, Handler, Life, Load, Member, Remedy, Scenario, Topic,
 };
 use super::promises::Breach::{
-    self, BystanderStarved, Ended, Hangs, RebalanceUnexplained, RemedyFailed, Repeated,
-    SlowAfterTrouble, StallUnexplained, StoppedForOneTopic, TooManyFetches, TooManyWrites,
-    UnhealthyAfterTrouble,
+    self, BystanderStarved, Ended, Hangs, RemedyFailed, Repeated, SlowAfterTrouble,
+    StallUnexplained, StoppedForOneTopic, TooManyFetches, TooManyWrites, UnhealthyAfterTrouble,
 };
 
 pub(super) struct Expected {
@@ -116,13 +115,6 @@ pub(super) const EXPECTED: &[Expected] = &[
         breaches: &[StallUnexplained],
         within: |s| s.topic.blocks_outputs() || s.topic.blocks_letters(),
         example: "api=Transform,topic=OutputLeaderless",
-    },
-    // A member stays `healthy` however long it waits for a rebalance.
-    Expected {
-        id: "N08",
-        breaches: &[RebalanceUnexplained],
-        within: |_| true,
-        example: "api=ExactlyOnce,topic=OutputLeaderless,member=Join",
     },
     // The health times each cause separately, so it misses a stall whose cause changes.
     Expected {
