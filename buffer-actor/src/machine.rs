@@ -86,7 +86,7 @@ use kafka_types::TopicPartition;
 pub use invariants::{Reason, Violation};
 #[cfg(feature = "mutants")]
 pub use mutant::Mutant;
-pub use report::FetchReport;
+pub use report::{FetchFailures, FetchReport};
 pub use unasked::Unasked;
 
 use actor_kit::{Derived, Jitter};

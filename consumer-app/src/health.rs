@@ -11,6 +11,7 @@ mod reports;
 mod rest;
 mod share;
 mod snapshot;
+mod standstill;
 mod verdict;
 
 pub use self::partition::{PartitionSnapshot, PartitionStatus};

@@ -66,6 +66,8 @@ impl<D> BufferMachine<D> {
                         partition.is_recovering = false;
                         partition.quick_failed = true;
                     });
+                } else {
+                    self.update_partitions_of(&live, |partition| partition.note_failure(now, None));
                 }
                 self.leave_followers(&live, effects);
             }
@@ -149,10 +151,16 @@ impl<D> BufferMachine<D> {
         let Position::At(offset) = partition.position else {
             return;
         };
-        if !ErrorCode(reply.error_code).is_ok() {
+        let code = ErrorCode(reply.error_code);
+        if !code.is_ok() {
+            // An offset that is out of range is retried for as long as the application has earlier records to read.
+            if code != ErrorCode::OFFSET_OUT_OF_RANGE {
+                partition.note_failure(now, Some(code));
+            }
             self.partition_error(now, id, offset, live, reply.error_code, effects);
             return;
         }
+        partition.fetch_failures.0 = None;
         if let Some(end) = reply.diverging
             && end.offset < offset
         {

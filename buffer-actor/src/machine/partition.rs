@@ -6,6 +6,7 @@ use std::time::Instant;
 use actor_kit::Derived;
 use kafka_types::{NodeId, TopicPartition};
 
+use super::FetchFailures;
 use super::fetch_limit::FetchLimit;
 use crate::ids::{FetchEpoch, PartitionId, TicketId};
 use crate::model::{Effect, EpochEnd, Item, Origin, ResetTo};
@@ -113,6 +114,8 @@ pub(super) struct Partition<D> {
     pub(super) backoff_until: Option<Instant>,
     /// The number of consecutive errors.
     pub(super) failures: u32,
+    /// Only the diagnostic report reads this.
+    pub(super) fetch_failures: Derived<Option<FetchFailures>>,
     /// The partition has an unreadable batch. Nothing after it is fetched until the application seeks.
     pub(super) blocked: bool,
     pub(super) queue: VecDeque<Item<D>>,
@@ -180,6 +183,7 @@ impl<D> Partition<D> {
             has_transient_error: false,
             backoff_until: None,
             failures: 0,
+            fetch_failures: Derived(None),
             blocked: false,
             queue: VecDeque::new(),
             queued_bytes: 0,

@@ -1,6 +1,8 @@
 //! The fetch state of each partition, for diagnosis.
 
-use kafka_types::NodeId;
+use std::time::{Duration, Instant};
+
+use kafka_types::{ErrorCode, NodeId};
 
 use super::partition::{Partition, Position, Validity};
 use super::{BufferMachine, Reason};
@@ -10,6 +12,32 @@ use crate::ids::PartitionId;
 /// The diagnostic report sets `keeps_failing` for a partition after this many consecutive Fetch errors. An ordinary
 /// leader change causes fewer.
 const LASTING_FAILURES: u32 = 4;
+
+/// Failures that are further apart do not belong to one series, because the partition may have been paused between them.
+const LONGEST_GAP: Duration = Duration::from_secs(60);
+
+/// A partition's failed fetches since its last successful one, on any broker and for any reason.
+#[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
+pub struct FetchFailures {
+    /// The time of the first.
+    pub first: Instant,
+    /// The time of the latest.
+    pub latest: Instant,
+    /// The latest one's error code for the partition; `None` if the whole request failed.
+    pub code: Option<ErrorCode>,
+}
+
+impl<D> Partition<D> {
+    pub(super) fn note_failure(&mut self, now: Instant, code: Option<ErrorCode>) {
+        let earlier = (self.fetch_failures.0).filter(|earlier| now <= earlier.latest + LONGEST_GAP);
+        self.fetch_failures.0 = Some(FetchFailures {
+            first: earlier.map_or(now, |earlier| earlier.first),
+            latest: now,
+            code,
+        });
+    }
+}
 
 /// The fetch state of one partition.
 #[derive(Debug, Clone)]
@@ -32,6 +60,8 @@ pub struct FetchReport {
     /// Several consecutive Fetch responses had an error for the partition, whether or not the application received that
     /// error.
     pub keeps_failing: bool,
+    /// The current series of failures. Unlike `keeps_failing`, it outlasts a leader change.
+    pub failures: Option<FetchFailures>,
 }
 
 impl<D> BufferMachine<D> {
@@ -54,6 +84,7 @@ impl<D> BufferMachine<D> {
             reason,
             error: self.unresolved_error(id, partition).cloned(),
             keeps_failing: partition.failures >= LASTING_FAILURES,
+            failures: partition.fetch_failures.0,
         })
     }
 

@@ -24,7 +24,7 @@ pub(super) fn assess(
         problems.extend(cluster(reports));
         problems.extend(group(reports));
         problems.extend(super::share::problems(reports));
-        problems.extend(super::processor::problems(&reports.handlers));
+        problems.extend(super::processor::problems(reports));
         problems.extend(stalls(reports, partitions));
         problems.extend(reports.catching_up.clone());
         problems.extend(job(reports));

@@ -1,6 +1,7 @@
 //! Why a partition is or is not advancing.
 
 use std::fmt;
+use std::time::Duration;
 
 use buffer_actor::machine::{FetchReport, Reason};
 use buffer_actor::{PartitionError, PartitionState, ReadLimit};
@@ -8,7 +9,10 @@ use kafka_types::ErrorCode;
 use kafka_wire::WireError;
 use serde::{Serialize, Serializer};
 
-use super::reports::{GRACE, Reports, Unfinished, lasting};
+use super::reports::{GRACE, Reports, STALL, Unfinished, lasting};
+
+/// A partition whose latest failed fetch is older is no longer being retried, or its broker is reported as silent.
+const RECENT: Duration = Duration::from_secs(10);
 
 /// An assigned partition. The log's offsets are those of the last Fetch response. While the partition is paused or waits for
 /// memory, its end is looked up every `lag.refresh.interval.ms`. Unknown values are `None`.
@@ -247,6 +251,7 @@ impl Evidence<'_> {
             .and_then(Unfinished::halt)
             .or_else(|| self.held_back())
             .or_else(|| self.fault())
+            .or_else(|| self.changing_faults())
             .unwrap_or_else(|| self.flow())
     }
 
@@ -297,6 +302,28 @@ impl Evidence<'_> {
         Some(match error {
             WireError::Rejected { code, .. } => PartitionStatus::of_code(*code).because(error),
             _ => PartitionStatus::BrokerUnavailable.because(error),
+        })
+    }
+
+    /// Diagnoses a series of failures in which no single broker or error lasts long enough to be a [`fault`](Self::fault).
+    fn changing_faults(&self) -> Option<Diagnosis> {
+        let failures = self.fetch.failures?;
+        let age = |at| self.reports.now.saturating_duration_since(at);
+        let is_starved = self.reports.standing_still.contains(self.state.name())
+            && self.fetch.position <= self.position
+            && !self.is_processing();
+        if (age(failures.first) < STALL && !is_starved) || age(failures.latest) > RECENT {
+            return None;
+        }
+        let summary = format!(
+            "no Fetch has succeeded for {} s",
+            age(failures.first).as_secs()
+        );
+        Some(match failures.code {
+            Some(code) => PartitionStatus::of_code(code)
+                .because(format_args!("{summary}; the latest returned {code}")),
+            None => PartitionStatus::BrokerUnavailable
+                .because(format_args!("{summary}; the latest request failed")),
         })
     }
 

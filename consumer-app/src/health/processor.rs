@@ -7,7 +7,7 @@ use producer_actor::RetriedError;
 use serde::Serialize;
 
 use super::HealthStatus::{Degraded, NotReady};
-use super::reports::{HandlerReport, TransactionWait};
+use super::reports::{GRACE, HandlerReport, Reports, STALL, TransactionWait};
 use super::snapshot::millis;
 use super::{Problem, ProblemKind};
 use crate::error::abridged;
@@ -21,9 +21,6 @@ const LASTING_ABORTS: u64 = 10;
 
 /// A failing broker counts after as long.
 const LASTING_START: Duration = Duration::from_secs(5);
-
-/// A record counts as stuck after as long.
-const LASTING_TRANSACTION: Duration = Duration::from_secs(30);
 
 /// Whether a snapshot includes the handlers' errors, which may quote a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -151,7 +148,8 @@ impl ProcessorSnapshot {
 }
 
 /// A restart would end a pause and reset a breaker, so neither may fail liveness.
-pub(super) fn problems(handlers: &HandlerReport) -> impl Iterator<Item = Problem> {
+pub(super) fn problems(reports: &Reports) -> impl Iterator<Item = Problem> {
+    let handlers = &reports.handlers;
     let subject = |is_affected: fn(&RouteMetrics) -> bool| {
         let routes = handlers.metrics.as_ref()?.routes.iter();
         let affected = routes.filter(|route| is_affected(route));
@@ -186,7 +184,37 @@ pub(super) fn problems(handlers: &HandlerReport) -> impl Iterator<Item = Problem
         });
     let stall =
         (handlers.transaction_wait).and_then(|wait| stall(wait, handlers.retried_error.as_ref()));
+    let stall = match aborts {
+        Some(_) => stall,
+        None => stall.or_else(|| no_commit(reports, transactions?)),
+    };
     breaker.into_iter().chain(pause).chain(aborts).chain(stall)
+}
+
+/// Reports a few slow aborts in a row, which reach neither the limit on their number nor that on one transaction's time. It also
+/// reports a slow transaction that prolongs a stall which has begun for another reason.
+fn no_commit(reports: &Reports, transactions: &TransactionMetrics) -> Option<Problem> {
+    let mut still = reports.standing_still.iter();
+    let is_stalled = still.any(|name| reports.handlers.unfinished.contains_key(name));
+    let limit = if is_stalled { GRACE } else { STALL };
+    let seconds = reports
+        .uncommitted_for
+        .filter(|time| *time >= limit)?
+        .as_secs();
+    let last_abort =
+        (transactions.last_abort.as_ref()).filter(|_| transactions.consecutive_aborts > 0);
+    let retried = reports.handlers.retried_error.as_ref();
+    let causes = [
+        last_abort.map(|cause| format!("; last abort: {cause}")),
+        retried.map(|error| format!("; last error: {error}")),
+    ];
+    let causes: String = causes.into_iter().flatten().collect();
+    let message = format!("no transaction has committed for {seconds} s{causes}");
+    Some(Problem::new(
+        ProblemKind::TransactionsStalled,
+        Degraded,
+        message,
+    ))
 }
 
 fn stall(wait: TransactionWait, error: Option<&RetriedError>) -> Option<Problem> {
@@ -199,7 +227,7 @@ fn stall(wait: TransactionWait, error: Option<&RetriedError>) -> Option<Problem>
         ),
         TransactionWait::Outcome(since) => (
             since,
-            LASTING_TRANSACTION,
+            STALL,
             Degraded,
             "a transaction has been neither committed nor aborted",
         ),

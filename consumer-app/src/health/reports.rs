@@ -1,6 +1,6 @@
 //! Collects the state of the actors, the application and the processor.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
@@ -18,6 +18,7 @@ use share_actor::ShareReport;
 
 use super::Problem;
 use super::catch_up::{CatchUp, Progress};
+use super::standstill::Standstills;
 use crate::backlog::SharedBacklog;
 use crate::facade::read_limit;
 use crate::processor::ProcessorMetrics;
@@ -79,6 +80,9 @@ pub(crate) struct Registry {
     pub(super) backlog: OnceLock<SharedBacklog>,
     /// What keeps a job from ending, and since when.
     job_wait: Mutex<Option<(String, Instant)>>,
+    /// When an exactly-once processor began its first transaction since its last commit.
+    uncommitted_since: Mutex<Option<Instant>>,
+    standstills: Mutex<Standstills>,
 }
 
 impl Registry {
@@ -102,6 +106,28 @@ impl Registry {
         (wait.as_ref()).map_or(Duration::ZERO, |(_, since)| {
             now.saturating_duration_since(*since)
         })
+    }
+
+    /// Records that a transaction begins. The time of an earlier one remains, if that did not commit.
+    pub(crate) fn begin_transaction(&self) {
+        self.uncommitted_since().get_or_insert_with(actor_kit::now);
+    }
+
+    /// Records that a transaction has committed, or that nothing is left to commit.
+    pub(crate) fn settle_transactions(&self) {
+        *self.uncommitted_since() = None;
+    }
+
+    fn uncommitted_since(&self) -> MutexGuard<'_, Option<Instant>> {
+        self.uncommitted_since
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn standstills(&self) -> MutexGuard<'_, Standstills> {
+        self.standstills
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     fn job_wait(&self) -> MutexGuard<'_, Option<(String, Instant)>> {
@@ -136,6 +162,10 @@ pub(super) struct Reports {
     /// Present until a consumer with `ready.when.caught.up` has caught up.
     pub(super) catching_up: Option<Problem>,
     pub(super) job_wait: Option<(String, Instant)>,
+    /// For how long an exactly-once processor has been attempting transactions without a commit.
+    pub(super) uncommitted_for: Option<Duration>,
+    /// The partitions that have work left, and have not advanced for [`STALL`].
+    pub(super) standing_still: BTreeSet<TopicPartition>,
 }
 
 impl Reports {
@@ -193,7 +223,11 @@ impl Reports {
                 .unwrap_or_default(),
             catching_up: None,
             job_wait: ports.registry.job_wait().clone(),
+            uncommitted_for: (ports.registry.uncommitted_since())
+                .map(|since| now.saturating_duration_since(since)),
+            standing_still: BTreeSet::new(),
         };
+        reports.standing_still = ports.registry.standstills().check(&reports);
         reports.catching_up = progress.and_then(|progress| {
             let rest = super::rest::obstacle(handle, &reports, &progress);
             ports.registry.catch_up().check(&reports, &progress, rest)

@@ -70,7 +70,11 @@ impl CoordinatorMachine {
             is_rebalancing: wait.is_some_and(|wait| wait != RebalanceWait::Takeover),
             rebalance_wait: wait.zip(self.waits_since.map(|since| now - since)),
             fatal,
-            failure: failure(Activity::Membership).or_else(|| failure(Activity::Lookup)),
+            // A heartbeat that has just failed must not hide lookups that have been failing for long.
+            failure: [Activity::Lookup, Activity::Membership]
+                .into_iter()
+                .filter_map(failure)
+                .max_by_key(|(_, lasted)| *lasted),
             commit_failure: failure(Activity::Commit),
             missing_topics: self
                 .member

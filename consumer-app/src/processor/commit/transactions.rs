@@ -218,9 +218,12 @@ async fn round(
     if check.is_due(!parts.is_empty(), Instant::now()) {
         shared.consumer.ports.metadata.do_send(LeaderUnknown);
     }
+    let health = &shared.consumer.ports.registry;
     if parts.is_empty() {
+        health.settle_transactions();
         return Ok(Round::Complete);
     }
+    health.begin_transaction();
     let records = parts.iter().flat_map(|part| &part.selection.records);
     let mut messages = Vec::with_capacity(records.clone().map(|record| record.outputs.len()).sum());
     records.for_each(|record| messages.extend_from_slice(&record.outputs));
@@ -233,6 +236,9 @@ async fn round(
         Err(TransactionError::Unknown) if has_committed(shared, &parts).await => None,
         result => result.err(),
     };
+    if error.is_none() {
+        health.settle_transactions();
+    }
     let bytes = parts.iter().map(|part| part.selection.bytes()).sum();
     let is_corrected = restrictions.learn(error.as_ref(), bytes, began);
     let round = match &error {

@@ -131,6 +131,28 @@ fn unauthorized_failing_or_unavailable_in_a_fetch_or_a_lookup() {
     }
 }
 
+/// No broker fails for 5 s.
+#[test]
+fn failing_although_the_broker_keeps_changing() {
+    run(async {
+        let broker = broker_of(3, 1);
+        let mut consumer = reader_of(&broker, 1, &[]).await;
+        poll_for(&mut consumer, 2).await;
+        broker.inject(Fault::close().on(ApiKey::Fetch));
+        for step in 1..30 {
+            broker.move_leader("t", 0, 1 + step % 3).unwrap();
+            poll_for(&mut consumer, 3).await;
+            if step > 11 {
+                let status = statuses(&consumer).await[0];
+                assert!(status.is_stalled(), "{status} in step {step}");
+            }
+        }
+        broker.clear_faults();
+        poll_for(&mut consumer, 5).await;
+        assert_healthy(&consumer).await;
+    });
+}
+
 #[test]
 fn unauthorized_for_every_partition_is_not_ready() {
     run(async {

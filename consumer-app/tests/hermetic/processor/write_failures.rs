@@ -64,6 +64,37 @@ fn a_missing_transaction_coordinator_shows_in_the_health() {
     }
 }
 
+/// No transaction lasts for 30 s, and fewer than ten are aborted.
+#[test]
+fn slow_aborts_show_in_the_health_until_a_transaction_commits() {
+    run(async {
+        let broker = cluster(TestBroker::builder(), 1, 10);
+        let faults = [
+            Fault::error(ResponseError::TransactionAbortable).on(ApiKey::Produce),
+            Fault::delay(SECOND * 12).on(ApiKey::EndTxn),
+        ];
+        let faults = faults.map(|fault| broker.inject(fault));
+        let service = start(processor(&broker).exactly_once(), succeed);
+        let consumer = service.handle.consumer().await.unwrap();
+        sleep(SECOND * 35).await;
+        for _ in 0..300 {
+            let health = consumer.health().await;
+            assert_eq!(health.status, HealthStatus::Degraded, "{health}");
+            assert!(
+                health.to_string().contains("TRANSACTION_ABORTABLE"),
+                "{health}"
+            );
+            sleep(SECOND / 10).await;
+        }
+        faults
+            .into_iter()
+            .for_each(|fault| broker.remove_fault(fault));
+        complete(&broker, 1, 10).await;
+        sleep(SECOND * 60).await;
+        assert_eq!(consumer.health().await.status, HealthStatus::Healthy);
+    });
+}
+
 #[test]
 fn a_transaction_that_times_out_names_the_failure_that_it_retried() {
     for (api, code, name) in [

@@ -116,13 +116,6 @@ pub(super) const EXPECTED: &[Expected] = &[
         within: |s| s.topic.blocks_outputs() || s.topic.blocks_letters(),
         example: "api=Transform,topic=OutputLeaderless",
     },
-    // The health times each cause separately, so it misses a stall whose cause changes.
-    Expected {
-        id: "N12",
-        breaches: &[StallUnexplained],
-        within: |s| s.broker.loses_requests(),
-        example: "api=ExactlyOnceInOrder,life=Redrive,last_resort=Stop,topic=RejectedOutputs,broker=FailingRequests,seed=294",
-    },
     // A member that was removed from its group repeats its transaction until its next heartbeat.
     Expected {
         id: "N13",
