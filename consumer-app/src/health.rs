@@ -18,7 +18,9 @@ pub use self::partition::{PartitionSnapshot, PartitionStatus};
 pub(crate) use self::processor::ErrorText;
 pub use self::processor::{BlockingRecord, ProcessorSnapshot, RouteSnapshot};
 use self::reports::Reports;
-pub(crate) use self::reports::{HandlerReport, Handlers, Registry, TransactionWait, Unfinished};
+pub(crate) use self::reports::{
+    HandlerReport, Handlers, Registry, STALL, TransactionWait, Unfinished,
+};
 pub use self::snapshot::{
     BrokerSnapshot, FetchSessionSnapshot, GroupSnapshot, MemorySnapshot, Rebalance, RebalanceKind,
     Snapshot,

@@ -3,12 +3,14 @@
 //! The [`driver`] polls the consumer whenever the application polls the outer stream. It delivers a partition's records
 //! only while that partition's stream is waiting, into the stream's [`slot`]; until then they stay leased. Commits carry
 //! only stored offsets, and a stream stores its position when it requests the next item, so that no commit covers an item
-//! that another task is still processing. [`handover`] makes a revocation wait for the streams.
+//! that another task is still processing. [`handover`] makes a revocation wait for the streams, and [`stuck`] finds those that
+//! make no progress.
 
 mod driver;
 mod handover;
 mod signals;
 mod slot;
+mod stuck;
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -21,6 +23,7 @@ use kafka_types::TopicPartition;
 use self::driver::Driver;
 pub(crate) use self::signals::Signals;
 use self::slot::Slot;
+pub(crate) use self::stuck::Stuck;
 use crate::{Consumer, ConsumerHandle, Records, Result};
 
 impl Consumer {

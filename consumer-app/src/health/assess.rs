@@ -146,7 +146,12 @@ fn stalls<'a>(
     let works = |status: PartitionStatus| !status.is_stalled() && status != PartitionStatus::Paused;
     // A stuck record stops the commits of its partition, but not necessarily the other keys.
     let mut unfinished = reports.handlers.unfinished.values();
-    let any_works = partitions.iter().any(|partition| works(partition.status))
+    // A stream may only be slow with a large item, which must not fail readiness.
+    let may_be_slow =
+        |status| reports.has_partition_streams && status == PartitionStatus::HandlerStuck;
+    let any_works = partitions
+        .iter()
+        .any(|partition| works(partition.status) || may_be_slow(partition.status))
         || unfinished.any(|record| record.is_stuck && record.is_overtaken);
     let severity = if any_works { Degraded } else { NotReady };
     let stalled = PartitionStatus::ALL

@@ -75,7 +75,8 @@ pub enum PartitionStatus {
     OpenTransaction,
     /// The processor takes no more records until handlers finish.
     HandlersBusy,
-    /// The record at [`oldest_unfinished`](PartitionSnapshot::oldest_unfinished) has blocked commits for 30 s.
+    /// The record at [`oldest_unfinished`](PartitionSnapshot::oldest_unfinished) has blocked commits for 30 s, or the partition's
+    /// [stream](crate::PartitionStream) has made no progress for as long.
     HandlerStuck,
     /// Metadata names no leader.
     NoLeader,
@@ -249,10 +250,17 @@ impl Evidence<'_> {
     fn diagnose(&self) -> Diagnosis {
         self.unfinished
             .and_then(Unfinished::halt)
+            .or_else(|| self.stuck_stream())
             .or_else(|| self.held_back())
             .or_else(|| self.fault())
             .or_else(|| self.changing_faults())
             .unwrap_or_else(|| self.flow())
+    }
+
+    /// A fault comes first, because it may be what keeps the replacement of a dropped stream from receiving records.
+    fn stuck_stream(&self) -> Option<Diagnosis> {
+        let stuck = self.reports.stuck_streams.get(self.state.name())?;
+        (self.fault()).or_else(|| Some(PartitionStatus::HandlerStuck.because(stuck)))
     }
 
     fn held_back(&self) -> Option<Diagnosis> {

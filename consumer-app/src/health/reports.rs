@@ -23,6 +23,7 @@ use crate::backlog::SharedBacklog;
 use crate::facade::read_limit;
 use crate::processor::ProcessorMetrics;
 use crate::status::Mode;
+use crate::streams::Stuck;
 use crate::{ConsumerHandle, Result};
 
 /// Shorter failures, such as a reconnect or a coordinator move, are normal operation.
@@ -149,6 +150,7 @@ pub(super) struct Reports {
     pub(super) mode: Mode,
     pub(super) read_limit: ReadLimit,
     pub(super) has_partition_streams: bool,
+    pub(super) stuck_streams: BTreeMap<TopicPartition, Stuck>,
     /// The time since consumption began.
     pub(super) active: Duration,
     /// The time since the last poll ended, or since consumption began if that is later.
@@ -208,6 +210,7 @@ impl Reports {
             mode: status.mode(),
             read_limit,
             has_partition_streams: ports.streams.is_in_use(),
+            stuck_streams: ports.streams.stuck().clone(),
             active,
             poll_idle: ports
                 .application

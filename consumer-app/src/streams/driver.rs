@@ -13,6 +13,8 @@ use tracing::warn;
 use super::PartitionStream;
 use super::handover::Listener;
 use super::slot::{Slot, Slots};
+use super::stuck::Watch;
+use crate::facade::read_limit;
 use crate::reader::Outlets;
 use crate::{Consumer, Error, Records, Result};
 
@@ -132,16 +134,16 @@ impl Driver {
                 .streams
                 .stalled()
                 .remove(partition.name());
-            self.add_stream(partition);
+            self.add_stream(partition, Watch::default());
         }
     }
 
-    fn add_stream(&mut self, partition: Arc<PartitionState>) {
+    fn add_stream(&mut self, partition: Arc<PartitionState>, watch: Watch) {
         let (name, signals) = (
             partition.name().clone(),
             Arc::clone(&self.consumer.ports.streams),
         );
-        let slot = Arc::new(Slot::new(partition, signals, self.consumer.config()));
+        let slot = Arc::new(Slot::new(partition, signals, self.consumer.config(), watch));
         self.slots.lock().insert(name, Arc::clone(&slot));
         self.new.push_back(PartitionStream {
             slot,
@@ -168,11 +170,12 @@ impl Driver {
         }
     }
 
-    /// Stores the positions of idle streams, replaces dropped streams, and pauses stalled ones.
+    /// Reports stuck streams, stores the positions of idle ones, replaces dropped streams, and pauses stalled ones.
     async fn review(&mut self, now: Instant) {
         let shared = self.consumer.ports.shared.clone();
         let mut slots: Vec<_> = self.slots.lock().values().cloned().collect();
         slots.retain(|slot| slot.is_assigned(&shared));
+        self.report_stuck(&slots, now);
         for slot in &slots {
             slot.store_if_idle(&shared);
             if slot
@@ -193,14 +196,37 @@ impl Driver {
         }
     }
 
+    fn report_stuck(&self, slots: &[Arc<Slot>], now: Instant) {
+        let limit = read_limit(self.consumer.config());
+        let stuck = slots.iter().filter_map(|slot| {
+            if self.is_unwanted(slot.partition()) {
+                slot.reset_watch();
+                return None;
+            }
+            let stuck = slot.observe(limit, now)?;
+            Some((slot.partition().name().clone(), stuck))
+        });
+        let stuck = stuck.collect();
+        *self.consumer.ports.streams.stuck() = stuck;
+    }
+
+    /// Whether the application, rather than the driver, has paused the partition.
+    fn is_unwanted(&self, partition: &PartitionState) -> bool {
+        partition.is_paused()
+            && !self
+                .consumer
+                .ports
+                .streams
+                .stalled()
+                .contains(partition.name())
+    }
+
     async fn replace(&mut self, dropped: &Slot) {
         let (ports, partition) = (&self.consumer.ports, dropped.partition());
-        let is_unwanted =
-            partition.is_paused() && !ports.streams.stalled().contains(partition.name());
         let (now, unstored) = partition.first_unstored();
         // The result of a pending reset shows whether the unstored records still exist.
         let awaits_reset = now.given.is_none() && unstored.is_some();
-        if is_unwanted || awaits_reset || ports.status.is_closed() {
+        if self.is_unwanted(partition) || awaits_reset || ports.status.is_closed() {
             return;
         }
         // A seek to the position itself repeats the end-of-partition signal.
@@ -222,7 +248,8 @@ impl Driver {
         }
         if dropped.is_assigned(&self.consumer.ports.shared) {
             warn!(partition = %partition.name(), "the stream of an assigned partition was dropped; yielding a new one");
-            self.add_stream(Arc::clone(partition));
+            let watch = dropped.watch_for_replacement(unstored.or(now.given));
+            self.add_stream(Arc::clone(partition), watch);
         }
     }
 

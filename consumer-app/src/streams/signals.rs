@@ -1,11 +1,13 @@
-//! The state through which the handles and the streams reach the driver. It is unused without partition streams.
+//! The state through which the handles and the streams reach the driver, and the driver the health. It is unused without partition streams.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use kafka_types::TopicPartition;
 use tokio::sync::Notify;
+
+use super::Stuck;
 
 #[derive(Debug, Default)]
 pub(crate) struct Signals {
@@ -14,6 +16,7 @@ pub(crate) struct Signals {
     is_in_use: AtomicBool,
     is_reassigned: AtomicBool,
     stalled: Mutex<BTreeSet<TopicPartition>>,
+    stuck: Mutex<BTreeMap<TopicPartition, Stuck>>,
 }
 
 impl Signals {
@@ -35,6 +38,11 @@ impl Signals {
 
     pub(super) fn take_reassigned(&self) -> bool {
         self.is_reassigned.swap(false, Ordering::AcqRel)
+    }
+
+    /// The streams that the driver's last review found stuck.
+    pub(crate) fn stuck(&self) -> MutexGuard<'_, BTreeMap<TopicPartition, Stuck>> {
+        self.stuck.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The partitions that the driver has paused because their streams have stalled. The application's own `pause` and

@@ -6,12 +6,13 @@ use std::task::{Poll, Waker};
 use std::time::{Duration, Instant};
 
 use buffer_actor::{
-    CommittedOffset, FetchEpoch, Offsets, PartitionEof, PartitionState, SharedState,
+    CommittedOffset, FetchEpoch, Offsets, PartitionEof, PartitionState, ReadLimit, SharedState,
 };
 use kafka_types::TopicPartition;
 use tokio::sync::SetOnce;
 
 use super::Signals;
+use super::stuck::{Sample, Stuck, Watch};
 use crate::ConsumerConfig;
 use crate::reader::Polled;
 use crate::records::Records;
@@ -40,6 +41,7 @@ struct State {
     phase: Phase,
     /// The next item, and the data epoch in which it was made. A seek or an unassignment makes it stale.
     item: Option<(Records, FetchEpoch)>,
+    watch: Watch,
 }
 
 enum Phase {
@@ -57,6 +59,7 @@ impl Slot {
         partition: Arc<PartitionState>,
         signals: Arc<Signals>,
         config: &ConsumerConfig,
+        watch: Watch,
     ) -> Self {
         let has_group = config.group_id().is_some();
         Self {
@@ -66,6 +69,7 @@ impl Slot {
             state: Mutex::new(State {
                 phase: Phase::Busy(actor_kit::now()),
                 item: None,
+                watch,
             }),
             dropped: SetOnce::new(),
         }
@@ -155,6 +159,33 @@ impl Slot {
         if self.is_waiting() && self.is_assigned(shared) {
             self.store(self.partition.offsets());
         }
+    }
+
+    /// Samples the stream's progress, and returns whether it is stuck.
+    pub(super) fn observe(&self, limit: ReadLimit, now: Instant) -> Option<Stuck> {
+        let partition = &self.partition;
+        let has_records = |offset: &i64| partition.lag_from(*offset, limit) > Some(0);
+        let (offsets, unstored) = partition.first_unstored();
+        let sample = Sample {
+            busy_at: (partition.processed_end())
+                .filter(|offset| has_records(offset) && !self.is_waiting()),
+            restarts_at: unstored.or(offsets.given).filter(has_records),
+        };
+        self.lock().watch.observe(sample, now)
+    }
+
+    /// Forgets the stream's lack of progress, because the application has paused its partition.
+    pub(super) fn reset_watch(&self) {
+        self.lock().watch = Watch::default();
+    }
+
+    /// The history that the replacement of this dropped stream inherits. It begins at `offset`, if that is known.
+    pub(super) fn watch_for_replacement(&self, offset: Option<i64>) -> Watch {
+        let mut watch = self.lock().watch;
+        if let Some((offset, at)) = offset.zip(self.dropped_at()) {
+            watch.dropped(offset, at);
+        }
+        watch
     }
 
     /// Ends the stream. Records that it has not received are discarded, and no commit covers them.

@@ -2,6 +2,7 @@
 
 mod faults;
 mod handover;
+mod health;
 mod progress;
 
 use std::cell::RefCell;

@@ -80,13 +80,6 @@ pub(super) const EXPECTED: &[Expected] = &[
         within: |s| matches!(s.topic, Topic::OutputDenied | Topic::LettersMissing | Topic::LettersDenied),
         example: "api=Run,topic=LettersDenied",
     },
-    // The health does not report a partition stream that is stuck, or is dropped again and again.
-    Expected {
-        id: "N03",
-        breaches: &[StallUnexplained],
-        within: |s| s.api.is_streams() && s.handler != Handler::None,
-        example: "api=Streams,handler=Hang",
-    },
     // In a share group, one partition's failing or numerous records take all slots, and the health does not report it.
     Expected {
         id: "N04",

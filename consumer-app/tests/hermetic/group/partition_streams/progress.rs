@@ -49,11 +49,14 @@ fn an_item_counts_for_readiness_and_the_lag_until_the_next_is_requested() {
             if has_group {
                 handle.commit().await.unwrap();
             }
+            sleep(COMMITS).await;
+            let snapshot = handle.snapshot().await.unwrap();
+            assert_eq!(snapshot.partitions[0].status, PartitionStatus::Consuming);
             sleep(LONG).await;
             let snapshot = handle.snapshot().await.unwrap();
             assert!(!snapshot.health.is_ready());
             assert_eq!(snapshot.committed_lag, 2);
-            assert_eq!(snapshot.partitions[0].status, PartitionStatus::Consuming);
+            assert_eq!(snapshot.partitions[0].status, PartitionStatus::HandlerStuck);
             if !stores {
                 stream.store_next_offset(2).unwrap();
                 assert!(handle.health().await.is_ready());
