@@ -65,6 +65,8 @@ pub(crate) struct Unfinished {
     pub(crate) is_stuck: bool,
     /// Whether the application has paused its route.
     pub(crate) is_paused: bool,
+    /// Whether it waits for a resume, the rate limit or a sink's batch.
+    pub(crate) is_waiting_by_design: bool,
     /// Whether later records of its partition are finishing.
     pub(crate) is_overtaken: bool,
     /// The processor takes no more of the partition's records, and may have paused it.
@@ -230,7 +232,7 @@ impl Reports {
                 .map(|since| now.saturating_duration_since(since)),
             standing_still: BTreeSet::new(),
         };
-        reports.standing_still = ports.registry.standstills().check(&reports);
+        ports.registry.standstills().check(&mut reports);
         reports.catching_up = progress.and_then(|progress| {
             let rest = super::rest::obstacle(handle, &reports, &progress);
             ports.registry.catch_up().check(&reports, &progress, rest)

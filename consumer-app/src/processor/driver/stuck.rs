@@ -114,6 +114,9 @@ impl Handlers for StuckWatch {
                 is_paused: self
                     .shared
                     .with(|state| state.scheduler.wait(&record.partition) == Some(Wait::Paused)),
+                is_waiting_by_design: self
+                    .shared
+                    .with(|state| state.scheduler.is_waiting_by_design(&record.partition, now)),
                 is_overtaken: self
                     .shared
                     .with(|state| state.scheduler.is_overtaken(&record.partition, recently)),

@@ -6,7 +6,7 @@ use std::time::Duration;
 use consumer_app::ConsumerHandle;
 use consumer_app::health::PartitionStatus::{CaughtUp, Consuming, HandlerStuck, HandlersBusy};
 use consumer_app::health::{HealthStatus, ProblemKind};
-use test_broker::TestBroker;
+use test_broker::{ApiKey, Fault, TestBroker};
 use tokio::task::spawn_local;
 use tokio::time::sleep;
 
@@ -77,5 +77,27 @@ fn slow_handlers_are_busy_rather_than_stuck_or_paused() {
         assert_healthy(&consumer).await;
         sleep(SECOND * 21).await;
         assert_problem(&consumer, HealthStatus::NotReady, ProblemKind::Stopping).await;
+    });
+}
+
+#[test]
+fn a_record_that_prolongs_a_stall_of_another_cause_is_stuck_sooner() {
+    run(async {
+        let broker = broker_with(&[1]);
+        let throttle = Fault::throttle(SECOND * 20);
+        broker.inject(throttle.on(ApiKey::Fetch).times(1));
+        let processor = builder(&broker).group_id("g").processor(["t"]).local();
+        let handle = processor.handle();
+        spawn_local(
+            processor.run(async |_| std::future::pending::<Result<(), Infallible>>().await),
+        );
+        let consumer = handle.consumer().await.unwrap();
+        for second in 1..40 {
+            sleep(SECOND).await;
+            let status = statuses(&consumer).await.first().copied();
+            if !(30..36).contains(&second) {
+                assert_eq!(status == Some(HandlerStuck), second > 30, "{second} s");
+            }
+        }
     });
 }

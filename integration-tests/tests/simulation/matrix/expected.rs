@@ -116,6 +116,13 @@ pub(super) const EXPECTED: &[Expected] = &[
         within: |s| s.api.is_exactly_once() && s.member == Member::Expelled,
         example: "api=ExactlyOnce,topic=InputDenied,member=Expelled,seed=216",
     },
+    // A share member is `healthy` between the failures of its sessions, although their redeliveries crowd out one partition.
+    Expected {
+        id: "N12",
+        breaches: &[StallUnexplained],
+        within: |s| s.api.is_share() && s.broker.loses_requests(),
+        example: "api=ShareSink,broker=FailingRequests,seed=380",
+    },
 ];
 
 #[test]
