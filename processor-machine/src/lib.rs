@@ -1,4 +1,78 @@
-//! The decisions of `consumer-app`'s processor.
+//! The decisions of `consumer-app`'s processor, as a state machine without locks, clocks or I/O. Applications use
+//! `consumer_app::processor`, which keeps a [`Scheduler`] behind a lock, calls the handlers and sends the commits.
+//!
+//! # A record's states
+//!
+//! ```text
+//!           admit               start               settle
+//! consumer ──────▶ waiting ───────────▶ running ─────────────────────────────▶ finished
+//!                    ▲                   │   │                                    ▲
+//!       end_backoffs │            failed │   │ stage         select     committed │
+//!                    └───── in backoff ◀─┘   └──────▶ staged ◀──────▶ in a transaction
+//!                                                            aborted
+//! ```
+//!
+//! A record is *unfinished* in every state but the last, and no commit passes an unfinished record. A record waits until the earlier
+//! ones of its key have left the first three states, and then until no [`Wait`] applies. Only an exactly-once processor stages
+//! records. A revocation discards the records in every state, and the next owner reads them again.
+//!
+//! # An example
+//!
+//! Offsets 0 and 2 have one key, and offset 1 another. The first call fails. Only offset 2 waits for its retry, and the commit lists
+//! offset 1 as finished, so that a restart would not repeat it.
+//!
+//! ```
+//! use std::time::Duration;
+//!
+//! use actor_kit::{Backoff, Jitter};
+//! use kafka_types::TopicPartition;
+//! use processor_machine::*;
+//!
+//! let backoff = Backoff { base: Duration::from_secs(1), max: Duration::from_secs(30) };
+//! let mut scheduler = Scheduler::new(Limits::new(1 << 20, 500), [RouteLimits::new(16, backoff)], Jitter::new(1));
+//! let (orders, route, now) = (TopicPartition::new("orders", 0), RouteId::ONLY, actor_kit::now());
+//! scheduler.assign([(orders.clone(), route, Tracker::default())]);
+//!
+//! let records = [(0, 7, "debit"), (1, 8, "refund"), (2, 7, "credit")];
+//! let arrivals = records.map(|(offset, key, record)| Arrival::new(record, offset, None, Some(OrderKey::new(key)), 100));
+//! scheduler.admit(&orders, arrivals, now);
+//!
+//! let debit = scheduler.start(route, now).unwrap();
+//! let refund = scheduler.start(route, now).unwrap();
+//! assert!(scheduler.start(route, now).is_none());
+//!
+//! scheduler.settle(refund, Outcome::Succeeded, now);
+//! let fault = Fault::new("the account is locked", None, None, WallTime::from_nanos(0));
+//! assert_eq!(scheduler.failed(debit, fault, now).next, Next::Backoff);
+//! assert_eq!(scheduler.wait(&orders), Some(Wait::Backoff));
+//!
+//! let commit = scheduler.tracker(&orders).unwrap().checkpoint().unwrap();
+//! assert_eq!((commit.position.offset, commit.finished.ranges[0].clone()), (0, 1..2));
+//!
+//! let later = scheduler.next_retry().unwrap();
+//! scheduler.end_backoffs(later);
+//! for expected in ["debit", "credit"] {
+//!     let work = scheduler.start(route, later).unwrap();
+//!     assert_eq!(work.first.record, expected);
+//!     scheduler.settle(work, Outcome::Succeeded, later);
+//! }
+//! assert_eq!(scheduler.tracker(&orders).unwrap().checkpoint().unwrap().position.offset, 3);
+//! ```
+//!
+//! # Where a decision is made
+//!
+//! | question | type | files in `src` |
+//! |---|---|---|
+//! | Why does a call not start? A new reason is a new variant | [`Wait`] | `scheduler/wait.rs` |
+//! | Which records does a call get? | [`Work`] | `scheduler/dispatch.rs`, `queue.rs`; for a sink `scheduler/collector.rs`, `scheduler/writes.rs` |
+//! | What follows a failed call? | [`Verdict`] | `scheduler/verdict.rs`, `scheduler/breaker.rs`, `scheduler/outage.rs` |
+//! | How many records may a partition take? | [`Quota`] | `scheduler/admission.rs`, `budget.rs`, `scheduler/pauses.rs` |
+//! | What still starts before a partition is handed back? | [`Drain`] | `scheduler/drain.rs` |
+//! | What may be committed? | [`Tracker`] | `tracker.rs`, `commit_metadata.rs` |
+//! | What does a transaction take? | [`Selection`] | `scheduler/staging.rs`, `scheduler/gates.rs` |
+//!
+//! A delay belongs to the smallest thing that caused it. A backoff holds one key, slow outputs one partition, an outage one topic and
+//! a pause one route.
 
 mod budget;
 mod commit_metadata;

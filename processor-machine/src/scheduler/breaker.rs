@@ -42,7 +42,7 @@ type Key = (usize, OrderKey);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Failing {
-    /// By its sequence number.
+    /// One record, by its sequence number.
     Record(u64),
     Suspect(Key),
 }
@@ -67,7 +67,7 @@ pub(super) enum Blame {
     Outage,
 }
 
-/// All numbers are those of calls, which start at 1.
+/// The evidence of one route. It orders events by the numbers of their calls, which start at 1.
 #[derive(Debug, Default)]
 pub(super) struct Breaker {
     /// The latest failure of each record or suspect that no success has followed; at most [`RECORDS`].

@@ -377,7 +377,7 @@ impl<T> Scheduler<T> {
         }
     }
 
-    /// Follows the removal of partitions.
+    /// Forgets revoked partitions, and ends an outage that only they sustained.
     pub(super) fn prune_topics(&mut self) {
         for index in Vec::from_iter(self.topics.iter().map(|(index, _)| index)) {
             let partitions = &mut self.topics[index].partitions;

@@ -27,13 +27,13 @@ const SUPPLY: Duration = Duration::from_secs(1);
 mod patience {
     use std::time::Duration;
 
-    /// The partition is faster than they are, and has a lag.
+    /// The starved partition's calls are faster than those of the full ones, and it has a lag.
     pub(super) const LAGGING: Duration = Duration::from_millis(200);
-    /// It is faster, and was at the log end.
+    /// Its calls are faster, but it was at the log end, so it may have no records anyway.
     pub(super) const CAUGHT_UP: Duration = Duration::from_secs(1);
-    /// Its topic has had no record yet.
+    /// Its topic has had no record yet, so the time of its calls is unknown.
     pub(super) const UNUSED: Duration = Duration::from_secs(3);
-    /// Its calls take as long as theirs.
+    /// Its calls take as long as the others', so a pause gains only fairness.
     pub(super) const EQUAL: Duration = Duration::from_secs(60);
 }
 

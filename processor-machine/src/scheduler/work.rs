@@ -18,7 +18,7 @@ pub struct Work<T> {
     pub(super) others: Vec<(Owner, Batch<T>)>,
 }
 
-/// One period of owning a partition.
+/// A partition and one period of owning it. A call that outlasts a revocation must not finish the next period's records.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Owner {
     pub(super) partition: usize,
