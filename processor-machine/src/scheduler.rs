@@ -145,11 +145,13 @@ pub struct Scheduler<T> {
     handler_time: HandlerTime,
     /// The bytes that were staged since the latest transaction began.
     staged_bytes: u64,
-    /// Since then, staged records have kept a partition from starting or taking others.
+    /// Since the latest transaction began, staged records have kept a partition from starting or taking others.
     is_waiting_for_commit: bool,
     is_intake_due: bool,
     is_suspended: bool,
     life: Life,
+    /// See [`revision`](Self::revision).
+    revision: u64,
     /// The draining partitions that may still start calls.
     closing: BTreeSet<(Closing, usize)>,
 }
@@ -187,6 +189,7 @@ impl<T> Scheduler<T> {
             is_intake_due: false,
             is_suspended: false,
             life: Life::Running,
+            revision: 0,
             closing: BTreeSet::new(),
         }
     }
@@ -200,6 +203,7 @@ impl<T> Scheduler<T> {
             };
             self.partitions[id].tracker = Some(tracker);
             self.partitions[id].is_open = !self.is_halted();
+            self.partitions[id].is_draining = false;
             self.reset_end(id);
             self.apply_outage(id);
         }
@@ -224,6 +228,7 @@ impl<T> Scheduler<T> {
 
     /// Discards the waiting records of these partitions. The outcome of their running records will be ignored.
     pub fn revoke(&mut self, names: &[TopicPartition]) {
+        self.revision += 1;
         let mut discarded = Vec::new();
         for name in names {
             if let Some(&id) = self.by_name.get(name) {
@@ -308,8 +313,15 @@ impl<T> Scheduler<T> {
         self.budget.free()
     }
 
+    /// Changes whenever a task that waits for records to end must look again: a call or a transaction has ended, records were
+    /// discarded, or a partition or a route has stopped. An intake round does not change it, because such a task can cause one.
+    pub const fn revision(&self) -> u64 {
+        self.revision
+    }
+
     /// Forbids or allows all starts. Returns the previous value.
     pub const fn set_suspended(&mut self, is_suspended: bool) -> bool {
+        self.revision += (self.is_suspended != is_suspended) as u64;
         std::mem::replace(&mut self.is_suspended, is_suspended)
     }
 
@@ -326,7 +338,7 @@ impl<T> Scheduler<T> {
         self.take(route, now)
     }
 
-    /// Takes a slot.
+    /// Takes a slot, and reserves the call in the rate limits.
     fn begin_call(&mut self, id: RouteId, purpose: Purpose, records: usize, now: Instant) -> Call {
         self.calls += 1;
         let route = &mut self.routes[id.0];
@@ -381,7 +393,7 @@ impl<T> Scheduler<T> {
         }
     }
 
-    /// Returns the slot.
+    /// Returns the call's slot, and lets its outcome pace the route.
     fn end_call(&mut self, call: &mut Call, outcome: Outcome, now: Instant) {
         self.end_handler(call, now);
         match std::mem::replace(&mut call.stage, Stage::WithoutSlot) {
@@ -448,8 +460,9 @@ impl<T> Scheduler<T> {
         self.refresh(id);
     }
 
-    /// The reverse of [`run`](Self::run).
+    /// Stops counting one partition's records of a call as running.
     fn end_part(&mut self, id: usize, records: usize, call: &Call, now: Instant) {
+        self.revision += 1;
         self.running_records -= records;
         // Another partition may be waiting for the overdraft.
         self.is_intake_due |= self.holds_overdraft(id);

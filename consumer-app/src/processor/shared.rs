@@ -85,8 +85,8 @@ pub(crate) struct State {
     pub(crate) outage_log: OutageLog,
     pub(crate) error: Option<ProcessorError>,
     pub(crate) spent: Spent,
-    /// A task waits for the next change.
-    is_watched: bool,
+    /// The revision of the scheduler that the tasks in [`Shared::until`] have seen, if there are any.
+    watched: Option<u64>,
     /// As of the latest access.
     signals: Signals,
 }
@@ -105,8 +105,6 @@ struct Signals {
 enum Wake {
     Startable,
     NewlyStartable,
-    /// Like `NewlyStartable`, for a task in [`Shared::until`]. Two such tasks would otherwise keep waking each other.
-    ByWatcher,
 }
 
 impl Shared {
@@ -133,7 +131,7 @@ impl Shared {
             acknowledgements: Vec::new(),
             totals: ProcessorMetrics::default(),
             outage_log: OutageLog::default(),
-            is_watched: false,
+            watched: None,
             error: None,
             spent: Spent::new(0),
             signals: Signals::default(),
@@ -186,12 +184,12 @@ impl Shared {
         self.access(Wake::NewlyStartable, access)
     }
 
-    /// Calls `check` now and after each change of the state, until it returns a result. Cancel-safe.
+    /// Calls `check` now and after each [revision](Scheduler::revision) of the scheduler, until it returns a result. Cancel-safe.
     pub(crate) async fn until<R>(&self, mut check: impl FnMut(&mut State) -> Option<R>) -> R {
         loop {
             let changed = self.changed.notified();
-            let result = self.access(Wake::ByWatcher, |state| {
-                state.is_watched = true;
+            let result = self.with_quietly(|state| {
+                state.watched.get_or_insert(state.scheduler.revision());
                 check(state)
             });
             if let Some(result) = result {
@@ -211,14 +209,15 @@ impl Shared {
             startable: state.scheduler.startable(),
         };
         let old = std::mem::replace(&mut state.signals, new);
-        let is_watched = !matches!(wake, Wake::ByWatcher) && std::mem::take(&mut state.is_watched);
+        let revision = state.scheduler.revision();
+        let has_changed = state.watched.take_if(|seen| *seen != revision).is_some();
         drop(state);
-        if is_watched {
+        if has_changed {
             self.changed.notify_waiters();
         }
         let routes = match wake {
             Wake::Startable => new.startable,
-            Wake::NewlyStartable | Wake::ByWatcher => new.startable.without(old.startable),
+            Wake::NewlyStartable => new.startable.without(old.startable),
         };
         for route in routes {
             self.work_ready[route.index()].notify_one();

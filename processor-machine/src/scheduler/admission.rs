@@ -77,9 +77,9 @@ pub enum Oversized {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Backlog {
     None,
-    /// It had some at the end of the previous round.
+    /// The consumer had records of this partition at the end of the previous intake round.
     Known,
-    /// It has offered some in this round.
+    /// The consumer has offered records of this partition in the current intake round.
     Offered,
 }
 
@@ -182,6 +182,7 @@ impl<T> Scheduler<T> {
     pub(super) fn wants_records(&self, id: usize) -> bool {
         let partition = &self.partitions[id];
         partition.is_open
+            && !partition.is_draining
             && partition.may_read()
             && (partition.queue.fresh() < self.low_water(id) || partition.is_braked())
             && !self.is_full(id)
@@ -295,6 +296,7 @@ impl<T> Scheduler<T> {
         partition.claim = None;
         partition.last_finish = None;
         partition.last_error = None;
+        self.revision += 1;
         self.prune_stage(id);
         if is_rewind {
             self.reset_end(id);

@@ -328,7 +328,7 @@ impl<T> Scheduler<T> {
         };
         let due = match partition.writer.standing {
             Standing::Doubted(partitions) if partition.writer.is_split => Due::Split(partitions),
-            _ if partition.is_flushing => Due::Flushed,
+            _ if partition.is_draining => Due::Flushed,
             _ => due().map_or(Due::Flushed, Due::At),
         };
         (track as usize, due, served.unwrap_or(0))

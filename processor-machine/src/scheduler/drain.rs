@@ -95,7 +95,8 @@ impl<T> Scheduler<T> {
     }
 
     fn set_open(&mut self, id: usize, is_open: bool) {
-        self.partitions[id].is_open = is_open;
+        let was_open = std::mem::replace(&mut self.partitions[id].is_open, is_open);
+        self.revision += u64::from(was_open != is_open);
         self.refresh(id);
     }
 
@@ -124,7 +125,7 @@ impl<T> Scheduler<T> {
         let last_start = closing.and_then(|closing| self.last_start(closing, id));
         let last_start = last_start.filter(|last| now <= *last && !self.is_halted());
         let partition = &mut self.partitions[id];
-        partition.is_flushing = true;
+        partition.is_draining = true;
         if let Some(old) = std::mem::replace(&mut partition.closing, closing) {
             self.closing.remove(&(old, id));
         }

@@ -41,11 +41,11 @@ pub(super) struct Partition<T> {
     pub(super) stage: Stage<T>,
     /// The open transactions that include it.
     pub(super) selections: usize,
-    /// Its records may start.
+    /// Whether its records may start. A drain or a shutdown closes it.
     pub(super) is_open: bool,
     pub(super) is_paused: bool,
-    /// It is being handed back, so a sink writes its records without waiting.
-    pub(super) is_flushing: bool,
+    /// It is being handed back, so it takes no more records, and a sink writes those that it has without waiting.
+    pub(super) is_draining: bool,
     pub(super) closing: Option<Closing>,
     pub(super) end: End,
     /// The offset and the error of its lowest failing record.
@@ -74,11 +74,11 @@ pub(super) struct Partition<T> {
     /// Why none of its records is ready.
     pub(super) wait: Option<Wait>,
     pub(super) gate: Gate,
-    /// It counts in `Gates::repaying`.
+    /// Whether it holds more than its share and can commit, and so counts in `Gates::repaying`.
     pub(super) is_repaying: bool,
     /// It has a turn or a running call.
     pub(super) is_active: bool,
-    /// Its part of `Route::fresh`.
+    /// The records that it contributes to `Route::fresh`.
     pub(super) counted_fresh: usize,
     pub(super) writer: Writer,
 }
@@ -101,7 +101,7 @@ impl<T> Partition<T> {
             selections: 0,
             is_open: false,
             is_paused: false,
-            is_flushing: false,
+            is_draining: false,
             end: End::Unbounded,
             last_error: None,
             backlog: Backlog::None,
@@ -131,7 +131,7 @@ impl<T> Partition<T> {
         self.revocations += 1;
         self.is_open = false;
         self.is_paused = false;
-        self.is_flushing = false;
+        self.is_draining = false;
         self.end = End::Unbounded;
         self.last_error = None;
         self.backlog = Backlog::None;

@@ -226,6 +226,7 @@ impl<T> Scheduler<T> {
 
     /// Applies a control to one route, or to the whole processor.
     pub fn control(&mut self, scope: Option<RouteId>, control: Control) {
+        self.revision += 1;
         let routes = match (scope, control) {
             (Some(route), _) => &mut self.routes[route.0..=route.0],
             (None, Control::Rate(rate)) => return Limiter::update(&mut self.limiter, rate),

@@ -344,6 +344,7 @@ impl<T> Scheduler<T> {
     }
 
     fn end_selection(&mut self, id: usize) {
+        self.revision += 1;
         self.partitions[id].selections -= 1;
         self.refresh(id);
     }

@@ -5,14 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coordinator_actor::RebalanceEvent;
-use futures_util::future::BoxFuture;
 use processor_machine::{Checkpoint, Drain, Finished, Position, RouteId, Tracker};
 use tokio::time::{Instant, timeout};
 use tracing::warn;
 
 use super::handle::ProcessorHandle;
 use super::log_start;
-use crate::group::Callbacks;
+use crate::group::{Callback, Callbacks};
 use crate::processor::commit::Commits;
 use crate::processor::model::assignment::Assignment;
 use crate::processor::model::error::ProcessorError;
@@ -37,15 +36,21 @@ pub(crate) struct Listener {
 }
 
 impl Callbacks for Listener {
-    fn call(
-        self: Arc<Self>,
-        context: RebalanceContext,
-        event: RebalanceEvent,
-    ) -> BoxFuture<'static, ()> {
+    /// The partitions that stay continue during a drain, and while a new partition waits for its former owner's transaction.
+    fn prepare(self: Arc<Self>, event: &RebalanceEvent) -> Option<Callback> {
+        let (shared, event) = (self.processor.shared()?, event.clone());
+        let is_change = event != RebalanceEvent::Checkpoint;
+        is_change.then(|| -> Callback {
+            Box::pin(async move { rebalance(&shared, self.commits, &event).await })
+        })
+    }
+
+    fn call(self: Arc<Self>, context: RebalanceContext, event: RebalanceEvent) -> Callback {
         Box::pin(async move {
             let shared = self.processor.shared();
+            // The poll has no intake round before this call returns.
             if let Some(shared) = &shared {
-                rebalance(shared, self.commits, &event).await;
+                shared.with(|state| state.scheduler.end_round());
             }
             let is_assigned = matches!(event, RebalanceEvent::Assigned(_));
             if let Some(listener) = self.application.clone() {
@@ -63,10 +68,10 @@ async fn rebalance(shared: &Shared, commits: &dyn Commits, event: &RebalanceEven
     log::rebalance(shared, event);
     // A listener call that takes all of this interval costs the membership.
     let interval = shared.consumer.config().max_poll_interval();
-    // The poll has no round before this call returns.
     shared.with(|state| {
+        // A poll that finds another event waits for this one, and has no intake round meanwhile.
         state.scheduler.end_round();
-        state.is_assignment_settled &= matches!(event, RebalanceEvent::Checkpoint);
+        state.is_assignment_settled = false;
     });
     match event {
         RebalanceEvent::Checkpoint => {}
@@ -136,6 +141,7 @@ async fn take_over(
         const RULE: &str = "the group assigned a topic that matches no route; use patterns that mean the same in RE2 and in Rust";
         return shared.fail(ProcessorError::InvalidSetting(RULE));
     };
+    release(shared, partitions);
     let committed = tokio::select! {
         biased;
         _ = shared.stopping.wait() => return,
@@ -161,7 +167,6 @@ async fn take_over(
         _ = shared.stopping.wait() => return,
         () = log_start::skip_deleted(shared, &mut trackers, limit / 2) => {}
     }
-    release(shared, partitions);
     shared.with(|state| {
         if shared.stopping.initialized() {
             return;

@@ -185,6 +185,8 @@ impl Sink for Intake<'_> {
         }
         self.has_backlog = true;
         self.shared.with_quietly(|state| {
+            // A new partition has no tracker yet, which would miss the jump.
+            state.assignments.get(partition.name())?;
             follow_jump(state, partition);
             state.scheduler.quota(partition.name(), batch_bytes)
         })

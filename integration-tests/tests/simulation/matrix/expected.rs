@@ -2,9 +2,7 @@
 //!
 //! None of them may excuse a lost record, a wrong order or a false success.
 
-use super::axes::{
-    Broker, Cluster, Controls, Group, Handler, Life, Load, Member, Remedy, Scenario, Topic,
-};
+use super::axes::{Broker, Cluster, Controls, Handler, Load, Member, Remedy, Scenario, Topic};
 use super::promises::Breach::{
     self, BystanderStarved, Ended, Hangs, RemedyFailed, Repeated, SlowAfterTrouble,
     StallUnexplained, StoppedForOneTopic, TooManyFetches, TooManyWrites, UnhealthyAfterTrouble,
@@ -59,13 +57,6 @@ pub(super) const EXPECTED: &[Expected] = &[
         within: |s| s.topic == Topic::OutputMissing,
         example: "api=ExactlyOnce,topic=OutputMissing",
     },
-    // The wait for a crashed member's transaction stops the survivor's own partitions.
-    Expected {
-        id: "X08",
-        breaches: STARVED,
-        within: |s| s.member == Member::CrashInTransaction,
-        example: "api=ExactlyOnce,group=Kip848,member=CrashInTransaction,onset=Later",
-    },
     // A record that waits for its transaction cannot be given up.
     Expected {
         id: "X09",
@@ -93,14 +84,6 @@ pub(super) const EXPECTED: &[Expected] = &[
         breaches: &[TooManyFetches],
         within: |s| s.load == Load::SmallBudget && (s.handler != Handler::None || s.topic != Topic::None || s.controls != Controls::None),
         example: "api=Run,load=SmallBudget,handler=SomeKeysDown",
-    },
-    // The drain of a revoked partition stops the intake of those that stay.
-    Expected {
-        id: "N06",
-        breaches: &[BystanderStarved],
-        within: |s| s.api.is_processor() && s.group != Group::Range && (s.member != Member::None || s.life == Life::JobOfThree)
-            && (s.handler.has_long_calls() || s.topic.blocks_outputs() || s.topic.blocks_letters()),
-        example: "api=Run,group=Kip848,topic=LettersMissing,member=Standbys,seed=27",
     },
     // The health of a record whose output or letter cannot be written does not name that topic.
     Expected {
