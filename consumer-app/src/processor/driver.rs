@@ -10,6 +10,7 @@ pub(crate) mod log_start;
 pub(crate) mod share_group;
 pub(crate) mod start;
 pub(crate) mod stuck;
+mod takeover;
 pub(crate) mod until_end;
 pub(crate) mod workers;
 

@@ -1,26 +1,21 @@
-//! Takes partitions over from their last commit, and hands them back: drain, cancel, commit, release.
+//! Follows the rebalances, and hands partitions back: drain, cancel, commit, release.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use coordinator_actor::RebalanceEvent;
-use processor_machine::{Checkpoint, Drain, Finished, Position, RouteId, Tracker};
+use processor_machine::Drain;
 use tokio::time::{Instant, timeout};
 use tracing::warn;
 
 use super::handle::ProcessorHandle;
-use super::log_start;
+use super::takeover::{Start, take_over};
 use crate::group::{Callback, Callbacks};
 use crate::processor::commit::Commits;
-use crate::processor::model::assignment::Assignment;
-use crate::processor::model::error::ProcessorError;
-use crate::processor::model::settings::EntryPoint;
 use crate::processor::shared::standing::standing;
 use crate::processor::shared::{Shared, State, log};
-use crate::{
-    Error, ErrorCode, GroupError, OffsetAndMetadata, RebalanceContext, Result, TopicPartition,
-};
+use crate::{Error, ErrorCode, GroupError, RebalanceContext, Result, TopicPartition};
 
 /// Encoding a commit takes time in proportion to the unfinished records, so a drain does not do it after every call.
 const ENCODING_INTERVAL: Duration = Duration::from_millis(10);
@@ -39,9 +34,13 @@ impl Callbacks for Listener {
     /// The partitions that stay continue during a drain, and while a new partition waits for its former owner's transaction.
     fn prepare(self: Arc<Self>, event: &RebalanceEvent) -> Option<Callback> {
         let (shared, event) = (self.processor.shared()?, event.clone());
+        let start = self
+            .application
+            .as_ref()
+            .map_or(Start::Separately, |_| Start::Together);
         let is_change = event != RebalanceEvent::Checkpoint;
         is_change.then(|| -> Callback {
-            Box::pin(async move { rebalance(&shared, self.commits, &event).await })
+            Box::pin(async move { rebalance(&shared, self.commits, start, &event).await })
         })
     }
 
@@ -64,7 +63,7 @@ impl Callbacks for Listener {
     }
 }
 
-async fn rebalance(shared: &Shared, commits: &dyn Commits, event: &RebalanceEvent) {
+async fn rebalance(shared: &Shared, commits: &dyn Commits, start: Start, event: &RebalanceEvent) {
     log::rebalance(shared, event);
     // A listener call that takes all of this interval costs the membership.
     let interval = shared.consumer.config().max_poll_interval();
@@ -76,7 +75,10 @@ async fn rebalance(shared: &Shared, commits: &dyn Commits, event: &RebalanceEven
     match event {
         RebalanceEvent::Checkpoint => {}
         RebalanceEvent::Assigned(partitions) => {
-            take_over(shared, commits, partitions, interval / 2).await
+            if !partitions.is_empty() {
+                release(shared, partitions);
+            }
+            take_over(shared, commits, partitions, start, interval / 2).await
         }
         RebalanceEvent::Revoked(partitions) => {
             let drain_timeout = shared.settings.drain_timeout.min(interval / 2);
@@ -123,96 +125,6 @@ async fn rebalance(shared: &Shared, commits: &dyn Commits, event: &RebalanceEven
             }
         }
     }
-}
-
-async fn take_over(
-    shared: &Shared,
-    commits: &dyn Commits,
-    partitions: &[TopicPartition],
-    limit: Duration,
-) {
-    if partitions.is_empty() {
-        return;
-    }
-    let routes = partitions
-        .iter()
-        .map(|partition| route_for(shared, partition));
-    let Some(routes) = routes.collect::<Option<Vec<_>>>() else {
-        const RULE: &str = "the group assigned a topic that matches no route; use patterns that mean the same in RE2 and in Rust";
-        return shared.fail(ProcessorError::InvalidSetting(RULE));
-    };
-    release(shared, partitions);
-    let committed = tokio::select! {
-        biased;
-        _ = shared.stopping.wait() => return,
-        committed = commits.restore(shared, partitions, limit) => committed,
-    };
-    let committed = match committed {
-        Ok(committed) => committed,
-        Err(error) => return shared.fail(error),
-    };
-    let trackers = partitions.iter().zip(&routes).map(|(partition, route)| {
-        let has_deadline = shared.settings.policy_of(*route).retry_for.is_some();
-        let committed = committed.get(partition).and_then(Option::as_ref);
-        (
-            partition.clone(),
-            committed
-                .map(|next| restore(partition, next, has_deadline))
-                .unwrap_or_default(),
-        )
-    });
-    let mut trackers: Vec<_> = trackers.collect();
-    tokio::select! {
-        biased;
-        _ = shared.stopping.wait() => return,
-        () = log_start::skip_deleted(shared, &mut trackers, limit / 2) => {}
-    }
-    shared.with(|state| {
-        if shared.stopping.initialized() {
-            return;
-        }
-        state.takeovers += 1;
-        commits.restored(state, committed);
-        let added = trackers.into_iter().zip(&routes);
-        (state.scheduler)
-            .assign(added.map(|((partition, tracker), route)| (partition, *route, tracker)));
-        for (partition, route) in partitions.iter().zip(&routes) {
-            let assignment = Assignment::new(partition.clone(), *route);
-            state.assignments.insert(partition.clone(), assignment);
-        }
-    });
-    shared.assigned_changed.notify_one();
-    // The scheduler starts with no partition paused, whereas the consumer may keep a pause through a rebalance.
-    drop(shared.consumer.resume(partitions));
-}
-
-/// A single handler also gets the topics to which the application has subscribed the consumer itself.
-fn route_for(shared: &Shared, partition: &TopicPartition) -> Option<RouteId> {
-    match shared.settings.entry_point {
-        EntryPoint::Routes => shared.settings.route_for(partition.topic()),
-        _ => Some(RouteId::ONLY),
-    }
-}
-
-fn restore(
-    partition: &TopicPartition,
-    committed: &OffsetAndMetadata,
-    has_deadline: bool,
-) -> Tracker {
-    let OffsetAndMetadata {
-        offset,
-        leader_epoch,
-        ..
-    } = *committed;
-    let mut finished = Finished::decode(&committed.metadata, partition, offset).unwrap_or_else(|reason| {
-        warn!(%partition, offset, "ignoring the commit metadata because {reason}; delivering all records from the committed offset");
-        Finished::default()
-    });
-    finished.failing_since.take_if(|_| !has_deadline);
-    Tracker::restore(Checkpoint::new(
-        Position::new(offset, leader_epoch),
-        finished,
-    ))
 }
 
 /// Ends the processing of these partitions within the sum of the two timeouts. Returns the result of the last commit.

@@ -29,7 +29,7 @@ const MUTATIONS: [Mutation; 8] = [
     // A new owner ignores the finished offsets in the commit metadata.
     Mutation {
         promise: 2,
-        file: "consumer-app/src/processor/driver/handover.rs",
+        file: "consumer-app/src/processor/driver/takeover.rs",
         original: "finished.failing_since.take_if(|_| !has_deadline);",
         replacement: "finished.failing_since.take_if(|_| !has_deadline); if MUTATED { finished.ranges.clear(); }",
         within: "handler=SomeKeysDown",

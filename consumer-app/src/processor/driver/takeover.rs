@@ -1,0 +1,156 @@
+//! Takes assigned partitions over from their last commit.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use processor_machine::{Checkpoint, Finished, Position, RouteId, Tracker};
+use tokio::time::sleep;
+use tracing::warn;
+
+use super::log_start;
+use crate::processor::commit::{Commits, Stored};
+use crate::processor::model::assignment::Assignment;
+use crate::processor::model::error::ProcessorError;
+use crate::processor::model::settings::EntryPoint;
+use crate::processor::shared::Shared;
+use crate::{OffsetAndMetadata, TopicPartition};
+
+/// For how long partitions wait for the commits of the others that were assigned with them.
+const PATIENCE: Duration = Duration::from_secs(1);
+
+/// When the partitions of one assignment may start.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Start {
+    /// Not before all are taken over, because the application's listener is then called for all, and may seek.
+    Together,
+    /// A partition whose former owner has left a transaction open does not delay the others.
+    Separately,
+}
+
+pub(super) async fn take_over(
+    shared: &Shared,
+    commits: &dyn Commits,
+    partitions: &[TopicPartition],
+    start: Start,
+    limit: Duration,
+) {
+    let mut pending = partitions.to_vec();
+    while !pending.is_empty() {
+        let next = async {
+            let stable = tokio::select! {
+                biased;
+                stored = commits.restore(shared, &pending, limit) => return (pending.clone(), stored),
+                stable = some_with_positions(shared, &pending), if start == Start::Separately => stable,
+            };
+            let stored = commits.restore(shared, &stable, limit).await;
+            (stable, stored)
+        };
+        let (taken, stored) = tokio::select! {
+            biased;
+            _ = shared.stopping.wait() => return,
+            next = next => next,
+        };
+        match stored {
+            Ok(stored) => adopt(shared, commits, &taken, stored, limit).await,
+            Err(error) => return shared.fail(error),
+        }
+        let taken = BTreeSet::from_iter(taken);
+        pending.retain(|partition| !taken.contains(partition));
+    }
+}
+
+/// Waits until the consumer has a position for some of the partitions but not for all, which shows that their offsets are stable.
+async fn some_with_positions(
+    shared: &Shared,
+    partitions: &[TopicPartition],
+) -> Vec<TopicPartition> {
+    let has_position = |name: &&TopicPartition| {
+        (shared.consumer.ports.shared.get(name))
+            .is_some_and(|state| state.offsets().given.is_some())
+    };
+    loop {
+        sleep(PATIENCE).await;
+        let stable = Vec::from_iter(partitions.iter().filter(has_position).cloned());
+        if (1..partitions.len()).contains(&stable.len()) {
+            return stable;
+        }
+    }
+}
+
+async fn adopt(
+    shared: &Shared,
+    commits: &dyn Commits,
+    partitions: &[TopicPartition],
+    committed: Stored,
+    limit: Duration,
+) {
+    let routes = partitions
+        .iter()
+        .map(|partition| route_for(shared, partition));
+    let Some(routes) = routes.collect::<Option<Vec<_>>>() else {
+        const RULE: &str = "the group assigned a topic that matches no route; use patterns that mean the same in RE2 and in Rust";
+        return shared.fail(ProcessorError::InvalidSetting(RULE));
+    };
+    let trackers = partitions.iter().zip(&routes).map(|(partition, route)| {
+        let has_deadline = shared.settings.policy_of(*route).retry_for.is_some();
+        let committed = committed.get(partition).and_then(Option::as_ref);
+        (
+            partition.clone(),
+            committed
+                .map(|next| restore(partition, next, has_deadline))
+                .unwrap_or_default(),
+        )
+    });
+    let mut trackers: Vec<_> = trackers.collect();
+    tokio::select! {
+        biased;
+        _ = shared.stopping.wait() => return,
+        () = log_start::skip_deleted(shared, &mut trackers, limit / 2) => {}
+    }
+    shared.with(|state| {
+        if shared.stopping.initialized() {
+            return;
+        }
+        state.takeovers += 1;
+        commits.restored(state, committed);
+        let added = trackers.into_iter().zip(&routes);
+        (state.scheduler)
+            .assign(added.map(|((partition, tracker), route)| (partition, *route, tracker)));
+        for (partition, route) in partitions.iter().zip(&routes) {
+            let assignment = Assignment::new(partition.clone(), *route);
+            state.assignments.insert(partition.clone(), assignment);
+        }
+    });
+    shared.assigned_changed.notify_one();
+    // The scheduler starts with no partition paused, whereas the consumer may keep a pause through a rebalance.
+    drop(shared.consumer.resume(partitions));
+}
+
+/// A single handler also gets the topics to which the application has subscribed the consumer itself.
+fn route_for(shared: &Shared, partition: &TopicPartition) -> Option<RouteId> {
+    match shared.settings.entry_point {
+        EntryPoint::Routes => shared.settings.route_for(partition.topic()),
+        _ => Some(RouteId::ONLY),
+    }
+}
+
+fn restore(
+    partition: &TopicPartition,
+    committed: &OffsetAndMetadata,
+    has_deadline: bool,
+) -> Tracker {
+    let OffsetAndMetadata {
+        offset,
+        leader_epoch,
+        ..
+    } = *committed;
+    let mut finished = Finished::decode(&committed.metadata, partition, offset).unwrap_or_else(|reason| {
+        warn!(%partition, offset, "ignoring the commit metadata because {reason}; delivering all records from the committed offset");
+        Finished::default()
+    });
+    finished.failing_since.take_if(|_| !has_deadline);
+    Tracker::restore(Checkpoint::new(
+        Position::new(offset, leader_epoch),
+        finished,
+    ))
+}
