@@ -84,9 +84,22 @@ pub(in crate::matrix) async fn run(stage: &Stage) {
                 .get()
                 .map(|consumer| consumer.assignment())
                 .unwrap_or_default();
-            let inputs = owned
-                .iter()
-                .filter_map(|own| Input::named(own.topic(), own.partition()));
+            // A partition that is being revoked has left the assignment, and is still in the transaction.
+            let mut requests = world
+                .broker
+                .requests_of(ApiKey::TxnOffsetCommit)
+                .into_iter();
+            let last = requests.rfind(|request| request.client_id == Some(victim.id.to_string()));
+            let sent = match last.map(|request| request.summary) {
+                Some(RequestSummary::TxnOffsetCommit { offsets, .. }) => offsets,
+                _ => Vec::new(),
+            };
+            let inputs = (owned.iter().map(|own| (own.topic(), own.partition())))
+                .chain(
+                    sent.iter()
+                        .map(|(sent, _)| (sent.topic.as_str(), sent.partition)),
+                )
+                .filter_map(|(topic, partition)| Input::named(topic, partition));
             world.history().in_open_transaction.extend(inputs);
             victim.crash();
             sleep(scenario.transaction_timeout() + 10 * SECOND).await;
