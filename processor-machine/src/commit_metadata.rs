@@ -1,14 +1,17 @@
 //! The commit metadata: which offsets after the committed one are already finished, and since when its record has been failing.
 //!
-//! This is a stored format, specified in `docs/decisions/processor.md`. Every later release must read all versions. Version 2 is
-//! written only if there is a time of failure, because earlier releases ignore it and then repeat the finished records.
+//! This is a stored format, specified in `docs/decisions/processor.md`. Every later release must read all versions. An earlier
+//! release ignores a later version and repeats the finished records, so the lowest version that can hold the content is written:
+//! version 2 only if there is a time of failure, and version 3 only if there are entries for keys.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use kafka_types::TopicPartition;
 
+use crate::fingerprint::Fingerprint;
 use crate::wall_time::WallTime;
 
 /// The brokers' default `offset.metadata.max.bytes`. Longer metadata is neither written nor read.
@@ -20,6 +23,7 @@ const CHECKSUM_BYTES: usize = 4;
 pub(crate) enum Version {
     V1,
     V2,
+    V3,
 }
 
 impl Version {
@@ -27,16 +31,40 @@ impl Version {
         match self {
             Self::V1 => "done.v1:",
             Self::V2 => "done.v2:",
+            Self::V3 => "done.v3:",
         }
     }
+
+    /// The most bytes of a body in `limit` characters.
+    fn capacity(self, limit: usize) -> usize {
+        let characters = (limit.min(MAX_METADATA_LENGTH)).saturating_sub(self.prefix().len());
+        (characters * 3 / 4).saturating_sub(CHECKSUM_BYTES)
+    }
+}
+
+/// A key whose records are unfinished from an offset on, even within the finished ranges.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct KeyEntry {
+    pub(crate) from: i64,
+    pub(crate) key: Fingerprint,
+}
+
+/// As much of a [`Finished`] as fits into the metadata.
+pub(crate) struct Fitted {
+    pub(crate) text: String,
+    /// The offset after the last range in the text.
+    pub(crate) end: Option<i64>,
 }
 
 /// Offsets that need no further delivery.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Finished {
-    /// Ascending and not empty, each preceded by at least one unfinished offset.
+    /// Ascending and not empty, each preceded by at least one unfinished offset. The first may instead begin at the committed
+    /// offset, if an entry does.
     pub ranges: Vec<Range<i64>>,
+    /// The exceptions from the ranges: ascending, one per key, from the committed offset to before the end of the last range.
+    pub(crate) entries: Vec<KeyEntry>,
     /// No record in the ranges had a higher leader epoch.
     pub leader_epoch: Option<i32>,
     /// The first failure of the record at the committed offset, if it has a retry deadline.
@@ -61,46 +89,116 @@ impl Finished {
         text.starts_with("done.v")
     }
 
-    /// Encodes the lowest ranges that fit into `limit` characters. Returns the text and the number of ranges in it.
+    /// The offset after the last range.
+    pub(crate) fn end(&self) -> Option<i64> {
+        Some(self.ranges.last()?.end)
+    }
+
+    /// Encodes the lowest ranges that fit into `limit` characters. Returns the text and the number of whole ranges in it.
     pub fn encode(
         &self,
         partition: &TopicPartition,
         committed: i64,
         limit: usize,
     ) -> (String, usize) {
-        let prefix = Version::V1.prefix();
-        let capacity = limit.min(MAX_METADATA_LENGTH).saturating_sub(prefix.len()) * 3 / 4;
+        let Fitted { text, end } = self.fit(partition, committed, limit);
+        let count = (self.ranges).partition_point(|range| Some(range.end) <= end);
+        (text, count)
+    }
+
+    /// The ranges end before any entry that does not fit, because its key's records would otherwise count as finished (K2).
+    pub(crate) fn fit(&self, partition: &TopicPartition, committed: i64, limit: usize) -> Fitted {
+        let Some(first) = self.entries.first() else {
+            return self.fit_ranges(partition, committed, limit);
+        };
+        let capacity = Version::V3.capacity(limit);
+        // Each range takes at least two bytes.
+        let ends = self.ranges.iter().take(capacity / 2).map(|range| range.end);
+        let mut cuts = Vec::from_iter(ends.chain(self.entries.iter().map(|entry| entry.from)));
+        cuts.retain(|cut| *cut > first.from);
+        cuts.sort_unstable();
+        let fits = |cut: &i64| self.below(*cut).body_v3(committed).len() <= capacity;
+        let cut = cuts[..cuts.partition_point(fits)].last().copied();
+        let part = self.below(cut.filter(fits).unwrap_or(first.from));
+        if part.entries.is_empty() {
+            return part.fit_ranges(partition, committed, limit);
+        }
+        Fitted {
+            text: seal(Version::V3, part.body_v3(committed), partition, committed),
+            end: part.end(),
+        }
+    }
+
+    /// What has finished below `cut`.
+    fn below(&self, cut: i64) -> Self {
+        let ranges = self.ranges.iter().take_while(|range| range.start < cut);
+        let ranges = Vec::from_iter(ranges.map(|range| range.start..range.end.min(cut)));
+        let is_needed = |entry: &&KeyEntry| ranges.last().is_some_and(|last| entry.from < last.end);
+        Self {
+            entries: self.entries.iter().take_while(is_needed).copied().collect(),
+            ranges,
+            ..*self
+        }
+    }
+
+    fn body_v3(&self, committed: i64) -> Vec<u8> {
         let mut body = Vec::new();
+        put_varint(&mut body, self.failing_since.map_or(0, WallTime::as_nanos));
+        self.put_epoch(&mut body);
+        put_varint(&mut body, self.entries.len() as u64);
+        let mut position = committed;
+        for entry in &self.entries {
+            put_varint(&mut body, entry.from.abs_diff(position));
+            body.extend(entry.key.0);
+            position = entry.from;
+        }
+        self.put_ranges(&mut body, committed, usize::MAX);
+        body
+    }
+
+    /// Writes version 1 or 2.
+    fn fit_ranges(&self, partition: &TopicPartition, committed: i64, limit: usize) -> Fitted {
+        let (capacity, mut body) = (Version::V1.capacity(limit), Vec::new());
         if let Some(since) = self.failing_since {
             put_varint(&mut body, since.as_nanos());
         }
         let time_bytes = body.len();
-        let epoch = self
-            .leader_epoch
-            .and_then(|epoch| u64::try_from(epoch).ok());
-        put_varint(&mut body, epoch.map_or(0, |epoch| epoch + 1));
-        let version = if time_bytes > 0 && body.len() + CHECKSUM_BYTES <= capacity {
+        self.put_epoch(&mut body);
+        let version = if time_bytes > 0 && body.len() <= capacity {
             Version::V2
         } else {
             body.drain(..time_bytes);
             Version::V1
         };
-        let (mut position, mut count) = (committed, 0);
+        let end = self.put_ranges(&mut body, committed, capacity);
+        let text = match (version, end) {
+            (Version::V1, None) => String::new(),
+            _ => seal(version, body, partition, committed),
+        };
+        Fitted { text, end }
+    }
+
+    fn put_epoch(&self, body: &mut Vec<u8>) {
+        let epoch = self
+            .leader_epoch
+            .and_then(|epoch| u64::try_from(epoch).ok());
+        put_varint(body, epoch.map_or(0, |epoch| epoch + 1));
+    }
+
+    /// Appends the ranges that keep the body within `capacity`, and returns the end of the last.
+    fn put_ranges(&self, body: &mut Vec<u8>, committed: i64, capacity: usize) -> Option<i64> {
+        let mut end = None;
         for range in &self.ranges {
             let length = body.len();
-            put_varint(&mut body, range.start.abs_diff(position));
-            put_varint(&mut body, range.end.abs_diff(range.start));
-            if body.len() + CHECKSUM_BYTES > capacity {
+            put_varint(body, range.start.abs_diff(end.unwrap_or(committed)));
+            put_varint(body, range.end.abs_diff(range.start));
+            if body.len() > capacity {
                 body.truncate(length);
                 break;
             }
-            position = range.end;
-            count += 1;
+            end = Some(range.end);
         }
-        if count == 0 && version == Version::V1 {
-            return (String::new(), 0);
-        }
-        (seal(version, body, partition, committed), count)
+        end
     }
 
     /// Reads the metadata of the offset `committed`. Empty metadata lists nothing.
@@ -112,7 +210,7 @@ impl Finished {
         if text.is_empty() {
             return Ok(Self::default());
         }
-        let (version, encoded) = [Version::V1, Version::V2]
+        let (version, encoded) = [Version::V1, Version::V2, Version::V3]
             .into_iter()
             .find_map(|version| Some((version, text.strip_prefix(version.prefix())?)))
             .ok_or(Unreadable::Foreign)?;
@@ -133,24 +231,42 @@ impl Finished {
         let failing_since = match version {
             Version::V1 => None,
             Version::V2 => Some(WallTime::from_nanos(take_varint(&mut body)?)),
+            Version::V3 => {
+                (Some(take_varint(&mut body)?).filter(|nanos| *nanos > 0)).map(WallTime::from_nanos)
+            }
         };
         let epoch = take_varint(&mut body)?.checked_sub(1);
         let leader_epoch = epoch.map(i32::try_from).transpose().ok()?;
-        let mut position = committed;
-        let mut end_of_run = |body: &mut &[u8]| {
-            position = position.checked_add_unsigned(take_varint(body).filter(|run| *run > 0)?)?;
-            Some(position)
+        let entries = match version {
+            Version::V1 | Version::V2 => Vec::new(),
+            Version::V3 => take_entries(&mut body, committed)?,
         };
-        let mut ranges = Vec::new();
+        let may_begin_at_once = entries.first().is_some_and(|entry| entry.from == committed);
+        let (mut ranges, mut end) = (Vec::new(), committed);
         while !body.is_empty() {
-            ranges.push(end_of_run(&mut body)?..end_of_run(&mut body)?);
+            let start = end.checked_add_unsigned(take_varint(&mut body)?)?;
+            let has_hole = start > end || (ranges.is_empty() && may_begin_at_once);
+            end = start.checked_add_unsigned(take_varint(&mut body)?)?;
+            ranges.push((has_hole && start < end).then_some(start..end)?);
         }
-        Some(Self {
+        (entries.last().is_none_or(|entry| entry.from < end)).then_some(Self {
             ranges,
+            entries,
             leader_epoch,
             failing_since,
         })
     }
+}
+
+/// Reads at least one entry, and rejects a second one for the same key.
+fn take_entries(body: &mut &[u8], committed: i64) -> Option<Vec<KeyEntry>> {
+    let (mut entries, mut keys, mut from) = (Vec::new(), BTreeSet::new(), committed);
+    for _ in 0..take_varint(body).filter(|count| *count > 0)? {
+        from = from.checked_add_unsigned(take_varint(body)?)?;
+        let key = Fingerprint(body.split_off(..Fingerprint::BYTES)?.try_into().ok()?);
+        entries.push(keys.insert(key).then_some(KeyEntry { from, key })?);
+    }
+    Some(entries)
 }
 
 /// Adds the checksum and the prefix.
@@ -181,6 +297,10 @@ fn checksum(
     crc.update(&committed.to_be_bytes());
     crc.update(body);
     crc.finalize().to_be_bytes()
+}
+
+pub(crate) fn varint_length(value: u64) -> u32 {
+    value.max(1).ilog2() / 7 + 1
 }
 
 fn put_varint(out: &mut Vec<u8>, mut value: u64) {

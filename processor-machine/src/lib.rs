@@ -76,6 +76,7 @@
 
 mod budget;
 mod commit_metadata;
+mod fingerprint;
 mod handler_time;
 mod queue;
 mod scheduler;
@@ -86,6 +87,7 @@ mod tracker;
 mod wall_time;
 
 pub use commit_metadata::{Finished, MAX_METADATA_LENGTH, Unreadable};
+pub use fingerprint::Keyed;
 pub use handler_time::HandlerTime;
 pub use queue::{Job, OrderKey};
 pub use scheduler::{
@@ -94,5 +96,5 @@ pub use scheduler::{
     Retry, RouteId, RouteLimits, RouteReport, RouteSet, Scheduler, Selection, Source, Staged, Stop,
     Verdict, Wait, Withdrawal, Work, WriteLimits, output_bytes,
 };
-pub use tracker::{Checkpoint, Position, Receipt, Tracker};
+pub use tracker::{Checkpoint, Commit, Position, Receipt, Tracker};
 pub use wall_time::WallTime;

@@ -54,6 +54,11 @@ impl<K: Ord + Copy + Into<i128>, V> SortedMap<K, V> {
             .or_else(|| self.head.remove(&key))
     }
 
+    /// Whether a lower key is left after [`remove`](Self::remove) was called with this one.
+    pub(crate) fn has_overtaken(&self, removed: K) -> bool {
+        !self.head.is_empty() && self.head.keys().next().is_some_and(|key| *key < removed)
+    }
+
     /// Removes `key` and all later ones.
     pub(crate) fn truncate(&mut self, key: K) {
         self.head.split_off(&key);
@@ -90,6 +95,13 @@ impl<K: Ord + Copy + Into<i128>, V> SortedMap<K, V> {
 
     pub(crate) fn get(&self, key: K) -> Option<&V> {
         (self.search(key)).map_or_else(|_| self.head.get(&key), |index| Some(&self.tail[index].1))
+    }
+
+    pub(crate) fn get_mut(&mut self, key: K) -> Option<&mut V> {
+        match self.search(key) {
+            Ok(index) => Some(&mut self.tail[index].1),
+            Err(_) => self.head.get_mut(&key),
+        }
     }
 
     /// The key's index in `tail`, or where it belongs. Keys are mostly consecutive, which saves the binary search.

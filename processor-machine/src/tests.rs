@@ -2,4 +2,5 @@
 
 mod commit_metadata;
 mod scheduler;
+mod stuck_keys;
 mod tracker;

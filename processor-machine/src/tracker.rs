@@ -5,14 +5,25 @@
 //!
 //! The consumer owns the position. The tracker follows it through the records that were delivered and the jumps that the consumer
 //! reports between them, and never infers a jump from an offset.
+//!
+//! K1 to K5 are the invariants of the commit metadata in `docs/decisions/processor.md`.
 
-use std::collections::{BTreeMap, VecDeque};
+mod checkpoint;
+mod folding;
+mod overtakers;
+mod restored;
+
+use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Instant;
 
 use buffer_actor::{CommittedOffset, JumpCause};
 
-use crate::commit_metadata::Finished;
+pub use self::checkpoint::{Checkpoint, Commit};
+use self::overtakers::Overtakers;
+use self::restored::Restored;
+use crate::fingerprint::Keyed;
 use crate::sorted::SortedMap;
 use crate::wall_time::WallTime;
 
@@ -45,23 +56,6 @@ impl From<CommittedOffset> for Position {
     }
 }
 
-/// The content of a commit.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Checkpoint {
-    /// The offset to commit.
-    pub position: Position,
-    /// What has finished after that offset.
-    pub finished: Finished,
-}
-
-impl Checkpoint {
-    /// A commit of `position`.
-    pub const fn new(position: Position, finished: Finished) -> Self {
-        Self { position, finished }
-    }
-}
-
 /// Identifies one reception of a record. The same offset gets another receipt after a rewind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
@@ -76,6 +70,8 @@ struct Unfinished {
     previous_epoch: Option<i32>,
     since: Instant,
     rewinds: u64,
+    /// Without it, the record can only be listed as a hole.
+    record: Option<Arc<dyn Keyed>>,
 }
 
 /// The unfinished offsets of one partition.
@@ -84,8 +80,8 @@ struct Unfinished {
 pub struct Tracker {
     position: Option<Position>,
     unfinished: SortedMap<i64, Unfinished>,
-    /// The offset ranges that an earlier owner finished at or after the position.
-    restored: VecDeque<Range<i64>>,
+    overtakers: Overtakers,
+    restored: Restored,
     restored_epoch: Option<i32>,
     /// When each record with a retry deadline first failed, possibly under an earlier owner. A record that a rewind has made stale is
     /// still retried, and its offset may name another record by then.
@@ -116,8 +112,8 @@ impl Tracker {
         };
         Self {
             position: Some(position),
-            written_end: finished.ranges.last().map_or(0, |range| range.end),
-            restored: finished.ranges.into(),
+            written_end: finished.end().unwrap_or(0),
+            restored: Restored::new(finished.ranges, &finished.entries),
             restored_epoch: finished.leader_epoch,
             failing_since: (finished.failing_since.iter())
                 .map(|since| (receipt, *since))
@@ -144,6 +140,7 @@ impl Tracker {
         if is_rewind {
             let from = if is_new_topic { i64::MIN } else { to.offset };
             self.unfinished.truncate(from);
+            self.overtakers.rewind(from);
             self.rewinds += 1;
             self.written_end = self.written_end.min(from);
             self.foreign_end = self.foreign_end.min(from.max(0));
@@ -155,9 +152,13 @@ impl Tracker {
         if cause == JumpCause::TopicIdChange {
             self.foreign_end = to.offset;
         }
+        // An entry would bring back the records of its key that the jump has passed.
+        if known < Some(to.offset) || cause == JumpCause::TopicIdChange {
+            self.overtakers.add_unknown(to.offset);
+        }
         // An application that seeks expects every record from there on, and another topic's commit proves nothing.
         if is_rewind || cause != JumpCause::Lookup {
-            self.restored.clear();
+            self.restored = Restored::default();
         }
         self.position = None;
         self.advance(to);
@@ -165,33 +166,56 @@ impl Tracker {
 
     /// From a restored commit to the end of what its owner had finished, if that is beyond it.
     pub fn read_ahead(&self) -> Option<Range<i64>> {
-        Some(self.position?.offset..self.restored.back()?.end)
+        Some(self.position?.offset..self.restored.end()?)
     }
 
     /// Whether the record needs no handler call, because it was received before or an earlier owner has finished it.
-    pub(crate) fn is_known(&self, offset: i64, leader_epoch: Option<i32>) -> bool {
-        let is_received = self.position.is_some_and(|known| offset < known.offset);
-        let is_restored = || {
-            let mut ahead = self.restored.iter().skip_while(|range| range.end <= offset);
-            ahead.next().is_some_and(|range| range.contains(&offset))
-        };
-        (is_received && !self.is_unordered)
-            || (leader_epoch <= self.restored_epoch && is_restored())
+    pub(crate) fn is_known(
+        &self,
+        offset: i64,
+        leader_epoch: Option<i32>,
+        key: Option<&[u8]>,
+    ) -> bool {
+        self.is_received(offset)
+            || (self.is_restored(offset, leader_epoch) && !self.restored.excepts(offset, key))
     }
 
-    /// Registers a record. Returns `None` if it [is known](Self::is_known).
+    fn is_received(&self, offset: i64) -> bool {
+        self.position.is_some_and(|known| offset < known.offset) && !self.is_unordered
+    }
+
+    /// Whether a restored range includes the offset, and is about the same log.
+    fn is_restored(&self, offset: i64, leader_epoch: Option<i32>) -> bool {
+        !self.restored.is_empty()
+            && leader_epoch <= self.restored_epoch
+            && self.restored.includes(offset)
+    }
+
+    /// Registers a record, and keeps it until it has finished. Returns `None` if it [is known](Self::is_known).
     pub fn receive(
         &mut self,
         offset: i64,
         leader_epoch: Option<i32>,
+        record: Option<Arc<dyn Keyed>>,
         now: Instant,
     ) -> Option<Receipt> {
-        let (previous, is_known) = (self.position, self.is_known(offset, leader_epoch));
+        let (previous, is_received) = (self.position, self.is_received(offset));
+        let is_restored = self.is_restored(offset, leader_epoch)
+            && match &record {
+                Some(record) => !self.restored.excepts(offset, record.key()),
+                None => !self.restored.has_entries(),
+            };
         self.advance(Position {
             offset: offset.saturating_add(1),
             leader_epoch,
         });
-        if is_known {
+        if is_received {
+            return None;
+        }
+        if is_restored {
+            if self.oldest().is_some() {
+                self.overtake(offset, record.as_deref());
+            }
             return None;
         }
         // After a gap, the previous record's epoch may have ended before this offset, which would look like a truncation.
@@ -205,6 +229,7 @@ impl Tracker {
                 previous_epoch,
                 since: now,
                 rewinds: self.rewinds,
+                record,
             },
         );
         Some(Receipt {
@@ -219,25 +244,48 @@ impl Tracker {
             return;
         }
         self.position = Some(to);
+        if self.restored.is_empty() {
+            return;
+        }
         if to.leader_epoch > self.restored_epoch {
             // The log was truncated and rewritten since the commit.
-            self.restored.clear();
+            self.restored = Restored::default();
         }
-        while self
-            .restored
-            .pop_front_if(|range| range.end <= to.offset)
-            .is_some()
-        {}
+        self.restored.pass(to.offset);
     }
 
     /// Forgets a record, so that commits can pass it. A stale receipt leaves the offset's new record unfinished.
     pub fn finish(&mut self, receipt: Receipt) {
-        if let Some(record) = self.unfinished.remove(receipt.offset)
-            && record.rewinds != receipt.rewinds
-        {
-            self.unfinished.insert(receipt.offset, record);
+        if let Some(removed) = self.unfinished.remove(receipt.offset) {
+            if removed.rewinds != receipt.rewinds {
+                self.unfinished.insert(receipt.offset, removed);
+            } else if self.unfinished.has_overtaken(receipt.offset) {
+                self.overtake(receipt.offset, removed.record.as_deref());
+            } else if !self.overtakers.is_empty() {
+                let oldest = self.oldest().map(|(offset, _)| offset);
+                self.overtakers.release(oldest);
+            }
         }
         self.failing_since.remove(&receipt);
+    }
+
+    /// Notes a finished record that has an unfinished one before it.
+    fn overtake(&mut self, offset: i64, record: Option<&dyn Keyed>) {
+        self.overtakers.add(offset, record);
+        if self.overtakers.needs_pruning() {
+            let unfinished = self.unfinished.iter();
+            (self.overtakers)
+                .prune(unfinished.map(|(offset, own)| (*offset, own.record.as_deref())));
+        }
+    }
+
+    /// Frees an unfinished record whose copy the scheduler has dropped.
+    pub(crate) fn drop_record(&mut self, receipt: Receipt) {
+        if let Some(unfinished) = self.unfinished.get_mut(receipt.offset)
+            && unfinished.rewinds == receipt.rewinds
+        {
+            unfinished.record = None;
+        }
     }
 
     /// Like [`finish`](Self::finish), for a record whose outputs a transaction has committed.
@@ -293,73 +341,9 @@ impl Tracker {
         Some((*offset, record.since))
     }
 
-    /// What may be committed now; `None` before the position is known.
-    pub fn checkpoint(&self) -> Option<Checkpoint> {
-        self.checkpoint_with(self.unfinished.iter())
-    }
-
-    /// The checkpoint once these unfinished offsets, which ascend, have finished. It has only the ranges that a transaction must store:
-    /// those after the highest finished record are mere gaps in the log.
-    pub(crate) fn checkpoint_after(
-        &self,
-        finishing: impl Iterator<Item = i64>,
-    ) -> Option<Checkpoint> {
-        let (mut finishing, mut end) = (finishing.peekable(), self.written_end);
-        let rest = self.unfinished.iter().filter(|(offset, _)| {
-            let finished = finishing.next_if_eq(*offset);
-            end = finished.map_or(end, |offset| end.max(offset.saturating_add(1)));
-            finished.is_none()
-        });
-        let rest: Vec<_> = rest.collect();
-        let mut checkpoint = self.checkpoint_with(rest.iter().copied())?;
-        checkpoint.finished.ranges.retain(|range| range.start < end);
-        Some(checkpoint)
-    }
-
-    fn checkpoint_with<'a>(
-        &self,
-        unfinished: impl Iterator<Item = (&'a i64, &'a Unfinished)> + Clone,
-    ) -> Option<Checkpoint> {
-        let next = self.position?;
-        let mut position = unfinished
-            .clone()
-            .next()
-            .map_or(next, |(offset, record)| Position {
-                offset: *offset,
-                leader_epoch: record.previous_epoch,
-            });
-        let leader_epoch = next.leader_epoch.max(self.restored_epoch);
-        let offsets = unfinished.map(|(offset, _)| *offset);
-        let ends = offsets.clone().skip(1).chain([next.offset]);
-        let between = offsets
-            .zip(ends)
-            .map(|(open, end)| open.saturating_add(1).max(self.foreign_end)..end);
-        let ahead = self
-            .restored
-            .iter()
-            .map(|range| range.start.max(next.offset)..range.end);
-        let mut ranges: Vec<Range<i64>> = Vec::new();
-        for range in between.chain(ahead).filter(|range| !range.is_empty()) {
-            match ranges.last_mut() {
-                Some(last) if last.end == range.start => last.end = range.end,
-                None if position.offset == range.start => {
-                    position = Position {
-                        offset: range.end,
-                        leader_epoch,
-                    }
-                }
-                _ => ranges.push(range),
-            }
-        }
-        let (offset, record) = (position.offset, self.unfinished.get(position.offset));
-        let rewinds = record.map_or(self.rewinds, |record| record.rewinds);
-        Some(Checkpoint {
-            position,
-            finished: Finished {
-                ranges,
-                leader_epoch,
-                failing_since: self.failing_since(Receipt { offset, rewinds }),
-            },
-        })
+    /// How many finished records it remembers.
+    #[cfg(test)]
+    pub(crate) const fn remembered(&self) -> usize {
+        self.overtakers.len()
     }
 }

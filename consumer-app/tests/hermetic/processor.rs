@@ -32,6 +32,7 @@ mod short_calls;
 mod simulated_faults;
 mod sink;
 mod sink_order;
+mod stuck_keys;
 mod transform;
 mod write_failures;
 

@@ -7,6 +7,7 @@
 //! consumer's position stays before it. If it fails while another partition needs the overdraft, its copy can therefore be dropped and
 //! made again later. Stuck partitions thus cannot stop a healthy one, however large the records are.
 
+use std::sync::Arc;
 use std::time::Instant;
 
 use buffer_actor::JumpCause;
@@ -14,6 +15,7 @@ use kafka_types::TopicPartition;
 
 use super::route::Route;
 use super::{Scheduler, Source, Wait};
+use crate::fingerprint::Keyed;
 use crate::queue::{Job, OrderKey, UNLIMITED};
 use crate::tracker::{Position, Receipt};
 
@@ -40,6 +42,8 @@ pub struct Arrival<T> {
     pub key: Option<OrderKey>,
     /// What it counts against the budget.
     pub bytes: u64,
+    /// The same record, from which a commit reads the key if the record is stuck.
+    pub keyed: Option<Arc<dyn Keyed>>,
 }
 
 impl<T> Arrival<T> {
@@ -57,6 +61,7 @@ impl<T> Arrival<T> {
             leader_epoch,
             key,
             bytes,
+            keyed: None,
         }
     }
 }
@@ -336,6 +341,7 @@ impl<T> Scheduler<T> {
         name: &TopicPartition,
         offset: i64,
         leader_epoch: Option<i32>,
+        key: Option<&[u8]>,
         bytes: u64,
         now: Instant,
     ) -> Oversized {
@@ -347,7 +353,7 @@ impl<T> Scheduler<T> {
             .deferred
             .is_some_and(|record| record.receipt.offset == offset);
         let is_known = (partition.tracker.as_ref())
-            .is_some_and(|tracker| tracker.is_known(offset, leader_epoch));
+            .is_some_and(|tracker| tracker.is_known(offset, leader_epoch, key));
         if (is_known && !is_deferred) || offset >= partition.bound() || self.fits(id, bytes) {
             return Oversized::Deliver;
         }
@@ -394,7 +400,10 @@ impl<T> Scheduler<T> {
         let partition = &mut self.partitions[id];
         match &mut partition.tracker {
             Some(tracker) if overdraft.is_passed => tracker.finish(job.receipt),
-            _ => {
+            tracker => {
+                if let Some(tracker) = tracker {
+                    tracker.drop_record(job.receipt);
+                }
                 partition.deferred = Some(Deferred {
                     receipt: job.receipt,
                     failures: job.failures,
@@ -469,7 +478,7 @@ impl<T> Scheduler<T> {
             compacted => {
                 compacted.inspect(|record| tracker.finish(record.receipt));
                 (
-                    tracker.receive(arrival.offset, arrival.leader_epoch, now),
+                    tracker.receive(arrival.offset, arrival.leader_epoch, arrival.keyed, now),
                     0,
                     0,
                     0,

@@ -211,7 +211,7 @@ impl<T> Scheduler<T> {
                 .count(),
             false => staged.clone().count(),
         };
-        let commit = |count| encode(tracker.checkpoint_after(staged.clone().take(count))?);
+        let commit = |count| tracker.commit_after(staged.clone().take(count), &encode);
         let best = commit(most).map(|commit| (most, commit)).or_else(|| {
             // More records usually need more ranges, and any count that fits is correct.
             let (mut low, mut high, mut best) = (0, most, commit(0).map(|commit| (0, commit)));

@@ -157,12 +157,13 @@ impl Model {
                 leader_epoch: None,
                 key: log.keys.get(&offset).copied(),
                 bytes,
+                keyed: None,
             };
             let verdict = if bytes <= quota.bytes {
                 Oversized::Deliver
             } else {
                 self.scheduler
-                    .oversized(&name, offset, None, bytes, self.now)
+                    .oversized(&name, offset, None, None, bytes, self.now)
             };
             match verdict {
                 Oversized::Deliver => {

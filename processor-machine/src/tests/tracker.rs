@@ -49,8 +49,12 @@ fn p01_a_checkpoint_covers_exactly_the_finished_records() {
                 }
                 _ => {
                     if let Some(&offset) = log.range(next..).next() {
-                        let receipt =
-                            tracker.receive(offset, Some(offset as i32 / 30), actor_kit::now());
+                        let receipt = tracker.receive(
+                            offset,
+                            Some(offset as i32 / 30),
+                            None,
+                            actor_kit::now(),
+                        );
                         running.extend(receipt.map(|receipt| (offset, receipt)));
                         next = offset + 1;
                     } else {
@@ -86,9 +90,9 @@ fn p01_a_checkpoint_covers_exactly_the_finished_records() {
 #[test]
 fn a_record_from_before_a_rewind_does_not_finish_its_replacement() {
     let mut tracker = Tracker::default();
-    let old = tracker.receive(5, Some(0), actor_kit::now()).unwrap();
+    let old = tracker.receive(5, Some(0), None, actor_kit::now()).unwrap();
     tracker.follow(at(5), JumpCause::Lookup);
-    let new = tracker.receive(5, Some(1), actor_kit::now()).unwrap();
+    let new = tracker.receive(5, Some(1), None, actor_kit::now()).unwrap();
     tracker.finish(old);
     assert_eq!(tracker.checkpoint().unwrap().position.offset, 5);
     tracker.finish(new);
@@ -104,8 +108,11 @@ fn a_record_from_before_a_rewind_does_not_finish_its_replacement() {
 #[test]
 fn p01_a_truncation_keeps_the_unfinished_records_before_it() {
     let mut tracker = Tracker::default();
-    let [kept, _truncated] =
-        [10, 70].map(|offset| tracker.receive(offset, Some(0), actor_kit::now()).unwrap());
+    let [kept, _truncated] = [10, 70].map(|offset| {
+        tracker
+            .receive(offset, Some(0), None, actor_kit::now())
+            .unwrap()
+    });
     tracker.follow(at(50), JumpCause::Lookup);
     let checkpoint = tracker.checkpoint().unwrap();
     assert_eq!(checkpoint.position.offset, 10);

@@ -10,7 +10,7 @@ use coordinator_actor::{BoundOffset, BoundOffsets, CommitOutcome, RenewalKind};
 use futures_util::StreamExt;
 use futures_util::future::{BoxFuture, LocalBoxFuture};
 use futures_util::stream::FuturesUnordered;
-use processor_machine::{Checkpoint, Finish, Work};
+use processor_machine::{Finish, Work};
 use producer_actor::Message;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout, timeout_at};
 use tracing::warn;
@@ -312,17 +312,17 @@ fn collect(shared: &Shared, partitions: &[TopicPartition], scope: Scope) -> Boun
 
 /// A partition's commit, and whether its metadata has room for all finished offsets.
 fn encode(state: &mut State, partition: &TopicPartition) -> Option<(OffsetAndMetadata, bool)> {
-    let Checkpoint {
-        position, finished, ..
-    } = state.scheduler.tracker(partition)?.checkpoint()?;
     let limit = state.commits.metadata_limit(partition);
-    let (metadata, count) = finished.encode(partition, position.offset, limit);
+    let commit = state
+        .scheduler
+        .tracker(partition)?
+        .commit(partition, limit)?;
     let next = OffsetAndMetadata {
-        offset: position.offset,
-        leader_epoch: position.leader_epoch,
-        metadata,
+        offset: commit.position.offset,
+        leader_epoch: commit.position.leader_epoch,
+        metadata: commit.metadata,
     };
-    Some((next, count == finished.ranges.len()))
+    Some((next, commit.is_complete))
 }
 
 const fn is_too_large(error: &GroupError) -> bool {

@@ -172,7 +172,11 @@ impl<'a> Intake<'a> {
                 origin,
             }),
         };
-        Arrival::new(received, record.offset(), record.leader_epoch(), key, bytes)
+        let keyed = Arc::clone(&received);
+        let mut arrival =
+            Arrival::new(received, record.offset(), record.leader_epoch(), key, bytes);
+        arrival.keyed = Some(keyed);
+        arrival
     }
 }
 
@@ -223,7 +227,8 @@ impl Sink for Intake<'_> {
     ) -> bool {
         let (name, now) = (partition.name(), actor_kit::now());
         let verdict = self.shared.with(|State { scheduler, .. }| {
-            scheduler.oversized(name, record.offset(), record.leader_epoch(), bytes, now)
+            let (offset, epoch) = (record.offset(), record.leader_epoch());
+            scheduler.oversized(name, offset, epoch, record.key(), bytes, now)
         });
         if verdict == Oversized::Overdraw
             && let Some(assignment) = self.shared.assignment(name)

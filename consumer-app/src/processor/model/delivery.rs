@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use bytes::Bytes;
+use processor_machine::Keyed;
 use record_batch::PackedRecord;
 
 use super::assignment::Assignment;
@@ -31,6 +32,12 @@ impl Received {
     /// The offset in the assigned partition, whatever its origin.
     pub(crate) fn offset(&self) -> i64 {
         self.record.as_record().offset()
+    }
+}
+
+impl Keyed for Received {
+    fn key(&self) -> Option<&[u8]> {
+        self.record.as_record().key()
     }
 }
 

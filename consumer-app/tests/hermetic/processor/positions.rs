@@ -6,7 +6,7 @@ use super::*;
 use crate::support::run;
 
 #[derive(Clone, Copy)]
-enum SeekTo {
+pub(super) enum SeekTo {
     Beginning,
     End,
     Offset(i64),

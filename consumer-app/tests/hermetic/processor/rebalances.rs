@@ -49,7 +49,7 @@ fn p05_graceful_changes_and_rejected_commits_repeat_nothing() {
 #[test]
 fn a_drain_continues_until_the_finished_offsets_fit_into_the_metadata() {
     run(async {
-        let (broker, journal) = (keyed(1, 4400, 2), Journal::default());
+        let (broker, journal) = (keyed(1, 4401, 2), Journal::default());
         let service = Service::sharing(&journal, processor(&broker), async |record| {
             if (record.offset(), record.attempt()) == (0, 1) {
                 return Err("the drain begins during this backoff".into());
@@ -61,9 +61,12 @@ fn a_drain_continues_until_the_finished_offsets_fit_into_the_metadata() {
         });
         until(|| journal.offsets(0).contains(&4399)).await;
         assert!(journal.len() < 2400);
-        assert!(service.stop().await.len() < 3000);
+        // No entry can describe the waiting records of a key whose last record has finished.
+        let partition = crate::support::tp(0);
+        service.handle.skip(&partition, 4400).await.unwrap();
+        assert!((2800..3000).contains(&service.stop().await.len()));
         let service = Service::sharing(&journal, processor(&broker), succeed);
-        until(|| committed(&broker, 0) == 4400).await;
+        until(|| committed(&broker, 0) == 4401).await;
         service
             .stop()
             .await

@@ -68,7 +68,8 @@ fn t06_the_committed_offsets_decide_an_unknown_outcome() {
 #[test]
 fn t10_rejected_metadata_is_shortened_by_withholding_outputs_but_never_below_what_is_stored() {
     run(async {
-        let (broker, began) = (versioned(2, 1, 400), Instant::now());
+        let (broker, began) = (versioned(2, 1, 0), Instant::now());
+        append(&broker, 0, 0..400, 1);
         let at = move |seconds| sleep_until(began + SECOND * seconds);
         let reject_once = || {
             let fault = Fault::error(ResponseError::OffsetMetadataTooLarge);
@@ -76,11 +77,12 @@ fn t10_rejected_metadata_is_shortened_by_withholding_outputs_but_never_below_wha
         };
         let length = || broker.committed("g", "t", 0).unwrap().metadata.len();
         reject_once();
-        // The first key is held up, so every seventh record separates two ranges.
-        let service = start(pipeline(member(&broker)), move |record| async move {
+        // Every seventh record is held up and separates two ranges. The keys differ, so no entry can replace those.
+        let processor = pipeline(member(&broker)).concurrency(100);
+        let service = start(processor, move |record| async move {
             at(match record.offset() {
                 0 => 150,
-                KEYS => 200,
+                offset if offset % KEYS == 0 => 200,
                 _ => 0,
             })
             .await;

@@ -1,0 +1,149 @@
+//! Describes a tracker's state for a commit.
+//!
+//! A checkpoint lists each unfinished record as a *hole* between finished ranges. If that does not fit into the metadata, it is
+//! [folded](super::folding).
+
+use std::ops::Range;
+
+use kafka_types::TopicPartition;
+
+use super::{Position, Receipt, Tracker, Unfinished};
+use crate::commit_metadata::Finished;
+
+/// The content of a commit.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Checkpoint {
+    /// The offset to commit.
+    pub position: Position,
+    /// What has finished after that offset.
+    pub finished: Finished,
+}
+
+impl Checkpoint {
+    /// A commit of `position`.
+    pub const fn new(position: Position, finished: Finished) -> Self {
+        Self { position, finished }
+    }
+}
+
+/// A checkpoint in the form that the broker stores.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Commit {
+    /// The offset to commit.
+    pub position: Position,
+    /// Its metadata.
+    pub metadata: String,
+    /// The metadata lists all finished records, so the next owner repeats none.
+    pub is_complete: bool,
+}
+
+impl Tracker {
+    /// What may be committed now, with a hole for each unfinished record; `None` before the position is known.
+    pub fn checkpoint(&self) -> Option<Checkpoint> {
+        self.checkpoint_with(self.unfinished.iter())
+    }
+
+    /// The commit that lists the most finished records in `limit` characters.
+    pub fn commit(&self, partition: &TopicPartition, limit: usize) -> Option<Commit> {
+        let Checkpoint { position, finished } = self.checkpoint()?;
+        let fit = |finished: &Finished| finished.fit(partition, position.offset, limit);
+        let (mut best, end) = (fit(&finished), finished.end());
+        if best.end < end
+            && let Some(folded) = self.fold(&finished, self.unfinished.iter(), &self.overtakers)
+            && let folded = fit(&folded)
+            && folded.end > best.end
+        {
+            best = folded;
+        }
+        Some(Commit {
+            position,
+            metadata: best.text,
+            is_complete: best.end == end,
+        })
+    }
+
+    /// The first form that `encode` accepts of the checkpoint once these unfinished offsets, which ascend, have finished. It has only
+    /// the ranges that a transaction must store: those after the highest finished record are mere gaps in the log.
+    pub(crate) fn commit_after<C>(
+        &self,
+        finishing: impl Iterator<Item = i64>,
+        encode: impl Fn(Checkpoint) -> Option<C>,
+    ) -> Option<C> {
+        let (mut finishing, mut end) = (finishing.peekable(), self.written_end);
+        let (mut rest, mut overtaking) = (Vec::new(), Vec::new());
+        for (offset, record) in self.unfinished.iter() {
+            if finishing.next_if_eq(offset).is_none() {
+                rest.push((offset, record));
+                continue;
+            }
+            end = end.max(offset.saturating_add(1));
+            if !rest.is_empty() {
+                overtaking.push((*offset, record));
+            }
+        }
+        let mut checkpoint = self.checkpoint_with(rest.iter().copied())?;
+        checkpoint.finished.ranges.retain(|range| range.start < end);
+        encode(checkpoint.clone()).or_else(|| {
+            let mut overtakers = self.overtakers.clone();
+            for (offset, unfinished) in overtaking {
+                overtakers.add(offset, unfinished.record.as_deref());
+            }
+            let folded = self.fold(&checkpoint.finished, rest.into_iter(), &overtakers)?;
+            encode(Checkpoint::new(checkpoint.position, folded))
+        })
+    }
+
+    fn checkpoint_with<'a>(
+        &self,
+        unfinished: impl Iterator<Item = (&'a i64, &'a Unfinished)> + Clone,
+    ) -> Option<Checkpoint> {
+        let next = self.position?;
+        let mut position = unfinished
+            .clone()
+            .next()
+            .map_or(next, |(offset, record)| Position {
+                offset: *offset,
+                leader_epoch: record.previous_epoch,
+            });
+        let leader_epoch = next.leader_epoch.max(self.restored_epoch);
+        let offsets = unfinished.map(|(offset, _)| *offset);
+        let ends = offsets.clone().skip(1).chain([next.offset]);
+        let between = offsets
+            .zip(ends)
+            .map(|(open, end)| open.saturating_add(1).max(self.foreign_end)..end);
+        let all = between.chain(self.restored.ranges_from(next.offset));
+        let mut ranges: Vec<Range<i64>> = Vec::new();
+        for range in all.filter(|range| !range.is_empty()) {
+            match ranges.last_mut() {
+                Some(last) if last.end == range.start => last.end = range.end,
+                _ => ranges.push(range),
+            }
+        }
+        let mut entries = Vec::from_iter(self.restored.entries_from(next.offset));
+        entries.sort_unstable();
+        // A restored range at the position is passed only up to the first entry, where a stuck key's record may be (K1).
+        if let Some(first) = ranges.first_mut()
+            && first.start == position.offset
+        {
+            first.start = (entries.first()).map_or(first.end, |entry| entry.from.min(first.end));
+            if first.start > position.offset {
+                position = Position::new(first.start, leader_epoch);
+            }
+            ranges.retain(|range| !range.is_empty());
+        }
+        entries.retain(|entry| ranges.last().is_some_and(|last| entry.from < last.end));
+        let (offset, record) = (position.offset, self.unfinished.get(position.offset));
+        let rewinds = record.map_or(self.rewinds, |record| record.rewinds);
+        Some(Checkpoint {
+            position,
+            finished: Finished {
+                ranges,
+                entries,
+                leader_epoch,
+                failing_since: self.failing_since(Receipt { offset, rewinds }),
+            },
+        })
+    }
+}

@@ -1,0 +1,128 @@
+//! Replaces the holes of stuck keys with one entry per key, so that the metadata grows with the keys and not with their records.
+//!
+//! With `a` stuck, and upper case for finished records:
+//!
+//! ```text
+//! offset   0 1 2 3 4 5 6 7 8
+//! key      a B a C a B d C a
+//! holes    1..2  3..4  5..6  7..8
+//! folded   1..6  7..8, except `a` from 2
+//! ```
+//!
+//! A hole is closed only as a whole, since closing a part of it would add ranges. The hole at the committed offset always stays.
+
+use std::collections::{BTreeMap, HashMap};
+use std::ops::Range;
+
+use super::overtakers::Overtakers;
+use super::{Tracker, Unfinished};
+use crate::commit_metadata::{Finished, KeyEntry, varint_length};
+use crate::fingerprint::Fingerprint;
+
+/// The usual size of an entry.
+const ENTRY_BYTES: f64 = Fingerprint::BYTES as f64 + 2.0;
+
+/// A key with unfinished records.
+struct Candidate<'a> {
+    key: Option<&'a [u8]>,
+    /// The lowest offset at which its entry may begin.
+    floor: i64,
+    /// Its part of the bytes that the holes with its records take, less the size of a new entry.
+    gain: f64,
+    /// Its first record in a closed hole.
+    from: Option<i64>,
+}
+
+impl Tracker {
+    /// Folds a checkpoint whose holes are the records of `unfinished`. Returns `None` if no hole can be closed.
+    pub(super) fn fold<'a>(
+        &self,
+        finished: &Finished,
+        unfinished: impl Iterator<Item = (&'a i64, &'a Unfinished)>,
+        overtakers: &Overtakers,
+    ) -> Option<Finished> {
+        let (mut candidates, holes) = self.candidates(&finished.ranges, unfinished, overtakers);
+        let mut ranges = vec![finished.ranges.first()?.clone()];
+        for (next, keys) in finished.ranges[1..].iter().zip(holes) {
+            let last = ranges.last_mut()?;
+            match keys.filter(|keys| keys.iter().all(|key| candidates[*key].gain >= 0.0)) {
+                Some(keys) => {
+                    for (offset, key) in (last.end..).zip(keys) {
+                        candidates[key].from.get_or_insert(offset);
+                    }
+                    last.end = next.end;
+                }
+                None => ranges.push(next.clone()),
+            }
+        }
+        if ranges.len() == finished.ranges.len() {
+            return None;
+        }
+        let carried = finished.entries.iter().map(|entry| (entry.key, entry.from));
+        let added = candidates.iter().filter_map(|candidate| {
+            (candidate.from).map(|from| (Fingerprint::of(candidate.key), from))
+        });
+        // The lower offset wins, so that two keys with one fingerprint would repeat records instead of skipping them (K2).
+        let mut lowest = BTreeMap::new();
+        for (key, from) in carried.chain(added) {
+            let known = lowest.entry(key).or_insert(from);
+            *known = from.min(*known);
+        }
+        let mut entries =
+            Vec::from_iter(lowest.into_iter().map(|(key, from)| KeyEntry { from, key }));
+        entries.sort_unstable();
+        Some(Finished {
+            ranges,
+            entries,
+            ..*finished
+        })
+    }
+
+    /// The keys in the holes between `ranges`. For each hole that entries could close, also the index of each record's key.
+    fn candidates<'a>(
+        &self,
+        ranges: &[Range<i64>],
+        unfinished: impl Iterator<Item = (&'a i64, &'a Unfinished)>,
+        overtakers: &Overtakers,
+    ) -> (Vec<Candidate<'a>>, Vec<Option<Vec<usize>>>) {
+        let (floors, mut unfinished) = (overtakers.floors(), unfinished.peekable());
+        let (mut candidates, mut indices) = (Vec::new(), HashMap::new());
+        let candidate = |key| {
+            // The restored ranges do not say which keys have finished in them, unless a key has an entry already.
+            let (floor, gain) = match self.restored.is_empty() {
+                true => (i64::MIN, -ENTRY_BYTES),
+                false => (self.restored.entry_of(key).unwrap_or(i64::MAX), 0.0),
+            };
+            Candidate {
+                key,
+                floor: floor.max(floors.of(key)),
+                gain,
+                from: None,
+            }
+        };
+        let holes = ranges
+            .iter()
+            .zip(ranges.iter().skip(1))
+            .map(|(previous, next)| {
+                while (unfinished.next_if(|(offset, _)| **offset < previous.end)).is_some() {}
+                let keys = (previous.end..next.start).map(|offset| {
+                    let (_, found) = unfinished.next_if(|(other, _)| **other == offset)?;
+                    let key = found.record.as_ref()?.key();
+                    let index = *indices.entry(key).or_insert_with(|| {
+                        candidates.push(candidate(key));
+                        candidates.len() - 1
+                    });
+                    (candidates[index].floor <= offset).then_some(index)
+                });
+                let keys: Vec<usize> = keys.collect::<Option<_>>()?;
+                let bytes =
+                    varint_length(keys.len() as u64) + varint_length(next.end.abs_diff(next.start));
+                for key in &keys {
+                    candidates[*key].gain += bytes as f64 / keys.len() as f64;
+                }
+                Some(keys)
+            });
+        let holes = holes.collect();
+        (candidates, holes)
+    }
+}

@@ -1,0 +1,123 @@
+//! Remembers which keys have finished a record after an unfinished offset.
+//!
+//! An entry in the commit metadata declares all of a key's records from some offset on unfinished, so it must begin after the key's
+//! last finished record (K3). Key order alone does not ensure that: an operator can skip a later record, a processor can be
+//! unordered, and so can its predecessor. The tracker therefore relies on no order, and observes it instead.
+
+use std::collections::HashMap;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+
+use crate::fingerprint::Keyed;
+
+/// Shorter lists are not worth pruning or shrinking.
+const MIN_LENGTH: usize = 64;
+
+/// The records that finished before an earlier one of their partition.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Overtakers {
+    /// The hash of each one's key, and the offset after it. A collision only makes an entry begin later.
+    records: Vec<(u64, i64)>,
+    /// The offset after the highest of them.
+    end: i64,
+    /// Records of any key may count as finished below this offset.
+    unknown_end: i64,
+    prune_at: usize,
+}
+
+/// The lowest offset at which an entry of each key may begin.
+pub(super) struct Floors {
+    by_hash: HashMap<u64, i64>,
+    unknown_end: i64,
+}
+
+impl Floors {
+    pub(super) fn of(&self, key: Option<&[u8]>) -> i64 {
+        let own = self.by_hash.get(&hash(key));
+        own.map_or(self.unknown_end, |end| self.unknown_end.max(*end))
+    }
+}
+
+fn hash(key: Option<&[u8]>) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::new().hash_one(key)
+}
+
+impl Overtakers {
+    pub(super) const fn is_empty(&self) -> bool {
+        self.records.is_empty()
+    }
+
+    pub(super) fn add(&mut self, offset: i64, record: Option<&dyn Keyed>) {
+        let end = offset.saturating_add(1);
+        match record {
+            Some(record) => {
+                self.records.push((hash(record.key()), end));
+                self.end = self.end.max(end);
+            }
+            None => self.add_unknown(end),
+        }
+    }
+
+    /// Offsets below `end` count as finished although their records were never seen.
+    pub(super) fn add_unknown(&mut self, end: i64) {
+        self.unknown_end = self.unknown_end.max(end);
+    }
+
+    /// The records from `offset` on will be delivered again. A key's highest one may have replaced lower ones, so none is dropped.
+    pub(super) fn rewind(&mut self, offset: i64) {
+        let ends = self.records.iter_mut().map(|(_, end)| end);
+        for end in ends.chain([&mut self.end, &mut self.unknown_end]) {
+            *end = offset.min(*end);
+        }
+    }
+
+    /// Frees the list once no record in it is after `oldest`, the lowest unfinished offset.
+    pub(super) fn release(&mut self, oldest: Option<i64>) {
+        if oldest.is_none_or(|oldest| self.end <= oldest) {
+            self.records.clear();
+            self.records.shrink_to(MIN_LENGTH);
+            self.prune_at = 0;
+        }
+    }
+
+    pub(super) const fn needs_pruning(&self) -> bool {
+        self.records.len() > MIN_LENGTH + self.prune_at
+    }
+
+    /// Keeps the last record of each key that has an earlier unfinished one. `unfinished` ascends. The next pruning is due after as
+    /// many further records as this one has visited, so each record pays a constant part of it.
+    pub(super) fn prune<'a>(
+        &mut self,
+        unfinished: impl Iterator<Item = (i64, Option<&'a dyn Keyed>)>,
+    ) {
+        let mut unfinished = unfinished
+            .take_while(|(offset, _)| *offset < self.end)
+            .peekable();
+        let oldest = unfinished.peek().map_or(i64::MAX, |(offset, _)| *offset);
+        self.records.retain(|(_, end)| *end > oldest);
+        let (mut ends, mut kept, mut visited) = (self.floors().by_hash, Vec::new(), 0);
+        for (offset, record) in unfinished {
+            let found = record.and_then(|record| ends.remove_entry(&hash(record.key())));
+            kept.extend(found.filter(|(_, end)| *end > offset));
+            visited += 1;
+        }
+        self.prune_at = kept.len() + visited;
+        self.records = kept;
+    }
+
+    pub(super) fn floors(&self) -> Floors {
+        let mut by_hash = HashMap::new();
+        for (hash, end) in &self.records {
+            let highest = by_hash.entry(*hash).or_insert(*end);
+            *highest = *end.max(highest);
+        }
+        Floors {
+            by_hash,
+            unknown_end: self.unknown_end,
+        }
+    }
+
+    #[cfg(test)]
+    pub(super) const fn len(&self) -> usize {
+        self.records.len()
+    }
+}
