@@ -272,7 +272,7 @@ async fn commit(
                 state.commits.sent.remove(partition);
             }
             for (partition, length) in &lengths {
-                state.commits.shorten(partition, *length);
+                state.commits.shorten_gradually(partition, *length);
             }
         });
         failures.extend(outcome.failed);

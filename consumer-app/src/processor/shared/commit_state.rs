@@ -12,6 +12,9 @@ use crate::{OffsetAndMetadata, TopicPartition};
 /// A lowered metadata limit doubles after this time, since the broker's limit may have been raised.
 const RECOVERY_INTERVAL: Duration = Duration::from_secs(60);
 
+/// The prefix and the checksum take half of metadata of this length.
+const SHORT_METADATA: usize = 30;
+
 #[derive(Default)]
 pub(crate) struct CommitState {
     /// The last commit of each partition, unless it failed.
@@ -42,7 +45,18 @@ impl CommitState {
     }
 
     pub(crate) fn shorten(&mut self, partition: &TopicPartition, rejected_length: usize) {
-        let limit = self.metadata_limit(partition).min(rejected_length / 2);
+        self.lower_limit(partition, rejected_length / 2);
+    }
+
+    /// Like [`shorten`](Self::shorten), but drops one range at a time from short metadata, half of which would hold no range. A
+    /// transaction would write its outputs again for each of those steps.
+    pub(crate) fn shorten_gradually(&mut self, partition: &TopicPartition, rejected_length: usize) {
+        let gradual = rejected_length.saturating_sub(1).min(SHORT_METADATA);
+        self.lower_limit(partition, gradual.max(rejected_length / 2));
+    }
+
+    fn lower_limit(&mut self, partition: &TopicPartition, limit: usize) {
+        let limit = self.metadata_limit(partition).min(limit);
         // No metadata fits into one byte either, but doubling can raise that limit again.
         self.limits
             .insert(partition.clone(), (limit.max(1), Instant::now()));
