@@ -2,10 +2,10 @@
 //!
 //! None of them may excuse a lost record, a wrong order or a false success.
 
-use super::axes::{Broker, Cluster, Controls, Handler, Load, Member, Remedy, Scenario, Topic};
+use super::axes::{Broker, Controls, Handler, Load, Member, Remedy, Scenario, Topic};
 use super::promises::Breach::{
-    self, BystanderStarved, Ended, Hangs, RemedyFailed, Repeated, SlowAfterTrouble,
-    StallUnexplained, StoppedForOneTopic, TooManyFetches, TooManyWrites, UnhealthyAfterTrouble,
+    self, BystanderStarved, Ended, Hangs, RemedyFailed, SlowAfterTrouble, StallUnexplained,
+    StoppedForOneTopic, TooManyFetches, TooManyWrites, UnhealthyAfterTrouble,
 };
 
 pub(super) struct Expected {
@@ -22,13 +22,6 @@ const STARVED: &[Breach] = &[BystanderStarved, StallUnexplained];
 
 #[rustfmt::skip]
 pub(super) const EXPECTED: &[Expected] = &[
-    // Each record behind a stuck key takes room in the commit metadata.
-    Expected {
-        id: "C25",
-        breaches: &[Repeated],
-        within: |s| s.cluster == Cluster::ShortMetadata && s.api.is_processor() && !s.api.is_exactly_once(),
-        example: "api=Run,cluster=ShortMetadata,handler=SomeKeysDown,member=Leave",
-    },
     // One input whose outputs outlast the transaction timeout is retried without end.
     Expected {
         id: "X05",

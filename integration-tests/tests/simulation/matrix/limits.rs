@@ -33,6 +33,7 @@ limits! {
     StaticIdInUse = "static-id-in-use",
     ChosenDelay = "chosen-delay",
     OwnLoop = "own-loop",
+    MetadataFull = "metadata-full",
 }
 
 const PAGE: &str = include_str!("../../../../docs/limits.md");

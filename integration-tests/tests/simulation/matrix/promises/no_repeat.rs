@@ -1,7 +1,7 @@
 //! Promise 2: a graceful stop or rebalance repeats nothing if calls are shorter than the drain timeout. Exactly-once repeats no output.
 
 use super::{Breach, Findings};
-use crate::matrix::axes::{LastResort, Topic};
+use crate::matrix::axes::{Cluster, LastResort, Topic};
 use crate::matrix::history::{Effect, History, Input, Record};
 use crate::matrix::limits::Limit;
 
@@ -31,11 +31,61 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
                 "{record} has effects by (process, time) {calls:?}, and letters at {:?}",
                 record.letters
             );
-            let limit =
-                (!is_atomic && scenario.topic == Topic::InputDenied).then_some(Limit::InputDenied);
+            let limit = match is_atomic {
+                true => None,
+                false if scenario.topic == Topic::InputDenied => Some(Limit::InputDenied),
+                false => is_beyond_metadata(history, record).then_some(Limit::MetadataFull),
+            };
             findings.add(Breach::Repeated, limit, detail);
         }
     }
+}
+
+/// Whether the owner that first finished the record left more holes before it than the broker's metadata has room for: it holds
+/// two ranges, and no entry for a key.
+fn is_beyond_metadata(history: &History, record: &Record) -> bool {
+    let scenario = history.scenario;
+    let is_limited = scenario.cluster == Cluster::ShortMetadata
+        && scenario.api.is_processor()
+        && !scenario.api.is_exactly_once();
+    let Some((finished, _)) = record.finish.filter(|_| is_limited) else {
+        return false;
+    };
+    let calls = history.calls.iter();
+    let calls = calls.filter(|call| {
+        call.records
+            .iter()
+            .any(|id| history.records[*id].input == record.input)
+    });
+    let mut own = calls
+        .clone()
+        .filter(|call| call.records.contains(&record.id));
+    let owner = own
+        .rfind(|call| call.started <= finished)
+        .map(|call| call.process);
+    // The partition has been handed over by the first call of another process, or the first that repeats a record.
+    let handover = calls.filter(|call| call.started > finished).find(|call| {
+        let is_repeat = |id: &usize| {
+            history.records[*id]
+                .finish
+                .is_some_and(|(at, _)| at < call.started)
+        };
+        Some(call.process) != owner || call.records.iter().any(is_repeat)
+    });
+    let Some(handover) = handover else {
+        return false;
+    };
+    let earlier = (history.records.iter())
+        .filter(|other| other.input == record.input && other.offset < record.offset);
+    let is_hole = |other: &Record| {
+        other.committed.is_some() && other.finish.is_none_or(|(at, _)| at >= handover.started)
+    };
+    let holes = Vec::from_iter(
+        earlier
+            .filter(|other| is_hole(other))
+            .map(|other| other.offset),
+    );
+    holes.chunk_by(|one, next| one + 1 == *next).count() > 2
 }
 
 /// Whether every owner of the record could finish its calls and commit.
