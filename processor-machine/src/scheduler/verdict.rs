@@ -7,7 +7,7 @@ use super::route::Hold;
 use super::{Outcome, Retry, Scheduler, Work};
 use crate::wall_time::WallTime;
 
-/// What the handler has said about the cause of its error.
+/// The cause with which the handler has marked its error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Mark {

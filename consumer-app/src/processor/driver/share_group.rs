@@ -264,10 +264,10 @@ impl Feed<'_> {
     async fn drain(&mut self, deadline: Instant) -> Result<bool> {
         loop {
             let is_busy = |state: &mut State| state.scheduler.is_busy(deadline.into_std());
-            let has_news = |state: &mut State| {
+            let has_changed = |state: &mut State| {
                 (!is_busy(state) || !state.acknowledgements.is_empty()).then_some(())
             };
-            let _ = timeout_at(deadline, self.shared.until(has_news)).await;
+            let _ = timeout_at(deadline, self.shared.until(has_changed)).await;
             let is_busy = self.shared.with(is_busy);
             self.acknowledge()?;
             if !is_busy || Instant::now() >= deadline {

@@ -97,7 +97,7 @@ pub(in crate::matrix) async fn run(stage: &Stage) {
             let inputs = (owned.iter().map(|own| (own.topic(), own.partition())))
                 .chain(
                     sent.iter()
-                        .map(|(sent, _)| (sent.topic.as_str(), sent.partition)),
+                        .map(|(sent, _)| (sent.topic(), sent.partition())),
                 )
                 .filter_map(|(topic, partition)| Input::named(topic, partition));
             world.history().in_open_transaction.extend(inputs);
