@@ -15,7 +15,8 @@ use tokio::sync::{oneshot, watch};
 
 use crate::machine::{CallId, Effect, ProducerMachine};
 use crate::{
-    Message, ProducerConfig, RetriedError, SendFailure, Transaction, TransactionError, codec,
+    Message, ProducerConfig, RetriedError, SendFailure, Transaction, TransactionError, Unavailable,
+    WriteReport, codec,
 };
 
 type Reply<E> = oneshot::Sender<Result<(), E>>;
@@ -25,6 +26,7 @@ pub struct ProducerActor {
     machine: ProducerMachine,
     sends: BTreeMap<CallId, Reply<SendFailure>>,
     transactions: BTreeMap<CallId, Reply<TransactionError>>,
+    reports: BTreeMap<CallId, oneshot::Sender<WriteReport>>,
     pub(crate) retried_error: watch::Sender<Option<RetriedError>>,
     leaders: Pool,
     /// A broker serves a connection's requests one at a time, so a stalled Produce request would delay the abort.
@@ -41,6 +43,7 @@ impl ProducerActor {
             machine: ProducerMachine::new(config, seed),
             sends: BTreeMap::new(),
             transactions: BTreeMap::new(),
+            reports: BTreeMap::new(),
             retried_error: watch::Sender::default(),
             leaders: Pool::default(),
             coordinators: Pool::default(),
@@ -128,7 +131,16 @@ impl ProducerActor {
                 );
             }
             Effect::CompleteSend(id, result) => complete(&mut self.sends, id, result),
-            Effect::CompleteTransaction(id, result) => complete(&mut self.transactions, id, result),
+            Effect::Report(id, report) => {
+                if let Some(reporter) = self.reports.remove(&id) {
+                    // The caller may have dropped its future.
+                    let _ = reporter.send(report);
+                }
+            }
+            Effect::CompleteTransaction(id, result) => {
+                self.reports.remove(&id);
+                complete(&mut self.transactions, id, result);
+            }
             Effect::Retrying(error) => {
                 tracing::warn!(%error, "produce attempt failed; retrying with backoff");
             }
@@ -232,6 +244,8 @@ pub(crate) struct Transact {
     pub(crate) id: CallId,
     pub(crate) transaction: Transaction,
     pub(crate) reply: Reply<TransactionError>,
+    /// The suspects of an isolating transaction, and the receiver of its report.
+    pub(crate) isolation: Option<(Vec<Unavailable>, oneshot::Sender<WriteReport>)>,
 }
 
 impl Handler<Transact> for ProducerActor {
@@ -240,6 +254,10 @@ impl Handler<Transact> for ProducerActor {
     fn handle(&mut self, call: Transact, ctx: &mut Context<Self>) {
         self.transactions.insert(call.id, call.reply);
         self.machine.transact(call.id, Some(call.transaction));
+        if let Some((suspects, reporter)) = call.isolation {
+            self.reports.insert(call.id, reporter);
+            self.machine.isolate(call.id, suspects);
+        }
         self.advance(ctx);
     }
 }

@@ -121,6 +121,12 @@ pub enum RetriedError {
     /// A request to the transaction coordinator or the group coordinator failed.
     #[error(transparent)]
     Coordinator(WireError),
+    /// A broker accepts no Produce request for this time (KIP-219).
+    #[error(
+        "a broker throttles Produce for {} ms; raise the producer_byte_rate or request_percentage quota",
+        .0.as_millis()
+    )]
+    Throttled(Duration),
 }
 
 pub(crate) fn suffix(separator: &str, detail: Option<impl std::fmt::Display>) -> String {

@@ -10,7 +10,7 @@ use crate::actor::{Cancel, Enqueue, InitTransactions, Revoke, Transact};
 use crate::machine::CallId;
 use crate::{
     FatalError, Message, ProduceError, ProducerActor, RetriedError, SendFailure, Transaction,
-    TransactionError,
+    TransactionError, Unavailable, WriteReport,
 };
 
 /// A handle to a [`ProducerActor`]. Cheap to clone.
@@ -112,8 +112,33 @@ impl Producer {
             id,
             transaction,
             reply,
+            isolation: None,
         });
         result.await.unwrap_or(CLOSED)
+    }
+
+    /// Like [`transact`](Self::transact), for a caller that omits the causes of a failure from its next transaction.
+    ///
+    /// - The transaction begins when all its partitions have a leader that does not throttle it.
+    /// - It is aborted when a partition has failed for 2 s or a fifth of the timeout, or when a throttle outlasts the timeout.
+    /// - After a rejected record it writes the others, for up to 5 s, to find all rejected ones before the abort.
+    /// - `suspects` are the [unavailable](WriteReport::unavailable) partitions of earlier transactions. Records without a key avoid them.
+    ///   Other records for them are written first, and their first failure aborts the transaction.
+    pub async fn transact_isolating(
+        &self,
+        transaction: Transaction,
+        suspects: Vec<Unavailable>,
+    ) -> (Result<(), TransactionError>, WriteReport) {
+        let id = self.next_id();
+        let ((reply, result), (reporter, report)) = (oneshot::channel(), oneshot::channel());
+        self.actor.do_send(Transact {
+            id,
+            transaction,
+            reply,
+            isolation: Some((suspects, reporter)),
+        });
+        let result = result.await.unwrap_or(CLOSED);
+        (result, report.await.unwrap_or_default())
     }
 
     /// Aborts the pending [`transact`](Self::transact) calls with [`AbortCause::Revoked`](crate::AbortCause::Revoked). When this

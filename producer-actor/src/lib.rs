@@ -22,6 +22,7 @@ mod machine;
 mod message;
 mod packer;
 mod partitioner;
+mod report;
 #[cfg(test)]
 mod tests;
 mod transaction;
@@ -33,6 +34,7 @@ pub use handle::Producer;
 pub use message::Message;
 pub use packer::Packer;
 pub use record_batch::Compression;
+pub use report::{Unavailable, WriteReport};
 pub use transaction::{
     AbortCause, FatalError, InputOffset, Member, Resource, Transaction, TransactionError,
     TransientCause,

@@ -5,7 +5,7 @@
 //!
 //! # Inputs
 //!
-//! - From the application: `send`, `transact` and `cancel`.
+//! - From the application: `send`, `transact`, `isolate` and `cancel`.
 //! - From the metadata actor: the writer's `set_brokers`.
 //! - From the shell: the results of requests. Each [`Effect`] names its method.
 //!
@@ -44,7 +44,7 @@ pub(crate) use self::transactions::{Call, Request, Response};
 use self::writer::Writer;
 use crate::{
     FatalError, Message, ProduceError, ProducerConfig, RetriedError, SendFailure, Transaction,
-    TransactionError,
+    TransactionError, Unavailable, WriteReport,
 };
 
 /// The backoff after CONCURRENT_TRANSACTIONS. The previous transaction's markers take only milliseconds, and the usual
@@ -86,6 +86,8 @@ pub(crate) enum Effect {
     /// Ends with [`ProducerMachine::coordinator_responded`].
     Coordinate(Call),
     CompleteSend(CallId, Result<(), SendFailure>),
+    /// Precedes the result of an isolating transaction, unless that had nothing to do or never had its turn.
+    Report(CallId, WriteReport),
     CompleteTransaction(CallId, Result<(), TransactionError>),
     /// The first of a series of failures, for the log.
     Retrying(ProduceError),
@@ -159,6 +161,13 @@ impl ProducerMachine {
         }
     }
 
+    /// Makes the transaction that was just passed to [`transact`](Self::transact) an isolating one.
+    pub(crate) fn isolate(&mut self, id: CallId, suspects: Vec<Unavailable>) {
+        if let Some(transactions) = &mut self.transactions {
+            transactions.isolate(id, suspects);
+        }
+    }
+
     /// Withdraws a send, or a call that only acquires the transactional id.
     pub(crate) fn cancel(&mut self, id: CallId) {
         match &mut self.transactions {
@@ -187,6 +196,7 @@ impl ProducerMachine {
     /// Returns what the shell must do. `timestamp` is the wall clock, in milliseconds since 1970.
     pub(crate) fn advance(&mut self, now: Instant, timestamp: i64) -> Vec<Effect> {
         let writer = &mut self.writer;
+        writer.set_time(now);
         writer.expire_calls(now);
         match &mut self.transactions {
             Some(transactions) => transactions.advance(now, writer),

@@ -11,7 +11,7 @@ use kafka_wire::WireError;
 use uuid::Uuid;
 
 use crate::error::suffix;
-use crate::{Message, ProduceError, RetriedError, SendFailure};
+use crate::{Message, ProduceError, RetriedError, SendFailure, Unavailable};
 
 /// Records and input offsets that commit together. See [`Producer::transact`](crate::Producer::transact).
 pub struct Transaction {
@@ -185,6 +185,23 @@ pub enum TransientCause {
         /// The broker's error code.
         code: ErrorCode,
     },
+    /// A quota has kept the transaction from finishing within its timeout (KIP-219).
+    #[error(
+        "it could not finish within {} ms (transaction.timeout.ms), because brokers throttled Produce for {} ms; raise the \
+         producer_byte_rate or request_percentage quota",
+        timeout.as_millis(),
+        throttle_time.as_millis()
+    )]
+    #[non_exhaustive]
+    Throttled {
+        /// The timeout.
+        timeout: Duration,
+        /// The sum of the throttle times in the transaction's Produce responses.
+        throttle_time: Duration,
+    },
+    /// An [isolating](crate::Producer::transact_isolating) transaction needs this partition, and possibly other unavailable ones.
+    #[error("{0}; the records for other partitions do not wait for transaction.timeout.ms")]
+    Unavailable(Box<Unavailable>),
 }
 
 /// Why transactions cannot continue.

@@ -25,8 +25,13 @@ pub(super) struct Topic {
 }
 
 impl Topic {
-    /// The partition of `message`; `None` if the topic has none. An exact partition is returned even if it is missing.
-    pub(super) fn partition(&mut self, message: &Message) -> Option<i32> {
+    /// The partition of `message`; `None` if the topic has none. An exact partition is returned even if it is missing. A record
+    /// without a key avoids the suspects.
+    pub(super) fn partition(
+        &mut self,
+        message: &Message,
+        is_suspect: impl Fn(i32) -> bool,
+    ) -> Option<i32> {
         let count = i32::try_from(self.leaders.len())
             .ok()
             .filter(|count| *count > 0)?;
@@ -34,17 +39,23 @@ impl Topic {
             (Placement::Exact(partition), _) => Some(partition),
             (Placement::Hint(hint), _) => Some(hint.rem_euclid(count)),
             (Placement::ByKey, Some(key)) => partition_of(key, count),
-            (Placement::ByKey, None) => self.sticky_partition(message.size()).try_into().ok(),
+            (Placement::ByKey, None) => self
+                .sticky_partition(message.size(), is_suspect)
+                .try_into()
+                .ok(),
         }
     }
 
-    fn sticky_partition(&mut self, size: usize) -> usize {
+    fn sticky_partition(&mut self, size: usize, is_suspect: impl Fn(i32) -> bool) -> usize {
         let (current, bytes) = self.sticky;
-        let has_leader = |index: &usize| matches!(self.leaders.get(*index), Some(Some(_)));
-        if bytes >= self.batch_size || !has_leader(&current) {
+        let is_trusted = |index: &usize| i32::try_from(*index).is_ok_and(|it| !is_suspect(it));
+        let is_usable =
+            |index: &usize| matches!(self.leaders.get(*index), Some(Some(_))) && is_trusted(index);
+        if bytes >= self.batch_size || !is_usable(&current) {
             let count = self.leaders.len();
-            let mut following = (1..=count).map(|step| (current + step) % count);
-            self.sticky = (following.find(has_leader).unwrap_or(current % count), 0);
+            let following = |first| (first..first + count).map(|step| (current + step) % count);
+            let next = (following(1).find(is_usable)).or_else(|| following(0).find(is_trusted));
+            self.sticky = (next.unwrap_or((current + 1) % count), 0);
         }
         self.sticky.1 = self.sticky.1.saturating_add(size);
         self.sticky.0
@@ -95,6 +106,11 @@ impl Cluster {
     pub(super) fn expire(&mut self, now: Instant, max_age: Duration) {
         self.topics
             .retain(|_, topic| now - topic.updated <= max_age);
+    }
+
+    /// The partition count of a known topic.
+    pub(super) fn count(&self, topic: &str) -> Option<i32> {
+        self.topics.get(topic)?.leaders.len().try_into().ok()
     }
 
     /// Whether the partition is known to exist.

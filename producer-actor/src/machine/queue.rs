@@ -81,10 +81,14 @@ pub(super) struct Queue {
     pub(super) waiting: VecDeque<Run>,
     /// How many of the first records include one that the broker rejects. Sending half of them at a time isolates it.
     pub(super) suspects: usize,
+    /// The most records in a batch, after a rejected record. It doubles with each batch that is written outside a search.
+    pub(super) window: Option<usize>,
     pub(super) state: State,
     /// Consecutive failures.
     pub(super) failures: u32,
     pub(super) last_error: Option<ProduceError>,
+    /// The time of the first of those failures.
+    pub(super) failing_since: Option<Instant>,
     /// Since when every failure has reported a missing topic.
     pub(super) missing_since: Option<Instant>,
 }
@@ -123,12 +127,20 @@ impl Queue {
 
     pub(super) fn max_records(&self) -> usize {
         match self.suspects {
-            0 => usize::MAX,
+            0 => self.window.unwrap_or(usize::MAX),
             suspects => suspects.div_ceil(2),
         }
     }
 
+    pub(super) fn written(&mut self, records: usize) {
+        match self.suspects {
+            0 => self.window = self.window.map(|window| window.saturating_mul(2)),
+            suspects => self.suspects = suspects.saturating_sub(records),
+        }
+    }
+
     pub(super) fn reset_failures(&mut self) {
+        self.failing_since = None;
         (self.failures, self.last_error, self.missing_since) = (0, None, None);
     }
 }

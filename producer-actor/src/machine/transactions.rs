@@ -15,6 +15,7 @@
 mod failure;
 mod requests;
 mod responses;
+mod timeouts;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -28,8 +29,8 @@ pub(crate) use self::requests::{Call, Request, Response};
 use super::writer::Writer;
 use super::{CallId, Effect, Protocol, Session};
 use crate::{
-    AbortCause, FatalError, InputOffset, Member, RetriedError, Transaction, TransactionConfig,
-    TransactionError, TransientCause,
+    AbortCause, FatalError, InputOffset, Member, Transaction, TransactionConfig, TransactionError,
+    Unavailable,
 };
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -102,6 +103,8 @@ pub(super) struct Transactions {
     config: TransactionConfig,
     /// The calls after the current one. Those without a transaction only wait for a session.
     calls: VecDeque<(CallId, Option<Transaction>)>,
+    /// The suspects of the isolating transactions among them.
+    suspects: BTreeMap<CallId, Vec<Unavailable>>,
     active: Option<Active>,
     step: Step,
     session: Option<Session>,
@@ -125,6 +128,7 @@ impl Transactions {
         Self {
             config,
             calls: VecDeque::new(),
+            suspects: BTreeMap::new(),
             active: None,
             step: Step::Idle,
             session: None,
@@ -142,6 +146,12 @@ impl Transactions {
 
     pub(super) fn enqueue(&mut self, call: CallId, transaction: Option<Transaction>) {
         self.calls.push_back((call, transaction));
+    }
+
+    pub(super) fn isolate(&mut self, call: CallId, suspects: Vec<Unavailable>) {
+        let calls = &self.calls;
+        (self.suspects).retain(|id, _| calls.iter().any(|(waiting, _)| waiting == id));
+        self.suspects.insert(call, suspects);
     }
 
     pub(super) fn cancel(&mut self, call: CallId) {
@@ -165,48 +175,6 @@ impl Transactions {
         next.filter(|_| self.in_flight.is_none())
     }
 
-    /// When the running transaction is aborted, or the abort after a fatal error is abandoned. A missing topic has its own deadline,
-    /// whose error names it.
-    fn deadline(&self, writer: &Writer) -> Option<Instant> {
-        if let Some((_, deadline)) = self.fatal() {
-            return Some(*deadline);
-        }
-        if !self.step.is_running() || (self.step == Step::Route && writer.awaits_topic()) {
-            return None;
-        }
-        self.active
-            .as_ref()?
-            .started
-            .checked_add(self.config.timeout)
-    }
-
-    fn fatal(&self) -> Option<&(FatalError, Instant)> {
-        self.active.as_ref()?.fatal.as_ref()
-    }
-
-    /// Limits the time that is left for settling the transaction, if `error` is its first fatal one. The cause of such an error may
-    /// also block the abort, as a downgrade of `transaction.version` does. The coordinator then aborts at its own timeout.
-    fn limit_if_fatal(&mut self, now: Instant, writer: &mut Writer, error: &TransactionError) {
-        if let (Some(active), TransactionError::Fatal(error)) = (&mut self.active, error)
-            && active.fatal.is_none()
-        {
-            let limit = self.config.timeout.min(writer.config.request_timeout);
-            active.fatal = Some((error.clone(), now + limit));
-            writer.effects.push(Effect::Aborting(error.clone()));
-        }
-    }
-
-    /// Ends what has reached its [`deadline`](Self::deadline).
-    fn expire(&mut self, writer: &mut Writer) {
-        match self.fatal().cloned() {
-            Some((error, _)) => self.stop_permanently(writer, error),
-            None => {
-                let cause = AbortCause::Transient(self.timeout_cause(writer));
-                self.fail(writer, TransactionError::Aborted(cause));
-            }
-        }
-    }
-
     pub(super) fn advance(&mut self, now: Instant, writer: &mut Writer) {
         self.retry_at.take_if(|at| *at <= now);
         loop {
@@ -214,45 +182,10 @@ impl Transactions {
             if self.in_flight.is_some() {
                 return;
             }
-            if self
-                .deadline(writer)
-                .is_some_and(|deadline| deadline <= now)
-            {
-                self.expire(writer);
-            }
+            self.expire(now, writer);
             if !self.take_step(now, writer) {
                 return;
             }
-        }
-    }
-
-    pub(super) fn retried_error(&self, writer: &Writer) -> Option<RetriedError> {
-        // The failures of the abort must not hide its cause from a caller that stops waiting.
-        let own = match self.fatal() {
-            Some((FatalError::Produce(error), _)) => Some(RetriedError::Produce(error.clone())),
-            Some((FatalError::Other { source }, _)) => {
-                Some(RetriedError::Coordinator(source.clone()))
-            }
-            _ => self.last_error.clone().map(RetriedError::Coordinator),
-        };
-        own.or_else(|| writer.last_error().cloned().map(RetriedError::Produce))
-    }
-
-    /// A transaction that only waited for its predecessor's markers is not too large, as a caller may conclude from a timeout.
-    fn timeout_cause(&self, writer: &Writer) -> TransientCause {
-        match self.active.as_ref().map(|active| &active.evidence) {
-            Some(&Evidence {
-                blocked: Some(api),
-                opened: false,
-                ..
-            }) => TransientCause::Rejected {
-                api,
-                code: ErrorCode::CONCURRENT_TRANSACTIONS,
-            },
-            _ => TransientCause::TimedOut {
-                after: self.config.timeout,
-                last: self.retried_error(writer).map(Box::new),
-            },
         }
     }
 
@@ -266,7 +199,13 @@ impl Transactions {
             active.evidence.blocked = Some(ApiKey::Produce);
         }
         match writer.results.pop() {
-            Some((_, Ok(()))) => active.is_flushed = true,
+            Some((_, Ok(()))) => match writer.rejection().cloned() {
+                Some(first) => self.fail(
+                    writer,
+                    TransactionError::Aborted(AbortCause::Message(first)),
+                ),
+                None => active.is_flushed = true,
+            },
             Some((_, Err(failure))) => {
                 let error = failure::of_output(&self.config.id, failure);
                 self.limit_if_fatal(now, writer, &error);
@@ -303,14 +242,15 @@ impl Transactions {
             }
             step if step.is_running() && active.error.is_some() => return self.enter(Step::Abort),
             Step::Idle | Step::Route => {
-                let Some(partitions) = writer.partitions() else {
+                let is_ready = !writer.lacks_leader() && writer.throttled_until().is_none();
+                let Some(partitions) = writer.partitions().filter(|_| is_ready) else {
                     return false;
                 };
                 (active.partitions, active.started) = (partitions, now);
                 return self.enter(Step::AddPartitions);
             }
             Step::AddPartitions if is_v2 || active.partitions.is_empty() => {
-                return self.start_writing(writer);
+                return self.start_writing(now, writer);
             }
             Step::AddPartitions => Request::AddPartitions(producer, active.partitions.clone()),
             Step::AddOffsets if active.offsets.is_empty() => return self.enter(Step::Flush),
@@ -390,6 +330,10 @@ impl Transactions {
                 member,
                 offsets,
             }) => {
+                if let Some(suspects) = self.suspects.remove(&call) {
+                    writer.begin_watch(call, suspects, self.config.timeout);
+                }
+                writer.throttle_time = Duration::ZERO;
                 writer.enqueue(now, call, messages);
                 self.active = Some(Active {
                     call,
@@ -417,7 +361,8 @@ impl Transactions {
         true
     }
 
-    fn start_writing(&mut self, writer: &mut Writer) -> bool {
+    fn start_writing(&mut self, now: Instant, writer: &mut Writer) -> bool {
+        writer.writes_began(now);
         writer.set_session(self.session);
         self.enter(Step::AddOffsets)
     }
@@ -426,6 +371,8 @@ impl Transactions {
     fn finish(&mut self, writer: &mut Writer) {
         writer.set_session(None);
         if let Some(active) = self.active.take() {
+            let report = writer.end_watch(active.started);
+            (writer.effects).extend(report.map(|report| Effect::Report(active.call, report)));
             let result = active.error.map_or(Ok(()), Err);
             writer
                 .effects

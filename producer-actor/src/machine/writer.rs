@@ -3,14 +3,16 @@
 //! Each partition has a queue. A transient failure makes the queue back off and look its leader up again.
 
 mod responses;
+mod watch;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use actor_kit::Jitter;
 use kafka_types::{Address, ErrorCode, NodeId, Peer, TopicPartition};
 
+use self::watch::Watch;
 use super::batch::{Encoder, Plan};
 use super::cluster::Cluster;
 use super::queue::{Queue, Route, Run, State};
@@ -31,6 +33,13 @@ struct Pending {
     enqueued: Instant,
 }
 
+/// A Produce request that has no response yet.
+#[derive(Debug)]
+struct InFlight {
+    routes: Vec<Route>,
+    sent: Instant,
+}
+
 #[derive(Debug)]
 pub(crate) struct Writer {
     pub(super) config: ProducerConfig,
@@ -45,11 +54,18 @@ pub(crate) struct Writer {
     pub(super) acknowledged: bool,
     /// Whether a batch met CONCURRENT_TRANSACTIONS, until the owner resets it.
     pub(super) met_concurrent: bool,
+    /// The sum of the throttle times in Produce responses, until the owner resets it.
+    pub(super) throttle_time: Duration,
+    /// The latest throttle time.
+    last_throttle: Duration,
+    watch: Option<Watch>,
+    /// The time of the latest input.
+    now: Option<Instant>,
     calls: BTreeMap<CallId, Pending>,
     queues: BTreeMap<Route, Queue>,
     sequences: Sequences,
     encoder: Encoder,
-    in_flight: BTreeMap<NodeId, Vec<Route>>,
+    in_flight: BTreeMap<NodeId, InFlight>,
     /// When each throttled broker accepts requests again (KIP-219).
     throttled: BTreeMap<NodeId, Instant>,
     metadata_in_flight: bool,
@@ -70,6 +86,10 @@ impl Writer {
             lost_response: false,
             acknowledged: false,
             met_concurrent: false,
+            throttle_time: Duration::ZERO,
+            last_throttle: Duration::ZERO,
+            watch: None,
+            now: None,
             calls: BTreeMap::new(),
             queues: BTreeMap::new(),
             encoder: Encoder::default(),
@@ -85,6 +105,16 @@ impl Writer {
         if !brokers.is_empty() {
             self.cluster.brokers = brokers;
         }
+    }
+
+    pub(super) fn set_time(&mut self, now: Instant) {
+        self.now = Some(now);
+        self.throttled.retain(|_, until| now < *until);
+    }
+
+    /// The latest throttle time, while a broker throttles requests.
+    pub(super) fn throttle(&self) -> Option<Duration> {
+        (!self.throttled.is_empty()).then_some(self.last_throttle)
     }
 
     pub(super) fn enqueue(&mut self, now: Instant, call: CallId, messages: Vec<Message>) {
@@ -105,10 +135,19 @@ impl Writer {
 
     /// Ends a call without a result. Its records stay in batches that were sent.
     pub(super) fn withdraw(&mut self, call: CallId) {
-        self.calls.remove(&call);
+        if self.calls.remove(&call).is_some() {
+            self.writes_ended(call);
+        }
         for queue in self.queues.values_mut() {
             queue.withdraw(call);
         }
+    }
+
+    /// Ends a call that has no record left.
+    fn complete(&mut self, call: CallId) {
+        self.calls.remove(&call);
+        self.writes_ended(call);
+        self.results.push((call, Ok(())));
     }
 
     fn fail(&mut self, (call, index): (CallId, usize), error: ProduceError) {
@@ -127,16 +166,26 @@ impl Writer {
         indices: impl Iterator<Item = usize>,
     ) {
         let mut topics = BTreeMap::<&Arc<str>, BTreeMap<_, VecDeque<_>>>::new();
+        let mut invalid_records = Vec::new();
         let mut records = indices.map(|index| (index, &list[index])).peekable();
         while let Some(&(_, Message { topic: name, .. })) = records.peek() {
             // Consecutive records of one topic share the lookups.
             let mut topic = self.cluster.topics.get_mut(name);
             let partitions = topics.entry(name).or_default();
+            let is_suspect = |partition| {
+                self.watch.as_ref().is_some_and(|watch| {
+                    let (topic, partition) = (Arc::clone(name), Some(partition));
+                    watch.suspects.contains_key(&Route { topic, partition })
+                })
+            };
             while let Some((index, message)) = records.next_if(|(_, next)| next.topic == *name) {
                 if let Some(code) = invalid(message) {
-                    return self.fail((call, index), ProduceError::from_code(name, code, None));
+                    invalid_records.push((index, ProduceError::from_code(name, code, None)));
+                    continue;
                 }
-                let partition = topic.as_mut().and_then(|topic| topic.partition(message));
+                let partition = topic
+                    .as_mut()
+                    .and_then(|topic| topic.partition(message, is_suspect));
                 partitions.entry(partition).or_default().push_back(index);
             }
         }
@@ -149,6 +198,9 @@ impl Writer {
                     indices,
                 });
             }
+        }
+        for (index, error) in invalid_records {
+            self.fail_records(call, std::iter::once(index), &error);
         }
     }
 
@@ -241,8 +293,8 @@ impl Writer {
 
     /// Sends what each ready queue needs next: a Metadata request, a producer id or its batch.
     pub(super) fn send_requests(&mut self, now: Instant, timestamp: i64) {
-        self.throttled.retain(|_, until| now < *until);
         self.tidy_queues(now);
+        let is_testing = self.is_testing_suspects();
         let mut by_leader = BTreeMap::<_, Vec<_>>::new();
         for (route, _) in self
             .queues
@@ -251,7 +303,9 @@ impl Writer {
         {
             let leader = self.cluster.leader(route);
             let is_busy = |(node, _)| {
-                self.in_flight.contains_key(&node) || self.throttled.contains_key(&node)
+                self.in_flight.contains_key(&node)
+                    || self.throttled.contains_key(&node)
+                    || (is_testing && self.suspect(route).is_none())
             };
             if !leader.is_some_and(is_busy) {
                 let leader = leader.map(|(node, address)| (node, address.clone()));
@@ -260,7 +314,7 @@ impl Writer {
         }
         for (leader, routes) in by_leader {
             match leader {
-                Some((node, address)) => self.produce(node, address, routes, timestamp),
+                Some((node, address)) => self.produce(now, node, address, routes, timestamp),
                 None => self.request_metadata(routes),
             }
         }
@@ -287,7 +341,14 @@ impl Writer {
         });
     }
 
-    fn produce(&mut self, node: NodeId, address: Address, mut routes: Vec<Route>, timestamp: i64) {
+    fn produce(
+        &mut self,
+        now: Instant,
+        node: NodeId,
+        address: Address,
+        mut routes: Vec<Route>,
+        timestamp: i64,
+    ) {
         let transaction = match (self.sequences.mode, &self.config.transactions) {
             (Mode::Transactional(Some(session)), Some(config)) => {
                 Some((Arc::clone(&config.id), session.protocol))
@@ -308,6 +369,7 @@ impl Writer {
         let mut room = self.config.max_request_size.min(MAX_REQUEST_BYTES);
         let mut partitions = Vec::new();
         for route in routes {
+            let is_suspect = self.suspect(&route).is_some();
             let (Some(queue), Some(topic), Some(partition)) = (
                 self.queues.get_mut(&route),
                 self.cluster.topics.get_mut(&route.topic),
@@ -323,7 +385,7 @@ impl Writer {
             if least > room && !partitions.is_empty() {
                 continue;
             }
-            let max_records = queue.max_records();
+            let max_records = if is_suspect { 1 } else { queue.max_records() };
             let batch = queue.batch.get_or_insert_with(|| {
                 topic.batch_built(&route);
                 let plan = Plan {
@@ -339,7 +401,11 @@ impl Writer {
             room = room.saturating_sub(batch.bytes.len());
             partitions.push((partition, batch.bytes.clone()));
             queue.state = State::InFlight;
-            self.in_flight.entry(node).or_default().push(route);
+            let request = self.in_flight.entry(node).or_insert_with(|| InFlight {
+                routes: Vec::new(),
+                sent: now,
+            });
+            request.routes.push(route);
         }
         self.effects.push(Effect::Produce(
             node,

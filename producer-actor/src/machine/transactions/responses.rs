@@ -27,6 +27,7 @@ impl Transactions {
         let Some(call) = self.in_flight.take() else {
             return;
         };
+        writer.set_time(now);
         self.record_evidence(&call, &response);
         let failure = match response {
             Ok(Response::Coordinator(peer)) => {
@@ -80,7 +81,7 @@ impl Transactions {
             self.limit_if_fatal(now, writer, error);
         }
         match failure {
-            None => self.succeeded(writer),
+            None => self.succeeded(now, writer),
             Some(Failure::Retry(error)) => self.back_off(now, writer, &call, error),
             Some(Failure::End(error)) => match self.step {
                 // There may be nothing to abort. InitProducerId shows whether the failure lasts.
@@ -141,7 +142,7 @@ impl Transactions {
         }
     }
 
-    fn succeeded(&mut self, writer: &mut Writer) {
+    fn succeeded(&mut self, now: Instant, writer: &mut Writer) {
         let is_v1 = self.is_v1();
         if self.step == Step::Init {
             let active = self.active.as_mut();
@@ -173,7 +174,7 @@ impl Transactions {
                 self.fail(writer, transient(ApiKey::Produce, code));
             }
             Step::AddPartitions => {
-                self.start_writing(writer);
+                self.start_writing(now, writer);
             }
             Step::AddOffsets => {
                 self.enter(Step::CommitOffsets);

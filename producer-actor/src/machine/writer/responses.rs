@@ -1,7 +1,6 @@
 //! How the writer reacts to Metadata, InitProducerId and Produce responses.
 
 use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -23,12 +22,17 @@ const STALE_METADATA: Duration = Duration::from_secs(5);
 /// Kafka-compatible services never succeed.
 const PRODUCER_ID_RETRIES: u32 = 10;
 
+/// The records in the first batch after a rejected one, while the writer looks for more. Whole batches would each be sent again and
+/// again, in halves.
+const SEARCH_WINDOW: usize = 16;
+
 impl Writer {
     pub(crate) fn metadata_received(
         &mut self,
         now: Instant,
         response: Result<Metadata, WireError>,
     ) {
+        self.set_time(now);
         self.metadata_in_flight = false;
         let waiting = self.routes_where(|_, queue| queue.state == State::AwaitingMetadata);
         let metadata = match response {
@@ -78,7 +82,8 @@ impl Writer {
     fn lookup_failed(&mut self, now: Instant, waiting: &[Route], source: &WireError) {
         for route in waiting {
             let error = ProduceError::from_wire(&route.topic, source);
-            let failures = self.queue(route).failures;
+            let earlier = self.suspect(route).map_or(0, |suspect| suspect.failures);
+            let failures = self.queue(route).failures.saturating_add(earlier);
             if error.is_transient() || !self.tried_all_peers(failures) {
                 self.back_off(now, route, error);
             } else {
@@ -133,10 +138,8 @@ impl Writer {
             };
             for run in std::mem::take(&mut self.queue(&route).waiting) {
                 let topic = Arc::clone(topic);
-                self.fail(
-                    run.first(),
-                    ProduceError::UnknownPartition { topic, partition },
-                );
+                let error = ProduceError::UnknownPartition { topic, partition };
+                self.fail_records(run.call, run.indices.into_iter(), &error);
             }
         }
     }
@@ -193,9 +196,13 @@ impl Writer {
         node: NodeId,
         mut response: Result<Produced, WireError>,
     ) {
+        self.set_time(now);
         match &response {
+            Ok(produced) if produced.throttle.is_zero() => {}
             Ok(produced) => {
                 self.throttled.insert(node, now + produced.throttle);
+                self.last_throttle = produced.throttle;
+                self.throttle_time = self.throttle_time.saturating_add(produced.throttle);
             }
             Err(error) => {
                 self.lost_response = true;
@@ -204,7 +211,9 @@ impl Writer {
                 }
             }
         }
-        for route in self.in_flight.remove(&node).unwrap_or_default() {
+        let request = self.in_flight.remove(&node);
+        let mut has_written = false;
+        for route in request.into_iter().flat_map(|request| request.routes) {
             let result = match &mut response {
                 Ok(produced) => {
                     let result = route
@@ -224,30 +233,38 @@ impl Writer {
             let queue = self.queue(&route);
             queue.state = State::Ready;
             match (queue.batch.take(), result) {
-                (Some(batch), Ok(())) => self.batch_written(&route, batch),
+                (Some(batch), Ok(())) => has_written |= self.batch_written(&route, batch),
                 (Some(batch), Err(error)) => self.batch_failed(now, &route, batch, error),
                 (None, _) => {}
             }
         }
+        if let Some(watch) = &mut self.watch {
+            watch.report.requests += u32::from(has_written);
+        }
     }
 
-    fn batch_written(&mut self, route: &Route, batch: Batch) {
+    /// Returns whether the batch has records of a pending call.
+    fn batch_written(&mut self, route: &Route, batch: Batch) -> bool {
         let queue = self.queue(route);
         queue.reset_failures();
-        queue.suspects = queue.suspects.saturating_sub(batch.records);
+        queue.written(batch.records);
         if let Some(sequence) = batch.sequence {
             self.sequences.acknowledged(route, sequence, batch.records);
         }
+        if let Some(watch) = &mut self.watch {
+            watch.suspects.remove(route);
+        }
+        let mut is_awaited = false;
         for run in batch.runs {
-            if let Entry::Occupied(mut call) = self.calls.entry(run.call) {
-                self.acknowledged = true;
-                call.get_mut().unacknowledged -= run.indices.len();
-                if call.get().unacknowledged == 0 {
-                    call.remove();
-                    self.results.push((run.call, Ok(())));
+            if let Some(call) = self.calls.get_mut(&run.call) {
+                (self.acknowledged, is_awaited) = (true, true);
+                call.unacknowledged -= run.indices.len();
+                if call.unacknowledged == 0 {
+                    self.complete(run.call);
                 }
             }
         }
+        is_awaited
     }
 
     fn batch_failed(&mut self, now: Instant, route: &Route, mut batch: Batch, error: ProduceError) {
@@ -310,9 +327,11 @@ impl Writer {
     }
 
     fn give_up(&mut self, route: &Route, batch: Batch, error: &ProduceError) {
+        let is_search = self.is_watched() && error.is_caused_by_record();
         let queue = self.queue(route);
         queue.reset_failures();
         queue.suspects = 0;
+        queue.window = is_search.then_some(SEARCH_WINDOW);
         if let Some(sequence) = batch.sequence {
             self.sequences.bump_epoch(route, sequence);
         }
@@ -320,7 +339,7 @@ impl Writer {
             self.cluster.forget_leader(route);
         }
         for run in batch.runs {
-            self.fail(run.first(), error.clone());
+            self.fail_records(run.call, run.indices.into_iter(), error);
         }
     }
 
@@ -336,7 +355,11 @@ impl Writer {
 
     fn back_off(&mut self, now: Instant, route: &Route, error: ProduceError) {
         self.cluster.forget_leader(route);
+        if let Some(watch) = &mut self.watch {
+            watch.report.has_retried = true;
+        }
         let queue = self.queues.entry(route.clone()).or_default();
+        queue.failing_since.get_or_insert(now);
         if queue.last_error.is_none() {
             self.effects.push(Effect::Retrying(error.clone()));
         }
