@@ -71,6 +71,11 @@ impl Budget {
         self.pool.saturating_sub(self.pool_used)
     }
 
+    /// The bytes by which outputs have exceeded the pool.
+    pub(crate) const fn pool_overdrawn(&self) -> u64 {
+        self.pool_used.saturating_sub(self.pool)
+    }
+
     pub(crate) const fn free(&self) -> u64 {
         self.limit.saturating_sub(self.used)
     }

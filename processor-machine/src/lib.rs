@@ -78,6 +78,7 @@ mod budget;
 mod commit_metadata;
 mod fingerprint;
 mod handler_time;
+mod planner;
 mod queue;
 mod scheduler;
 mod sorted;
@@ -89,6 +90,9 @@ mod wall_time;
 pub use commit_metadata::{Finished, MAX_METADATA_LENGTH, Unreadable};
 pub use fingerprint::Keyed;
 pub use handler_time::HandlerTime;
+pub use planner::{
+    Conclusion, Ending, NextTransaction, Planner, Rejection, RejectionCause, TopicIdCheck,
+};
 pub use queue::{Job, OrderKey};
 pub use scheduler::{
     Arrival, Chain, Contact, Control, Cut, Drain, Fault, Finish, Limits, Lookup, MAX_ROUTES, Mark,

@@ -182,13 +182,24 @@ pub(super) fn problems(reports: &Reports) -> impl Iterator<Item = Problem> {
             let message = format!("the last {count} transactions did not commit: {cause}");
             Problem::new(ProblemKind::TransactionsAborting, Degraded, message)
         });
+    let unavailable = transactions
+        .and_then(|found| found.unavailable_output.as_ref())
+        .map(|cause| {
+            let message = format!("finished records wait for a transaction, because {cause}");
+            Problem::new(ProblemKind::TransactionsStalled, Degraded, message)
+        });
     let stall =
         (handlers.transaction_wait).and_then(|wait| stall(wait, handlers.retried_error.as_ref()));
     let stall = match aborts {
         Some(_) => stall,
         None => stall.or_else(|| no_commit(reports, transactions?)),
     };
-    breaker.into_iter().chain(pause).chain(aborts).chain(stall)
+    breaker
+        .into_iter()
+        .chain(pause)
+        .chain(aborts)
+        .chain(stall)
+        .chain(unavailable)
 }
 
 /// Reports a few slow aborts in a row, which reach neither the limit on their number nor that on one transaction's time. It also
@@ -237,7 +248,9 @@ fn stall(wait: TransactionWait, error: Option<&RetriedError>) -> Option<Problem>
         const ADVICE: &str =
             "check the transaction coordinator and the replicas of __transaction_state";
         let detail = match error {
-            Some(RetriedError::Produce(error)) => format!("last error: {error}"),
+            Some(error @ (RetriedError::Produce(_) | RetriedError::Throttled(_))) => {
+                format!("last error: {error}")
+            }
             Some(error) => format!("last error: {error}; {ADVICE}"),
             None => ADVICE.to_owned(),
         };

@@ -89,7 +89,8 @@ pub enum ProblemKind {
     BreakerOpen,
     /// An exactly-once processor's transactions keep being aborted.
     TransactionsAborting,
-    /// An exactly-once processor cannot obtain its producer id, or has attempted transactions for 30 s without a commit.
+    /// An exactly-once processor cannot obtain its producer id, has attempted transactions for 30 s without a commit, or has outputs for
+    /// an unavailable partition.
     TransactionsStalled,
     /// A job with `until_end` has made no progress for a while, because it waits for another member, a topic or an open transaction.
     WaitingForEnd,

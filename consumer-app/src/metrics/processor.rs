@@ -50,6 +50,7 @@ pub(crate) fn series(metrics: &ProcessorMetrics) -> impl Iterator<Item = Series<
         ("transactions-committed-total", Counter, "Committed transactions.", found.commits as f64),
         ("transactions-aborted-total", Counter, "Transactions that did not commit.", found.aborts as f64),
         ("transactions-fenced-total", Counter, "Aborts in which the group fenced this member's generation.", found.fenced as f64),
+        ("produce-throttle-time-ms-total", Counter, "Milliseconds for which a quota has throttled the transactions' writes.", found.throttle_time_ms as f64),
     ]);
     let rows = whole.into_iter().chain(transactions).map(|row| (None, row)).chain(routes);
     rows.map(|(route, (name, kind, meaning, value))| Series { name, kind, meaning, route, value })

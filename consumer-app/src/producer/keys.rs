@@ -40,12 +40,7 @@ pub(crate) fn apply(
         producer.batch_size = producer.batch_size.min(producer.max_request_size);
     }
     if writes == Writes::Transactions {
-        let timeout = config.transaction_timeout_ms().map(|text| {
-            let millis =
-                positive(text).ok_or("transaction.timeout.ms must be from 1 to 2147483647");
-            millis.map(|millis| Duration::from_millis(millis.into()))
-        });
-        let timeout = timeout.unwrap_or(Ok(DEFAULT_TRANSACTION_TIMEOUT))?;
+        let timeout = transaction_timeout(config)?;
         let id = transactional_id(config);
         if id.len() > i16::MAX as usize {
             return Err("transactional.id and its suffix must have at most 32767 bytes");
@@ -55,6 +50,16 @@ pub(crate) fn apply(
         producer.transactions = Some(transactions);
     }
     Ok(())
+}
+
+/// # Errors
+/// The rule that the value breaks.
+pub(crate) fn transaction_timeout(config: &ConsumerConfig) -> Result<Duration, &'static str> {
+    let Some(text) = config.transaction_timeout_ms() else {
+        return Ok(DEFAULT_TRANSACTION_TIMEOUT);
+    };
+    let millis = positive(text).ok_or("transaction.timeout.ms must be from 1 to 2147483647")?;
+    Ok(Duration::from_millis(millis.into()))
 }
 
 /// Each instance needs its own id. A static member keeps it, so that a restart aborts the predecessor's transaction at once.

@@ -6,6 +6,10 @@
 //! That alone could deadlock, because staged records may wait for an earlier one: with `exactly_once_in_order`, or if the commit
 //! metadata cannot list them. The one record that a commit [needs](super::staging::Stage::needed) may therefore start without room,
 //! but only while no commit is about to free memory of the pool. Each of many partitions would otherwise add its own outputs.
+//!
+//! Outputs that wait for an unavailable partition or a slow broker must not stop the partitions that need neither. The exemption
+//! therefore continues beside them, and a partition with smaller outputs is judged by its own. Both end when the pool is overdrawn by
+//! the outputs of `concurrency` calls, so that the running calls can at most double that.
 
 use super::partition::Partition;
 use super::{RouteId, Scheduler};
@@ -22,18 +26,40 @@ pub(super) enum Gate {
     Closed,
 }
 
+/// Whether a partition holds more than its share, and what will free that memory.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Debt {
+    /// It is within its share, or its outputs wait for a handler.
+    None,
+    /// It can commit.
+    Repaying,
+    /// Its outputs wait for the retry of a transaction.
+    Held,
+}
+
 /// What the gates of all partitions depend on.
 #[derive(Debug, Default)]
 pub(super) struct Gates {
     /// The most bytes that staging a record has added since a transaction last left room. It is 0 without transactions.
     largest: u64,
-    /// The partitions that hold more than their share, and can commit.
+    /// The partitions with [`Debt::Repaying`].
     repaying: usize,
+    /// The partitions with [`Debt::Held`].
+    held: usize,
 }
 
 impl Gates {
     pub(super) fn staged(&mut self, added_bytes: u64) {
         self.largest = self.largest.max(added_bytes);
+    }
+
+    fn replace(&mut self, old: Debt, new: Debt) {
+        for (count, debt) in [
+            (&mut self.repaying, Debt::Repaying),
+            (&mut self.held, Debt::Held),
+        ] {
+            *count = *count + usize::from(new == debt) - usize::from(old == debt);
+        }
     }
 }
 
@@ -53,21 +79,38 @@ impl<T> Partition<T> {
 
 impl<T> Scheduler<T> {
     /// The bytes to expect from one call, if they must fit into its partition's share.
-    fn expected_bytes(&self) -> Option<u64> {
+    fn expected_bytes(&self, id: usize) -> Option<u64> {
         let largest = self.gates.largest;
-        (largest > 0 && self.budget.pool_free() == 0).then_some(largest)
+        (largest > 0 && self.budget.pool_free() == 0).then(|| {
+            let is_bystander = self.gates.repaying + self.gates.held > 0 && self.may_overdraw(id);
+            match self.partitions[id].stage.usual_bytes {
+                own @ 1.. if is_bystander => own.min(largest),
+                _ => largest,
+            }
+        })
+    }
+
+    /// Whether the pool is overdrawn by less than the outputs of `concurrency` calls.
+    fn may_overdraw(&self, id: usize) -> bool {
+        let calls = self.route_of(id).concurrency as u64;
+        self.budget.pool_overdrawn() < self.gates.largest.saturating_mul(calls)
+    }
+
+    /// Whether a needed record may start without room.
+    fn allows_exemption(&self, id: usize) -> bool {
+        self.gates.repaying == 0 && (self.gates.held == 0 || self.may_overdraw(id))
     }
 
     /// The part of a partition's share that its running calls will fill.
     pub(super) fn promised_bytes(&self, id: usize) -> u64 {
-        let expected = self.expected_bytes();
+        let expected = self.expected_bytes(id);
         expected.map_or(0, |bytes| {
             bytes.saturating_mul(self.partitions[id].running as u64)
         })
     }
 
     fn gate(&self, id: usize) -> Gate {
-        let Some(expected) = self.expected_bytes() else {
+        let Some(expected) = self.expected_bytes(id) else {
             return Gate::Open;
         };
         let partition = &self.partitions[id];
@@ -75,7 +118,7 @@ impl<T> Scheduler<T> {
         if self.budget.reserved(partition.bytes) >= self.promised_bytes(id).saturating_add(expected)
         {
             Gate::Open
-        } else if self.gates.repaying > 0 {
+        } else if !self.allows_exemption(id) {
             Gate::Closed
         } else if (partition.queue.first_fresh()).is_some_and(|job| is_needed(job.receipt)) {
             Gate::OldestFresh
@@ -88,11 +131,13 @@ impl<T> Scheduler<T> {
 
     pub(super) fn refresh_gate(&mut self, id: usize) {
         let partition = &mut self.partitions[id];
-        let is_repaying = partition.bytes > self.budget.share() && partition.can_commit();
-        let was_repaying = std::mem::replace(&mut partition.is_repaying, is_repaying);
-        self.gates.repaying =
-            self.gates.repaying + usize::from(is_repaying) - usize::from(was_repaying);
-        if self.gates.repaying == 0 && self.gate(id) == Gate::Closed {
+        let debt = match partition.bytes > self.budget.share() {
+            true if partition.can_commit() => Debt::Repaying,
+            true if partition.stage.held.is_some() => Debt::Held,
+            _ => Debt::None,
+        };
+        (self.gates).replace(std::mem::replace(&mut partition.debt, debt), debt);
+        if self.gate(id) == Gate::Closed && self.allows_exemption(id) {
             self.release_needed_retry(id);
         }
         self.partitions[id].gate = self.gate(id);

@@ -9,7 +9,7 @@ use super::admission::{Backlog, Deferred};
 use super::collector::{Standing, Writer};
 use super::drain::Closing;
 use super::ends::End;
-use super::gates::Gate;
+use super::gates::{Debt, Gate};
 use super::outage::Brake;
 use super::staging::Stage;
 use super::work::Purpose;
@@ -74,8 +74,7 @@ pub(super) struct Partition<T> {
     /// Why none of its records is ready.
     pub(super) wait: Option<Wait>,
     pub(super) gate: Gate,
-    /// Whether it holds more than its share and can commit, and so counts in `Gates::repaying`.
-    pub(super) is_repaying: bool,
+    pub(super) debt: Debt,
     /// It has a turn or a running call.
     pub(super) is_active: bool,
     /// The records that it contributes to `Route::fresh`.
@@ -118,7 +117,7 @@ impl<T> Partition<T> {
             wait: Some(Wait::Closed),
             closing: None,
             gate: Gate::Open,
-            is_repaying: false,
+            debt: Debt::None,
             is_active: false,
             counted_fresh: 0,
             writer: Writer::default(),

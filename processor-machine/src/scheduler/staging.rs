@@ -1,8 +1,8 @@
 //! Holds finished records with their outputs until a transaction has committed them.
 //!
 //! A *staged* record has released its key and its slot, but is still unfinished for the tracker, and still counts against the budget.
-//! A transaction takes each partition's lowest staged records, as many as the commit metadata can list. The records of a key are staged
-//! in offset order, so its outputs keep that order. Staging survives an abort, so no handler has to run again.
+//! The records of a key are staged in offset order, and a [selection](super::selection) keeps that order. Staging survives an abort, so
+//! no handler has to run again.
 
 use std::collections::BTreeSet;
 use std::time::Instant;
@@ -12,11 +12,10 @@ use producer_actor::{Message, Packer};
 use smallvec::SmallVec;
 
 use super::partition::Partition;
-use super::work::Owner;
-use super::{Finish, Outcome, Scheduler, Work};
-use crate::queue::{Batch, Job};
+use super::{Finish, Outcome, Scheduler, Selection, Work};
+use crate::queue::{Batch, Job, OrderKey};
 use crate::sorted::SortedMap;
-use crate::tracker::{Checkpoint, Tracker};
+use crate::tracker::{Receipt, Tracker};
 
 /// A transaction begins early when staged records take this fraction of the budget, so that handlers can fill the rest meanwhile.
 const EARLY_COMMIT: u64 = 4;
@@ -44,6 +43,38 @@ pub struct Staged<T> {
     pub outputs: SmallVec<[Message; 1]>,
     /// How it has ended.
     pub how: Finish,
+    /// Brokers have accepted all its outputs, in a transaction that another record's rejection has aborted.
+    pub(crate) is_accepted: bool,
+    /// How often it has timed out as the only record of a transaction.
+    pub(crate) timeouts: u8,
+}
+
+impl<T> Staged<T> {
+    #[cfg(test)]
+    pub(crate) const fn input(&self) -> &T {
+        &self.job.record
+    }
+
+    pub(crate) const fn receipt(&self) -> Receipt {
+        self.job.receipt
+    }
+
+    pub(super) const fn key(&self) -> Option<OrderKey> {
+        self.job.key
+    }
+
+    /// The memory of the record and its outputs.
+    pub(crate) const fn bytes(&self) -> u64 {
+        self.job.bytes
+    }
+
+    /// What it counts against the size limit of a transaction. A record that has timed out alone stays alone, however the limit grows.
+    pub(crate) const fn weight(&self) -> u64 {
+        match self.timeouts {
+            0 => self.job.bytes,
+            _ => u64::MAX,
+        }
+    }
 }
 
 /// One partition's staged records.
@@ -51,23 +82,35 @@ pub struct Staged<T> {
 pub(super) struct Stage<T> {
     /// By offset. Those of the open transaction are in its [`Selection`] instead.
     records: SortedMap<i64, Staged<T>>,
+    /// The offsets in the open transaction, ascending.
+    pub(super) selected: Vec<i64>,
     /// Including those in the open transaction.
     count: usize,
+    /// The memory of those records.
+    bytes: u64,
     /// The lowest record that is not staged, if the latest selection could take none of those before it. The first failure time of
     /// that record can displace a range from full commit metadata.
-    awaited: Option<i64>,
-    /// The broker has rejected these records' outputs. Later records wait until they have been given up.
+    pub(super) awaited: Option<i64>,
+    /// The lowest record that the latest selection has left for a retry.
+    pub(super) held: Option<i64>,
+    /// The most bytes that staging one of its recent records has added; 0 before the first.
+    pub(super) usual_bytes: u64,
+    /// These records have left the stage to be given up. Later records wait until they are back.
     rejected: BTreeSet<i64>,
     /// Each transaction starts a new one, so that its commit frees whole buffers.
-    packer: Packer,
+    pub(super) packer: Packer,
 }
 
 impl<T> Default for Stage<T> {
     fn default() -> Self {
         Self {
             records: SortedMap::default(),
+            selected: Vec::new(),
             count: 0,
+            bytes: 0,
             awaited: None,
+            held: None,
+            usual_bytes: 0,
             rejected: BTreeSet::new(),
             packer: Packer::default(),
         }
@@ -83,6 +126,36 @@ impl<T> Stage<T> {
         self.records.get(offset).is_some()
     }
 
+    /// An estimate of the bytes that a transaction can take, at least 1. Records that wait take none.
+    pub(super) fn claim(&self) -> u64 {
+        match self.held.or(self.awaited) {
+            Some(_) => 1,
+            None => self.bytes.max(1),
+        }
+    }
+
+    pub(super) fn is_selected(&self, offset: i64) -> bool {
+        self.selected.binary_search(&offset).is_ok()
+    }
+
+    pub(super) fn how(&self, offset: i64) -> Option<Finish> {
+        Some(self.records.get(offset)?.how)
+    }
+
+    /// The records that a transaction may take, in offset order.
+    pub(super) fn candidates(&self) -> impl Iterator<Item = (&i64, &Staged<T>)> {
+        let end = self.rejected.first().copied().unwrap_or(i64::MAX);
+        (self.records.iter()).take_while(move |(offset, _)| **offset < end)
+    }
+
+    /// Removes the records at these ascending offsets, which include all below `skipped`.
+    pub(super) fn take(&mut self, offsets: &[i64], skipped: Option<i64>) -> Vec<Staged<T>> {
+        let first = offsets.partition_point(|offset| skipped.is_none_or(|at| *offset < at));
+        let mut records = self.records.take_first(first);
+        records.extend((offsets[first..].iter()).filter_map(|offset| self.records.remove(*offset)));
+        records
+    }
+
     /// The offset of the record whose staging is certain to let a transaction free some of the partition's memory.
     pub(super) fn needed(&self, tracker: &Tracker) -> Option<i64> {
         self.awaited.or_else(|| Some(tracker.oldest()?.0))
@@ -91,27 +164,9 @@ impl<T> Stage<T> {
     /// Whether the open transaction or the next one frees memory, even if no further record finishes.
     pub(super) fn can_commit(&self, tracker: &Tracker) -> bool {
         self.count > self.records.len()
-            || self
-                .needed(tracker)
-                .is_some_and(|offset| self.contains(offset))
-    }
-}
-
-/// The records of one partition in a transaction. It must be passed back to the scheduler.
-#[derive(Debug)]
-#[non_exhaustive]
-pub struct Selection<T> {
-    owner: Owner,
-    /// The records, in offset order.
-    pub records: Vec<Staged<T>>,
-    /// Further records were left out for their size alone.
-    pub is_capped: bool,
-}
-
-impl<T> Selection<T> {
-    /// The memory of the records and their outputs.
-    pub fn bytes(&self) -> u64 {
-        self.records.iter().map(|record| record.job.bytes).sum()
+            || self.needed(tracker).is_some_and(|offset| {
+                self.contains(offset) && self.held.is_none_or(|held| offset < held)
+            })
     }
 }
 
@@ -141,7 +196,8 @@ impl<T> Scheduler<T> {
         let bytes = work.first.bytes
             + overdraft.map_or(0, |record| record.bytes)
             + output_bytes(outputs).max(INLINE_OUTPUT);
-        self.gates.staged(bytes - work.first.bytes);
+        let added = bytes - work.first.bytes;
+        self.gates.staged(added);
         self.end_call(&mut work.call, how.outcome(), now);
         let (call, mut job) = (work.call, work.first);
         self.end_part(id, 1, &call, now);
@@ -157,12 +213,21 @@ impl<T> Scheduler<T> {
         partition.advance(offset, now);
         let stage = &mut partition.stage;
         stage.count += 1;
+        stage.bytes += bytes;
+        stage.usual_bytes = added.max(stage.usual_bytes - stage.usual_bytes / 8);
         stage.rejected.remove(&offset);
         let outputs = outputs
             .iter()
             .map(|output| stage.packer.copy(output))
             .collect();
-        stage.records.insert(offset, Staged { job, outputs, how });
+        let record = Staged {
+            job,
+            outputs,
+            how,
+            is_accepted: false,
+            timeouts: 0,
+        };
+        stage.records.insert(offset, record);
         self.succeeded(id, call.purpose, call.started, now);
         self.end_outage_if_over(self.partitions[id].topic);
         self.refresh(id);
@@ -174,80 +239,8 @@ impl<T> Scheduler<T> {
     }
 
     /// Counts the staged bytes from zero, for [`is_commit_urgent`](Self::is_commit_urgent).
-    pub const fn begin_transaction(&mut self) {
+    pub(crate) const fn begin_transaction(&mut self) {
         (self.staged_bytes, self.is_waiting_for_commit) = (0, false);
-    }
-
-    /// Takes the most staged records whose checkpoint `encode` accepts, and returns its result. With `is_in_order`, it takes none after
-    /// an unfinished record. The last one may exceed `max_bytes`.
-    pub fn select<C>(
-        &mut self,
-        name: &TopicPartition,
-        is_in_order: bool,
-        max_bytes: u64,
-        encode: impl Fn(Checkpoint) -> Option<C>,
-    ) -> Option<(Selection<T>, C)> {
-        let id = *self.by_name.get(name)?;
-        let partition = &mut self.partitions[id];
-        let (tracker, stage) = (partition.tracker.as_ref()?, &mut partition.stage);
-        let end = stage.rejected.first().copied().unwrap_or(i64::MAX);
-        let (mut staged, mut bytes) = (Vec::with_capacity(stage.records.len()), 0);
-        let mut candidates = stage
-            .records
-            .iter()
-            .take_while(|(offset, _)| **offset < end);
-        while bytes < max_bytes
-            && let Some((offset, record)) = candidates.next()
-        {
-            staged.push(*offset);
-            bytes += record.job.bytes;
-        }
-        let capped_at = candidates.next().map(|_| staged.len());
-        drop(candidates);
-        let staged = staged.iter().copied();
-        let most = match is_in_order || tracker.omits_ranges() {
-            true => (staged.clone().zip(tracker.unfinished()))
-                .take_while(|(own, lowest)| own == lowest)
-                .count(),
-            false => staged.clone().count(),
-        };
-        let commit = |count| tracker.commit_after(staged.clone().take(count), &encode);
-        let best = commit(most).map(|commit| (most, commit)).or_else(|| {
-            // More records usually need more ranges, and any count that fits is correct.
-            let (mut low, mut high, mut best) = (0, most, commit(0).map(|commit| (0, commit)));
-            while low + 1 < high {
-                let middle = low + (high - low) / 2;
-                match commit(middle) {
-                    Some(commit) => (low, best) = (middle, Some((middle, commit))),
-                    None => high = middle,
-                }
-            }
-            best
-        });
-        let is_stalled = most > 0 && best.as_ref().is_none_or(|(count, _)| *count == 0);
-        let mut unfinished = tracker.unfinished();
-        stage.awaited = is_stalled
-            .then(|| unfinished.find(|offset| !stage.contains(*offset)))
-            .flatten();
-        drop(unfinished);
-        let (count, commit) = best?;
-        let records = stage.records.take_first(count);
-        stage.packer = Packer::default();
-        // The partition must outlive its selection, as it outlives a running call.
-        partition.selections += 1;
-        let owner = Owner {
-            partition: id,
-            revocations: partition.revocations,
-        };
-        let is_capped = capped_at == Some(count);
-        Some((
-            Selection {
-                owner,
-                records,
-                is_capped,
-            },
-            commit,
-        ))
     }
 
     /// Whether the selection's partition has been assigned without interruption since.
@@ -286,29 +279,45 @@ impl<T> Scheduler<T> {
         self.end_selection(id);
     }
 
-    /// Removes the record whose output the broker has rejected from a selection, and returns it as running, to be given up.
+    /// Drops the outputs of a staged record that cannot be written, and returns it as running, to be given up.
     pub fn reject(
         &mut self,
-        selection: &mut Selection<T>,
-        index: usize,
+        name: &TopicPartition,
+        receipt: Receipt,
         now: Instant,
     ) -> Option<(Work<T>, Finish)> {
-        let id = selection.owner.partition;
-        let tracker = self.partitions[id]
-            .tracker
-            .as_ref()
-            .filter(|_| self.is_owned(selection))?;
-        tracker
-            .is_unfinished(selection.records.get(index)?.job.receipt)
-            .then_some(())?;
-        let Staged { job, outputs, how } = selection.records.remove(index);
+        let id = *self.by_name.get(name)?;
+        let record = self.partitions[id].stage.records.get(receipt.offset)?;
+        (record.job.receipt == receipt).then_some(())?;
+        self.recall(id, receipt.offset, now)
+    }
+
+    /// Takes a record out of the stage without its outputs, and returns it as running.
+    pub(super) fn recall(
+        &mut self,
+        id: usize,
+        offset: i64,
+        now: Instant,
+    ) -> Option<(Work<T>, Finish)> {
         let partition = &mut self.partitions[id];
+        let Staged {
+            job, outputs, how, ..
+        } = partition.stage.records.remove(offset)?;
         partition.stage.count -= 1;
-        partition.stage.rejected.insert(job.receipt.offset);
+        partition.stage.bytes -= job.bytes;
+        partition.stage.rejected.insert(offset);
+        partition.stage.held.take_if(|held| *held == offset);
         partition.jobs += 1;
         let mut work = self.dismissal(id, Batch::single(job), now);
         self.set_extra_bytes(&mut work, output_bytes(&outputs), 0);
         Some((work, how))
+    }
+
+    /// Whether the record has finished, and waits for a transaction to commit.
+    pub fn is_staged(&self, name: &TopicPartition, offset: i64) -> bool {
+        self.get(name).is_some_and(|partition| {
+            partition.stage.contains(offset) || partition.stage.is_selected(offset)
+        })
     }
 
     /// Drops the staged records that a revocation or a rewind has made stale.
@@ -327,7 +336,7 @@ impl<T> Scheduler<T> {
             }
         }
         let Partition { tracker, stage, .. } = &mut self.partitions[id];
-        stage.awaited = None;
+        (stage.awaited, stage.held) = (None, None);
         match tracker {
             Some(tracker) => {
                 (stage.rejected).retain(|offset| tracker.received_at(*offset).is_some())
@@ -339,13 +348,17 @@ impl<T> Scheduler<T> {
     /// `is_counted` is false after a revocation, which has reset the count.
     fn unstage(&mut self, id: usize, record: &Staged<T>, is_counted: bool) {
         let partition = &mut self.partitions[id];
-        partition.stage.count -= usize::from(is_counted);
+        if is_counted {
+            partition.stage.count -= 1;
+            partition.stage.bytes -= record.job.bytes;
+        }
         self.budget.release(&mut partition.bytes, record.job.bytes);
     }
 
     fn end_selection(&mut self, id: usize) {
         self.revision += 1;
         self.partitions[id].selections -= 1;
+        self.partitions[id].stage.selected = Vec::new();
         self.refresh(id);
     }
 

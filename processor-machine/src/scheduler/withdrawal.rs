@@ -5,7 +5,7 @@ use std::time::Instant;
 use kafka_types::TopicPartition;
 
 use super::work::{Call, Purpose, Stage};
-use super::{Retry, Scheduler, Work};
+use super::{Finish, Retry, Scheduler, Work};
 use crate::queue::Batch;
 
 /// The result of [`Scheduler::withdraw`].
@@ -16,21 +16,32 @@ pub enum Withdrawal<T> {
     Taken(Box<Work<T>>),
     /// It is in a call, or has to be read again.
     Busy,
+    /// It is in the open transaction, which may commit it.
+    InTransaction,
     /// It has finished, or its partition is not assigned.
     NotUnfinished,
 }
 
 impl<T> Scheduler<T> {
-    /// Takes time in proportion to the number of unfinished records.
+    /// Takes time in proportion to the number of unfinished records. A staged record loses its outputs.
     pub fn withdraw(&mut self, name: &TopicPartition, offset: i64, now: Instant) -> Withdrawal<T> {
         let is_unfinished = |id: &usize| {
             let tracker = self.partitions[*id].tracker.as_ref();
             tracker.is_some_and(|tracker| tracker.received_at(offset).is_some())
-                && !self.partitions[*id].stage.contains(offset)
         };
         let Some(id) = self.by_name.get(name).copied().filter(is_unfinished) else {
             return Withdrawal::NotUnfinished;
         };
+        let stage = &self.partitions[id].stage;
+        match stage.how(offset) {
+            // It has no outputs, and only waits for the next commit.
+            Some(Finish::Skipped) => return Withdrawal::NotUnfinished,
+            None if stage.is_selected(offset) => return Withdrawal::InTransaction,
+            _ => {}
+        }
+        if let Some((work, _)) = self.recall(id, offset, now) {
+            return Withdrawal::Taken(Box::new(work));
+        }
         let has_record = |batch: &Batch<T>| batch.jobs().any(|job| job.receipt.offset == offset);
         let mut in_backoff =
             (self.backoffs).extract(|other, batch| other == id && has_record(batch));

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use processor_machine::{Control, Finish, Receipt, Withdrawal};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 
 use super::handle::ProcessorHandle;
@@ -17,6 +17,7 @@ use crate::processor::model::settings::{
 };
 use crate::processor::shared::Shared;
 use crate::processor::shared::completion::Outputs;
+use crate::producer::keys::transaction_timeout;
 
 const WITHDRAWAL_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -66,6 +67,17 @@ pub enum ControlError {
     /// its transaction was already committing.
     #[error("the dead letter was not written; see the processor's result and its log")]
     NotWritten,
+    /// The record is in a transaction that has been neither committed nor aborted, even after `transaction.timeout.ms`.
+    #[error(
+        "{partition} at offset {offset} is in a transaction that has not ended; check the transaction coordinator, and try again"
+    )]
+    #[non_exhaustive]
+    InTransaction {
+        /// The partition.
+        partition: TopicPartition,
+        /// The offset.
+        offset: i64,
+    },
 }
 
 /// The controls that were applied before the start, each with its route.
@@ -208,6 +220,9 @@ impl ProcessorHandle {
     /// Finishes an unfinished record without handling it, and cancels its call if one is running. **The record is not delivered
     /// again** once the next commit has succeeded. It works during a pause or an outage too.
     ///
+    /// With [`exactly_once`](crate::processor::Processor::exactly_once), a record is unfinished until its transaction has committed. This
+    /// drops its outputs or its dead letter. If they are in the open transaction, it waits for the end of that, which may commit them.
+    ///
     /// ```
     /// # async fn example(handle: consumer_app::processor::ProcessorHandle) -> Result<(), consumer_app::processor::ControlError> {
     /// for record in handle.metrics().oldest_unfinished {
@@ -219,10 +234,11 @@ impl ProcessorHandle {
     /// ```
     ///
     /// # Errors
-    /// [`ControlError::NotUnfinished`], [`ControlError::StillRunning`] or [`ControlError::Stopped`].
+    /// [`ControlError::NotUnfinished`], [`ControlError::StillRunning`], [`ControlError::InTransaction`] or [`ControlError::Stopped`].
     pub async fn skip(&self, partition: &TopicPartition, offset: i64) -> Result<(), ControlError> {
         let shared = self.running(partition, offset)?;
-        let (attempt, ..) = withdraw(&shared, partition, offset).await?;
+        let (attempt, receipt, _) = withdraw(&shared, partition, offset).await?;
+        (shared.transactions.awaited).dropped(&attempt.first.received.assignment, receipt);
         warn!(%partition, offset, "skipping a record at the application's request");
         attempt.finish(Finish::Skipped);
         Ok(())
@@ -309,6 +325,7 @@ async fn withdraw(
         .ok_or_else(|| not_unfinished(partition, offset))?;
     let _interrupt = assignment.interrupt(offset);
     let deadline = Instant::now() + WITHDRAWAL_TIMEOUT;
+    let mut turn = None;
     loop {
         let (withdrawal, last_error) = shared.with(|state| {
             let last_error = state
@@ -331,7 +348,18 @@ async fn withdraw(
                 let receipt = work.first.receipt;
                 return Ok((Attempt::without_call(shared, *work), receipt, last_error));
             }
-            Withdrawal::Busy if Instant::now() < deadline => {}
+            // One transaction can follow another at once, so polling might never find the record between two.
+            Withdrawal::InTransaction if turn.is_none() => {
+                let limit = transaction_timeout(shared.consumer.config()).unwrap_or_default()
+                    + WITHDRAWAL_TIMEOUT;
+                let partition = partition.clone();
+                let next = timeout(limit, shared.transactions.turn.lock()).await;
+                turn = Some(next.map_err(|_| ControlError::InTransaction { partition, offset })?);
+                continue;
+            }
+            // The loop of transactions has ended.
+            Withdrawal::InTransaction => return Err(ControlError::Stopped),
+            Withdrawal::Busy if Instant::now() < deadline => turn = None,
             Withdrawal::Busy => {
                 let partition = partition.clone();
                 return Err(ControlError::StillRunning { partition, offset });

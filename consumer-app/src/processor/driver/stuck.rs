@@ -66,13 +66,21 @@ impl StuckWatch {
                 && let Some(oldest) = stuck.iter().max_by_key(|record| record.age)
             {
                 quiet_intervals = 0;
+                let is_staged = (self.shared)
+                    .with(|state| state.scheduler.is_staged(&oldest.partition, oldest.offset));
+                let advice = match is_staged {
+                    true => {
+                        "it waits for a transaction to commit its outputs; check the health, or skip it"
+                    }
+                    false => "check the handler, handler_timeout and max_attempts",
+                };
                 warn!(
                     partition = %oldest.partition,
                     offset = oldest.offset,
                     age = ?oldest.age,
                     paused = oldest.is_partition_full,
                     stuck_partitions = stuck.len(),
-                    "an unfinished record holds back its partition; check the handler, handler_timeout and max_attempts"
+                    "an unfinished record holds back its partition; {advice}"
                 );
             }
             self.log_recovery();

@@ -113,6 +113,10 @@ pub struct TransactionMetrics {
     pub fenced: u64,
     /// The cause of the latest abort. It remains after recovery.
     pub last_abort: Option<String>,
+    /// An output or dead-letter partition for which records wait while the others commit, with its error.
+    pub unavailable_output: Option<String>,
+    /// Total milliseconds for which brokers have throttled the transactions' Produce requests, to enforce a quota.
+    pub throttle_time_ms: u64,
 }
 
 /// A snapshot of one handler's slots and controls.

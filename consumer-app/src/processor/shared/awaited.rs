@@ -31,6 +31,15 @@ impl AwaitedRecords {
         record
     }
 
+    /// The record's letter has left the stage unwritten, so the record's commit does not commit the letter.
+    pub(crate) fn dropped(&self, assignment: &Arc<Assignment>, receipt: Receipt) {
+        self.lock().retain(|record| {
+            record.upgrade().is_some_and(|record| {
+                record.receipt != receipt || !Arc::ptr_eq(&record.assignment, assignment)
+            })
+        });
+    }
+
     /// Applies a transaction's outcome with `end`, and marks the records that it finishes as committed.
     pub(crate) fn observe<R>(&self, state: &mut State, end: impl FnOnce(&mut State) -> R) -> R {
         let mut records = self.lock();

@@ -6,6 +6,7 @@ use producer_actor::{Producer, RetriedError};
 use tokio::sync::{Mutex, Notify, watch};
 
 use super::awaited::AwaitedRecords;
+use crate::TopicPartition;
 use crate::health::TransactionWait;
 
 #[derive(Debug, Default)]
@@ -43,10 +44,12 @@ impl Transactions {
     }
 }
 
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Default)]
 pub(crate) struct Rounds {
     pub(crate) begun: u64,
-    /// The latest round that left nothing to commit of what was staged when it began.
+    /// The latest round that left nothing to commit of what was staged when it began, except in `held`.
     pub(crate) complete: u64,
+    /// The partitions whose records that round has left for a retry.
+    pub(crate) held: Vec<TopicPartition>,
     pub(crate) has_failed: bool,
 }

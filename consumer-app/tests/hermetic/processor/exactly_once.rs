@@ -3,6 +3,7 @@
 mod fatal_errors;
 mod field_reports;
 mod ids;
+mod isolation;
 mod memory;
 mod recovery;
 mod recreation;

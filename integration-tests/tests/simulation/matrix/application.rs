@@ -13,7 +13,9 @@ pub(super) use self::processor::route_name;
 use super::axes::{Api, Group, Identity, Life, Load, Start, Topic};
 use super::history::{EXTRA, LATE, MAIN, SIDE};
 use super::members::{Network, Process};
-use super::world::{GROUP, HEARTBEAT_INTERVAL, REQUEST_TIMEOUT, SECOND, SESSION_TIMEOUT, one_of};
+use super::world::{
+    GROUP, HEARTBEAT_INTERVAL, MAX_REQUEST_BYTES, REQUEST_TIMEOUT, SECOND, SESSION_TIMEOUT, one_of,
+};
 
 /// Runs until the process is signalled, its job is done or an error needs an operator.
 pub(super) async fn run(process: &Arc<Process>) -> Result<(), ProcessorError> {
@@ -80,7 +82,7 @@ fn builder(process: &Arc<Process>) -> ConsumerBuilder {
                     one_of(["none", "gzip", "snappy", "lz4", "zstd"])
                 },
             )
-            .set("max.request.size", "65536")
+            .set("max.request.size", &MAX_REQUEST_BYTES.to_string())
             .set(
                 "transaction.timeout.ms",
                 &millis(scenario.transaction_timeout()),

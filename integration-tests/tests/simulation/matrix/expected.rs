@@ -2,10 +2,9 @@
 //!
 //! None of them may excuse a lost record, a wrong order or a false success.
 
-use super::axes::{Broker, Controls, Handler, Load, Member, Remedy, Scenario, Topic};
+use super::axes::{Controls, Handler, Load, Scenario, Topic};
 use super::promises::Breach::{
-    self, BystanderStarved, Ended, Hangs, RemedyFailed, SlowAfterTrouble, StallUnexplained,
-    StoppedForOneTopic, TooManyFetches, TooManyWrites, UnhealthyAfterTrouble,
+    self, BystanderStarved, SlowAfterTrouble, StallUnexplained, StoppedForOneTopic, TooManyFetches,
 };
 
 pub(super) struct Expected {
@@ -17,45 +16,14 @@ pub(super) struct Expected {
     pub(super) example: &'static str,
 }
 
-/// The health does not name the cause of a partition that waits behind another one.
-const STARVED: &[Breach] = &[BystanderStarved, StallUnexplained];
-
 #[rustfmt::skip]
 pub(super) const EXPECTED: &[Expected] = &[
-    // One input whose outputs outlast the transaction timeout is retried without end.
-    Expected {
-        id: "X05",
-        breaches: &[Hangs, BystanderStarved, StallUnexplained, TooManyWrites, Ended],
-        within: |s| s.api.is_exactly_once() && s.broker == Broker::Slow && s.load == Load::FanOut,
-        example: "api=ExactlyOnce,load=FanOut,broker=Slow",
-    },
-    // After a timeout, transactions with a slow broker never grow again.
-    Expected {
-        id: "X04",
-        breaches: &[SlowAfterTrouble, BystanderStarved, StallUnexplained, UnhealthyAfterTrouble, Hangs],
-        within: |s| s.api.is_exactly_once() && s.broker == Broker::Slow && (s.topic.blocks_outputs() || s.topic.blocks_letters() || !s.member.is_graceful()),
-        example: "api=ExactlyOnce,load=SmallBudget,handler=SomeKeysDown,topic=OutputLeaderless,broker=Slow",
-    },
-    // Every transaction includes the output or the letter that cannot be written.
-    Expected {
-        id: "X06",
-        breaches: STARVED,
-        within: |s| s.api.is_exactly_once() && (s.topic.blocks_outputs() || s.topic.blocks_letters()),
-        example: "api=ExactlyOnce,topic=OutputLeaderless",
-    },
     // One record for a missing topic stops the processor.
     Expected {
         id: "X07",
         breaches: &[StoppedForOneTopic],
         within: |s| s.topic == Topic::OutputMissing,
         example: "api=ExactlyOnce,topic=OutputMissing",
-    },
-    // A record that waits for its transaction cannot be given up.
-    Expected {
-        id: "X09",
-        breaches: &[RemedyFailed],
-        within: |s| s.api.is_exactly_once() && matches!(s.remedy, Remedy::Skip | Remedy::DeadLetter),
-        example: "api=ExactlyOnce,topic=OutputLeaderless,remedy=Skip",
     },
     // A denied output topic, or a missing or denied dead-letter topic, stops the records that do not need it.
     Expected {
@@ -84,13 +52,6 @@ pub(super) const EXPECTED: &[Expected] = &[
         breaches: &[StallUnexplained],
         within: |s| s.topic.blocks_outputs() || s.topic.blocks_letters(),
         example: "api=Transform,topic=OutputLeaderless",
-    },
-    // A member that was removed from its group repeats its transaction until its next heartbeat.
-    Expected {
-        id: "N13",
-        breaches: &[TooManyWrites],
-        within: |s| s.api.is_exactly_once() && s.member == Member::Expelled,
-        example: "api=ExactlyOnce,topic=InputDenied,member=Expelled,seed=216",
     },
     // A share member is `healthy` between the failures of its sessions, although their redeliveries crowd out one partition.
     Expected {

@@ -33,6 +33,10 @@ pub(super) const CONCURRENCY: usize = 16;
 pub(super) const RATE: u32 = 20;
 /// `max.message.bytes` of the troubled outputs.
 pub(super) const MAX_OUTPUT_BYTES: usize = 100_000;
+/// `max.request.size`.
+pub(super) const MAX_REQUEST_BYTES: usize = 65_536;
+/// How long a slow broker takes for each write.
+pub(super) const SLOW_WRITE: Duration = Duration::from_millis(500);
 
 pub(super) struct World {
     pub(super) scenario: Scenario,

@@ -1,10 +1,13 @@
 //! What an assignment, a revocation and a shutdown need from the transactions' loop.
 
+use std::collections::BTreeSet;
+
 use tokio::time::{Instant, sleep_until};
 
 use super::renewals;
 use crate::health::TransactionWait;
 use crate::processor::model::error::ProcessorError;
+use crate::processor::shared::transaction_state::Rounds;
 use crate::processor::shared::{Shared, standing};
 use crate::{ErrorCode, GroupError, TopicPartition};
 
@@ -41,13 +44,12 @@ pub(super) async fn commit_finally(
     }
     shared.transactions.wanted.notify_one();
     // A failure of the loop has already become the processor's result.
-    let committed = async {
-        drop(
-            rounds
-                .wait_for(|rounds| rounds.complete >= next || rounds.has_failed)
-                .await,
-        );
+    let released = BTreeSet::from_iter(partitions);
+    let is_over = |rounds: &Rounds| {
+        let is_held = || rounds.held.iter().any(|held| released.contains(held));
+        (rounds.complete >= next && !is_held()) || rounds.has_failed
     };
+    let committed = async { drop(rounds.wait_for(is_over).await) };
     let group = shared.group().into();
     let error = tokio::select! {
         biased;
@@ -78,6 +80,7 @@ fn last_failure(shared: &Shared) -> Option<String> {
     let retried = shared.transactions.retried_error();
     retried.map(|error| error.to_string()).or_else(|| {
         let totals = shared.with(|state| state.totals.transactions.clone())?;
-        totals.last_abort.filter(|_| totals.consecutive_aborts > 0)
+        let last_abort = totals.last_abort.filter(|_| totals.consecutive_aborts > 0);
+        last_abort.or(totals.unavailable_output)
     })
 }

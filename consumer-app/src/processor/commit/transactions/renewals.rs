@@ -47,7 +47,9 @@ pub(super) async fn renew_if_due(
             let entries = offsets
                 .iter()
                 .map(|(partition, id, next)| (partition, *id, next));
-            result = transact(shared, producer, Vec::new(), member, entries).await;
+            result = transact(shared, producer, Default::default(), member, entries)
+                .await
+                .0;
             shared.with(|state| count_renewal(state, result.as_ref().err(), are_records_failing));
         }
         let Err(error) = result else { break };

@@ -8,9 +8,9 @@ use tokio::time::sleep;
 use crate::matrix::axes::{Broker, Cluster, Scenario};
 use crate::matrix::director::Stage;
 use crate::matrix::history::{History, Input, Trouble};
-use crate::matrix::world::{GROUP, OUTPUTS, REQUEST_TIMEOUT, SECOND, World, millis, one_of};
-
-const SLOW_WRITE: Duration = Duration::from_millis(500);
+use crate::matrix::world::{
+    GROUP, OUTPUTS, REQUEST_TIMEOUT, SECOND, SLOW_WRITE, World, millis, one_of,
+};
 
 /// It is shorter than the request timeout, and longer than two heartbeat intervals.
 const SLOW_ASSIGNMENT: Duration = Duration::from_secs(7);

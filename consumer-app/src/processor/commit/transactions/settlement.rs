@@ -1,0 +1,196 @@
+//! Applies the outcome of a transaction to the scheduler, the metrics and the log.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use actor_kit::Backoff;
+use processor_machine::{Finish, Planner, Rejection, RejectionCause};
+use producer_actor::{AbortCause, TransactionError, TransientCause, WriteReport};
+use tokio::time::{Instant, sleep};
+use tracing::{debug, warn};
+
+use super::{Part, cannot_write, is_same};
+use crate::ErrorCode;
+use crate::processor::attempt::Attempt;
+use crate::processor::model::error::{Failure, Permanent, ProcessorError};
+use crate::processor::shared::{Shared, State};
+
+const LOOKUP_BACKOFF: Backoff = Backoff {
+    base: Duration::from_millis(20),
+    max: Duration::from_secs(1),
+};
+
+/// Finishes the records of a transaction or stages them again, and gives up the rejected ones.
+pub(super) fn settle(
+    shared: &Arc<Shared>,
+    planner: &Planner,
+    parts: Vec<Part>,
+    error: Option<&TransactionError>,
+    (writes, rejections): (&WriteReport, Vec<Rejection>),
+) {
+    let unavailable = planner.unavailable().map(ToString::to_string);
+    let (finished, rejected) = shared.with(|state| {
+        let totals = state.totals.transactions.get_or_insert_default();
+        totals.unavailable_output = unavailable;
+        totals.throttle_time_ms += writes.throttle_time.as_millis() as u64;
+        let owned = rejections.into_iter().filter_map(|rejection| {
+            let part = &parts[rejection.selection];
+            (state.scheduler.is_owned(&part.selection)).then(|| (part.partition.clone(), rejection))
+        });
+        let owned = Vec::from_iter(owned);
+        let awaited = &shared.transactions.awaited;
+        let finished = awaited.observe(state, |state| end(shared, state, parts, error));
+        let rejected = owned.into_iter().filter_map(|(partition, rejection)| {
+            let found = (state.scheduler).reject(&partition, rejection.receipt, actor_kit::now());
+            Some((found?, rejection.cause))
+        });
+        (finished, Vec::from_iter(rejected))
+    });
+    drop(finished);
+    for ((work, how), cause) in rejected {
+        let cause = match cause {
+            RejectionCause::Output(error) => Permanent::new(error),
+            cause => Permanent::new(cause),
+        };
+        let (attempt, failure) = (Attempt::new(shared, work), Failure::Error(cause.into()));
+        match how {
+            Finish::DeadLettered => attempt.dead_letter_failed(failure),
+            _ => attempt.reject(failure),
+        }
+    }
+}
+
+/// Logs an abort, and returns a fatal error. `is_retry` says that records have already waited for an unavailable partition.
+pub(super) fn report(
+    shared: &Shared,
+    error: Option<TransactionError>,
+    is_retry: bool,
+) -> Result<(), ProcessorError> {
+    match error {
+        None => {}
+        Some(error @ TransactionError::Fatal(_)) => return Err(cannot_write(error)),
+        // Every rebalance can cause this, and the next round has the new generation.
+        Some(
+            error @ TransactionError::Aborted(AbortCause::Membership(_) | AbortCause::Revoked),
+        ) => {
+            debug!(group = shared.group(), %error, "retrying the transaction")
+        }
+        // The producer has logged the partition's failure.
+        Some(
+            error
+            @ TransactionError::Aborted(AbortCause::Transient(TransientCause::Unavailable(_))),
+        ) if is_retry => {
+            debug!(group = shared.group(), %error, "the retry has failed")
+        }
+        Some(error) => {
+            warn!(group = shared.group(), %error, "the transaction did not commit; retrying its records")
+        }
+    }
+    Ok(())
+}
+
+/// Decides a transaction whose outcome is unknown. It may have committed although this returns false, but only if its partitions have
+/// since moved on under another owner. The retry then has a stale generation, and is rejected.
+pub(super) async fn has_committed(shared: &Shared, parts: &[Part]) -> bool {
+    let mut attempt = 0_u32;
+    loop {
+        // A part with records always changes the commit. One match suffices, since a deleted topic loses its offsets.
+        let owned = |part: &&Part| {
+            !part.selection.records.is_empty()
+                && shared.with(|state| state.scheduler.is_owned(&part.selection))
+        };
+        let parts: Vec<_> = parts.iter().filter(owned).collect();
+        if parts.is_empty() {
+            return false;
+        }
+        match shared
+            .consumer
+            .committed(parts.iter().map(|part| &part.partition))
+            .await
+        {
+            Ok(stored) => {
+                let is_stored = |part: &&Part| {
+                    let stored = stored.get(&part.partition).and_then(Option::as_ref);
+                    stored.is_some_and(|stored| is_same(stored, &part.next))
+                };
+                return parts.iter().any(is_stored);
+            }
+            Err(error) if error.needs_operator() && !shared.stopping.initialized() => {
+                shared.fail(error.into())
+            }
+            Err(error) => shared.tolerate(error),
+        }
+        sleep(LOOKUP_BACKOFF.delay(attempt, fastrand::u64(..))).await;
+        attempt = attempt.saturating_add(1);
+    }
+}
+
+/// Applies a transaction's outcome. Returns what it has finished, to be freed outside the lock.
+fn end(
+    shared: &Shared,
+    state: &mut State,
+    parts: Vec<Part>,
+    error: Option<&TransactionError>,
+) -> impl Sized + use<> {
+    let no_rejections = BTreeMap::new();
+    let rejections = match error {
+        Some(TransactionError::Aborted(AbortCause::Offsets(rejections))) => rejections,
+        _ => &no_rejections,
+    };
+    let (mut finished, now, has_run) = (Vec::new(), Instant::now(), !parts.is_empty());
+    for Part {
+        partition,
+        next,
+        selection,
+        ..
+    } in parts
+    {
+        let is_owned = state.scheduler.is_owned(&selection);
+        if error.is_some() {
+            let code = rejections.get(&partition).filter(|_| is_owned);
+            if let Some(
+                &(ErrorCode::OFFSET_METADATA_TOO_LARGE | ErrorCode::INVALID_COMMIT_OFFSET_SIZE),
+            ) = code
+            {
+                state.commits.shorten(&partition, next.metadata.len());
+            }
+            state.scheduler.aborted(selection);
+            continue;
+        }
+        selection
+            .records
+            .iter()
+            .for_each(|record| state.totals.count(record.how, 1));
+        finished.push(state.scheduler.committed(selection));
+        if is_owned {
+            // The consumer does not see a transaction's commit, and would count its lag from an older offset.
+            if let Some(owned) = shared.consumer.ports.shared.owned(&partition) {
+                owned.acknowledge(next.offset);
+            }
+            state.commits.renewal.committed(&partition, now);
+            state.commits.stored.insert(partition, next);
+        }
+    }
+    state.scheduler.end_transaction();
+    if has_run {
+        count(state, error);
+    }
+    finished
+}
+
+pub(super) fn count(state: &mut State, error: Option<&TransactionError>) {
+    let totals = state.totals.transactions.get_or_insert_default();
+    match error {
+        None => (totals.commits, totals.consecutive_aborts) = (totals.commits + 1, 0),
+        Some(error) => {
+            totals.aborts += 1;
+            totals.consecutive_aborts += 1;
+            totals.fenced += u64::from(matches!(
+                error,
+                TransactionError::Aborted(AbortCause::Membership(_))
+            ));
+            totals.last_abort = Some(error.to_string());
+        }
+    }
+}

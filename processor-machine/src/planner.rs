@@ -1,0 +1,258 @@
+//! Decides what each transaction takes, and what follows from its outcome. A pure state machine.
+//!
+//! A transaction commits or aborts as a whole, so the planner keeps the cause of an abort out of the next one.
+//!
+//! | cause | what waits | what follows |
+//! |---|---|---|
+//! | an unavailable output partition | the records that need it, and later ones with their keys | a [retry](outages) with backoff |
+//! | rejected outputs | nothing | their records fail, and the accepted ones commit in a transaction of their own |
+//! | a timeout | what exceeds the [size limit](size) | a record that times out alone several times fails |
+//! | an input topic that the coordinator does not know | its partitions | a retry after 5 s |
+//! | a membership that the coordinator rejects | everything | a retry after the next heartbeat |
+//!
+//! For each transaction, the caller checks [`Planner::may_begin`], calls [`Planner::begin`], passes the planner to [`Scheduler::select`]
+//! for each of the returned partitions, and reports the outcome to [`Planner::end`], also if nothing was selected.
+
+mod outages;
+mod outcome;
+mod size;
+#[cfg(test)]
+mod tests;
+mod topic_ids;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::{Duration, Instant};
+
+use actor_kit::Jitter;
+use kafka_types::TopicPartition;
+use producer_actor::{Member, Unavailable};
+
+use self::outages::Outages;
+pub use self::outcome::{Conclusion, Ending, NextTransaction, Rejection, RejectionCause};
+use self::size::SizeLimit;
+pub use self::topic_ids::TopicIdCheck;
+use crate::scheduler::{Finish, Scheduler, Staged};
+
+/// The longest wait for a heartbeat after the coordinator has rejected the membership.
+const HEARTBEAT_WAIT: Duration = Duration::from_secs(15);
+
+/// What the open transaction has taken.
+#[derive(Debug)]
+struct Draft {
+    /// A record that has timed out alone must wait.
+    is_resting: bool,
+    scope: Scope,
+    /// What is left of the size limit.
+    room: u64,
+    /// The partitions with staged records that have yet to take their share of `room`.
+    claimants: u64,
+    records: usize,
+    /// The size limit has left records out.
+    is_capped: bool,
+    /// The partitions with records that wait for a retry.
+    held: Vec<TopicPartition>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Scope {
+    All,
+    /// Only outputs that a broker has accepted before. Otherwise each further rejection would make the producer write them again.
+    Accepted,
+}
+
+/// The planner's decision about one staged record.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Choice {
+    Take,
+    /// The record is left for the next transaction, with the later records of its key.
+    Skip,
+    /// Like `Skip`, but the record waits for a retry, so no commit is about to free its memory.
+    Hold,
+    /// The partition has used up its share of the size limit.
+    Stop,
+}
+
+/// What the transactions so far have shown.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Planner {
+    draft: Draft,
+    /// The records whose outputs were accepted before the latest rejection's abort, and that have yet to commit.
+    accepted: usize,
+    size: SizeLimit,
+    outages: Outages,
+    /// The partitions that the size limit has left out entirely. They go first, in this order.
+    starved: VecDeque<TopicPartition>,
+    omitted_until: BTreeMap<TopicPartition, Instant>,
+    /// A record that has timed out alone waits until then, so that the others get half of the time if they need it.
+    rest_until: Instant,
+    /// The latest transaction has delayed all partitions for a whole timeout, so the next should be quick.
+    has_timed_out: bool,
+    member: Option<Member>,
+    /// When the coordinator rejected `member`.
+    fenced_at: Option<Instant>,
+    /// The consecutive aborts whose cause the next transaction cannot omit.
+    failures: u32,
+    jitter: Jitter,
+}
+
+impl Planner {
+    /// A planner without restrictions.
+    pub fn new(now: Instant, jitter: Jitter) -> Self {
+        Self {
+            draft: Draft::new(false, Scope::All, 0),
+            accepted: 0,
+            size: SizeLimit::new(),
+            outages: Outages::default(),
+            starved: VecDeque::new(),
+            omitted_until: BTreeMap::new(),
+            rest_until: now,
+            has_timed_out: false,
+            member: None,
+            fenced_at: None,
+            failures: 0,
+            jitter,
+        }
+    }
+
+    /// Whether the coordinator has rejected the latest membership, so that [`may_begin`](Self::may_begin) needs the heartbeats.
+    pub const fn is_fenced(&self) -> bool {
+        self.fenced_at.is_some()
+    }
+
+    /// Whether a transaction of `member` can commit. A member that was removed from its group learns that only from its next heartbeat,
+    /// and would write the same outputs again and again until then. `confirmed_at` is the time of the last successful heartbeat.
+    pub fn may_begin(
+        &mut self,
+        member: &Member,
+        confirmed_at: Option<Instant>,
+        now: Instant,
+    ) -> bool {
+        let is_stale = |at: Instant| {
+            // The producer rejects a member without a generation before it writes anything.
+            member.generation >= 0
+                && self.member.as_ref() == Some(member)
+                && confirmed_at.is_none_or(|confirmed| confirmed <= at)
+                && now < at + HEARTBEAT_WAIT
+        };
+        if self.fenced_at.is_some_and(is_stale) {
+            return false;
+        }
+        (self.member, self.fenced_at) = (Some(member.clone()), None);
+        true
+    }
+
+    /// Begins a transaction, and returns those of the assigned `partitions` that it may include, in the order of their selection.
+    pub fn begin<T>(
+        &mut self,
+        scheduler: &mut Scheduler<T>,
+        mut partitions: Vec<TopicPartition>,
+        now: Instant,
+    ) -> Vec<TopicPartition> {
+        scheduler.begin_transaction();
+        self.outages.begin(now);
+        self.omitted_until.retain(|_, until| *until > now);
+        partitions.retain(|partition| !self.omitted_until.contains_key(partition));
+        let scope = match self.accepted {
+            0 => Scope::All,
+            _ => Scope::Accepted,
+        };
+        self.draft = Draft::new(now < self.rest_until, scope, self.size.bytes());
+        let starved: BTreeMap<_, _> = self.starved.drain(..).zip(0_usize..).collect();
+        // A small claim goes before a large one, which gets the rest of its share. Its outputs are also written first.
+        partitions.sort_by_cached_key(|partition| {
+            let claim = scheduler.claim(partition);
+            self.draft.claimants += u64::from(claim > 0);
+            (starved.get(partition).map_or(usize::MAX, |at| *at), claim)
+        });
+        if std::mem::take(&mut self.has_timed_out) && self.draft.claimants > 1 {
+            self.draft.room /= 4;
+        }
+        partitions
+    }
+
+    /// The most bytes for the next partition with staged records.
+    pub(crate) fn next_share(&mut self) -> u64 {
+        let claimants = self.draft.claimants.max(1);
+        self.draft.claimants = claimants - 1;
+        self.draft.room / claimants
+    }
+
+    /// Decides about a record of a partition that has `taken` bytes of its `share`.
+    pub(crate) fn choose<T>(&mut self, record: &Staged<T>, taken: u64, share: u64) -> Choice {
+        let draft = &self.draft;
+        if self.outages.hold(&record.outputs) || (record.timeouts > 0 && draft.is_resting) {
+            return Choice::Hold;
+        }
+        let is_risky =
+            !record.is_accepted && record.how == Finish::Succeeded && !record.outputs.is_empty();
+        if draft.scope == Scope::Accepted && is_risky {
+            return Choice::Skip;
+        }
+        let fits = match taken {
+            0 => draft.records == 0 || record.weight() <= draft.room,
+            _ => taken.saturating_add(record.weight()) <= share,
+        };
+        if fits { Choice::Take } else { Choice::Stop }
+    }
+
+    /// Notes what a partition has taken. `is_capped` says that it could have committed more, and `is_held` that a record waits for a retry.
+    pub(crate) fn selected<T>(
+        &mut self,
+        partition: &TopicPartition,
+        records: &[Staged<T>],
+        is_capped: bool,
+        is_held: bool,
+    ) {
+        let draft = &mut self.draft;
+        draft.records += records.len();
+        draft.is_capped |= is_capped;
+        draft.held.extend(is_held.then(|| partition.clone()));
+        for record in records {
+            draft.room = draft.room.saturating_sub(record.weight());
+        }
+        if is_capped && records.is_empty() {
+            self.starved.push_back(partition.clone());
+        }
+        (self.outages).include(records.iter().flat_map(|record| &record.outputs));
+    }
+
+    /// The partitions that the producer should distrust in this transaction.
+    pub fn suspects(&self) -> Vec<Unavailable> {
+        self.outages.all().cloned().collect()
+    }
+
+    /// An unavailable partition for which records wait.
+    pub fn unavailable(&self) -> Option<&Unavailable> {
+        self.outages.needed()
+    }
+
+    /// The input partitions whose records the latest transaction has left for a retry.
+    pub fn held(&self) -> &[TopicPartition] {
+        &self.draft.held
+    }
+
+    /// Whether the next transaction must wait for its backoff, however much is staged.
+    pub const fn is_backing_off(&self) -> bool {
+        self.failures > 0
+    }
+
+    /// Whether records wait because a transaction has failed.
+    pub fn is_failing(&self) -> bool {
+        self.is_backing_off() || self.unavailable().is_some()
+    }
+}
+
+impl Draft {
+    const fn new(is_resting: bool, scope: Scope, room: u64) -> Self {
+        Self {
+            is_resting,
+            scope,
+            room,
+            claimants: 0,
+            records: 0,
+            is_capped: false,
+            held: Vec::new(),
+        }
+    }
+}

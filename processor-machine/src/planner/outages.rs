@@ -1,0 +1,157 @@
+//! Remembers the unavailable output partitions, and holds the records that need one until its retry is due.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use producer_actor::{Message, Unavailable, WriteReport};
+
+const FIRST_BACKOFF: Duration = Duration::from_millis(250);
+const MAX_BACKOFF: Duration = Duration::from_secs(4);
+
+/// A partition that no record has needed is forgotten this long after its retry was due, so that records without a key use it again.
+const MEMORY: Duration = Duration::from_secs(30);
+
+#[derive(Debug)]
+struct Outage {
+    found: Unavailable,
+    backoff: Duration,
+    retry_at: Instant,
+    role: Role,
+}
+
+/// What an outage means for the current transaction.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Role {
+    /// The retry is not due, and no record has needed the partition.
+    Closed,
+    /// The retry is not due, and records wait for it.
+    Holding,
+    /// The retry is due, and the transaction has no record for the partition.
+    Due,
+    Retried,
+}
+
+/// By partition. `None` stands for the whole topic.
+type Partitions = BTreeMap<Option<i32>, Outage>;
+
+#[derive(Debug, Default)]
+pub(super) struct Outages(BTreeMap<Arc<str>, Partitions>);
+
+impl Outages {
+    pub(super) fn begin(&mut self, now: Instant) {
+        self.retain(|outage| {
+            outage.role = match outage.retry_at <= now {
+                true => Role::Due,
+                false => Role::Closed,
+            };
+            now < outage.retry_at + MEMORY
+        });
+    }
+
+    /// Whether a record with these outputs must wait.
+    pub(super) fn hold(&mut self, outputs: &[Message]) -> bool {
+        let mut is_held = false;
+        self.visit(outputs, |outage| {
+            if matches!(outage.role, Role::Closed | Role::Holding) {
+                (outage.role, is_held) = (Role::Holding, true);
+            }
+        });
+        is_held
+    }
+
+    /// Notes that the transaction writes these outputs.
+    pub(super) fn include<'a>(&mut self, outputs: impl IntoIterator<Item = &'a Message>) {
+        self.visit(outputs, |outage| outage.role = Role::Retried);
+    }
+
+    /// Calls `visit` for the outages that concern each output.
+    fn visit<'a>(
+        &mut self,
+        outputs: impl IntoIterator<Item = &'a Message>,
+        mut visit: impl FnMut(&mut Outage),
+    ) {
+        if self.0.is_empty() {
+            return;
+        }
+        for output in outputs {
+            let Some(partitions) = self.0.get_mut(output.topic()) else {
+                continue;
+            };
+            partitions.get_mut(&None).into_iter().for_each(&mut visit);
+            let Some(last) = partitions.values().next_back().map(|outage| &outage.found) else {
+                continue;
+            };
+            match (last.partition_for(output), last.partition) {
+                (Some(partition), _) => {
+                    (partitions.get_mut(&Some(partition)).into_iter()).for_each(&mut visit);
+                }
+                // A record without a key goes to an available partition if there is one.
+                (None, Some((_, count))) if partitions.len() >= count as usize => {
+                    partitions.values_mut().for_each(&mut visit);
+                }
+                (None, _) => {}
+            }
+        }
+    }
+
+    /// Applies a transaction's report. Returns whether the next transaction omits a partition that has failed this one.
+    pub(super) fn end(&mut self, report: &WriteReport, now: Instant) -> bool {
+        // A retry that has taken long, as with a silent leader, must leave the other records as much time.
+        let least = match report.unavailable.iter().any(|found| found.error.is_none()) {
+            true => report.total_time,
+            false => Duration::ZERO,
+        };
+        let (mut is_omitted, mut latest) = (false, now);
+        for found in &report.unavailable {
+            let partitions = self.0.entry(Arc::clone(&found.topic)).or_default();
+            let key = found.partition.map(|(partition, _)| partition);
+            let earlier = partitions.get(&key);
+            is_omitted |= earlier.is_none_or(|earlier| earlier.role == Role::Retried);
+            let backoff = earlier.map_or(FIRST_BACKOFF, |it| MAX_BACKOFF.min(it.backoff * 2));
+            latest = latest.max(now + backoff.max(least));
+            let outage = Outage {
+                found: found.clone(),
+                backoff,
+                retry_at: now,
+                role: Role::Holding,
+            };
+            partitions.insert(key, outage);
+        }
+        self.retain(|outage| {
+            // One transaction retries them together, instead of one each.
+            if matches!(outage.role, Role::Closed | Role::Holding) {
+                outage.retry_at = outage.retry_at.max(latest);
+            }
+            // The producer writes to suspects first, and reports each one that fails.
+            outage.role != Role::Retried || report.write_time.is_none()
+        });
+        is_omitted
+    }
+
+    /// When held records are retried next.
+    pub(super) fn next_retry(&self) -> Option<Instant> {
+        let holding = self.outages().filter(|outage| outage.role == Role::Holding);
+        holding.map(|outage| outage.retry_at).min()
+    }
+
+    pub(super) fn all(&self) -> impl Iterator<Item = &Unavailable> {
+        self.outages().map(|outage| &outage.found)
+    }
+
+    pub(super) fn needed(&self) -> Option<&Unavailable> {
+        let is_needed = |outage: &&Outage| matches!(outage.role, Role::Holding | Role::Retried);
+        self.outages().find(is_needed).map(|outage| &outage.found)
+    }
+
+    fn outages(&self) -> impl Iterator<Item = &Outage> {
+        self.0.values().flat_map(BTreeMap::values)
+    }
+
+    fn retain(&mut self, mut keep: impl FnMut(&mut Outage) -> bool) {
+        self.0.retain(|_, partitions| {
+            partitions.retain(|_, outage| keep(outage));
+            !partitions.is_empty()
+        });
+    }
+}

@@ -1,0 +1,282 @@
+//! Attributes the outcome of a transaction to records, to partitions or to its size.
+
+use std::time::{Duration, Instant};
+
+use actor_kit::Backoff;
+use kafka_types::{ErrorCode, TopicPartition};
+use producer_actor::{AbortCause, ProduceError, TransactionError, TransientCause, WriteReport};
+
+use super::{Planner, Scope};
+use crate::scheduler::Selection;
+use crate::tracker::Receipt;
+
+/// For how long transactions omit a partition whose topic the coordinator does not know, so that the others can commit.
+const UNKNOWN_TOPIC_BACKOFF: Duration = Duration::from_secs(5);
+
+/// A record fails when it has timed out alone this often.
+const MAX_TIMEOUTS: u8 = 3;
+
+/// The same under a quota, which other clients may have used up for a while.
+const MAX_THROTTLED_TIMEOUTS: u8 = 5;
+
+const BACKOFF: Backoff = Backoff {
+    base: Duration::from_millis(20),
+    max: Duration::from_secs(1),
+};
+
+/// How a transaction has ended.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Ending {
+    /// It has committed, or had nothing to commit.
+    Committed,
+    /// It could not finish within its timeout.
+    TimedOut,
+    /// The group coordinator has rejected the membership.
+    Fenced,
+    /// The group coordinator does not know the topics of these input partitions.
+    UnknownInputs(Vec<TopicPartition>),
+    /// Any other abort. The [`WriteReport`] has the rejected records and the unavailable partitions.
+    Aborted,
+}
+
+impl Ending {
+    /// Classifies a transaction's error, if it has one.
+    pub fn of(error: Option<&TransactionError>) -> Self {
+        match error {
+            None => Self::Committed,
+            Some(TransactionError::Aborted(AbortCause::Transient(
+                TransientCause::TimedOut { .. } | TransientCause::Throttled { .. },
+            ))) => Self::TimedOut,
+            Some(TransactionError::Aborted(AbortCause::Membership(_))) => Self::Fenced,
+            Some(TransactionError::Aborted(AbortCause::Offsets(codes))) => {
+                let gone = codes.iter().filter(|(_, code)| {
+                    matches!(
+                        **code,
+                        ErrorCode::UNKNOWN_TOPIC_OR_PARTITION | ErrorCode::UNKNOWN_TOPIC_ID
+                    )
+                });
+                Self::UnknownInputs(gone.map(|(partition, _)| partition.clone()).collect())
+            }
+            Some(_) => Self::Aborted,
+        }
+    }
+}
+
+/// When the next transaction should begin.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum NextTransaction {
+    /// This one has left nothing to commit but the [held](Planner::held) records, whose retry is due at this time.
+    Complete(Option<Instant>),
+    /// At once: this one has left records out, or was aborted for a cause that the next omits.
+    Now,
+    /// At this time, and no earlier.
+    Backoff(Instant),
+}
+
+/// What follows from a transaction.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Conclusion {
+    /// When the next one begins.
+    pub next: NextTransaction,
+    /// The records whose outputs cannot be written, in the order of the transaction.
+    pub rejections: Vec<Rejection>,
+}
+
+/// A record to pass to [`Scheduler::reject`](crate::Scheduler::reject).
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Rejection {
+    /// The index of its selection.
+    pub selection: usize,
+    /// The record.
+    pub receipt: Receipt,
+    /// Why it fails.
+    pub cause: RejectionCause,
+}
+
+/// Why the outputs of a record cannot be written.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum RejectionCause {
+    /// One of them is invalid.
+    #[error(transparent)]
+    Output(ProduceError),
+    /// They take longer than the timeout, even in a transaction of their own.
+    #[error(
+        "its {outputs} outputs of {bytes} bytes were not written within {} ms (transaction.timeout.ms) in {attempts} transactions \
+         of their own; raise that timeout{}, or return fewer outputs",
+        timeout.as_millis(),
+        if *is_throttled { " or the quota that throttles Produce" } else { "" }
+    )]
+    #[non_exhaustive]
+    TooSlow {
+        /// Their number.
+        outputs: usize,
+        /// Their size.
+        bytes: usize,
+        /// The timeout.
+        timeout: Duration,
+        /// The transactions that had no other record.
+        attempts: u8,
+        /// Whether a broker throttled the last one.
+        is_throttled: bool,
+    },
+}
+
+/// How far the writes of an aborted transaction have come, in the bytes that its records count.
+#[derive(Debug, Default)]
+struct Progress {
+    written: u64,
+    /// Each partition's records before its first unwritten output.
+    leading: u64,
+    rejections: Vec<Rejection>,
+}
+
+impl Planner {
+    /// Ends a transaction that wrote the outputs of `selections` in this order. The caller then passes them back to the scheduler.
+    pub fn end<T>(
+        &mut self,
+        selections: &mut [&mut Selection<T>],
+        ending: &Ending,
+        report: &WriteReport,
+        now: Instant,
+    ) -> Conclusion {
+        let bytes = selections.iter().map(|selection| selection.bytes()).sum();
+        let progress = match ending {
+            Ending::Committed => Progress::default(),
+            _ => attribute(selections, report),
+        };
+        let mut rejections = progress.rejections;
+        let mut is_corrected = self.outages.end(report, now);
+        self.size.note_throttle(report, now);
+        if self.draft.records == 0 {
+            // No other record uses the time.
+            self.rest_until = self.rest_until.min(now);
+        }
+        let accepted_before = std::mem::take(&mut self.accepted);
+        let is_filled = self.draft.is_capped && self.draft.scope == Scope::All;
+        match ending {
+            _ if !rejections.is_empty() => {
+                (self.accepted, is_corrected) = (count_accepted(selections), true);
+                // What lies beyond the search's reach would be written needlessly, again and again.
+                if !report.unwritten.is_empty() && report.requests > 0 {
+                    self.size
+                        .lower_to(progress.leading.max(progress.written / 16));
+                } else if report.unwritten.is_empty() && is_filled {
+                    self.size.searched(report);
+                }
+            }
+            Ending::Committed if is_filled => self.size.filled(bytes, report, now),
+            // The later records of a partition wait until its rejected ones have been given up.
+            Ending::Committed if accepted_before > 0 => {
+                if let committed @ 1.. = count_accepted(selections) {
+                    self.accepted = accepted_before.saturating_sub(committed);
+                }
+            }
+            Ending::TimedOut => {
+                self.size.timed_out(bytes, progress.written, report);
+                self.has_timed_out = report.throttle_time.is_zero();
+                rejections.extend(self.blame_lone_record(selections, report, now));
+            }
+            Ending::Fenced => self.fenced_at = Some(now),
+            Ending::UnknownInputs(gone) => {
+                let until = now + UNKNOWN_TOPIC_BACKOFF;
+                (self.omitted_until).extend(gone.iter().map(|gone| (gone.clone(), until)));
+                is_corrected |= !gone.is_empty();
+            }
+            Ending::Committed | Ending::Aborted => {}
+        }
+        let next = self.next(*ending == Ending::Committed, is_corrected, now);
+        Conclusion { next, rejections }
+    }
+
+    fn next(&mut self, is_committed: bool, is_corrected: bool, now: Instant) -> NextTransaction {
+        if !is_committed && !is_corrected {
+            let delay = BACKOFF.delay(self.failures, self.jitter.next());
+            self.failures = self.failures.saturating_add(1);
+            return NextTransaction::Backoff(now + delay);
+        }
+        self.failures = 0;
+        if !is_committed || self.draft.is_capped || self.draft.scope == Scope::Accepted {
+            return NextTransaction::Now;
+        }
+        let rest = Some(self.rest_until).filter(|_| self.draft.is_resting);
+        NextTransaction::Complete(rest.into_iter().chain(self.outages.next_retry()).min())
+    }
+
+    /// Counts a timeout against the transaction's only record, if the brokers were taking its outputs without an error.
+    fn blame_lone_record<T>(
+        &mut self,
+        selections: &mut [&mut Selection<T>],
+        report: &WriteReport,
+        now: Instant,
+    ) -> Option<Rejection> {
+        let was_writing = match report.unwritten.is_empty() {
+            true => report.requests > 1 && report.write_time > Some(report.timeout / 2),
+            false => report.requests > 0,
+        };
+        let is_healthy = !report.has_retried && report.unavailable.is_empty();
+        if self.draft.records != 1 || !was_writing || !is_healthy {
+            return None;
+        }
+        let (selection, record) = (selections.iter_mut().enumerate())
+            .find_map(|(index, selection)| Some((index, selection.records.first_mut()?)))?;
+        record.timeouts += 1;
+        let is_throttled = !report.throttle_time.is_zero();
+        let most = match is_throttled {
+            true => MAX_THROTTLED_TIMEOUTS,
+            false => MAX_TIMEOUTS,
+        };
+        if record.timeouts < most {
+            self.rest_until = now + report.total_time + report.throttle_left;
+            return None;
+        }
+        Some(Rejection {
+            selection,
+            receipt: record.receipt(),
+            cause: RejectionCause::TooSlow {
+                outputs: record.outputs.len(),
+                bytes: record.outputs.iter().map(|output| output.size()).sum(),
+                timeout: report.timeout,
+                attempts: record.timeouts,
+                is_throttled,
+            },
+        })
+    }
+}
+
+fn count_accepted<T>(selections: &[&mut Selection<T>]) -> usize {
+    let records = selections.iter().flat_map(|selection| &selection.records);
+    records.filter(|record| record.is_accepted).count()
+}
+
+/// Maps the report's indices to records. After a rejection, it marks those whose outputs were all accepted.
+fn attribute<T>(selections: &mut [&mut Selection<T>], report: &WriteReport) -> Progress {
+    let (mut progress, mut end) = (Progress::default(), 0);
+    let (mut rejected, mut unwritten) = (&report.rejected[..], &report.unwritten[..]);
+    for (index, selection) in selections.iter_mut().enumerate() {
+        let mut is_leading = true;
+        for record in &mut selection.records {
+            let outputs = record.outputs.len();
+            end += outputs;
+            let (failures, missing);
+            (failures, rejected) = rejected.split_at(rejected.partition_point(|it| it.index < end));
+            (missing, unwritten) = unwritten.split_at(unwritten.partition_point(|it| *it < end));
+            is_leading &= missing.is_empty();
+            progress.leading += if is_leading { record.bytes() } else { 0 };
+            let done = outputs.saturating_sub(missing.len()) as u64;
+            progress.written += record.bytes() / outputs.max(1) as u64 * done;
+            record.is_accepted |=
+                !report.rejected.is_empty() && failures.is_empty() && missing.is_empty();
+            (progress.rejections).extend(failures.first().map(|failure| Rejection {
+                selection: index,
+                receipt: record.receipt(),
+                cause: RejectionCause::Output(failure.error.clone()),
+            }));
+        }
+    }
+    progress
+}

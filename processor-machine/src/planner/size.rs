@@ -1,0 +1,133 @@
+//! Limits the size of transactions to what the brokers can take within the timeout.
+//!
+//! The limit starts small, because the first backlog would otherwise meet a quota or a slow broker with all its size. It then follows
+//! the measured rate, whenever it has held records back. That rate takes a broker's fixed delay for an effect of size, so a limit that the
+//! rate does not raise is doubled on trial. Each trial that fails makes the next one wait four times as long.
+
+use std::time::{Duration, Instant};
+
+use producer_actor::WriteReport;
+
+/// The least limit after a timeout that shows no rate, because no write has succeeded or a partition is unavailable.
+const LEAST_GUESS: u64 = 64 * 1024;
+
+const FIRST_LIMIT: u64 = 256 * 1024;
+
+/// The most that one transaction multiplies the limit by.
+const MAX_GROWTH: u64 = 8;
+
+/// It is below the weight of a record that must stay alone.
+const MAX_LIMIT: u64 = u64::MAX / 4;
+
+/// The most commits between two trials.
+const MAX_TRIAL_WAIT: u32 = 64;
+
+/// A broker measures a quota over this time by default, so an unthrottled transaction within it does not show that the quota has room.
+const QUOTA_WINDOW: Duration = Duration::from_secs(11);
+
+#[derive(Debug)]
+pub(super) struct SizeLimit {
+    bytes: u64,
+    /// The commits that must fill the limit before the next trial, and how many the latest failed trial has imposed.
+    trial_wait: (u32, u32),
+    is_on_trial: bool,
+    quota_until: Option<Instant>,
+}
+
+impl SizeLimit {
+    pub(super) const fn new() -> Self {
+        Self {
+            bytes: FIRST_LIMIT,
+            trial_wait: (0, 0),
+            is_on_trial: false,
+            quota_until: None,
+        }
+    }
+
+    pub(super) const fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// Applies to every transaction, before its outcome.
+    pub(super) fn note_throttle(&mut self, report: &WriteReport, now: Instant) {
+        if !report.throttle_time.is_zero() {
+            self.quota_until = Some(now + report.throttle_left + QUOTA_WINDOW);
+        }
+    }
+
+    /// All `bytes` of a transaction were written in time, and the limit has kept it from taking more.
+    pub(super) fn filled(&mut self, bytes: u64, report: &WriteReport, now: Instant) {
+        // A small transaction beside one large record does not test the limit.
+        let is_full = bytes >= self.bytes / 4;
+        if is_full && std::mem::take(&mut self.is_on_trial) {
+            self.trial_wait = (0, 0);
+        }
+        let write_time = report.write_time.unwrap_or_default();
+        let others = report.total_time.saturating_sub(write_time);
+        let budget = (report.timeout * 3 / 4).saturating_sub(others);
+        let fit = scale(bytes, budget, write_time + report.throttle_left);
+        let limit = self.bytes.max(bytes);
+        let next = if !report.throttle_time.is_zero() && fit < bytes && report.requests > 1 {
+            fit.max(one_request(bytes, report))
+        } else if self.quota_until > Some(now) {
+            // The quota sets the rate, so a larger transaction would only risk more.
+            limit.max(fit.min(limit * 2).min(FIRST_LIMIT))
+        } else if fit > limit + limit / 4 {
+            fit.min(limit.saturating_mul(MAX_GROWTH))
+        } else if !is_full {
+            limit
+        } else if let Some(wait) = self.trial_wait.0.checked_sub(1) {
+            self.trial_wait.0 = wait;
+            limit
+        } else {
+            self.is_on_trial = true;
+            limit.saturating_mul(2)
+        };
+        self.bytes = next.clamp(1, MAX_LIMIT);
+    }
+
+    /// Like [`filled`](Self::filled), for a transaction that has found all its rejected outputs. The producer limits the time for that.
+    pub(super) fn searched(&mut self, report: &WriteReport) {
+        if report.write_time < Some(report.timeout / 8) {
+            self.bytes = (self.bytes * 2).min(MAX_LIMIT);
+        }
+    }
+
+    /// A transaction of `bytes` has timed out after `written` of them.
+    pub(super) fn timed_out(&mut self, bytes: u64, written: u64, report: &WriteReport) {
+        // If the writes never began, or were quick, a coordinator or a lookup has taken the time.
+        let Some(write_time) = report.write_time else {
+            return;
+        };
+        if report.unwritten.is_empty() && write_time < report.timeout / 4 {
+            return;
+        }
+        let limit = if written == 0 || !report.unavailable.is_empty() {
+            (bytes / 2).max(LEAST_GUESS)
+        } else if report.throttle_time.is_zero() {
+            scale(written, report.timeout / 2, write_time).min(bytes / 2)
+        } else {
+            one_request(written, report).min(bytes / 2)
+        };
+        self.lower_to(limit);
+    }
+
+    pub(super) fn lower_to(&mut self, limit: u64) {
+        if std::mem::take(&mut self.is_on_trial) {
+            let wait = (self.trial_wait.1 * 4).clamp(4, MAX_TRIAL_WAIT);
+            self.trial_wait = (wait, wait);
+        }
+        self.bytes = limit.clamp(1, self.bytes);
+    }
+}
+
+/// What one request has carried, with a margin. The throttle after a transaction's only request passes before the next one begins.
+fn one_request(written: u64, report: &WriteReport) -> u64 {
+    written / u64::from(report.requests.max(1)) * 3 / 4
+}
+
+/// The bytes that fit into `budget`, if `bytes` take `time`.
+fn scale(bytes: u64, budget: Duration, time: Duration) -> u64 {
+    let scaled = u128::from(bytes) * budget.as_micros() / time.as_micros().max(1);
+    scaled.try_into().unwrap_or(u64::MAX)
+}
