@@ -69,7 +69,7 @@
 //! | How many records may a partition take? | [`Quota`] | `scheduler/admission.rs`, `budget.rs`, `scheduler/pauses.rs` |
 //! | What still starts before a partition is handed back? | [`Drain`] | `scheduler/drain.rs` |
 //! | What may be committed? | [`Tracker`] | `tracker.rs`, `commit_metadata.rs` |
-//! | What does a transaction take? | [`Selection`] | `scheduler/staging.rs`, `scheduler/gates.rs` |
+//! | What does a transaction take, and what follows its abort? | [`Planner`] | `planner.rs`, `scheduler/selection.rs`, `scheduler/gates.rs` |
 //!
 //! A delay belongs to the smallest thing that caused it. A backoff holds one key, slow outputs one partition, an outage one topic and
 //! a pause one route.

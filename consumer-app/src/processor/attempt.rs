@@ -24,13 +24,15 @@ use tracing::{Instrument, Span};
 use crate::processor::model::assignment::Assignment;
 use crate::processor::model::delivery::{Delivery, Received};
 use crate::processor::model::error::{BoxError, Failure, Outage, ProcessorError, Unavailable};
-use crate::processor::model::settings::WITHDRAWAL_INTERVAL;
 use crate::processor::shared::Shared;
 use crate::processor::shared::completion::Outputs;
 use crate::processor::shared::time_slice::TimeSlice;
 
 /// Tokio makes a task yield after 128 operations. Each yield can move the work to another thread, which costs as much as many solo calls.
 const SOLO_CALLS_PER_OPERATION: u32 = 8;
+
+/// For how long the records of an interrupted call wait for the operator's request.
+const WITHDRAWAL_DELAY: Duration = Duration::from_millis(100);
 
 /// Holds a slot. Dropping it returns the slot and leaves the records unfinished.
 pub(crate) struct Attempt {
@@ -334,7 +336,7 @@ impl Attempt {
         if !self.is_cancelled()
             && let Some(work) = &mut self.work
         {
-            work.set_retry(Retry::After(WITHDRAWAL_INTERVAL * 10));
+            work.set_retry(Retry::After(WITHDRAWAL_DELAY));
         }
     }
 

@@ -468,6 +468,8 @@ impl<T> Scheduler<T> {
         let deferred = partition
             .deferred
             .take_if(|record| record.receipt.offset <= arrival.offset);
+        // An operator may be waiting to withdraw that record.
+        self.revision += u64::from(deferred.is_some());
         let (receipt, failures, retries, first_failure) = match deferred {
             Some(record) if record.receipt.offset == arrival.offset => (
                 Some(record.receipt),

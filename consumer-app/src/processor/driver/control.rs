@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use processor_machine::{Control, Finish, Receipt, Withdrawal};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout, timeout_at};
 use tracing::{info, warn};
 
 use super::handle::ProcessorHandle;
@@ -13,7 +13,7 @@ use crate::processor::attempt::Attempt;
 use crate::processor::model::dead_letter::Destination;
 use crate::processor::model::error::Failure;
 use crate::processor::model::settings::{
-    CONCURRENCY_RULE, LastResort, RATE_RULE, WITHDRAWAL_INTERVAL, is_concurrency, is_rate, rate,
+    CONCURRENCY_RULE, LastResort, RATE_RULE, is_concurrency, is_rate, rate,
 };
 use crate::processor::shared::Shared;
 use crate::processor::shared::completion::Outputs;
@@ -327,7 +327,9 @@ async fn withdraw(
     let deadline = Instant::now() + WITHDRAWAL_TIMEOUT;
     let mut turn = None;
     loop {
+        let mut revision = 0;
         let (withdrawal, last_error) = shared.with(|state| {
+            revision = state.scheduler.revision();
             let last_error = state
                 .scheduler
                 .last_error(partition, offset)
@@ -348,7 +350,7 @@ async fn withdraw(
                 let receipt = work.first.receipt;
                 return Ok((Attempt::without_call(shared, *work), receipt, last_error));
             }
-            // One transaction can follow another at once, so polling might never find the record between two.
+            // One transaction can follow another at once, so only their turn is certain to find the record between two.
             Withdrawal::InTransaction if turn.is_none() => {
                 let limit = transaction_timeout(shared.consumer.config()).unwrap_or_default()
                     + WITHDRAWAL_TIMEOUT;
@@ -366,6 +368,7 @@ async fn withdraw(
             }
             _ => return Err(not_unfinished(partition, offset)),
         }
-        sleep(WITHDRAWAL_INTERVAL).await;
+        let changed = shared.until(|state| (state.scheduler.revision() != revision).then_some(()));
+        let _ = timeout_at(deadline, changed).await;
     }
 }

@@ -26,9 +26,6 @@ pub(crate) const LOCK_OVERHEAD: u64 = 256;
 /// The number of topics or partitions that one line names.
 pub(crate) const NAMES_SHOWN: usize = 10;
 
-/// The time between two tries to take a record whose call is being cancelled.
-pub(crate) const WITHDRAWAL_INTERVAL: Duration = Duration::from_millis(10);
-
 /// The limit for the final commit after a full drain, and again for leaving the group.
 pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
