@@ -244,9 +244,13 @@ impl Tracker {
             return;
         }
         self.position = Some(to);
-        if self.restored.is_empty() {
-            return;
+        if !self.restored.is_empty() {
+            self.pass_restored(to);
         }
+    }
+
+    #[cold]
+    fn pass_restored(&mut self, to: Position) {
         if to.leader_epoch > self.restored_epoch {
             // The log was truncated and rewritten since the commit.
             self.restored = Restored::default();

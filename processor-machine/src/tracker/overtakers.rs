@@ -5,7 +5,7 @@
 //! unordered, and so can its predecessor. The tracker therefore relies on no order, and observes it instead.
 
 use std::collections::HashMap;
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::hash::{DefaultHasher, Hasher};
 
 use crate::fingerprint::Keyed;
 
@@ -38,7 +38,11 @@ impl Floors {
 }
 
 fn hash(key: Option<&[u8]>) -> u64 {
-    BuildHasherDefault::<DefaultHasher>::new().hash_one(key)
+    key.map_or(0, |key| {
+        let mut hasher = DefaultHasher::new();
+        hasher.write(key);
+        hasher.finish()
+    })
 }
 
 impl Overtakers {
