@@ -68,7 +68,7 @@ impl<T> Scheduler<T> {
         self.set_flushing(true);
         if self.life != Life::UsingUpAcquired {
             for id in Vec::from_iter(self.by_name.values().copied()) {
-                self.set_open(id, false);
+                self.shut(id);
             }
         }
     }
@@ -90,13 +90,13 @@ impl<T> Scheduler<T> {
     /// Starts no further record of the partition.
     pub fn close(&mut self, name: &TopicPartition) {
         if let Some(&id) = self.by_name.get(name) {
-            self.set_open(id, false);
+            self.shut(id);
         }
     }
 
-    fn set_open(&mut self, id: usize, is_open: bool) {
-        let was_open = std::mem::replace(&mut self.partitions[id].is_open, is_open);
-        self.revision += u64::from(was_open != is_open);
+    fn shut(&mut self, id: usize) {
+        self.revision += 1;
+        self.partitions[id].is_open = false;
         self.refresh(id);
     }
 
@@ -118,10 +118,10 @@ impl<T> Scheduler<T> {
             (Drain::Collected, Some(_)) => Some((period.end - period.start) / 2),
             (Drain::All, _) => Some(Duration::ZERO),
         };
-        let closing = margin.map(|margin| Closing {
-            deadline: period.end,
-            margin,
-        });
+        // A shutdown can overtake a revocation. Both then drain the partition, and the earlier deadline cancels its calls.
+        let deadline = (self.partitions[id].closing)
+            .map_or(period.end, |other| other.deadline.min(period.end));
+        let closing = margin.map(|margin| Closing { deadline, margin });
         let last_start = closing.and_then(|closing| self.last_start(closing, id));
         let last_start = last_start.filter(|last| now <= *last && !self.is_halted());
         let partition = &mut self.partitions[id];
@@ -130,7 +130,9 @@ impl<T> Scheduler<T> {
             self.closing.remove(&(old, id));
         }
         self.closing.extend(closing.map(|closing| (closing, id)));
-        self.set_open(id, last_start.is_some());
+        // This is no revision, or two drains that disagree would keep waking each other.
+        self.partitions[id].is_open = last_start.is_some();
+        self.refresh(id);
         let will_start = last_start.is_some_and(|last| match self.wait_of(id) {
             Some(Wait::Backoff | Wait::Outage) if drain == Drain::All => true,
             wait => wait.is_none_or(|wait| wait.ends_by(last)),
@@ -152,7 +154,7 @@ impl<T> Scheduler<T> {
             && self.last_start(closing, id) < Some(now)
         {
             self.closing.pop_first();
-            self.set_open(id, false);
+            self.shut(id);
         }
     }
 

@@ -181,3 +181,25 @@ fn letters_that_cannot_be_written_leave_the_slots_to_other_records() {
         });
     }
 }
+
+#[test]
+fn a_shutdown_during_a_revocation_ends_within_the_drain_timeout() {
+    run(async {
+        let broker = keyed(4, 2000, 2000);
+        let start = |stop_after| {
+            let member = member(&broker).set("partition.assignment.strategy", "range");
+            let sink = member
+                .processor(["t"])
+                .local()
+                .shutdown_on(sleep(stop_after));
+            spawn_local(sink.run_sink(100, SECOND, async |_| {
+                sleep(SECOND * 3).await;
+                Handled::Ok(())
+            }))
+        };
+        let first = start(SECOND * 26);
+        sleep(SECOND * 20).await;
+        let _second = start(SECOND * 600);
+        timeout(SECOND * 21, first).await.unwrap().unwrap().unwrap();
+    });
+}
