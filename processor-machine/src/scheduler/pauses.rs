@@ -10,6 +10,8 @@ use kafka_types::TopicPartition;
 
 use super::Scheduler;
 use super::admission::Backlog;
+use super::collector::Standing;
+use crate::tracker::Tracker;
 
 /// A full partition that has not advanced for this long has stalled.
 const STALL: Duration = Duration::from_secs(5);
@@ -123,7 +125,8 @@ impl<T> Scheduler<T> {
                 && partition.backlog != Backlog::None
                 && !self.wants_records(id)
             {
-                let has_stalled = self.is_full(id) && partition.silence(now) >= STALL;
+                let has_stalled = (self.is_full(id) && partition.silence(now) >= STALL)
+                    || (shortage.is_some() && self.is_searched(id, now));
                 let holds_up = |starved| self.holds_up(id, starved, now);
                 if has_stalled || starved.as_ref().is_some_and(holds_up) {
                     self.set_paused(id, true);
@@ -131,6 +134,17 @@ impl<T> Scheduler<T> {
             }
             self.refresh(id);
         }
+    }
+
+    /// Whether a sink's trouble has kept the partition's oldest record for long. A search finishes a few records with each write, so
+    /// the partition is never silent.
+    fn is_searched(&self, id: usize, now: Instant) -> bool {
+        let oldest = self.partitions[id]
+            .tracker
+            .as_ref()
+            .and_then(Tracker::oldest);
+        self.standing(id) != Standing::Clear
+            && oldest.is_some_and(|(_, since)| now >= since + STALL)
     }
 
     /// The shares were reduced if partitions were assigned while the others held too much.
