@@ -450,7 +450,7 @@ impl<T> Scheduler<T> {
                 self.remove(id, job);
             }
             if outcome == Outcome::Succeeded {
-                self.written(id);
+                self.written(id, call.purpose);
             } else {
                 self.close_unfounded_breaker(call.route);
             }

@@ -154,6 +154,19 @@ impl<T> Queue<T> {
         self.push_unclaimed(job);
     }
 
+    /// Lets the suspects and the retries that are due join ordinary writes again.
+    pub(crate) fn acquit(&mut self) {
+        while let Some(batch) = self.pop_retry() {
+            batch.into_jobs().for_each(|job| self.put_back(job));
+        }
+        if self.suspects() > 0 {
+            for mut job in Vec::from_iter(std::iter::from_fn(|| self.take_fresh(0))) {
+                job.batch_limit = UNLIMITED;
+                self.push_unclaimed(job);
+            }
+        }
+    }
+
     /// Makes the later jobs of this job's key wait until it is put back or released. Earlier ones may still be written.
     pub(crate) fn delay(&mut self, job: &mut Job<T>) {
         self.release(job);

@@ -150,7 +150,7 @@ impl<T> Scheduler<T> {
     }
 
     /// The sink has stored records of the partition, so its next ones may share a write again.
-    pub(super) fn written(&mut self, id: usize) {
+    pub(super) fn written(&mut self, id: usize, purpose: Purpose) {
         let (Some(collector), writer) = (
             self.dispatch.collector_mut(),
             &mut self.partitions[id].writer,
@@ -161,6 +161,22 @@ impl<T> Scheduler<T> {
             collector.probes = (0, None);
         }
         writer.search = (self.calls, 0);
+        // A record that has failed alone now succeeds, so the store was at fault, and probably for the other suspects too.
+        if purpose == Purpose::Retry {
+            self.partitions[id].queue.acquit();
+        }
+    }
+
+    /// Ends all searches after a long outage. The parts of the failed writes would otherwise be written one by one.
+    pub(super) fn acquit_all(&mut self) {
+        if self.dispatch.collector().is_some() {
+            for id in Vec::from_iter(self.by_name.values().copied()) {
+                let partition = &mut self.partitions[id];
+                (partition.writer.standing, partition.writer.is_split) = (Standing::Clear, false);
+                partition.queue.acquit();
+                self.refresh(id);
+            }
+        }
     }
 
     /// Returns one partition's records of a write to their queue. A single record backs off as it does without a sink.
