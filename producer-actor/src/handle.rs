@@ -149,7 +149,7 @@ impl Producer {
         self.actor.send(Revoke).await.unwrap_or_default();
     }
 
-    /// The failure that holds up [`transact`](Self::transact) or [`init_transactions`](Self::init_transactions) at present.
+    /// The failure that holds up a write, [`transact`](Self::transact) or [`init_transactions`](Self::init_transactions) at present.
     pub fn retried_error(&self) -> Option<RetriedError> {
         self.retried_error.borrow().clone()
     }

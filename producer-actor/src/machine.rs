@@ -211,9 +211,12 @@ impl ProducerMachine {
         std::mem::take(&mut writer.effects)
     }
 
-    /// What holds up the current transaction, or the acquisition of the transactional id.
+    /// What holds up a write, the current transaction, or the acquisition of the transactional id.
     pub(crate) fn retried_error(&self) -> Option<RetriedError> {
-        self.transactions.as_ref()?.retried_error(&self.writer)
+        match &self.transactions {
+            Some(transactions) => transactions.retried_error(&self.writer),
+            None => self.writer.last_error().cloned().map(RetriedError::Produce),
+        }
     }
 
     pub(crate) fn next_timeout(&self) -> Option<Instant> {

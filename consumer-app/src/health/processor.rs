@@ -200,6 +200,17 @@ pub(super) fn problems(reports: &Reports) -> impl Iterator<Item = Problem> {
         .chain(aborts)
         .chain(stall)
         .chain(unavailable)
+        .chain(failing_writes(handlers).filter(|_| transactions.is_none()))
+}
+
+/// Names the topic that keeps a record from finishing although its handler has returned.
+fn failing_writes(handlers: &HandlerReport) -> Option<Problem> {
+    let error = handlers.retried_error.as_ref()?;
+    let is_stuck = handlers.unfinished.values().any(|record| record.is_stuck);
+    is_stuck.then(|| {
+        let message = format!("outputs or dead letters are being retried: {error}");
+        Problem::new(ProblemKind::WritesFailing, Degraded, message)
+    })
 }
 
 /// Reports a few slow aborts in a row, which reach neither the limit on their number nor that on one transaction's time. It also

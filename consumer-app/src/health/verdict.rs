@@ -96,6 +96,8 @@ pub enum ProblemKind {
     WaitingForEnd,
     /// A rebalance has lasted for 30 s, because it waits for another member, or for this member to hand over or take over partitions.
     Rebalancing,
+    /// A processor has a stuck record while its outputs or dead letters are being retried.
+    WritesFailing,
 }
 
 impl Health {

@@ -19,7 +19,7 @@ use std::time::Instant;
 
 use actor_kit::Jitter;
 use processor_machine::{RouteId, RouteSet, Scheduler, Stop, Work};
-use producer_actor::Producer;
+use producer_actor::{Producer, RetriedError};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, OnceCell, Semaphore, SetOnce};
 use tracing::error;
@@ -167,6 +167,11 @@ impl Shared {
     pub(crate) async fn producer(&self) -> Result<&Producer, Error> {
         let start = || self.consumer.producer(self.settings.writes());
         self.producer.get_or_try_init(start).await
+    }
+
+    /// The failure that the producer is retrying.
+    pub(crate) fn retried_error(&self) -> Option<RetriedError> {
+        self.producer.get()?.retried_error()
     }
 
     pub(crate) fn routes(&self) -> impl Iterator<Item = RouteId> + use<> {

@@ -65,7 +65,6 @@ async fn commit_until_failure(shared: &Arc<Shared>) -> Result<Infallible, Proces
     let starting = turn.lock().await;
     until_admitted(shared).await?;
     let producer = shared.producer().await?;
-    (shared.transactions.producer).get_or_init(|| producer.clone());
     let wait = TransactionWait::ProducerId(actor_kit::now());
     let started = shared
         .transactions

@@ -138,7 +138,7 @@ impl Handlers for StuckWatch {
             is_stopping: self.shared.stopping.initialized(),
             metrics: Some(metrics),
             transaction_wait: self.shared.transactions.wait(),
-            retried_error: self.shared.transactions.retried_error(),
+            retried_error: self.shared.retried_error(),
         }
     }
 }

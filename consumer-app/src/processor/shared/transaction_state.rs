@@ -1,8 +1,5 @@
 //! What the loop of transactions shares with the rebalance listener, the handlers and the health.
 
-use std::sync::OnceLock;
-
-use producer_actor::{Producer, RetriedError};
 use tokio::sync::{Mutex, Notify, watch};
 
 use super::awaited::AwaitedRecords;
@@ -17,18 +14,12 @@ pub(crate) struct Transactions {
     pub(crate) wanted: Notify,
     pub(crate) rounds: watch::Sender<Rounds>,
     wait: watch::Sender<Option<TransactionWait>>,
-    pub(crate) producer: OnceLock<Producer>,
     pub(crate) awaited: AwaitedRecords,
 }
 
 impl Transactions {
     pub(crate) fn wait(&self) -> Option<TransactionWait> {
         *self.wait.borrow()
-    }
-
-    /// The failure that prolongs the [`wait`](Self::wait).
-    pub(crate) fn retried_error(&self) -> Option<RetriedError> {
-        self.producer.get()?.retried_error()
     }
 
     /// Shows a call of the producer in the health while it lasts.

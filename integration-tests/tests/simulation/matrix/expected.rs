@@ -46,13 +46,6 @@ pub(super) const EXPECTED: &[Expected] = &[
         within: |s| s.load == Load::SmallBudget && (s.handler != Handler::None || s.topic != Topic::None || s.controls != Controls::None),
         example: "api=Run,load=SmallBudget,handler=SomeKeysDown",
     },
-    // The health of a record whose output or letter cannot be written does not name that topic.
-    Expected {
-        id: "N07",
-        breaches: &[StallUnexplained],
-        within: |s| s.topic.blocks_outputs() || s.topic.blocks_letters(),
-        example: "api=Transform,topic=OutputLeaderless",
-    },
     // A share member is `healthy` between the failures of its sessions, although their redeliveries crowd out one partition.
     Expected {
         id: "N12",

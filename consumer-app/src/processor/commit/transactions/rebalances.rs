@@ -77,7 +77,7 @@ pub(super) async fn commit_finally(
 
 /// Why no transaction has committed lately.
 fn last_failure(shared: &Shared) -> Option<String> {
-    let retried = shared.transactions.retried_error();
+    let retried = shared.retried_error();
     retried.map(|error| error.to_string()).or_else(|| {
         let totals = shared.with(|state| state.totals.transactions.clone())?;
         let last_abort = totals.last_abort.filter(|_| totals.consecutive_aborts > 0);
