@@ -33,6 +33,7 @@ limits! {
     StaticIdInUse = "static-id-in-use",
     ChosenDelay = "chosen-delay",
     OwnLoop = "own-loop",
+    CancelledBatch = "cancelled-batch",
     MetadataFull = "metadata-full",
 }
 

@@ -34,6 +34,7 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
             let limit = match is_atomic {
                 true => None,
                 false if scenario.topic == Topic::InputDenied => Some(Limit::InputDenied),
+                false if shared_a_cancelled_call(history, record) => Some(Limit::CancelledBatch),
                 false => is_beyond_metadata(history, record).then_some(Limit::MetadataFull),
             };
             findings.add(Breach::Repeated, limit, detail);
@@ -106,4 +107,17 @@ fn is_needed(history: &History, record: &Record, first: Effect, second: Effect) 
     history.calls[first.call].failed.iter().any(is_earlier)
         || history.calls[first.call].is_long
         || history.calls[second.call].is_long
+}
+
+/// Whether the record's only repeat follows a call that also had a record which the operator has given up.
+fn shared_a_cancelled_call(history: &History, record: &Record) -> bool {
+    let [first, _] = record.effects[..] else {
+        return false;
+    };
+    let records = &history.calls[first.call].records;
+    record.letters.is_empty()
+        && history
+            .dismissals
+            .iter()
+            .any(|dismissal| records.contains(&dismissal.record))
 }
