@@ -46,12 +46,12 @@ pub(super) const EXPECTED: &[Expected] = &[
         within: |s| s.load == Load::SmallBudget && (s.handler != Handler::None || s.topic != Topic::None || s.controls != Controls::None),
         example: "api=Run,load=SmallBudget,handler=SomeKeysDown",
     },
-    // A share member is `healthy` between the failures of its sessions, although their redeliveries crowd out one partition.
+    // The health times each cause separately, so it misses a stall whose cause changes.
     Expected {
         id: "N12",
         breaches: &[StallUnexplained],
-        within: |s| s.api.is_share() && s.broker.loses_requests(),
-        example: "api=ShareSink,broker=FailingRequests,seed=380",
+        within: |s| s.broker.loses_requests(),
+        example: "api=ExactlyOnceInOrder,life=Redrive,last_resort=Stop,topic=RejectedOutputs,broker=FailingRequests,seed=15",
     },
 ];
 
