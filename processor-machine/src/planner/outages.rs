@@ -97,9 +97,10 @@ impl Outages {
 
     /// Applies a transaction's report. Returns whether the next transaction omits a partition that has failed this one.
     pub(super) fn end(&mut self, report: &WriteReport, now: Instant) -> bool {
-        // A retry that has taken long, as with a silent leader, must leave the other records as much time.
+        // A retry that has taken long, as with a silent leader, must leave the other records as much time. Only the timeout
+        // counts, because a slow abort is no fault of the partition.
         let least = match report.unavailable.iter().any(|found| found.error.is_none()) {
-            true => report.total_time,
+            true => report.total_time.min(report.timeout),
             false => Duration::ZERO,
         };
         let (mut is_omitted, mut latest) = (false, now);

@@ -231,7 +231,7 @@ impl Planner {
             false => MAX_TIMEOUTS,
         };
         if record.timeouts < most {
-            self.rest_until = now + report.total_time + report.throttle_left;
+            self.rest_until = now + report.total_time.min(report.timeout) + report.throttle_left;
             return None;
         }
         Some(Rejection {
