@@ -2,9 +2,10 @@
 //!
 //! None of them may excuse a lost record, a wrong order or a false success.
 
-use super::axes::{Controls, Handler, Load, Scenario, Topic};
+use super::axes::{Controls, Handler, LastResort, Load, Member, Scenario, Topic};
 use super::promises::Breach::{
-    self, BystanderStarved, SlowAfterTrouble, StallUnexplained, StoppedForOneTopic, TooManyFetches,
+    self, BystanderStarved, RemedyFailed, SlowAfterTrouble, StallUnexplained, StoppedForOneTopic,
+    TooManyFetches, TooManyWrites, UnhealthyAfterTrouble,
 };
 
 pub(super) struct Expected {
@@ -52,6 +53,27 @@ pub(super) const EXPECTED: &[Expected] = &[
         breaches: &[StallUnexplained],
         within: |s| s.broker.loses_requests(),
         example: "api=ExactlyOnceInOrder,life=Redrive,last_resort=Stop,topic=RejectedOutputs,broker=FailingRequests,seed=15",
+    },
+    // With slow writes, a sink that searches one partition after an outage reaches its last partition a few seconds late.
+    Expected {
+        id: "N10",
+        breaches: &[UnhealthyAfterTrouble],
+        within: |s| s.api.is_sink() && s.handler == Handler::AllDown && s.topic.blocks_letters(),
+        example: "api=Sink,handler=AllDown,topic=LettersLeaderless,seed=145",
+    },
+    // Each restart after a rejected output writes the outputs after it again, to look for further rejections.
+    Expected {
+        id: "X03",
+        breaches: &[TooManyWrites],
+        within: |s| s.api.is_exactly_once() && s.topic == Topic::RejectedOutputs && s.last_resort == LastResort::Stop,
+        example: "api=ExactlyOnce,last_resort=Stop,topic=RejectedOutputs,seed=235",
+    },
+    // A record cannot be given up while its partition's last transaction before a revocation is failing.
+    Expected {
+        id: "X09",
+        breaches: &[RemedyFailed],
+        within: |s| s.api.is_exactly_once() && s.member != Member::None && (s.topic.blocks_outputs() || s.topic.blocks_letters()),
+        example: "api=ExactlyOnce,topic=OutputLeaderless,member=Standbys,remedy=DeadLetter,seed=31",
     },
 ];
 
