@@ -28,7 +28,11 @@ mod trouble;
 mod world;
 
 use std::collections::BTreeMap;
+use std::io::{Write, stderr};
 use std::sync::Mutex;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::thread;
+use std::time::Duration;
 
 use self::axes::Scenario;
 use self::expected::EXPECTED;
@@ -107,6 +111,16 @@ fn a_scenario_runs_the_same_way_twice() {
 }
 
 fn findings(scenario: Scenario) -> Vec<Finding> {
+    // A busy loop stops the paused clock, so the scenario would never end. This only names it.
+    let (_running, ended) = mpsc::channel::<()>();
+    thread::spawn(move || {
+        if ended.recv_timeout(Duration::from_secs(120)) == Err(RecvTimeoutError::Timeout) {
+            let _ = writeln!(
+                stderr(),
+                "still running after two minutes: SCENARIO={scenario}"
+            );
+        }
+    });
     let (findings, panic) = seeds::catching_panics(|| promises::check(&director::run(scenario)));
     let panic = panic.map(|detail| Finding {
         breach: Breach::Panic,
