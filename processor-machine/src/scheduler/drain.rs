@@ -141,10 +141,12 @@ impl<T> Scheduler<T> {
     }
 
     fn last_start(&self, closing: Closing, id: usize) -> Option<Instant> {
-        let needed = self
-            .route_of(id)
-            .recent_call_time
-            .saturating_mul(SAFETY_FACTOR);
+        // A share group's record that does not start has spent its attempt in vain, so a call that just fits is worth the risk.
+        let factor = match self.life {
+            Life::UsingUpAcquired => 1,
+            _ => SAFETY_FACTOR,
+        };
+        let needed = self.route_of(id).recent_call_time.saturating_mul(factor);
         closing.deadline.checked_sub(needed.max(closing.margin))
     }
 
@@ -155,6 +157,18 @@ impl<T> Scheduler<T> {
         {
             self.closing.pop_first();
             self.shut(id);
+        }
+    }
+
+    /// Lets a stopping share group start only the calls that can end by `deadline`.
+    pub fn close_by(&mut self, deadline: Instant) {
+        let closing = Closing {
+            deadline,
+            margin: Duration::ZERO,
+        };
+        for (id, partition) in &mut self.partitions {
+            self.closing
+                .insert((*partition.closing.get_or_insert(closing), id));
         }
     }
 

@@ -195,11 +195,8 @@ impl Route {
 
     pub(super) fn returned(&mut self, duration: Duration, now: Instant) {
         self.last_return = Some(now);
-        if duration > self.recent_call_time {
-            self.recent_call_time = duration;
-        } else {
-            self.recent_call_time -= self.recent_call_time / 8;
-        }
+        let recent = self.recent_call_time.as_nanos() as u64;
+        self.recent_call_time = duration.max(Duration::from_nanos(recent - recent / 8));
     }
 
     /// Whether a partition that waits for a slot is merely queueing, as opposed to waiting behind slow or hanging calls.

@@ -61,6 +61,7 @@ pub(crate) async fn run(shared: &Arc<Shared>, consumer: &mut ShareConsumer) -> R
     let deadline = Instant::now() + drain_timeout;
     // The last of these records need time to finish.
     feed.take_leftovers(drain_timeout / 2).await?;
+    shared.with(|state| state.scheduler.close_by(deadline.into_std()));
     if !feed.drain(deadline).await? {
         warn!(
             ?drain_timeout,

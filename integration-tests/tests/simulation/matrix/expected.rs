@@ -54,11 +54,11 @@ pub(super) const EXPECTED: &[Expected] = &[
         within: |s| s.broker.loses_requests(),
         example: "api=ExactlyOnceInOrder,life=Redrive,last_resort=Stop,topic=RejectedOutputs,broker=FailingRequests,seed=15",
     },
-    // With slow writes, a sink that searches one partition after an outage reaches its last partition a few seconds late.
+    // With slow writes, a sink reaches its last partition a few seconds more than one backoff after an outage.
     Expected {
         id: "N10",
         breaches: &[UnhealthyAfterTrouble],
-        within: |s| s.api.is_sink() && s.handler == Handler::AllDown && s.topic.blocks_letters(),
+        within: |s| s.api.is_sink() && s.handler.is_full_outage(),
         example: "api=Sink,handler=AllDown,topic=LettersLeaderless,seed=145",
     },
     // Each restart after a rejected output writes the outputs after it again, to look for further rejections.
