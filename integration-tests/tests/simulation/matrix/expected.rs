@@ -2,7 +2,7 @@
 //!
 //! None of them may excuse a lost record, a wrong order or a false success.
 
-use super::axes::{Controls, Handler, LastResort, Load, Member, Scenario, Topic};
+use super::axes::{Broker, Controls, Handler, LastResort, Load, Member, Scenario, Topic};
 use super::promises::Breach::{
     self, BystanderStarved, RemedyFailed, SlowAfterTrouble, StallUnexplained, StoppedForOneTopic,
     TooManyFetches, TooManyWrites, UnhealthyAfterTrouble,
@@ -74,6 +74,13 @@ pub(super) const EXPECTED: &[Expected] = &[
         breaches: &[RemedyFailed],
         within: |s| s.api.is_exactly_once() && s.member != Member::None && (s.topic.blocks_outputs() || s.topic.blocks_letters()),
         example: "api=ExactlyOnce,topic=OutputLeaderless,member=Standbys,remedy=DeadLetter,seed=31",
+    },
+    // With a slow broker, transactions of a large fan-out grow too slowly to work off a backlog in time.
+    Expected {
+        id: "X04",
+        breaches: &[SlowAfterTrouble],
+        within: |s| s.api.is_exactly_once() && s.broker == Broker::Slow && s.load == Load::FanOut,
+        example: "api=ExactlyOnceInOrder,load=FanOut,broker=Slow,seed=280",
     },
 ];
 

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use super::{Breach, Findings};
-use crate::matrix::axes::{Api, Broker, Group, Handler, Member, Topic};
+use crate::matrix::axes::{Api, Broker, Group, Member, Topic};
 use crate::matrix::history::{Finish, History, Input, Record, Trouble};
 use crate::matrix::limits::Limit;
 use crate::matrix::traffic::INTERVAL;
@@ -52,7 +52,7 @@ pub(super) fn lacks_evidence(history: &History) -> bool {
             Member::Join | Member::Standbys | Member::Churn
         );
     scenario.controls.has_breaker()
-        && scenario.handler == Handler::AllDown
+        && scenario.handler.is_full_outage()
         && (scenario.subscription.has_routes() || is_divided)
 }
 
