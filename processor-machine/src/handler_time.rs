@@ -39,6 +39,7 @@ impl HandlerTime {
             .zip(cumulative)
     }
 
+    #[inline]
     pub(crate) fn add(&mut self, duration: Duration) {
         let bucket = BOUNDS_MS
             .iter()

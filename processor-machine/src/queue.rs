@@ -290,7 +290,7 @@ impl<T> Queue<T> {
 
     /// A job has left for good, so the next one of its key may start.
     pub(crate) fn release(&mut self, job: &Job<T>) {
-        if self.sink.is_some() {
+        if self.sink.is_some() && (job.holds_key || job.is_delayed) {
             self.unblock_after(job);
         }
         let Some(key) = job.key.filter(|_| job.holds_key) else {

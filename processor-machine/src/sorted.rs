@@ -137,10 +137,16 @@ impl<K: Ord + Copy + Into<i128>, V> SortedMap<K, V> {
     }
 
     /// Returns unused capacity, which the budget does not count.
+    #[inline]
     fn shrink(&mut self) {
         if self.tail.capacity() > MIN_CAPACITY.max(4 * self.tail.len()) {
-            self.tail.shrink_to_fit();
+            self.shrink_now();
         }
+    }
+
+    #[cold]
+    fn shrink_now(&mut self) {
+        self.tail.shrink_to_fit();
     }
 }
 

@@ -192,6 +192,7 @@ impl Tracker {
     }
 
     /// Registers a record, and keeps it until it has finished. Returns `None` if it [is known](Self::is_known).
+    #[inline]
     pub fn receive(
         &mut self,
         offset: i64,

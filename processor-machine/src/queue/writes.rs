@@ -42,6 +42,7 @@ impl Room {
     }
 
     /// The first record fits whatever its size.
+    #[inline]
     fn take(&mut self, batch_limit: u32, bytes: u64) -> bool {
         if *self.batch_limit.get_or_insert(batch_limit) != batch_limit {
             return false;
@@ -110,6 +111,7 @@ impl Unclaimed {
         }
     }
 
+    #[inline]
     fn has_delayed_before(&self, key: OrderKey, sequence: u64) -> bool {
         !self.delayed.is_empty()
             && self
@@ -199,10 +201,16 @@ impl<T> Queue<T> {
         size: impl Fn(u64) -> u64,
     ) -> Option<Batch<T>> {
         let (mut jobs, mut own_keys) = (Vec::new(), Keys::default());
+        jobs.reserve(
+            self.fresh
+                .len()
+                .min(room.records - room.taken.min(room.records)),
+        );
         let (mut overtaken, mut overtaken_keys) = (Vec::new(), Keys::default());
         while let (Some((_, next)), Some(sink)) = (self.fresh.first(), &self.sink) {
+            let is_own = next.key.is_some_and(|key| own_keys.contains(&key));
             let held = next.key.filter(|key| {
-                (!own_keys.contains(key) && self.held_keys.contains(key))
+                (!is_own && self.held_keys.contains(key))
                     || sink.has_delayed_before(*key, next.sequence)
             });
             let is_overtaken =
@@ -221,8 +229,9 @@ impl<T> Queue<T> {
                 overtaken_keys.extend(job.key);
                 overtaken.push(job);
             } else {
-                job.holds_key =
-                    (job.key).is_none_or(|key| own_keys.insert(key) && self.held_keys.insert(key));
+                job.holds_key = (job.key).is_none_or(|key| {
+                    !is_own && own_keys.insert(key) && self.held_keys.insert(key)
+                });
                 jobs.push(job);
             }
         }
@@ -233,6 +242,7 @@ impl<T> Queue<T> {
         if let Some(sink) = &mut self.sink {
             sink.is_overtaking_futile |= is_futile;
         }
-        Batch::from_jobs(jobs)
+        let first = (!jobs.is_empty()).then(|| jobs.remove(0))?;
+        Some(Batch { first, rest: jobs })
     }
 }

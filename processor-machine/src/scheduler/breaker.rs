@@ -186,6 +186,7 @@ impl<T> Scheduler<T> {
         }
     }
 
+    #[inline]
     pub(super) fn call_succeeded(&mut self, call: &Call, now: Instant) {
         if let Some(breaker) = &mut self.routes[call.route.0].breaker
             && breaker.weigh_success(call)
@@ -196,6 +197,7 @@ impl<T> Scheduler<T> {
         }
     }
 
+    #[inline]
     pub(super) fn key_succeeded(&mut self, id: usize, job: &Job<T>) {
         if let Some(breaker) = &mut self.routes[self.partitions[id].route.0].breaker {
             breaker

@@ -38,6 +38,7 @@ impl Dispatch {
 impl<T> Scheduler<T> {
     /// Whether [`take`](Self::take) has records. A partition whose next records are about to be admitted keeps its turn meanwhile,
     /// or a slow partition would take its slot.
+    #[inline]
     pub(super) fn has_work(&self, route: &super::Route) -> bool {
         match &self.dispatch {
             Dispatch::PerPartition => (route.turns.first())

@@ -146,7 +146,7 @@ impl<T> Scheduler<T> {
             Life::UsingUpAcquired => 1,
             _ => SAFETY_FACTOR,
         };
-        let needed = self.route_of(id).recent_call_time.saturating_mul(factor);
+        let needed = self.route_of(id).recent_call_time().saturating_mul(factor);
         closing.deadline.checked_sub(needed.max(closing.margin))
     }
 

@@ -102,8 +102,11 @@ impl<T> Scheduler<T> {
     }
 
     /// The part of a partition's share that its running calls will fill.
+    #[inline]
     pub(super) fn promised_bytes(&self, id: usize) -> u64 {
-        let expected = self.expected_bytes(id);
+        let expected = (self.gates.largest > 0)
+            .then(|| self.expected_bytes(id))
+            .flatten();
         expected.map_or(0, |bytes| {
             bytes.saturating_mul(self.partitions[id].running as u64)
         })
@@ -129,7 +132,20 @@ impl<T> Scheduler<T> {
         }
     }
 
+    #[inline]
     pub(super) fn refresh_gate(&mut self, id: usize) {
+        let partition = &self.partitions[id];
+        // Without transactions nothing is ever staged, and every call passes here several times.
+        let is_unaffected = self.gates.largest == 0
+            && partition.stage.count() == 0
+            && partition.stage.held.is_none();
+        if !is_unaffected || (partition.gate, partition.debt) != (Gate::Open, Debt::None) {
+            self.update_gate(id);
+        }
+    }
+
+    #[inline(never)]
+    fn update_gate(&mut self, id: usize) {
         let partition = &mut self.partitions[id];
         let debt = match partition.bytes > self.budget.share() {
             true if partition.can_commit() => Debt::Repaying,

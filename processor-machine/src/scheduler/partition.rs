@@ -211,8 +211,8 @@ impl<T> Partition<T> {
         };
         self.slot_time += share.max(SHORTEST_CALL);
         let mean = self.call_time.unwrap_or(duration);
-        let nanos = (mean.as_nanos() * 7 + duration.as_nanos()) / 8;
-        self.call_time = Some(Duration::from_nanos(nanos as u64));
+        let (mean, latest) = (mean.as_nanos() as u64, duration.as_nanos() as u64);
+        self.call_time = Some(Duration::from_nanos(mean - mean / 8 + latest / 8));
         self.running -= 1;
     }
 

@@ -94,6 +94,7 @@ impl Limiter {
     }
 
     /// When to call [`expire`](Self::expire), if no call is available.
+    #[inline]
     pub(super) fn reopens_at(&self) -> Option<Instant> {
         self.expiry().filter(|_| self.available() == 0)
     }

@@ -143,7 +143,7 @@ pub(super) struct Route {
     pauses: (bool, bool),
     pub(super) hold: Option<Hold>,
     /// The longest of its recent calls. Each shorter call lowers it by an eighth.
-    pub(super) recent_call_time: Duration,
+    recent_call_nanos: u64,
     last_return: Option<Instant>,
     /// The partitions that claim a slot, in order.
     pub(super) turns: Turns,
@@ -172,7 +172,7 @@ impl Route {
             breaker: limits.has_breaker.then(Breaker::default),
             pauses: (false, false),
             hold: None,
-            recent_call_time: Duration::ZERO,
+            recent_call_nanos: 0,
             last_return: None,
             turns: Turns::default(),
             slot_time: Duration::ZERO,
@@ -193,15 +193,21 @@ impl Route {
         self.hold = self.hold.max(Some(hold));
     }
 
+    #[inline]
     pub(super) fn returned(&mut self, duration: Duration, now: Instant) {
         self.last_return = Some(now);
-        let recent = self.recent_call_time.as_nanos() as u64;
-        self.recent_call_time = duration.max(Duration::from_nanos(recent - recent / 8));
+        let decayed = self.recent_call_nanos - self.recent_call_nanos / 8;
+        self.recent_call_nanos = decayed.max(duration.as_nanos() as u64);
+    }
+
+    pub(super) const fn recent_call_time(&self) -> Duration {
+        Duration::from_nanos(self.recent_call_nanos)
     }
 
     /// Whether a partition that waits for a slot is merely queueing, as opposed to waiting behind slow or hanging calls.
     pub(super) fn calls_are_ending(&self, now: Instant) -> bool {
-        self.recent_call_time < SLOW_CALL && self.last_return.is_some_and(|at| now < at + SLOW_CALL)
+        self.recent_call_time() < SLOW_CALL
+            && self.last_return.is_some_and(|at| now < at + SLOW_CALL)
     }
 
     /// The least time between two calls of one partition, on average, that its limits allow.
@@ -312,6 +318,7 @@ impl<T> Scheduler<T> {
     }
 }
 
+#[inline]
 pub(super) fn earlier(one: Option<Instant>, other: Option<Instant>) -> Option<Instant> {
     match (one, other) {
         (Some(one), Some(other)) => Some(one.min(other)),

@@ -50,6 +50,7 @@ impl Solo {
     }
 
     /// Returns whether the call runs solo. `ready` counts the records that could start beside it.
+    #[inline]
     pub(super) fn begin(&mut self, call: u64, ready: usize, now: Instant) -> bool {
         if self.is_short && ready >= MIN_READY {
             self.call = Some(call);
@@ -59,10 +60,12 @@ impl Solo {
         self.is_running()
     }
 
+    #[inline]
     pub(super) fn end(&mut self, call: u64) {
         self.call.take_if(|solo| *solo == call);
     }
 
+    #[inline]
     pub(super) fn next_check(&self) -> Option<Instant> {
         Some(self.check?.0)
     }
@@ -78,6 +81,7 @@ impl Solo {
         }
     }
 
+    #[inline]
     fn add(&mut self, duration: Duration) {
         let total = duration.as_nanos() + u128::from(self.total_nanos - self.total_nanos / WINDOW);
         self.total_nanos = total.min((LONG_NANOS * WINDOW).into()) as u64;

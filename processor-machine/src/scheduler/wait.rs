@@ -110,6 +110,7 @@ impl Route {
         }
     }
 
+    #[inline]
     pub(super) fn is_stopped(&self) -> bool {
         self.own_wait().is_some_and(Wait::stops_route)
     }
