@@ -114,8 +114,8 @@ pub(super) struct Partition<D> {
     pub(super) backoff_until: Option<Instant>,
     /// The number of consecutive errors.
     pub(super) failures: u32,
-    /// Only the diagnostic report reads this.
-    pub(super) fetch_failures: Derived<Option<FetchFailures>>,
+    /// Only the diagnostic report reads this. It is boxed, because healthy partitions have none.
+    pub(super) fetch_failures: Derived<Option<Box<FetchFailures>>>,
     /// The partition has an unreadable batch. Nothing after it is fetched until the application seeks.
     pub(super) blocked: bool,
     pub(super) queue: VecDeque<Item<D>>,

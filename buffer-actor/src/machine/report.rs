@@ -30,12 +30,16 @@ pub struct FetchFailures {
 
 impl<D> Partition<D> {
     pub(super) fn note_failure(&mut self, now: Instant, code: Option<ErrorCode>) {
-        let earlier = (self.fetch_failures.0).filter(|earlier| now <= earlier.latest + LONGEST_GAP);
-        self.fetch_failures.0 = Some(FetchFailures {
+        let earlier = self
+            .fetch_failures
+            .0
+            .take()
+            .filter(|earlier| now <= earlier.latest + LONGEST_GAP);
+        self.fetch_failures.0 = Some(Box::new(FetchFailures {
             first: earlier.map_or(now, |earlier| earlier.first),
             latest: now,
             code,
-        });
+        }));
     }
 }
 
@@ -84,7 +88,7 @@ impl<D> BufferMachine<D> {
             reason,
             error: self.unresolved_error(id, partition).cloned(),
             keeps_failing: partition.failures >= LASTING_FAILURES,
-            failures: partition.fetch_failures.0,
+            failures: partition.fetch_failures.0.as_deref().copied(),
         })
     }
 

@@ -7,6 +7,9 @@ use super::{BufferMachine, Effects};
 use crate::ids::{PartitionId, TakeId};
 use crate::model::{Completed, Effect, Item, Lease, TakeRequest};
 
+/// A lease reserves room for its ready partitions at once, up to this many, since some of them may be paused.
+const MAX_RESERVED_ITEMS: usize = 1024;
+
 /// The minimum time between two notifications to the reader that further partitions have records ready.
 const DATA_NOTICE_INTERVAL: Duration = Duration::from_millis(1);
 
@@ -226,6 +229,9 @@ impl<D> BufferMachine<D> {
             if let Item::Data(_) = &item {
                 partition.held_by_reader = true;
                 self.reader.holding.push((id, self.reader.answers + 1));
+            }
+            if items.is_empty() {
+                items.reserve((self.ready.len() + 1).min(MAX_RESERVED_ITEMS));
             }
             items.push(item);
             if crossed && !mutated!(self, LeaseLooksNotAgain) {
