@@ -11,7 +11,7 @@ use crate::scheduler::{
     Work, WriteLimits,
 };
 use crate::tracker::{Position, Tracker};
-use crate::{Cut, Fault, Finish, Progress, Rate, Selection, WallTime};
+use crate::{Cut, Fault, Finish, Planner, Progress, Rate, Selection, WallTime};
 
 const RECORDS: i64 = 60;
 const LARGEST: u64 = 100;
@@ -357,12 +357,13 @@ impl Model {
     /// Begins a transaction, or ends the open one.
     fn transact(&mut self) {
         if self.transaction.is_empty() {
-            self.scheduler.begin_transaction();
+            let mut planner = Planner::new(self.now, Jitter::new(self.seed));
+            planner.begin(&mut self.scheduler, (0..3).map(name).collect(), self.now);
             for partition in 0..3 {
-                let (is_in_order, most) = (self.rng.bool(), self.rng.u64(1..3000));
-                let selected = self
-                    .scheduler
-                    .select(&name(partition), is_in_order, most, Some);
+                let is_in_order = self.rng.bool();
+                let selected =
+                    self.scheduler
+                        .select(&name(partition), is_in_order, &mut planner, Some);
                 self.transaction
                     .extend(selected.map(|(selection, _)| (partition, selection)));
             }
