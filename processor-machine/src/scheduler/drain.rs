@@ -141,7 +141,7 @@ impl<T> Scheduler<T> {
     }
 
     fn last_start(&self, closing: Closing, id: usize) -> Option<Instant> {
-        // A share group's record that does not start has spent its attempt in vain, so a call that just fits is worth the risk.
+        // A share group's record that does not start has wasted its attempt, so a call that just fits is worth the risk.
         let factor = match self.life {
             Life::UsingUpAcquired => 1,
             _ => SAFETY_FACTOR,

@@ -329,8 +329,9 @@ impl Model {
         let offset = self.rng.i64(0..RECORDS);
         if let Withdrawal::Taken(work) = self.scheduler.withdraw(&name(partition), offset, self.now)
         {
+            let log = &mut self.logs[partition];
             assert!(
-                self.logs[partition].unfinished.contains(&offset),
+                log.staged.remove(&offset) || log.unfinished.contains(&offset),
                 "seed {}",
                 self.seed
             );

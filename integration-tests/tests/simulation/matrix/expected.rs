@@ -47,12 +47,12 @@ pub(super) const EXPECTED: &[Expected] = &[
         within: |s| s.load == Load::SmallBudget && (s.handler != Handler::None || s.topic != Topic::None || s.controls != Controls::None),
         example: "api=Run,load=SmallBudget,handler=SomeKeysDown",
     },
-    // The health times each cause separately, so it misses a stall whose cause changes.
+    // A share member is `healthy` between the failures of its sessions, although their redeliveries crowd out one partition.
     Expected {
         id: "N12",
         breaches: &[StallUnexplained],
-        within: |s| s.broker.loses_requests(),
-        example: "api=ExactlyOnceInOrder,life=Redrive,last_resort=Stop,topic=RejectedOutputs,broker=FailingRequests,seed=15",
+        within: |s| s.api.is_share() && s.broker.loses_requests(),
+        example: "api=ShareSink,broker=FailingRequests,seed=380",
     },
     // With slow writes, a sink reaches its last partition a few seconds more than one backoff after an outage.
     Expected {

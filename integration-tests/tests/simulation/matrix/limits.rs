@@ -31,9 +31,9 @@ limits! {
     BreakerNeedsEvidence = "breaker-needs-evidence",
     TransactionalIds = "transactional-ids",
     StaticIdInUse = "static-id-in-use",
+    CancelledBatch = "cancelled-batch",
     ChosenDelay = "chosen-delay",
     OwnLoop = "own-loop",
-    CancelledBatch = "cancelled-batch",
     MetadataFull = "metadata-full",
 }
 
