@@ -57,7 +57,7 @@ pub(super) const EXPECTED: &[Expected] = &[
     // With slow writes, a sink reaches its last partition a few seconds more than one backoff after an outage.
     Expected {
         id: "N10",
-        breaches: &[UnhealthyAfterTrouble],
+        breaches: &[UnhealthyAfterTrouble, SlowAfterTrouble],
         within: |s| s.api.is_sink() && s.handler.is_full_outage(),
         example: "api=Sink,handler=AllDown,topic=LettersLeaderless,seed=145",
     },

@@ -77,9 +77,9 @@ const MUTATIONS: [Mutation; 8] = [
     // The health never calls a record stuck.
     Mutation {
         promise: 8,
-        file: "consumer-app/src/processor/driver/stuck.rs",
-        original: "*count >= STUCK_INTERVALS",
-        replacement: "!MUTATED && *count >= STUCK_INTERVALS",
+        file: "consumer-app/src/health/partition.rs",
+        original: "self.is_stuck.then(",
+        replacement: "(self.is_stuck && !MUTATED).then(",
         within: "handler=Hang",
     },
 ];
