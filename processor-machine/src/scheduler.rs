@@ -99,7 +99,7 @@ pub struct Limits {
     pub rate: Option<Rate>,
     /// Set for a sink.
     pub writes: Option<WriteLimits>,
-    /// Each partition stops at an [end](ends).
+    /// Each partition stops at the end offset that it had when it was assigned.
     pub is_bounded: bool,
     /// Where the records come from.
     pub source: Source,

@@ -191,7 +191,7 @@ impl Tracker {
             && self.restored.includes(offset)
     }
 
-    /// Registers a record, and keeps it until it has finished. Returns `None` if it [is known](Self::is_known).
+    /// Registers a record, and keeps it until it has finished. Returns `None` if it needs no handler call.
     #[inline]
     pub fn receive(
         &mut self,
