@@ -32,6 +32,7 @@ limits! {
     TransactionalIds = "transactional-ids",
     StaticIdInUse = "static-id-in-use",
     CancelledBatch = "cancelled-batch",
+    DeletedBeforeRewrite = "deleted-before-rewrite",
     ChosenDelay = "chosen-delay",
     OwnLoop = "own-loop",
     MetadataFull = "metadata-full",

@@ -35,6 +35,11 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
             let outlived_stream = scenario.api.is_streams() && call.is_long;
             let limit = ((was_removed || outlived_stream) && !scenario.api.is_exactly_once())
                 .then_some(Limit::FormerOwner);
+            let is_gone = record.deleted.is_some()
+                && scenario.member != Member::None
+                && history.calls[last.call].failed.contains(&earlier.id);
+            let limit = limit
+                .or((scenario.api.is_sink() && is_gone).then_some(Limit::DeletedBeforeRewrite));
             let detail = format_args!(
                 "{earlier} is written after {record}, by the call of process {} at {:?}",
                 call.process, call.started
