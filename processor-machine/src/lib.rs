@@ -64,7 +64,7 @@
 //! | question | type | files in `src` |
 //! |---|---|---|
 //! | Why does a call not start? A new reason is a new variant | [`Wait`] | `scheduler/wait.rs` |
-//! | Which records does a call get? | [`Work`] | `scheduler/dispatch.rs`, `queue.rs`; for a sink `scheduler/collector.rs`, `scheduler/writes.rs` |
+//! | Which records does a call get? | [`Work`] | `scheduler/dispatch.rs`, `queue.rs`; for a sink `scheduler/sink.rs` |
 //! | What follows a failed call? | [`Verdict`] | `scheduler/verdict.rs`, `scheduler/breaker.rs`, `scheduler/outage.rs` |
 //! | How many records may a partition take? | [`Quota`] | `scheduler/admission.rs`, `budget.rs`, `scheduler/pauses.rs` |
 //! | What still starts before a partition is handed back? | [`Drain`] | `scheduler/drain.rs` |

@@ -122,6 +122,15 @@ impl<T> Batch<T> {
     }
 }
 
+/// When a job takes its key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Claim {
+    /// Only the first job of each key is fresh, so any fresh job can start.
+    OnArrival,
+    /// All jobs of a key are fresh, so that one of a sink's [writes] can take them together.
+    OnWrite,
+}
+
 #[derive(Debug)]
 pub(crate) struct Queue<T> {
     /// Jobs that may have their first attempt.
@@ -134,14 +143,14 @@ pub(crate) struct Queue<T> {
     blocked: BTreeMap<(OrderKey, u64), Job<T>>,
     /// Keys with a job that is ready, running or in backoff.
     held_keys: Keys,
-    /// Set for a sink, whose jobs take their keys only [when they are written](writes).
-    sink: Option<Box<Unclaimed>>,
+    claim: Claim,
+    unclaimed: Unclaimed,
 }
 
 type Keys = HashSet<OrderKey, BuildHasherDefault<Identity>>;
 
 impl<T> Queue<T> {
-    pub(crate) fn new(is_sink: bool) -> Self {
+    pub(crate) fn new(claim: Claim) -> Self {
         Self {
             fresh: SortedMap::default(),
             retries: VecDeque::new(),
@@ -149,7 +158,8 @@ impl<T> Queue<T> {
             retries_by_age: BTreeMap::new(),
             blocked: BTreeMap::new(),
             held_keys: Keys::default(),
-            sink: is_sink.then(Box::default),
+            claim,
+            unclaimed: Unclaimed::default(),
         }
     }
 
@@ -169,7 +179,7 @@ impl<T> Queue<T> {
     /// Adds a job that does not hold its key.
     pub(crate) fn push(&mut self, job: Job<T>) {
         match job.key {
-            _ if self.sink.is_some() => self.push_unclaimed(job),
+            _ if self.claim == Claim::OnWrite => self.push_unclaimed(job),
             Some(key) if !self.held_keys.insert(key) => {
                 self.blocked.insert((key, job.sequence), job);
             }
@@ -219,8 +229,8 @@ impl<T> Queue<T> {
             0 => self.fresh.pop_first()?,
             _ => self.fresh.remove_nth(index)?,
         };
-        if let Some(sink) = &mut self.sink {
-            sink.remove(&job);
+        if !job.holds_key {
+            self.unclaimed.remove(&job);
         }
         Some(job)
     }
@@ -290,7 +300,7 @@ impl<T> Queue<T> {
 
     /// A job has left for good, so the next one of its key may start.
     pub(crate) fn release(&mut self, job: &Job<T>) {
-        if self.sink.is_some() && (job.holds_key || job.is_delayed) {
+        if self.claim == Claim::OnWrite && (job.holds_key || job.is_delayed) {
             self.unblock_after(job);
         }
         let Some(key) = job.key.filter(|_| job.holds_key) else {
@@ -311,7 +321,7 @@ impl<T> Queue<T> {
     pub(crate) fn take_all(&mut self) -> impl Iterator<Item = Job<T>> + use<T> {
         self.retried_records = 0;
         self.retries_by_age.clear();
-        self.sink = self.sink.take().map(|_| Box::default());
+        self.unclaimed = Unclaimed::default();
         let mut fresh = std::mem::take(&mut self.fresh);
         let retries = std::mem::take(&mut self.retries);
         std::iter::from_fn(move || fresh.pop_first())

@@ -5,18 +5,16 @@
 //!
 //! A route's free slot goes to its partition with the fewest running calls, and among those to the one that has used the least slot
 //! time. A partition with slow calls therefore gets no more of the handlers than one with fast calls. Within a partition the oldest
-//! ready record goes first, which advances the committed offset and keeps a busy key running. A sink's [writes] span partitions.
+//! ready record goes first, which advances the committed offset and keeps a busy key running. A [sink]'s writes span partitions.
 //! Calls that return at once run [solo].
 
 mod admission;
 mod breaker;
-mod collector;
 mod dispatch;
 mod drain;
 mod ends;
 mod gates;
 mod outage;
-mod partial_writes;
 mod partition;
 mod pauses;
 mod rate;
@@ -25,6 +23,7 @@ mod retries;
 mod route;
 mod selection;
 mod side_writes;
+mod sink;
 mod solo;
 mod staging;
 mod turns;
@@ -32,7 +31,6 @@ mod verdict;
 mod wait;
 mod withdrawal;
 mod work;
-mod writes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -43,15 +41,12 @@ use slab::Slab;
 
 use self::admission::Overdraft;
 pub use self::admission::{Arrival, Oversized, Quota};
-use self::collector::Collector;
-pub use self::collector::WriteLimits;
-use self::dispatch::Dispatch;
+use self::dispatch::{Dispatch, PerPartition};
 use self::drain::{Closing, Life};
 pub use self::drain::{Drain, Stop};
 pub use self::ends::{Cut, Lookup, Progress};
 use self::gates::{Gate, Gates};
 use self::outage::Topic;
-pub use self::partial_writes::{Chain, RecordResult, Remains};
 use self::partition::Partition;
 use self::rate::Limiter;
 pub use self::rate::Rate;
@@ -60,6 +55,8 @@ use self::retries::Backoffs;
 use self::route::Route;
 pub use self::route::{Control, MAX_ROUTES, RouteId, RouteLimits, RouteSet};
 pub use self::selection::Selection;
+pub use self::sink::{Chain, RecordResult, Remains, WriteLimits};
+use self::sink::{Collector, Sink};
 pub use self::staging::{Staged, output_bytes};
 use self::turns::Turn;
 pub use self::verdict::{Fault, Mark, Next, Verdict};
@@ -123,14 +120,15 @@ impl Limits {
 /// The state of all partitions and routes. `T` is a record, which the scheduler never reads.
 #[derive(Debug)]
 #[non_exhaustive]
-pub struct Scheduler<T> {
+pub struct Scheduler<T: 'static> {
     limits: Limits,
     partitions: Slab<Partition<T>>,
     by_name: BTreeMap<TopicPartition, usize>,
     topics: Slab<Topic>,
     routes: Vec<Route>,
     limiter: Option<Limiter>,
-    dispatch: Dispatch,
+    dispatch: &'static dyn Dispatch<T>,
+    collector: Collector,
     backoffs: Backoffs<T>,
     /// When each topic in an outage is probed next.
     rounds: BTreeSet<(Instant, usize)>,
@@ -165,6 +163,10 @@ impl<T> Scheduler<T> {
         routes: impl IntoIterator<Item = RouteLimits>,
         jitter: Jitter,
     ) -> Self {
+        let (dispatch, collector): (&dyn Dispatch<T>, _) = match limits.writes {
+            None => (&PerPartition, Collector::default()),
+            Some(writes) => (&Sink, Collector::new(writes)),
+        };
         Self {
             limits,
             partitions: Slab::new(),
@@ -172,9 +174,8 @@ impl<T> Scheduler<T> {
             topics: Slab::new(),
             routes: routes.into_iter().map(Route::new).collect(),
             limiter: limits.rate.map(Limiter::new),
-            dispatch: limits.writes.map_or(Dispatch::PerPartition, |limits| {
-                Dispatch::Sink(Box::new(Collector::new(limits)))
-            }),
+            dispatch,
+            collector,
             backoffs: Backoffs::default(),
             rounds: BTreeSet::new(),
             jitter,
@@ -219,7 +220,7 @@ impl<T> Scheduler<T> {
             Some((_, id)) => self.partitions[*id].topic,
             None => self.topics.insert(Topic::new(route)),
         };
-        let queue = Queue::new(self.dispatch.collector().is_some());
+        let queue = Queue::new(self.dispatch.claim());
         let id = self
             .partitions
             .insert(Partition::new(name.clone(), topic, route, queue));
@@ -287,11 +288,8 @@ impl<T> Scheduler<T> {
             waiting += partition.queue.len();
             retries += partition.brake.as_ref().map_or(0, |brake| brake.calls());
         }
-        // A sink has one slot by default, so a record in backoff takes a place in the batch instead.
-        let (retried_calls, retried_records) = match self.dispatch.collector() {
-            None => (retries, 0),
-            Some(_) => (0, retries.min(self.limits.batch_size / 2)),
-        };
+        let (retried_calls, retried_records) =
+            (self.dispatch).room_for_retries(retries, self.limits.batch_size);
         let slots = route
             .concurrency
             .saturating_sub(route.running + retried_calls);
@@ -337,7 +335,7 @@ impl<T> Scheduler<T> {
         if !self.can_start(route) {
             return None;
         }
-        self.take(route, now)
+        self.dispatch.take(self, route, now)
     }
 
     /// Takes a slot, and reserves the call in the rate limits.
@@ -406,7 +404,7 @@ impl<T> Scheduler<T> {
             }
             Stage::WithoutSlot => return,
         }
-        self.pace_writes(call, outcome, now);
+        self.dispatch.call_ended(self, call, outcome, now);
         if outcome == Outcome::Succeeded {
             self.call_succeeded(call, now);
         } else {
@@ -425,7 +423,7 @@ impl<T> Scheduler<T> {
             self.settle_part(owner, batch, &call, outcome, now);
         }
         if had_slot {
-            self.collect_again();
+            self.dispatch.settled(self);
         }
     }
 
@@ -449,14 +447,12 @@ impl<T> Scheduler<T> {
                 self.partitions[id].finish(job.receipt, now);
                 self.remove(id, job);
             }
-            if outcome == Outcome::Succeeded {
-                self.written(id, call.purpose);
-            } else {
+            if outcome == Outcome::GivenUp {
                 self.close_unfounded_breaker(call.route);
             }
-            self.succeeded(id, call.purpose, call.started, now);
+            self.dispatch.finished(self, id, call, outcome, now);
         } else {
-            self.retry(id, batch, call, outcome, now);
+            self.dispatch.retry(self, id, batch, call, outcome, now);
         }
         self.end_outage_if_over(self.partitions[id].topic);
         self.refresh(id);
@@ -513,6 +509,6 @@ impl<T> Scheduler<T> {
         } else {
             route.turns.remove(id, &mut self.partitions);
         }
-        self.collect(id);
+        self.dispatch.changed(self, id);
     }
 }

@@ -81,7 +81,7 @@ impl Pick {
     }
 }
 
-/// What a sink's queue knows about its fresh and its delayed jobs.
+/// What the queue knows about the fresh and the delayed jobs that hold no key.
 #[derive(Debug, Default)]
 pub(super) struct Unclaimed {
     /// The bytes of the fresh jobs that are no suspects.
@@ -127,25 +127,20 @@ impl<T> Queue<T> {
         Some(self.fresh.first()?.1)
     }
 
-    pub(crate) fn suspects(&self) -> usize {
-        self.sink.as_ref().map_or(0, |sink| sink.suspects)
+    pub(crate) const fn suspects(&self) -> usize {
+        self.unclaimed.suspects
     }
 
     /// The number and the bytes of the jobs that [`Pick::Unsuspected`] may find.
     pub(crate) fn unsuspected(&self) -> (usize, u64) {
-        let sink = self
-            .sink
-            .as_ref()
-            .filter(|sink| sink.suspects == 0 || !sink.is_overtaking_futile);
-        sink.map_or((0, 0), |sink| {
-            (self.fresh.len() - sink.suspects, sink.bytes)
-        })
+        if self.suspects() > 0 && self.unclaimed.is_overtaking_futile {
+            return (0, 0);
+        }
+        (self.fresh.len() - self.suspects(), self.unclaimed.bytes)
     }
 
     pub(super) fn push_unclaimed(&mut self, job: Job<T>) {
-        if let Some(sink) = &mut self.sink {
-            sink.add(&job);
-        }
+        self.unclaimed.add(&job);
         self.fresh.insert(job.sequence, job);
     }
 
@@ -173,17 +168,18 @@ impl<T> Queue<T> {
     pub(crate) fn delay(&mut self, job: &mut Job<T>) {
         self.release(job);
         (job.holds_key, job.is_delayed) = (false, true);
-        if let (Some(sink), Some(key)) = (&mut self.sink, job.key) {
-            sink.delayed.insert((key, job.sequence));
+        if let Some(key) = job.key {
+            self.unclaimed.delayed.insert((key, job.sequence));
         }
     }
 
     /// Makes the jobs fresh again that have waited for this one.
     pub(super) fn unblock_after(&mut self, job: &Job<T>) {
-        let (Some(sink), Some(key)) = (&mut self.sink, job.key) else {
+        let Some(key) = job.key else {
             return;
         };
-        if job.holds_key || (job.is_delayed && sink.delayed.remove(&(key, job.sequence))) {
+        if job.holds_key || (job.is_delayed && self.unclaimed.delayed.remove(&(key, job.sequence)))
+        {
             let jobs = self
                 .blocked
                 .extract_if((key, 0)..=(key, u64::MAX), |_, _| true);
@@ -207,11 +203,11 @@ impl<T> Queue<T> {
                 .min(room.records - room.taken.min(room.records)),
         );
         let (mut overtaken, mut overtaken_keys) = (Vec::new(), Keys::default());
-        while let (Some((_, next)), Some(sink)) = (self.fresh.first(), &self.sink) {
+        while let Some((_, next)) = self.fresh.first() {
             let is_own = next.key.is_some_and(|key| own_keys.contains(&key));
             let held = next.key.filter(|key| {
                 (!is_own && self.held_keys.contains(key))
-                    || sink.has_delayed_before(*key, next.sequence)
+                    || self.unclaimed.has_delayed_before(*key, next.sequence)
             });
             let is_overtaken =
                 !pick.takes(next) || next.key.is_some_and(|key| overtaken_keys.contains(&key));
@@ -239,9 +235,7 @@ impl<T> Queue<T> {
         overtaken
             .into_iter()
             .for_each(|job| self.push_unclaimed(job));
-        if let Some(sink) = &mut self.sink {
-            sink.is_overtaking_futile |= is_futile;
-        }
+        self.unclaimed.is_overtaking_futile |= is_futile;
         let first = (!jobs.is_empty()).then(|| jobs.remove(0))?;
         Some(Batch { first, rest: jobs })
     }

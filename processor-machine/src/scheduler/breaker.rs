@@ -193,7 +193,7 @@ impl<T> Scheduler<T> {
             && breaker.succeeded(call.number, now)
         {
             self.retry_all(call.route);
-            self.acquit_all();
+            self.dispatch.recovered(self);
         }
     }
 

@@ -1,88 +1,155 @@
-//! The two ways in which records become calls.
+//! The two ways in which records become calls: [`PerPartition`], and a [`Sink`](super::sink::Sink). The scheduler chooses one at its
+//! start, and then asks only this trait.
 
-use std::time::Instant;
+use std::fmt::Debug;
+use std::time::{Duration, Instant};
 
-use super::collector::Collector;
+use super::route::Route;
 use super::work::{Call, Purpose};
-use super::{Next, Outcome, RouteId, Scheduler, Work};
-use crate::queue::Batch;
+use super::{Next, Outcome, RouteId, Scheduler, Wait, Work};
+use crate::queue::{Batch, Claim};
 
-#[derive(Debug)]
-pub(super) enum Dispatch {
-    /// A call has records of one partition, and starts as soon as it has a slot.
-    PerPartition,
-    /// A call is a [write](super::writes) with records of any partitions, and waits until its batch is due.
-    Sink(Box<Collector>),
-}
+/// `id` is always a partition's. The methods that have a default are events that only a sink follows.
+pub(super) trait Dispatch<T>: Debug + Sync {
+    /// When a record takes its key.
+    fn claim(&self) -> Claim;
 
-impl Dispatch {
-    pub(super) fn after_failed_batch(&self) -> Next {
-        self.collector().map_or(Next::Singly, |_| Next::InParts)
-    }
+    /// Whether [`take`](Self::take) has records.
+    fn has_work(&self, scheduler: &Scheduler<T>, route: &Route) -> bool;
 
-    pub(super) fn collector(&self) -> Option<&Collector> {
-        match self {
-            Self::PerPartition => None,
-            Self::Sink(collector) => Some(collector),
-        }
-    }
+    /// Why a partition does not have the next call, although it has a ready record and its route has a slot.
+    fn wait(&self, scheduler: &Scheduler<T>, id: usize) -> Option<Wait>;
 
-    pub(super) fn collector_mut(&mut self) -> Option<&mut Collector> {
-        match self {
-            Self::PerPartition => None,
-            Self::Sink(collector) => Some(collector),
-        }
-    }
-}
-
-impl<T> Scheduler<T> {
-    /// Whether [`take`](Self::take) has records. A partition whose next records are about to be admitted keeps its turn meanwhile,
-    /// or a slow partition would take its slot.
-    #[inline]
-    pub(super) fn has_work(&self, route: &super::Route) -> bool {
-        match &self.dispatch {
-            Dispatch::PerPartition => (route.turns.first())
-                .is_some_and(|turn| self.partitions[turn.partition].wait.is_none()),
-            Dispatch::Sink(collector) => self.has_write(collector),
-        }
-    }
+    /// Whether partitions queue for calls although nothing is wrong, even without a rate limit.
+    fn makes_partitions_queue(&self) -> bool;
 
     /// Takes a slot and the records of the route's next call.
-    pub(super) fn take(&mut self, route: RouteId, now: Instant) -> Option<Work<T>> {
-        if let Dispatch::Sink(_) = self.dispatch {
-            return self.start_write(now);
-        }
-        let id = self.routes[route.0].turns.first()?.partition;
-        let is_exempt = self.holds_overdraft(id);
-        let partition = &mut self.partitions[id];
-        let (batch, purpose) =
-            partition.pop(self.limits.batch_size, is_exempt, &mut self.jitter)?;
+    fn take(&self, scheduler: &mut Scheduler<T>, route: RouteId, now: Instant) -> Option<Work<T>>;
+
+    /// Follows up on one partition's records of a call that has finished them.
+    fn finished(
+        &self,
+        scheduler: &mut Scheduler<T>,
+        id: usize,
+        call: &Call,
+        outcome: Outcome,
+        now: Instant,
+    );
+
+    /// Schedules another call for one partition's records of a call that has not finished them.
+    fn retry(
+        &self,
+        scheduler: &mut Scheduler<T>,
+        id: usize,
+        batch: Batch<T>,
+        call: &Call,
+        outcome: Outcome,
+        now: Instant,
+    );
+
+    /// How a failed call of several records is retried.
+    fn after_failed_batch(&self) -> Next;
+
+    /// The slots and the places in a batch that a share group keeps free for this many calls in backoff.
+    fn room_for_retries(&self, retries: usize, batch_size: usize) -> (usize, usize);
+
+    /// The end of a drain of this length in which collected records no longer start; `None` if none are collected.
+    fn flush_margin(&self, drain: Duration) -> Option<Duration>;
+
+    /// Time has passed.
+    fn advance_to(&self, _: &mut Scheduler<T>, _now: Instant) {}
+
+    /// The partition's state has changed.
+    fn changed(&self, _: &mut Scheduler<T>, _id: usize) {}
+
+    /// A call has returned its slot.
+    fn call_ended(&self, _: &mut Scheduler<T>, _: &Call, _: Outcome, _now: Instant) {}
+
+    /// All records of that call are settled.
+    fn settled(&self, _: &mut Scheduler<T>) {}
+
+    /// A success has closed the circuit breaker after a long outage.
+    fn recovered(&self, _: &mut Scheduler<T>) {}
+}
+
+/// A call has records of one partition, and starts as soon as it has a slot.
+#[derive(Debug)]
+pub(super) struct PerPartition;
+
+impl<T> Dispatch<T> for PerPartition {
+    fn claim(&self) -> Claim {
+        Claim::OnArrival
+    }
+
+    /// A partition whose next records are about to be admitted keeps its turn meanwhile, or a slow partition would take its slot.
+    fn has_work(&self, scheduler: &Scheduler<T>, route: &Route) -> bool {
+        (route.turns.first())
+            .is_some_and(|turn| scheduler.partitions[turn.partition].wait.is_none())
+    }
+
+    fn wait(&self, scheduler: &Scheduler<T>, id: usize) -> Option<Wait> {
+        let first = scheduler.route_of(id).turns.first();
+        let is_first = first.is_some_and(|turn| turn.partition == id);
+        (!is_first || !scheduler.can_start(scheduler.partitions[id].route)).then_some(Wait::Turn)
+    }
+
+    fn makes_partitions_queue(&self) -> bool {
+        false
+    }
+
+    fn take(&self, scheduler: &mut Scheduler<T>, route: RouteId, now: Instant) -> Option<Work<T>> {
+        let id = scheduler.routes[route.0].turns.first()?.partition;
+        let is_exempt = scheduler.holds_overdraft(id);
+        let partition = &mut scheduler.partitions[id];
+        let (batch, purpose) = partition.pop(
+            scheduler.limits.batch_size,
+            is_exempt,
+            &mut scheduler.jitter,
+        )?;
         if purpose == Purpose::FirstAttempt && batch.first.retries == 0 {
             partition.advanced_at = Some(now);
         }
-        let mut call = self.begin_call(route, purpose, batch.len(), now);
-        let route = &mut self.routes[route.0];
+        let mut call = scheduler.begin_call(route, purpose, batch.len(), now);
+        let route = &mut scheduler.routes[route.0];
         call.is_solo = route.solo.begin(call.number, route.fresh, now);
-        Some(Work::new(call, self.run(id, &batch), batch))
+        Some(Work::new(call, scheduler.run(id, &batch), batch))
     }
 
-    /// Schedules another call for one partition's records of a call that has not finished them.
-    pub(super) fn retry(
-        &mut self,
+    fn finished(
+        &self,
+        scheduler: &mut Scheduler<T>,
+        id: usize,
+        call: &Call,
+        _: Outcome,
+        now: Instant,
+    ) {
+        scheduler.succeeded(id, call.purpose, call.started, now);
+    }
+
+    fn retry(
+        &self,
+        scheduler: &mut Scheduler<T>,
         id: usize,
         batch: Batch<T>,
         call: &Call,
         outcome: Outcome,
         now: Instant,
     ) {
-        match self.dispatch {
-            Dispatch::PerPartition => {
-                self.back_off(id, batch, outcome, call.retry, now);
-                if outcome == Outcome::Outage {
-                    self.met_outage(id, call.purpose, now);
-                }
-            }
-            Dispatch::Sink(_) => self.write_again(id, batch, call, outcome, now),
+        scheduler.back_off(id, batch, outcome, call.retry, now);
+        if outcome == Outcome::Outage {
+            scheduler.met_outage(id, call.purpose, now);
         }
+    }
+
+    fn after_failed_batch(&self) -> Next {
+        Next::Singly
+    }
+
+    fn room_for_retries(&self, retries: usize, _: usize) -> (usize, usize) {
+        (retries, 0)
+    }
+
+    fn flush_margin(&self, _: Duration) -> Option<Duration> {
+        None
     }
 }

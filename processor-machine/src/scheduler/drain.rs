@@ -112,11 +112,10 @@ impl<T> Scheduler<T> {
         let Some(&id) = self.by_name.get(name) else {
             return false;
         };
-        // An unwritten batch is merely read again, so a sink keeps half of the time for a write that is slower than usual.
-        let margin = match (drain, self.dispatch.collector()) {
-            (Drain::Running, _) | (Drain::Collected, None) => None,
-            (Drain::Collected, Some(_)) => Some((period.end - period.start) / 2),
-            (Drain::All, _) => Some(Duration::ZERO),
+        let margin = match drain {
+            Drain::Running => None,
+            Drain::Collected => self.dispatch.flush_margin(period.end - period.start),
+            Drain::All => Some(Duration::ZERO),
         };
         // A shutdown can overtake a revocation. Both then drain the partition, and the earlier deadline cancels its calls.
         let deadline = (self.partitions[id].closing)

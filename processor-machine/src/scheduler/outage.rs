@@ -164,16 +164,12 @@ impl<T> Brake<T> {
 impl<T> Scheduler<T> {
     /// The keys of all topics whose latest call met an outage. A sink's batch counts as one.
     pub fn failing_keys(&self) -> usize {
-        let is_sink_down = self
-            .dispatch
-            .collector()
-            .is_some_and(|collector| collector.outages > 0);
         let keys: usize = self
             .topics
             .iter()
             .map(|(_, topic)| topic.failing_keys)
             .sum();
-        keys.max(is_sink_down.into())
+        keys.max(self.collector.is_down().into())
     }
 
     pub(super) fn set_in_outage(&mut self, id: usize, job: &mut Job<T>, is_in_outage: bool) {

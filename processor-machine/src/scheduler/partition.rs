@@ -6,11 +6,11 @@ use actor_kit::Jitter;
 use kafka_types::TopicPartition;
 
 use super::admission::{Backlog, Deferred};
-use super::collector::{Standing, Writer};
 use super::drain::Closing;
 use super::ends::End;
 use super::gates::{Debt, Gate};
 use super::outage::Brake;
+use super::sink::Writer;
 use super::staging::Stage;
 use super::work::Purpose;
 use super::{RouteId, Wait};
@@ -138,7 +138,7 @@ impl<T> Partition<T> {
         self.claim = None;
         self.deferred = None;
         self.last_finish = None;
-        self.writer.standing = Standing::Clear;
+        self.writer.clear();
         self.release_brake();
         self.queue.take_all()
     }

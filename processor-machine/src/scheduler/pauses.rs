@@ -10,7 +10,6 @@ use kafka_types::TopicPartition;
 
 use super::Scheduler;
 use super::admission::Backlog;
-use super::collector::Standing;
 use crate::tracker::Tracker;
 
 /// A full partition that has not advanced for this long has stalled.
@@ -143,8 +142,7 @@ impl<T> Scheduler<T> {
             .tracker
             .as_ref()
             .and_then(Tracker::oldest);
-        self.standing(id) != Standing::Clear
-            && oldest.is_some_and(|(_, since)| now >= since + STALL)
+        self.has_failed_writes(id) && oldest.is_some_and(|(_, since)| now >= since + STALL)
     }
 
     /// The shares were reduced if partitions were assigned while the others held too much.

@@ -291,19 +291,13 @@ impl<T> Scheduler<T> {
     pub(super) fn end_waits(&mut self, route: RouteId, now: Instant) {
         self.routes[route.0].hold.take_if(|hold| hold.until <= now);
         self.limiters(route).for_each(|limiter| limiter.expire(now));
-        if let Some(collector) = self.dispatch.collector_mut() {
-            collector.advance_to(now);
-        }
+        self.dispatch.advance_to(self, now);
     }
 
     /// When to call [`end_waits`](Self::end_waits).
     pub(super) fn next_wait_end(&self) -> Option<Instant> {
         let reopens_at = |limiter: &Option<Limiter>| limiter.as_ref()?.reopens_at();
-        let write = self
-            .dispatch
-            .collector()
-            .and_then(|collector| collector.next_due());
-        let mut next = earlier(reopens_at(&self.limiter), write);
+        let mut next = earlier(reopens_at(&self.limiter), self.collector.next_due());
         for route in &self.routes {
             next = earlier(
                 next,

@@ -81,7 +81,7 @@ mod tests {
                 TopicPartition::new("t", id),
                 0,
                 RouteId::ONLY,
-                crate::queue::Queue::new(false),
+                crate::queue::Queue::new(crate::queue::Claim::OnArrival),
             )
         };
         let mut partitions = Slab::from_iter((0..20).map(partition).enumerate());

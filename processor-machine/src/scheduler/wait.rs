@@ -161,7 +161,8 @@ impl<T> Scheduler<T> {
     /// Routes take turns under the processor's rate limit, or the one whose handlers wake first would use all of it.
     #[inline]
     pub(super) fn can_start(&self, id: RouteId) -> bool {
-        let is_runnable = |route: &Route| self.route_wait(route).is_none() && self.has_work(route);
+        let is_runnable =
+            |route: &Route| self.route_wait(route).is_none() && self.dispatch.has_work(self, route);
         let route = &self.routes[id.0];
         let goes_first = |other: &Route| other.last_call < route.last_call && is_runnable(other);
         is_runnable(route) && (self.limiter.is_none() || !self.routes.iter().any(goes_first))
@@ -182,14 +183,7 @@ impl<T> Scheduler<T> {
         partition
             .wait
             .or_else(|| self.route_wait(route))
-            .or_else(|| match self.dispatch.collector() {
-                Some(collector) if collector.holds_back(partition) => Some(Wait::Outage),
-                Some(_) => (!self.has_work(route)).then_some(Wait::Batch),
-                None => {
-                    let is_first = route.turns.first().is_some_and(|turn| turn.partition == id);
-                    (!is_first || !self.can_start(partition.route)).then_some(Wait::Turn)
-                }
-            })
+            .or_else(|| self.dispatch.wait(self, id))
     }
 
     /// Why the partition's next call does not start; `None` if it can start now.
@@ -207,7 +201,7 @@ impl<T> Scheduler<T> {
         let (partition, route) = (&self.partitions[id], self.route_of(id));
         let is_limited = route.limiter.is_some()
             || self.limiter.is_some()
-            || self.dispatch.collector().is_some();
+            || self.dispatch.makes_partitions_queue();
         let is_paced = is_limited && route.calls_are_ending(now);
         let is_untried = partition.running == 0 && partition.last_error.is_none();
         (self.wait_of(id)).map_or(is_paced, |wait| wait.is_by_design(is_paced))

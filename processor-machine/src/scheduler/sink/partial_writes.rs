@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use super::collector::Standing;
-use super::work::Stage;
-use super::{Outcome, Retry, Scheduler, Work};
 use crate::queue::Batch;
+use crate::scheduler::work::Stage;
+use crate::scheduler::{Outcome, Retry, Scheduler, Work};
 
 /// A partition counts as down if a write has this many of its records, and the sink names all with an outage. Fewer may be one key.
 const DOWN_RECORDS: usize = 8;
@@ -128,11 +128,7 @@ impl<T> Scheduler<T> {
                     .all(|result| matches!(result, RecordResult::Unavailable(_)))
             {
                 partition.writer.standing = Standing::Down;
-                if self
-                    .dispatch
-                    .collector()
-                    .is_some_and(|collector| collector.probes.0 == 0)
-                {
+                if self.collector.probes.0 == 0 {
                     self.space_probes(now);
                 }
             }

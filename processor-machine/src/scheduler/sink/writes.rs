@@ -7,10 +7,10 @@
 use std::time::Instant;
 
 use super::collector::{Standing, Track};
-use super::route::Hold;
-use super::work::{Call, Owner, Purpose};
-use super::{Outcome, Retry, RouteId, Scheduler, Work};
 use crate::queue::{Batch, Pick, Room, UNLIMITED};
+use crate::scheduler::route::Hold;
+use crate::scheduler::work::{Call, Owner, Purpose};
+use crate::scheduler::{Outcome, Retry, RouteId, Scheduler, Work};
 
 /// A partition's search continues through this many failed writes before another partition's turn. That reaches several single
 /// records, which the circuit breaker needs as evidence.
@@ -18,8 +18,8 @@ const SEARCH_STREAK: u8 = 16;
 
 impl<T> Scheduler<T> {
     pub(super) fn start_write(&mut self, now: Instant) -> Option<Work<T>> {
-        for track in self.dispatch.collector()?.turns() {
-            if !self.is_due(self.dispatch.collector()?, track) {
+        for track in self.collector.turns() {
+            if !self.is_due(track) {
                 continue;
             }
             let work = match track {
@@ -28,7 +28,7 @@ impl<T> Scheduler<T> {
                 Track::Retry => self.start_retry(now),
             };
             if work.is_some() {
-                self.dispatch.collector_mut()?.took_turn(track);
+                self.collector.took_turn(track);
                 return work;
             }
         }
@@ -37,7 +37,7 @@ impl<T> Scheduler<T> {
 
     /// The record that has failed least often goes first, so that the probes of an outage rotate.
     fn start_retry(&mut self, now: Instant) -> Option<Work<T>> {
-        let retries = self.dispatch.collector()?.retries.iter().copied();
+        let retries = self.collector.retries.iter().copied();
         let id = retries.min_by_key(|id| {
             self.partitions[*id]
                 .queue
@@ -50,24 +50,23 @@ impl<T> Scheduler<T> {
     }
 
     fn start_search(&mut self, now: Instant) -> Option<Work<T>> {
-        let &(_, id) = self.dispatch.collector()?.searches.first()?;
+        let &(_, id) = self.collector.searches.first()?;
         let search = &mut self.partitions[id].writer.search;
         *search = if search.1 < SEARCH_STREAK {
             (search.0, search.1 + 1)
         } else {
             (self.calls, 0)
         };
-        let mut room = self.room_of_write()?;
+        let mut room = self.room_of_write();
         let part = self.take_part(id, Pick::Oldest, &mut room, now)?;
         self.begin_write(vec![part], &room, now)
     }
 
     fn start_batch(&mut self, track: Track, now: Instant) -> Option<Work<T>> {
-        let collector = self.dispatch.collector()?;
         // The oldest records may be those of the keys that are down, so every other probe takes new ones.
-        let prefers_untried = track == Track::Down && collector.probes.0 % 2 == 1;
-        let (mut room, mut parts, mut group) = (self.room_of_write()?, Vec::new(), None);
-        for id in collector.queued(track) {
+        let prefers_untried = track == Track::Down && self.collector.probes.0 % 2 == 1;
+        let (mut room, mut parts, mut group) = (self.room_of_write(), Vec::new(), None);
+        for id in self.collector.queued(track) {
             let standing = self.standing(id);
             if group.is_some_and(|group| group != standing) {
                 continue;
@@ -96,11 +95,8 @@ impl<T> Scheduler<T> {
         Some(work)
     }
 
-    fn room_of_write(&self) -> Option<Room> {
-        Some(Room::new(
-            self.limits.batch_size,
-            self.dispatch.collector()?.limits.bytes,
-        ))
+    const fn room_of_write(&self) -> Room {
+        Room::new(self.limits.batch_size, self.collector.limits.bytes)
     }
 
     fn take_part(
@@ -110,7 +106,7 @@ impl<T> Scheduler<T> {
         room: &mut Room,
         now: Instant,
     ) -> Option<(Owner, Batch<T>)> {
-        let overhead = self.dispatch.collector()?.limits.record_overhead;
+        let overhead = self.collector.limits.record_overhead;
         // The overdraft's own job has no size.
         let overdraft = self.overdraft.filter(|record| record.partition == id);
         let least = overdraft.map_or(0, |record| record.bytes);
@@ -140,25 +136,19 @@ impl<T> Scheduler<T> {
 
     /// Lets the next write of [`Track::Down`] wait for a growing backoff.
     pub(super) fn space_probes(&mut self, now: Instant) {
-        if let Some(collector) = self.dispatch.collector_mut() {
-            let (count, backoff) = (collector.probes.0, self.routes[RouteId::ONLY.0].backoff);
-            collector.probes = (
-                count.saturating_add(1),
-                Some(now + backoff.delay(count, self.jitter.next())),
-            );
-        }
+        let (count, backoff) = (
+            self.collector.probes.0,
+            self.routes[RouteId::ONLY.0].backoff,
+        );
+        let due = now + backoff.delay(count, self.jitter.next());
+        self.collector.probes = (count.saturating_add(1), Some(due));
     }
 
     /// The sink has stored records of the partition, so its next ones may share a write again.
     pub(super) fn written(&mut self, id: usize, purpose: Purpose) {
-        let (Some(collector), writer) = (
-            self.dispatch.collector_mut(),
-            &mut self.partitions[id].writer,
-        ) else {
-            return;
-        };
+        let writer = &mut self.partitions[id].writer;
         if std::mem::take(&mut writer.standing) == Standing::Down {
-            collector.probes = (0, None);
+            self.collector.probes = (0, None);
         }
         writer.search = (self.calls, 0);
         // A record that has failed alone now succeeds, so the store was at fault, and probably for the other suspects too.
@@ -169,13 +159,10 @@ impl<T> Scheduler<T> {
 
     /// Ends all searches after a long outage. The parts of the failed writes would otherwise be written one by one.
     pub(super) fn acquit_all(&mut self) {
-        if self.dispatch.collector().is_some() {
-            for id in Vec::from_iter(self.by_name.values().copied()) {
-                let partition = &mut self.partitions[id];
-                (partition.writer.standing, partition.writer.is_split) = (Standing::Clear, false);
-                partition.queue.acquit();
-                self.refresh(id);
-            }
+        for id in Vec::from_iter(self.by_name.values().copied()) {
+            self.partitions[id].writer.clear();
+            self.partitions[id].queue.acquit();
+            self.refresh(id);
         }
     }
 
@@ -232,9 +219,7 @@ impl<T> Scheduler<T> {
 
     /// Delays the whole sink after a write that suggests that the whole store is failing.
     pub(super) fn pace_writes(&mut self, call: &Call, outcome: Outcome, now: Instant) {
-        let Some(collector) = self.dispatch.collector_mut() else {
-            return;
-        };
+        let collector = &mut self.collector;
         let failures = match outcome {
             Outcome::Succeeded => {
                 (collector.failures, collector.outages) = (0, 0);

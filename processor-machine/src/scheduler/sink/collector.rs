@@ -6,9 +6,9 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use super::Scheduler;
-use super::partition::Partition;
-use super::route::earlier;
+use crate::scheduler::Scheduler;
+use crate::scheduler::partition::Partition;
+use crate::scheduler::route::earlier;
 
 /// The shared batches that may precede each write of the other tracks, which leaves healthy partitions most of their rate.
 const SHARED_STREAK: u8 = 2;
@@ -76,7 +76,7 @@ enum Due {
 
 /// A sink's state of one partition.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Writer {
+pub(in crate::scheduler) struct Writer {
     pub(super) standing: Standing,
     /// Its records have waited for their batch already, and that has failed.
     pub(super) is_split: bool,
@@ -85,6 +85,13 @@ pub(super) struct Writer {
     /// Its place in the search, and the writes that it has had in that place.
     pub(super) search: (u64, u8),
     entry: Entry,
+}
+
+impl Writer {
+    /// Lets the partition share writes again.
+    pub(in crate::scheduler) const fn clear(&mut self) {
+        (self.standing, self.is_split) = (Standing::Clear, false);
+    }
 }
 
 /// What one partition contributes to the [`Collector`].
@@ -108,7 +115,7 @@ struct Batches {
 }
 
 #[derive(Debug)]
-pub(super) struct Collector {
+pub(in crate::scheduler) struct Collector {
     pub(super) limits: WriteLimits,
     /// For [`Track::Shared`], [`Track::Trial`] and [`Track::Down`].
     batches: [Batches; 3],
@@ -128,8 +135,14 @@ pub(super) struct Collector {
     pub(super) probes: (u32, Option<Instant>),
 }
 
+impl Default for Collector {
+    fn default() -> Self {
+        Self::new(WriteLimits::new(Duration::ZERO, 0, 0))
+    }
+}
+
 impl Collector {
-    pub(super) fn new(limits: WriteLimits) -> Self {
+    pub(in crate::scheduler) fn new(limits: WriteLimits) -> Self {
         Self {
             limits,
             batches: Default::default(),
@@ -145,13 +158,18 @@ impl Collector {
         }
     }
 
+    /// Whether the latest write as a whole has met an outage.
+    pub(in crate::scheduler) const fn is_down(&self) -> bool {
+        self.outages > 0
+    }
+
     pub(super) fn advance_to(&mut self, now: Instant) {
         self.clock = self.clock.max(Some(now));
         self.probes.1.take_if(|due| *due <= now);
     }
 
     /// When a track's next write becomes due through the passing of time.
-    pub(super) fn next_due(&self) -> Option<Instant> {
+    pub(in crate::scheduler) fn next_due(&self) -> Option<Instant> {
         let [shared, trial, _] = &self.batches;
         earlier(
             earlier(self.waits_until(shared), self.waits_until(trial)),
@@ -239,21 +257,17 @@ impl Collector {
 
 impl<T> Scheduler<T> {
     /// Makes a sink write without waiting for more records.
-    pub fn set_flushing(&mut self, is_flushing: bool) {
-        if let Some(collector) = self.dispatch.collector_mut() {
-            collector.is_flushing = is_flushing;
-        }
+    pub const fn set_flushing(&mut self, is_flushing: bool) {
+        self.collector.is_flushing = is_flushing;
     }
 
-    pub(super) fn has_write(&self, collector: &Collector) -> bool {
-        self.is_due(collector, Track::Shared)
-            || collector
-                .rotation
-                .iter()
-                .any(|track| self.is_due(collector, *track))
+    pub(super) fn has_write(&self) -> bool {
+        self.is_due(Track::Shared)
+            || (self.collector.rotation.iter()).any(|track| self.is_due(*track))
     }
 
-    pub(super) fn is_due(&self, collector: &Collector, track: Track) -> bool {
+    pub(super) fn is_due(&self, track: Track) -> bool {
+        let collector = &self.collector;
         let batches = match track {
             Track::Search => return !collector.searches.is_empty(),
             Track::Retry => return !collector.retries.is_empty(),
@@ -277,10 +291,7 @@ impl<T> Scheduler<T> {
 
     /// Updates the partition's contribution to the next write.
     pub(super) fn collect(&mut self, id: usize) {
-        let Some(limits) = self.dispatch.collector().map(|collector| collector.limits) else {
-            return;
-        };
-        let partition = &self.partitions[id];
+        let (partition, limits) = (&self.partitions[id], self.collector.limits);
         let (queue, is_ready) = (&partition.queue, partition.wait.is_none());
         let (records, bytes) = queue.unsuspected();
         let new = Entry {
@@ -294,13 +305,11 @@ impl<T> Scheduler<T> {
             is_ready && queue.has_retry(),
         );
         let old = std::mem::replace(&mut self.partitions[id].writer.entry, new);
-        if let Some(collector) = self.dispatch.collector_mut() {
-            collector.replace(id, old, new, is_full);
-            if has_retry {
-                collector.retries.insert(id);
-            } else {
-                collector.retries.remove(&id);
-            }
+        self.collector.replace(id, old, new, is_full);
+        if has_retry {
+            self.collector.retries.insert(id);
+        } else {
+            self.collector.retries.remove(&id);
         }
     }
 
@@ -344,13 +353,14 @@ impl<T> Scheduler<T> {
         }
     }
 
+    /// Whether failed writes keep the partition out of the shared ones.
+    pub(in crate::scheduler) fn has_failed_writes(&self, id: usize) -> bool {
+        self.standing(id) != Standing::Clear
+    }
+
     /// A write has freed memory, so partitions that were full can wait for more records again.
     pub(super) fn collect_again(&mut self) {
-        let batches = self
-            .dispatch
-            .collector()
-            .into_iter()
-            .flat_map(|collector| &collector.batches);
+        let batches = self.collector.batches.iter();
         for id in Vec::from_iter(batches.flat_map(|batches| &batches.full).copied()) {
             self.refresh(id);
         }

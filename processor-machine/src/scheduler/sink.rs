@@ -1,0 +1,114 @@
+//! The [`Dispatch`] of `run_sink`: a call is a *write* with records of any partitions, and waits until its batch is due.
+//!
+//! The [`collector`] knows what could be written next, [`writes`] starts a write and narrows a failed one down, and
+//! [`partial_writes`] ends a write whose records have different results.
+
+mod collector;
+mod partial_writes;
+mod writes;
+
+use std::time::{Duration, Instant};
+
+pub use self::collector::WriteLimits;
+pub(super) use self::collector::{Collector, Writer};
+pub use self::partial_writes::{Chain, RecordResult, Remains};
+use super::dispatch::Dispatch;
+use super::route::Route;
+use super::work::Call;
+use super::{Next, Outcome, RouteId, Scheduler, Wait, Work};
+use crate::queue::{Batch, Claim};
+
+/// Its state is the scheduler's [`Collector`] and each partition's [`Writer`], which stay empty without a sink.
+#[derive(Debug)]
+pub(super) struct Sink;
+
+impl<T> Dispatch<T> for Sink {
+    fn claim(&self) -> Claim {
+        Claim::OnWrite
+    }
+
+    fn has_work(&self, scheduler: &Scheduler<T>, _: &Route) -> bool {
+        scheduler.has_write()
+    }
+
+    fn wait(&self, scheduler: &Scheduler<T>, id: usize) -> Option<Wait> {
+        if scheduler.collector.holds_back(&scheduler.partitions[id]) {
+            Some(Wait::Outage)
+        } else {
+            (!scheduler.has_write()).then_some(Wait::Batch)
+        }
+    }
+
+    fn makes_partitions_queue(&self) -> bool {
+        true
+    }
+
+    fn take(&self, scheduler: &mut Scheduler<T>, _: RouteId, now: Instant) -> Option<Work<T>> {
+        scheduler.start_write(now)
+    }
+
+    fn finished(
+        &self,
+        scheduler: &mut Scheduler<T>,
+        id: usize,
+        call: &Call,
+        outcome: Outcome,
+        _: Instant,
+    ) {
+        if outcome == Outcome::Succeeded {
+            scheduler.written(id, call.purpose);
+        }
+    }
+
+    fn retry(
+        &self,
+        scheduler: &mut Scheduler<T>,
+        id: usize,
+        batch: Batch<T>,
+        call: &Call,
+        outcome: Outcome,
+        now: Instant,
+    ) {
+        scheduler.write_again(id, batch, call, outcome, now);
+    }
+
+    fn after_failed_batch(&self) -> Next {
+        Next::InParts
+    }
+
+    /// A sink has one slot by default, so a record in backoff takes a place in the batch instead.
+    fn room_for_retries(&self, retries: usize, batch_size: usize) -> (usize, usize) {
+        (0, retries.min(batch_size / 2))
+    }
+
+    /// An unwritten batch is merely read again, so a sink keeps half of the time for a write that is slower than usual.
+    fn flush_margin(&self, drain: Duration) -> Option<Duration> {
+        Some(drain / 2)
+    }
+
+    fn advance_to(&self, scheduler: &mut Scheduler<T>, now: Instant) {
+        scheduler.collector.advance_to(now);
+    }
+
+    fn changed(&self, scheduler: &mut Scheduler<T>, id: usize) {
+        scheduler.collect(id);
+    }
+
+    fn call_ended(
+        &self,
+        scheduler: &mut Scheduler<T>,
+        call: &Call,
+        outcome: Outcome,
+        now: Instant,
+    ) {
+        scheduler.pace_writes(call, outcome, now);
+    }
+
+    fn settled(&self, scheduler: &mut Scheduler<T>) {
+        scheduler.collect_again();
+    }
+
+    fn recovered(&self, scheduler: &mut Scheduler<T>) {
+        scheduler.acquit_all();
+    }
+}
