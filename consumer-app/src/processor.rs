@@ -55,7 +55,7 @@ pub use self::model::metrics::{
 };
 pub use self::model::output::Output;
 pub use self::model::settings::Order;
-use self::model::settings::{FOREVER, LastResort};
+use self::model::settings::{FOREVER, GroupKind, LastResort};
 use self::model::topics::Topics;
 use crate::ConsumerBuilder;
 
@@ -105,7 +105,7 @@ impl<S> Processor<S> {
     /// # }
     /// ```
     pub fn share_group(mut self) -> Self {
-        self.settings.is_share_group = true;
+        self.settings.group = GroupKind::Share;
         self
     }
 

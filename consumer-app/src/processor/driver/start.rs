@@ -22,7 +22,7 @@ use crate::processor::commit::acknowledgements::Acknowledgements;
 use crate::processor::commit::offsets::Offsets;
 use crate::processor::commit::transactions::Transactional;
 use crate::processor::model::error::ProcessorError;
-use crate::processor::model::settings::{Guarantee, Settings};
+use crate::processor::model::settings::{GroupKind, Guarantee, Settings};
 use crate::processor::model::topics::{self, Topics};
 use crate::processor::shared::completion::Completion;
 use crate::processor::shared::{Shared, log};
@@ -142,7 +142,7 @@ impl<S> Processor<S> {
     }
 }
 
-/// The kind of group that the processor joins.
+/// What the processor needs to be a member of its kind of group.
 enum Group {
     Consumer(&'static dyn Commits),
     Share(UnboundedReceiver<share_actor::Event>),
@@ -155,19 +155,18 @@ impl Group {
         builder: ConsumerBuilder,
         processor: ProcessorHandle,
     ) -> (ConsumerBuilder, Self) {
-        let (builder, commits): (_, &dyn Commits) =
-            match (settings.is_share_group, settings.guarantee) {
-                (true, _) => {
-                    let (builder, events) = builder.for_share_processor();
-                    return (builder, Self::Share(events));
-                }
-                (false, Guarantee::AtLeastOnce) => (builder, &Offsets),
-                // Outputs of an aborted input could not be taken back.
-                (false, _) => (
-                    builder.set("isolation.level", "read_committed"),
-                    &Transactional,
-                ),
-            };
+        let (builder, commits): (_, &dyn Commits) = match (settings.group, settings.guarantee) {
+            (GroupKind::Share, _) => {
+                let (builder, events) = builder.for_share_processor();
+                return (builder, Self::Share(events));
+            }
+            (GroupKind::Consumer, Guarantee::AtLeastOnce) => (builder, &Offsets),
+            // Outputs of an aborted input could not be taken back.
+            (GroupKind::Consumer, _) => (
+                builder.set("isolation.level", "read_committed"),
+                &Transactional,
+            ),
+        };
         let builder = builder.for_processor(|application| {
             Arc::new(Listener {
                 processor,

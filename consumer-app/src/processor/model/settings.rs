@@ -60,6 +60,13 @@ pub(crate) enum EntryPoint {
     Transform,
 }
 
+/// The kind of group that the processor joins.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum GroupKind {
+    Consumer,
+    Share,
+}
+
 /// How outputs and offsets are committed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Guarantee {
@@ -201,7 +208,7 @@ pub(crate) struct Settings {
     pub(crate) rate: Option<Rate>,
     pub(crate) entry_point: EntryPoint,
     pub(crate) guarantee: Guarantee,
-    pub(crate) is_share_group: bool,
+    pub(crate) group: GroupKind,
     pub(crate) batch_size: usize,
     pub(crate) batch_bytes: Option<u64>,
     pub(crate) commit_interval: Option<Duration>,
@@ -220,7 +227,7 @@ impl Settings {
             rate: None,
             entry_point: EntryPoint::Handler,
             guarantee: Guarantee::AtLeastOnce,
-            is_share_group: false,
+            group: GroupKind::Consumer,
             batch_size: 1,
             batch_bytes: None,
             commit_interval: None,
@@ -237,9 +244,9 @@ impl Settings {
         limits.batch_size = self.batch_size;
         limits.rate = self.rate;
         limits.is_bounded = self.is_bounded;
-        let (source, overhead) = match self.is_share_group {
-            false => (Source::Log, RECORD_OVERHEAD),
-            true => (Source::ShareGroup, RECORD_OVERHEAD + LOCK_OVERHEAD),
+        let (source, overhead) = match self.group {
+            GroupKind::Consumer => (Source::Log, RECORD_OVERHEAD),
+            GroupKind::Share => (Source::ShareGroup, RECORD_OVERHEAD + LOCK_OVERHEAD),
         };
         limits.source = source;
         if let EntryPoint::Sink { wait } = self.entry_point {
@@ -268,27 +275,23 @@ impl Settings {
         (self.wall_clock).map_or_else(wall_clock::now, |now| WallTime::of(now()))
     }
 
-    pub(crate) const fn is_transactional(&self) -> bool {
-        !matches!(self.guarantee, Guarantee::AtLeastOnce)
-    }
-
     pub(crate) const fn writes(&self) -> Writes {
-        match self.entry_point {
-            EntryPoint::Transform if self.is_transactional() => Writes::Transactions,
-            EntryPoint::Transform => Writes::Outputs,
+        match (self.entry_point, self.guarantee) {
+            (EntryPoint::Transform, Guarantee::AtLeastOnce) => Writes::Outputs,
+            (EntryPoint::Transform, _) => Writes::Transactions,
             _ => Writes::DeadLetters,
         }
     }
 
-    /// Outputs become visible only with their commit, so transactions are more frequent.
     pub(crate) fn commit_interval(&self) -> Duration {
-        let default = if self.is_transactional() { 100 } else { 1000 };
-        self.commit_interval
-            .unwrap_or(Duration::from_millis(default))
+        self.commit_interval.unwrap_or(Duration::from_secs(1))
     }
 
-    pub(crate) const fn is_sink(&self) -> bool {
-        matches!(self.entry_point, EntryPoint::Sink { .. })
+    /// Outputs become visible only with their commit, so transactions are more frequent than other commits by default.
+    pub(crate) fn use_transactions(&mut self, guarantee: Guarantee) {
+        self.guarantee = guarantee;
+        self.commit_interval
+            .get_or_insert(Duration::from_millis(100));
     }
 
     /// The name by which a handle and the metrics identify a route: its topic or pattern, or nothing in a processor without routes.
@@ -366,57 +369,59 @@ impl Settings {
                 is_rate(self.rate) && all(&|route| is_rate(route.rate)),
                 RATE_RULE,
             ),
-            (
-                !self.is_transactional() || self.entry_point == EntryPoint::Transform,
-                "exactly_once covers only the outputs of run_transform",
-            ),
             (self.batch_size > 0, "the batch size must be at least 1"),
             (
                 self.batch_bytes != Some(0),
                 "max_batch_bytes must be at least 1",
             ),
             (
-                self.batch_bytes.is_none() || self.is_sink(),
-                "max_batch_bytes applies only to run_sink",
-            ),
-            (
                 !self.commit_interval().is_zero(),
                 "commit_interval must not be zero",
             ),
         ]);
-        let in_share_group = || {
-            first_broken([
-                (
-                    self.policy
-                        .order
-                        .is_none_or(|order| order == Order::Unordered),
-                    "a share group delivers in no order; use Order::Unordered, or a consumer group",
-                ),
-                (
-                    !self.is_transactional(),
-                    "a share group cannot acknowledge records in a transaction; exactly_once needs a consumer group",
-                ),
-                (
-                    !has_routes,
-                    "a share group cannot acquire records for one route; use a processor for each topic, or a consumer group",
-                ),
-                (
-                    all(&|route| !route.topics.is_pattern()),
-                    "a share group cannot subscribe to a pattern; name the topics, or use a consumer group",
-                ),
-                (
-                    !self.is_bounded,
-                    "a share group has no position that could reach an end; until_end and redrive need a consumer group",
-                ),
-            ])
-        };
         general
             .or_else(|| {
                 self.routes
                     .iter()
                     .find_map(|route| route.policy.violation())
             })
-            .or_else(|| self.is_share_group.then(in_share_group)?)
+            .or_else(|| self.conflict())
+    }
+
+    /// Why the kind of group, the guarantee and the entry point do not combine with each other, or with another setting.
+    fn conflict(&self) -> Option<&'static str> {
+        use EntryPoint::{Handler, Routes, Sink, Stream, Transform};
+        use Guarantee::{AtLeastOnce, ExactlyOnce, ExactlyOnceInOrder};
+
+        match (self.group, self.guarantee, self.entry_point) {
+            (_, ExactlyOnce | ExactlyOnceInOrder, Handler | Stream | Sink { .. } | Routes) => {
+                Some("exactly_once covers only the outputs of run_transform")
+            }
+            (.., Handler | Stream | Routes | Transform) if self.batch_bytes.is_some() => {
+                Some("max_batch_bytes applies only to run_sink")
+            }
+            (GroupKind::Consumer, ..) => None,
+            (GroupKind::Share, ExactlyOnce | ExactlyOnceInOrder, _) => Some(
+                "a share group cannot acknowledge records in a transaction; exactly_once needs a consumer group",
+            ),
+            (GroupKind::Share, _, Routes) => Some(
+                "a share group cannot acquire records for one route; use a processor for each topic, or a consumer group",
+            ),
+            (GroupKind::Share, AtLeastOnce, _) => first_broken([
+                (
+                    (self.policy.order).is_none_or(|order| order == Order::Unordered),
+                    "a share group delivers in no order; use Order::Unordered, or a consumer group",
+                ),
+                (
+                    !self.routes.iter().any(|route| route.topics.is_pattern()),
+                    "a share group cannot subscribe to a pattern; name the topics, or use a consumer group",
+                ),
+                (
+                    !self.is_bounded,
+                    "a share group has no position that could reach an end; until_end and redrive need a consumer group",
+                ),
+            ]),
+        }
     }
 }
 
