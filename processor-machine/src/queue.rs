@@ -56,7 +56,7 @@ pub struct Job<T> {
     pub(crate) retries: u32,
     /// It is the first unfinished record of its key.
     pub(crate) holds_key: bool,
-    /// It was in a call that may have failed because of it, so it is not batched again.
+    /// It was in a call that may have failed because of it, so it is not batched again, unless a sink acquits it.
     pub(crate) is_isolated: bool,
     /// It counts as a failing key of its topic.
     pub(crate) is_in_outage: bool,

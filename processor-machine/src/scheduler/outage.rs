@@ -247,7 +247,9 @@ impl<T> Scheduler<T> {
         brake.credit = (brake.credit).map(|credit| MAX_CREDIT.min(credit + CREDIT_PER_SUCCESS));
         let earned = match purpose {
             Purpose::Retry => GROWTH * SUCCESSES_PER_RETRY,
-            Purpose::FirstAttempt | Purpose::Probe | Purpose::Dismissal => 1,
+            Purpose::FirstAttempt | Purpose::Probe | Purpose::Confirmation | Purpose::Dismissal => {
+                1
+            }
         };
         brake.earned = (brake.earned + earned).min(MAX_SAVED_RETRIES * SUCCESSES_PER_RETRY);
         // The older records may use up the new credit without a success. The next probe then follows at once.

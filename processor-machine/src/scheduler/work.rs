@@ -59,6 +59,8 @@ pub(super) enum Purpose {
     /// A first attempt in a partition that an outage has stopped.
     Probe,
     Retry,
+    /// The first write of its own for a record that a sink has named as faulty.
+    Confirmation,
     /// An operator gives the record up; no handler is called.
     Dismissal,
 }

@@ -1,5 +1,7 @@
 //! A sink's trouble with some records delays no others, and neither does a slow output or dead letter.
 
+use std::collections::BTreeSet;
+
 use consumer_app::processor::{BadRecords, Outage, RetryAfter};
 
 use super::sink::{Store, accept, reject_if};
@@ -61,6 +63,26 @@ fn named_outages_and_delays_hold_only_their_keys() {
             assert!(store.writes().len() < 25, "{:?}", store.writes());
         });
     }
+}
+
+#[test]
+fn named_records_share_a_write_again_once_one_of_them_has_succeeded() {
+    run(async {
+        let (broker, store) = (broker(1), Store::default());
+        append(&broker, 0, 0..1_000, 1);
+        let named_once = Mutex::new(BTreeSet::new());
+        let _service = store.start(processor(&broker), (1_000, SECOND), move |rows| {
+            let mut named_once = named_once.lock().unwrap();
+            let bad = (rows.iter().enumerate())
+                .filter(|(_, row)| row.offset() % 5 == 1 && named_once.insert(row.offset()));
+            let named = bad.fold(BadRecords::others_written(), |named, (index, _)| {
+                named.with(index, "version conflict")
+            });
+            Ok(named.into_result()?)
+        });
+        until(|| committed(&broker, 0) == 1_000).await;
+        assert_eq!(store.writes(), [1_000, 1, 199]);
+    });
 }
 
 #[test]

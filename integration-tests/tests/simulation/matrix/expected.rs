@@ -83,20 +83,6 @@ pub(super) const EXPECTED: &[Expected] = &[
         within: |s| s.api.is_exactly_once() && s.broker == Broker::Slow && s.load == Load::FanOut,
         example: "api=ExactlyOnceInOrder,load=FanOut,broker=Slow,seed=280",
     },
-    // Behind a breaker, the records that a sink has named during an outage are still written one by one after it.
-    Expected {
-        id: "N14",
-        breaches: &[BystanderStarved],
-        within: |s| s.api.is_sink() && s.controls.has_breaker() && s.handler == Handler::Filtered,
-        example: "api=Sink,controls=Breaker,handler=Filtered,topic=LettersMissing,member=Leave,seed=399",
-    },
-    // Each record that a sink has named with an ordinary error costs a write of its own, so a backlog of them recovers late.
-    Expected {
-        id: "N15",
-        breaches: &[SlowAfterTrouble],
-        within: |s| s.api.is_sink() && s.load == Load::Backlog && s.handler == Handler::Flaky,
-        example: "api=Sink,load=Backlog,handler=Flaky,onset=Later,seed=626",
-    },
 ];
 
 #[test]

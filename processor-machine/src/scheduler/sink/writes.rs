@@ -59,7 +59,11 @@ impl<T> Scheduler<T> {
         };
         let mut room = self.room_of_write();
         let part = self.take_part(id, Pick::Oldest, &mut room, now)?;
-        self.begin_write(vec![part], &room, now)
+        let purpose = match part.1.first.is_isolated && part.1.len() == 1 {
+            true => Purpose::Confirmation,
+            false => Purpose::FirstAttempt,
+        };
+        self.begin_write(vec![part], purpose, &room, now)
     }
 
     fn start_batch(&mut self, track: Track, now: Instant) -> Option<Work<T>> {
@@ -88,7 +92,7 @@ impl<T> Scheduler<T> {
                 break;
             }
         }
-        let work = self.begin_write(parts, &room, now)?;
+        let work = self.begin_write(parts, Purpose::FirstAttempt, &room, now)?;
         if track == Track::Down {
             self.space_probes(now);
         }
@@ -122,12 +126,13 @@ impl<T> Scheduler<T> {
     fn begin_write(
         &mut self,
         parts: Vec<(Owner, Batch<T>)>,
+        purpose: Purpose,
         room: &Room,
         now: Instant,
     ) -> Option<Work<T>> {
         let (partitions, mut parts) = (parts.len(), parts.into_iter());
         let (owner, batch) = parts.next()?;
-        let mut call = self.begin_call(RouteId::ONLY, Purpose::FirstAttempt, room.taken(), now);
+        let mut call = self.begin_call(RouteId::ONLY, purpose, room.taken(), now);
         call.partitions = u32::try_from(partitions).unwrap_or(u32::MAX);
         let mut work = Work::new(call, owner, batch);
         work.others.extend(parts);
@@ -151,8 +156,8 @@ impl<T> Scheduler<T> {
             self.collector.probes = (0, None);
         }
         writer.search = (self.calls, 0);
-        // A record that has failed alone now succeeds, so the store was at fault, and probably for the other suspects too.
-        if purpose == Purpose::Retry {
+        // A record that was named or has failed alone now succeeds, so the store was at fault, and probably for the other suspects too.
+        if matches!(purpose, Purpose::Retry | Purpose::Confirmation) {
             self.partitions[id].queue.acquit();
         }
     }
@@ -187,6 +192,7 @@ impl<T> Scheduler<T> {
         for mut job in batch.into_jobs() {
             self.set_in_outage(id, &mut job, outcome == Outcome::Unavailable);
             job.batch_limit = job.batch_limit.min(limit);
+            job.is_isolated |= outcome == Outcome::Named;
             let delay = match (call.retry, outcome) {
                 (Retry::After(delay), _) => delay,
                 // The records of one write get the same jitter, so that they can share the next.
