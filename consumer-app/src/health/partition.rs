@@ -73,7 +73,7 @@ pub enum PartitionStatus {
     NotPolling,
     /// With `read_committed`: the position is at the first offset of an open transaction.
     OpenTransaction,
-    /// The processor takes no more records until handlers finish.
+    /// The partition waits for handlers that are busy with other records.
     HandlersBusy,
     /// The record at [`oldest_unfinished`](PartitionSnapshot::oldest_unfinished) has blocked commits for 30 s, or the partition's
     /// [stream](crate::PartitionStream) has made no progress for as long.
@@ -362,7 +362,9 @@ impl Evidence<'_> {
                 reports.poll_idle.as_secs()
             ));
         }
-        if may_have_records && reports.handlers.is_saturated {
+        let is_queued =
+            (self.unfinished).is_some_and(|record| record.awaits_turn && record.age >= STALL);
+        if is_queued || may_have_records && reports.handlers.is_saturated {
             return (PartitionStatus::HandlersBusy, None);
         }
         if is_buffered {

@@ -67,6 +67,8 @@ pub(crate) struct Unfinished {
     pub(crate) is_paused: bool,
     /// Whether it waits for a resume, the rate limit or a sink's batch.
     pub(crate) is_waiting_by_design: bool,
+    /// Whether that wait is for a call, which other partitions or the rate limit delay.
+    pub(crate) awaits_turn: bool,
     /// Whether later records of its partition are finishing.
     pub(crate) is_overtaken: bool,
     /// The processor takes no more of the partition's records, and may have paused it.

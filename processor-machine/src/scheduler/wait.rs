@@ -203,7 +203,12 @@ impl<T> Scheduler<T> {
             || self.limiter.is_some()
             || self.dispatch.makes_partitions_queue();
         let is_paced = is_limited && route.calls_are_ending(now);
-        let is_untried = partition.running == 0 && partition.last_error.is_none();
+        let has_outlived_error = self.collector.has_outlived_error(&partition.writer);
+        if has_outlived_error && partition.running > 0 {
+            return is_paced;
+        }
+        let is_untried =
+            partition.running == 0 && (partition.last_error.is_none() || has_outlived_error);
         (self.wait_of(id)).map_or(is_paced, |wait| wait.is_by_design(is_paced))
             && (is_untried || route.is_paused())
     }

@@ -112,19 +112,18 @@ impl Handlers for StuckWatch {
             .unwrap_or(now);
         let unfinished = metrics.oldest_unfinished.iter().map(|record| {
             let id = (record.partition.clone(), record.offset);
+            let is_waiting_by_design = (self.shared)
+                .with(|state| state.scheduler.is_waiting_by_design(&record.partition, now));
+            let wait = (self.shared).with(|state| state.scheduler.wait(&record.partition));
             let unfinished = Unfinished {
                 offset: record.offset,
                 age: record.age,
-                is_stuck: self
-                    .intervals()
-                    .get(&id)
-                    .is_some_and(|count| *count >= STUCK_INTERVALS),
-                is_paused: self
-                    .shared
-                    .with(|state| state.scheduler.wait(&record.partition) == Some(Wait::Paused)),
-                is_waiting_by_design: self
-                    .shared
-                    .with(|state| state.scheduler.is_waiting_by_design(&record.partition, now)),
+                // The latest sample can be from before a recovery.
+                is_stuck: !is_waiting_by_design
+                    && (self.intervals().get(&id)).is_some_and(|count| *count >= STUCK_INTERVALS),
+                is_paused: wait == Some(Wait::Paused),
+                awaits_turn: is_waiting_by_design && wait != Some(Wait::Batch),
+                is_waiting_by_design,
                 is_overtaken: self
                     .shared
                     .with(|state| state.scheduler.is_overtaken(&record.partition, recently)),

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use consumer_app::health::{HealthStatus, PartitionStatus};
 use consumer_app::processor::{BadRecords, Outage, RetryAfter};
 
 use super::sink::{Store, accept, reject_if};
@@ -82,6 +83,46 @@ fn named_records_share_a_write_again_once_one_of_them_has_succeeded() {
         });
         until(|| committed(&broker, 0) == 1_000).await;
         assert_eq!(store.writes(), [1_000, 1, 199]);
+    });
+}
+
+#[test]
+fn a_sink_is_healthy_while_it_works_off_the_backlog_of_an_outage() {
+    run(async {
+        let (broker, end) = (broker(8), Instant::now() + SECOND * 100);
+        (0..8).for_each(|partition| append(&broker, partition, 0..10, 1));
+        let writes = Counter::default();
+        let (sink, stored) = (
+            processor(&broker).retry_backoff(SECOND, SECOND),
+            writes.clone(),
+        );
+        let handle = sink.handle();
+        spawn_local(sink.local().run_sink(10, SECOND, move |_| {
+            let stored = stored.clone();
+            async move {
+                sleep(SECOND).await;
+                match stored.count_if(Instant::now() >= end) {
+                    true => Ok(()),
+                    false => Err(Outage::new("unavailable")),
+                }
+            }
+        }));
+        let consumer = handle.consumer().await.unwrap();
+        while Instant::now() < end - SECOND * 10 {
+            sleep(SECOND).await;
+            consumer.health().await;
+        }
+        assert_ne!(consumer.health().await.status, HealthStatus::Healthy);
+        until(|| writes.get() > 0).await;
+        let partitions = consumer.snapshot().await.unwrap().partitions;
+        let queued =
+            (partitions.iter()).filter(|found| found.status == PartitionStatus::HandlersBusy);
+        assert_eq!(queued.count(), 7);
+        while writes.get() < 8 {
+            let health = consumer.health().await;
+            assert_eq!(health.status, HealthStatus::Healthy, "{health}");
+            sleep(SECOND / 2).await;
+        }
     });
 }
 

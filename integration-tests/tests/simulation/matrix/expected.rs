@@ -5,7 +5,7 @@
 use super::axes::{Broker, Controls, Handler, LastResort, Load, Member, Scenario, Topic};
 use super::promises::Breach::{
     self, BystanderStarved, RemedyFailed, SlowAfterTrouble, StallUnexplained, StoppedForOneTopic,
-    TooManyFetches, TooManyWrites, UnhealthyAfterTrouble,
+    TooManyFetches, TooManyWrites,
 };
 
 pub(super) struct Expected {
@@ -54,13 +54,6 @@ pub(super) const EXPECTED: &[Expected] = &[
         breaches: &[StallUnexplained],
         within: |s| (s.api.is_share() || s.api.is_exactly_once()) && s.broker.loses_requests(),
         example: "api=ShareSink,broker=FailingRequests,seed=380",
-    },
-    // With slow writes, a sink reaches its last partition a few seconds more than one backoff after an outage.
-    Expected {
-        id: "N10",
-        breaches: &[UnhealthyAfterTrouble, SlowAfterTrouble],
-        within: |s| s.api.is_sink() && s.handler.is_full_outage(),
-        example: "api=Sink,handler=AllDown,topic=LettersLeaderless,seed=145",
     },
     // Each restart after a rejected output writes the outputs after it again, to look for further rejections.
     Expected {

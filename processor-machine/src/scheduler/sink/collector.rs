@@ -64,6 +64,17 @@ pub(super) enum Standing {
     Down,
 }
 
+/// Why a partition's writes have failed since its latest success.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Failures {
+    #[default]
+    None,
+    /// All have met the outage of the whole store that followed this many recoveries.
+    OneOutage(u32),
+    /// Its own records may be the cause, also if its writes meet an outage again after the others have succeeded.
+    Unexplained,
+}
+
 /// The order of the partitions in a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Due {
@@ -78,6 +89,7 @@ enum Due {
 #[derive(Debug, Clone, Copy, Default)]
 pub(in crate::scheduler) struct Writer {
     pub(super) standing: Standing,
+    pub(super) failures: Failures,
     /// Its records have waited for their batch already, and that has failed.
     pub(super) is_split: bool,
     /// The start and the number of its latest batch. It queues behind the others after each, however old its backlog is.
@@ -131,6 +143,8 @@ pub(in crate::scheduler) struct Collector {
     pub(super) failures: u32,
     /// The writes that have met an outage since the latest success.
     pub(super) outages: u32,
+    /// The outages that a success has ended.
+    pub(super) recoveries: u32,
     /// The failed writes of [`Track::Down`] since its latest success, and the time of its next one.
     pub(super) probes: (u32, Option<Instant>),
 }
@@ -154,6 +168,7 @@ impl Collector {
             shared_streak: 0,
             failures: 0,
             outages: 0,
+            recoveries: 0,
             probes: (0, None),
         }
     }
@@ -161,6 +176,11 @@ impl Collector {
     /// Whether the latest write as a whole has met an outage.
     pub(in crate::scheduler) const fn is_down(&self) -> bool {
         self.outages > 0
+    }
+
+    /// Whether the partition's latest error came from an outage that is over, so that it only awaits its turn.
+    pub(in crate::scheduler) fn has_outlived_error(&self, writer: &Writer) -> bool {
+        !self.is_down() && matches!(writer.failures, Failures::OneOutage(_))
     }
 
     pub(super) fn advance_to(&mut self, now: Instant) {

@@ -6,7 +6,7 @@
 
 use std::time::Instant;
 
-use super::collector::{Standing, Track};
+use super::collector::{Failures, Standing, Track};
 use crate::queue::{Batch, Pick, Room, UNLIMITED};
 use crate::scheduler::route::Hold;
 use crate::scheduler::work::{Call, Owner, Purpose};
@@ -155,7 +155,7 @@ impl<T> Scheduler<T> {
         if std::mem::take(&mut writer.standing) == Standing::Down {
             self.collector.probes = (0, None);
         }
-        writer.search = (self.calls, 0);
+        (writer.search, writer.failures) = ((self.calls, 0), Failures::None);
         // A record that was named or has failed alone now succeeds, so the store was at fault, and probably for the other suspects too.
         if matches!(purpose, Purpose::Retry | Purpose::Confirmation) {
             self.partitions[id].queue.acquit();
@@ -180,6 +180,12 @@ impl<T> Scheduler<T> {
         outcome: Outcome,
         now: Instant,
     ) {
+        let outage = Failures::OneOutage(self.collector.recoveries);
+        let failures = &mut self.partitions[id].writer.failures;
+        *failures = match outcome {
+            Outcome::Outage if [Failures::None, outage].contains(failures) => outage,
+            _ => Failures::Unexplained,
+        };
         let limit = match outcome {
             Outcome::Named => 1,
             Outcome::Abandoned | Outcome::Unavailable => UNLIMITED,
@@ -228,6 +234,8 @@ impl<T> Scheduler<T> {
         let collector = &mut self.collector;
         let failures = match outcome {
             Outcome::Succeeded => {
+                collector.recoveries =
+                    (collector.recoveries).wrapping_add(collector.is_down().into());
                 (collector.failures, collector.outages) = (0, 0);
                 return;
             }

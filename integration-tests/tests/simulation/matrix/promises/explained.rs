@@ -173,8 +173,16 @@ fn names_a_cause(history: &History, sample: &Sample, view: &View, input: Input) 
     let of_member = !scenario.member.is_graceful()
         && (!health.problems.is_empty()
             || scenario.member != Member::CrashInTransaction && !sample.is_group_stable);
+    // One write at a time cannot reach all partitions at once after an outage.
+    let is_queued = status == Some(PartitionStatus::HandlersBusy)
+        && scenario.api.is_sink()
+        && scenario.handler.is_full_outage()
+        && history
+            .handler_trouble
+            .ended
+            .is_some_and(|at| at <= sample.at);
     has(ProblemKind::ShareFetchThrottled)
-        || of_handler && is_recent(history.handler_trouble)
+        || (of_handler || is_queued) && is_recent(history.handler_trouble)
         || of_topic && is_recent(history.topic_trouble)
         || of_broker && is_recent(history.broker_trouble)
         || of_member && is_recent(history.member_trouble)
