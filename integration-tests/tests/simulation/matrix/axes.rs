@@ -94,6 +94,8 @@ axes! {
         LastEpochs,
         /// `offset.metadata.max.bytes` has room for two ranges.
         ShortMetadata,
+        /// It has room for one stuck key, but not for the holes that this key leaves in a backlog.
+        KeyMetadata,
     }
     handler: Handler {
         None,

@@ -66,6 +66,7 @@ impl World {
             Cluster::Current => builder.transaction_version(2),
             Cluster::OldTransactions => builder.transaction_version(1),
             Cluster::LastEpochs => builder.first_producer_epoch(i16::MAX - 8),
+            Cluster::KeyMetadata => builder.offset_metadata_max_bytes(104),
             Cluster::ShortMetadata => builder.offset_metadata_max_bytes(20),
         };
         let world = Self {

@@ -1,7 +1,9 @@
 //! Promise 2: a graceful stop or rebalance repeats nothing if calls are shorter than the drain timeout. Exactly-once repeats no output.
 
+use std::collections::BTreeSet;
+
 use super::{Breach, Findings};
-use crate::matrix::axes::{Cluster, LastResort, Topic};
+use crate::matrix::axes::{Cluster, LastResort, Order, Topic};
 use crate::matrix::history::{Effect, History, Input, Record};
 use crate::matrix::limits::Limit;
 
@@ -42,13 +44,16 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
     }
 }
 
-/// Whether the owner that first finished the record left more holes before it than the broker's metadata has room for: it holds
-/// two ranges, and no entry for a key.
+/// Whether the owner that first finished the record left more holes before it than the broker's metadata has room for.
 fn is_beyond_metadata(history: &History, record: &Record) -> bool {
     let scenario = history.scenario;
-    let is_limited = scenario.cluster == Cluster::ShortMetadata
-        && scenario.api.is_processor()
-        && !scenario.api.is_exactly_once();
+    let (most_ranges, most_keys) = match scenario.cluster {
+        Cluster::ShortMetadata => (2, 0),
+        // The broker does not report its limit, and a client that finds it by halving is sure of only half of it.
+        Cluster::KeyMetadata => (12, usize::from(scenario.order == Order::Key)),
+        _ => return false,
+    };
+    let is_limited = scenario.api.is_processor() && !scenario.api.is_exactly_once();
     let Some((finished, _)) = record.finish.filter(|_| is_limited) else {
         return false;
     };
@@ -81,12 +86,10 @@ fn is_beyond_metadata(history: &History, record: &Record) -> bool {
     let is_hole = |other: &Record| {
         other.committed.is_some() && other.finish.is_none_or(|(at, _)| at >= handover.started)
     };
-    let holes = Vec::from_iter(
-        earlier
-            .filter(|other| is_hole(other))
-            .map(|other| other.offset),
-    );
-    holes.chunk_by(|one, next| one + 1 == *next).count() > 2
+    let holes = Vec::from_iter(earlier.filter(|other| is_hole(other)));
+    let runs = holes.chunk_by(|one, next| one.offset + 1 == next.offset);
+    runs.count() > most_ranges
+        && BTreeSet::from_iter(holes.iter().map(|hole| hole.key)).len() > most_keys
 }
 
 /// Whether every owner of the record could finish its calls and commit.
