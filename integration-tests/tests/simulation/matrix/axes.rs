@@ -108,6 +108,8 @@ axes! {
         AllDown,
         /// An outage in which every second record succeeds without the dependency.
         Filtered,
+        /// The same, but those records return at once, and the handler does not exclude them from the breaker.
+        FilteredAtOnce,
         Hang,
         /// A few calls take longer than a drain.
         Slow,
@@ -215,6 +217,8 @@ pub(super) fn rules() -> Vec<Rule> {
         Rule::meaningless(of([LastResort::Skip, LastResort::Stop]), of([Remedy::DeadLetter])),
         Rule::meaningless(of([Subscription::Names, Subscription::Pattern]), of([Controls::RoutePause, Controls::BothPauses])),
         Rule::meaningless(not([Run]), of([Controls::RoutePause, Controls::BothPauses])),
+        // A call of the others has several records, or does not return the result itself.
+        Rule::meaningless(not([Run, ShareRun, Transform, ExactlyOnce, ExactlyOnceInOrder]), of([Handler::FilteredAtOnce])),
         // A job would have ended by then.
         Rule::meaningless(jobs, of([Onset::Later])),
     ]
@@ -279,7 +283,7 @@ impl Handler {
     }
 
     pub(super) const fn is_full_outage(self) -> bool {
-        matches!(self, Self::AllDown | Self::Filtered)
+        matches!(self, Self::AllDown | Self::Filtered | Self::FilteredAtOnce)
     }
 
     pub(super) const fn has_long_calls(self) -> bool {

@@ -64,7 +64,7 @@ fn is_among(victims: &mut Vec<RecordId>, most: usize, id: RecordId) -> bool {
     victims.contains(&id)
 }
 
-/// Under [`Handler::Filtered`], whether the record needs no dependency.
+/// Under [`Handler::Filtered`] and [`Handler::FilteredAtOnce`], whether the record needs no dependency.
 pub(super) const fn is_filtered(record: &Record) -> bool {
     record.offset % 2 == 1
 }
@@ -106,7 +106,7 @@ fn verdict(history: &mut History, victims: &mut Victims, id: RecordId, now: Dura
             Verdict::Outage
         }
         Handler::AllDown => outage,
-        Handler::Filtered if !is_filtered(record) => outage,
+        Handler::Filtered | Handler::FilteredAtOnce if !is_filtered(record) => outage,
         Handler::Hang if is_victim(1) => Verdict::Hang,
         Handler::Slow if is_victim(3) => Verdict::Slow,
         _ => Verdict::Ok,
@@ -259,7 +259,11 @@ impl Running {
                 call: self.call,
             });
         }
-        sleep(time).await;
+        let is_immediate = world.scenario.handler == Handler::FilteredAtOnce
+            && is_filtered(&world.history().records[self.records[0].0]);
+        if !is_immediate {
+            sleep(time).await;
+        }
         self.process.thawed().await;
         stored
             .iter()
