@@ -65,7 +65,14 @@ axes! {
         /// The processor is paused and resumed while one of its routes is paused.
         BothPauses,
     }
-    last_resort: LastResort { LetterTopic, LetterSink, Skip, Stop, }
+    last_resort: LastResort {
+        LetterTopic,
+        LetterSink,
+        Skip,
+        Stop,
+        /// A dead-letter topic that another route of the same processor reads.
+        RetryRoute,
+    }
     keys: Keys {
         Even,
         /// One key has nine records in ten.
@@ -219,6 +226,9 @@ pub(super) fn rules() -> Vec<Rule> {
         Rule::meaningless(not([Run]), of([Controls::RoutePause, Controls::BothPauses])),
         // A call of the others has several records, or does not return the result itself.
         Rule::meaningless(not([Run, ShareRun, Transform, ExactlyOnce, ExactlyOnceInOrder]), of([Handler::FilteredAtOnce])),
+        Rule::meaningless(not([Run]), of([LastResort::RetryRoute])),
+        Rule::meaningless(of([Subscription::Names, Subscription::Pattern]), of([LastResort::RetryRoute])),
+        Rule::meaningless(of([Life::Redrive]), of([LastResort::RetryRoute])),
         // A job would have ended by then.
         Rule::meaningless(jobs, of([Onset::Later])),
     ]

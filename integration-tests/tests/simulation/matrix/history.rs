@@ -91,6 +91,8 @@ pub(super) struct Record {
     pub(super) effects: Vec<Effect>,
     /// When a letter was stored for it.
     pub(super) letters: Vec<Duration>,
+    /// The retry route has received its letter.
+    pub(super) is_retried: bool,
     pub(super) finish: Option<(Duration, Finish)>,
     /// When the group's progress was first seen after it although it was unfinished.
     pub(super) passed: Option<(Duration, Passing)>,

@@ -162,6 +162,7 @@ impl World {
                 failures: 0,
                 effects: Vec::new(),
                 letters: Vec::new(),
+                is_retried: false,
                 finish: None,
                 passed: None,
             });

@@ -7,7 +7,7 @@ use std::time::Duration;
 use test_broker::{Clock, ShareGroupConfig, ShareOffsetReset, TestBroker};
 use tokio::time::{Instant, sleep};
 
-use super::axes::{Broker, Cluster, Load, Member, Scenario, Start};
+use super::axes::{Broker, Cluster, LastResort, Load, Member, Scenario, Start};
 use super::history::{EXTRA, History, Input, LATE, MAIN, SIDE};
 
 pub(super) const GROUP: &str = "g";
@@ -94,6 +94,9 @@ impl World {
                     .broker
                     .set_committed(GROUP, input.topic(), input.partition(), 0))
                 .unwrap();
+            }
+            if scenario.last_resort == LastResort::RetryRoute {
+                world.broker.set_committed(GROUP, LETTERS, 0, 0).unwrap();
             }
         }
         Arc::new(world)

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use consumer_app::ConsumerBuilder;
-use consumer_app::processor::{self, Delivery, Processor, ProcessorError, Route};
+use consumer_app::processor::{self, BoxError, Delivery, Processor, ProcessorError, Route};
 use futures_util::StreamExt;
 use tokio::task::spawn_local;
 
@@ -177,6 +177,14 @@ fn configure(process: &Arc<Process>, processor: Processor) -> Processor {
     match scenario.last_resort {
         LastResort::LetterTopic => processor.dead_letter_topic(LETTERS),
         LastResort::LetterSink => processor.dead_letter_sink(LetterTable(Arc::clone(process))),
+        LastResort::RetryRoute => {
+            let world = Arc::clone(&process.world);
+            let retry = move |letter: Delivery| {
+                world.history().records[id_of(letter.value())].is_retried = true;
+                std::future::ready(Ok::<_, BoxError>(()))
+            };
+            (processor.dead_letter_topic(LETTERS)).route(Route::topic(LETTERS, retry).skip_failed())
+        }
         LastResort::Skip => processor.skip_failed(),
         LastResort::Stop => processor,
     }

@@ -11,7 +11,11 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
     let scenario = history.scenario;
     for record in &history.records {
         let is_atomic = scenario.api.is_exactly_once()
-            && (record.letters.is_empty() || scenario.last_resort == LastResort::LetterTopic);
+            && (record.letters.is_empty()
+                || matches!(
+                    scenario.last_resort,
+                    LastResort::LetterTopic | LastResort::RetryRoute
+                ));
         let is_repeated = match is_atomic {
             true => record.effects.len() + record.letters.len() > 1,
             false => {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{Breach, Findings};
-use crate::matrix::axes::{Broker, Controls, Member, Topic};
+use crate::matrix::axes::{Broker, Controls, LastResort, Member, Topic};
 use crate::matrix::history::{Call, Finish, History, Pause};
 use crate::matrix::world::{CONCURRENCY, RATE, RETRY_FOR, SECOND};
 
@@ -26,6 +26,19 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
     }
     if !scenario.api.is_processor() {
         return;
+    }
+    let mut early_letters = (history.records.iter()).filter(|record| {
+        record
+            .letters
+            .first()
+            .is_some_and(|at| Some(*at) < history.burst)
+    });
+    if scenario.last_resort == LastResort::RetryRoute
+        && let Some(record) = early_letters.find(|record| !record.is_retried)
+    {
+        broken(&format_args!(
+            "the letter of {record} never reaches the retry route"
+        ));
     }
     let slots = if scenario.api.is_sink() {
         1
