@@ -1,5 +1,8 @@
 //! Situations from public bug reports of other clients, with our own inputs.
 
+mod breakers;
+mod retry_topics;
+
 use consumer_app::processor::Permanent;
 use test_broker::{ApiKey, Fault, ResponseError};
 
