@@ -306,8 +306,11 @@ impl<T> Queue<T> {
         let Some(key) = job.key.filter(|_| job.holds_key) else {
             return;
         };
-        let sequence = self.successor(key).map(|next| next.sequence);
-        if let Some(next) = sequence.and_then(|sequence| self.blocked.remove(&(key, sequence))) {
+        let next = (self
+            .blocked
+            .extract_if((key, 0)..=(key, u64::MAX), |_, _| true))
+        .next();
+        if let Some((_, next)) = next {
             self.make_ready(next);
         } else {
             self.held_keys.remove(&key);

@@ -359,7 +359,8 @@ impl<T> Scheduler<T> {
     }
 
     pub(super) fn end_outage_if_over(&mut self, index: usize) {
-        if self.topics[index].failing_keys < FAILING_KEYS / 2 {
+        let topic = &self.topics[index];
+        if topic.outage.is_some() && topic.failing_keys < FAILING_KEYS / 2 {
             self.end_outage(index);
         }
     }
