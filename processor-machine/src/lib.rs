@@ -63,7 +63,7 @@
 //!
 //! | question | type | files in `src` |
 //! |---|---|---|
-//! | Why does a call not start? A new reason is a new variant | [`Wait`] | `scheduler/wait.rs` |
+//! | Why does a call not start? A new reason is a new variant; its file lists the steps | [`Wait`] | `scheduler/wait.rs` |
 //! | Which records does a call get? | [`Work`] | `scheduler/dispatch.rs`, `queue.rs`; for a sink `scheduler/sink.rs` |
 //! | What follows a failed call? | [`Verdict`] | `scheduler/verdict.rs`, `scheduler/breaker.rs`, `scheduler/outage.rs` |
 //! | How many records may a partition take? | [`Quota`] | `scheduler/admission.rs`, `budget.rs`, `scheduler/pauses.rs` |
@@ -72,7 +72,7 @@
 //! | What does a transaction take, and what follows its abort? | [`Planner`] | `planner.rs`, `scheduler/selection.rs`, `scheduler/gates.rs` |
 //!
 //! A delay belongs to the smallest thing that caused it. A backoff holds one key, slow outputs one partition, an outage one topic and
-//! a pause one route.
+//! [`Control::Pause`] one route. A *route* is a set of topics with one handler, and its *slots* are the calls that may run at once.
 
 mod budget;
 mod commit_metadata;
@@ -95,10 +95,10 @@ pub use planner::{
 };
 pub use queue::{Job, OrderKey};
 pub use scheduler::{
-    Arrival, Chain, Contact, Control, Cut, Drain, Fault, Finish, Limits, Lookup, MAX_ROUTES, Mark,
-    Next, OldestRecord, Outcome, Oversized, Progress, Quota, Rate, RecordResult, Remains, Report,
-    Retry, RouteId, RouteLimits, RouteReport, RouteSet, Scheduler, Selection, Source, Staged, Stop,
-    Verdict, Wait, Withdrawal, Work, WriteLimits, output_bytes,
+    Arrival, Chain, Contact, Control, Cut, Drain, Fault, Finish, Intent, Limits, Lookup,
+    MAX_ROUTES, Mark, Next, OldestRecord, Outcome, Oversized, Progress, Quota, Rate, RecordResult,
+    Remains, Report, Retry, RouteId, RouteLimits, RouteReport, RouteSet, Scheduler, Selection,
+    Source, Staged, Stop, Verdict, Wait, Withdrawal, Work, WriteLimits, output_bytes,
 };
 pub use tracker::{Checkpoint, Commit, Position, Receipt, Tracker};
 pub use wall_time::WallTime;

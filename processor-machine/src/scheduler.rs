@@ -60,7 +60,7 @@ use self::sink::{Collector, Sink};
 pub use self::staging::{Staged, output_bytes};
 use self::turns::Turn;
 pub use self::verdict::{Fault, Mark, Next, Verdict};
-pub use self::wait::Wait;
+pub use self::wait::{Intent, Wait};
 pub use self::withdrawal::Withdrawal;
 use self::work::{Call, Owner, Purpose, Stage};
 pub use self::work::{Contact, Finish, Outcome, Retry, Work};
@@ -69,7 +69,8 @@ use crate::handler_time::HandlerTime;
 use crate::queue::{Batch, Job, Queue};
 use crate::tracker::Tracker;
 
-/// A partition that becomes active is this much slot time ahead of the busy ones, however long it was idle.
+/// A partition that becomes active counts as having used at most this much less slot time than the busy ones. After a long idle
+/// period it would otherwise take all slots.
 const HEAD_START: Duration = Duration::from_secs(1);
 
 /// Where a processor's records come from.
@@ -319,7 +320,7 @@ impl<T> Scheduler<T> {
         self.revision
     }
 
-    /// Forbids or allows all starts. Returns the previous value.
+    /// Holds back all calls while the membership is [unconfirmed](Wait::Unconfirmed). Returns the previous value.
     pub const fn set_suspended(&mut self, is_suspended: bool) -> bool {
         self.revision += (self.is_suspended != is_suspended) as u64;
         std::mem::replace(&mut self.is_suspended, is_suspended)

@@ -1,5 +1,6 @@
 //! Why a partition is or is not advancing.
 
+use processor_machine::Intent;
 use std::fmt;
 use std::time::Duration;
 
@@ -225,7 +226,7 @@ pub(super) type Diagnosis = (PartitionStatus, Option<String>);
 impl Unfinished {
     /// The diagnosis of its partition, if the record is paused or stuck.
     pub(super) fn halt(self) -> Option<Diagnosis> {
-        if self.is_paused {
+        if self.intent == Some(Intent::Pause) {
             return Some(PartitionStatus::Paused.because("its handler is paused"));
         }
         let (offset, seconds) = (self.offset, self.age.as_secs());
@@ -362,8 +363,8 @@ impl Evidence<'_> {
                 reports.poll_idle.as_secs()
             ));
         }
-        let is_queued =
-            (self.unfinished).is_some_and(|record| record.awaits_turn && record.age >= STALL);
+        let is_queued = (self.unfinished)
+            .is_some_and(|record| record.intent == Some(Intent::Turn) && record.age >= STALL);
         if is_queued || may_have_records && reports.handlers.is_saturated {
             return (PartitionStatus::HandlersBusy, None);
         }

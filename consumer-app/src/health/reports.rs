@@ -1,5 +1,6 @@
 //! Collects the state of the actors, the application and the processor.
 
+use processor_machine::Intent;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::{Duration, Instant};
@@ -63,12 +64,8 @@ pub(crate) struct Unfinished {
     pub(crate) offset: i64,
     pub(crate) age: Duration,
     pub(crate) is_stuck: bool,
-    /// Whether the application has paused its route.
-    pub(crate) is_paused: bool,
-    /// Whether it waits for a resume, the rate limit or a sink's batch.
-    pub(crate) is_waiting_by_design: bool,
-    /// Whether that wait is for a call, which other partitions or the rate limit delay.
-    pub(crate) awaits_turn: bool,
+    /// Set if it waits for a resume, for its turn or for a sink's batch.
+    pub(crate) intent: Option<Intent>,
     /// Whether later records of its partition are finishing.
     pub(crate) is_overtaken: bool,
     /// The processor takes no more of the partition's records, and may have paused it.

@@ -29,7 +29,7 @@ impl Standstills {
         let previous = std::mem::take(&mut self.0);
         for (state, _) in &reports.buffer.partitions {
             let (offset, is_wanted) = match reports.handlers.unfinished.get(state.name()) {
-                Some(record) => (Some(record.offset), record.is_waiting_by_design),
+                Some(record) => (Some(record.offset), record.intent.is_some()),
                 None => (state.processed_end(), state.is_paused()),
             };
             let lag = offset.and_then(|offset| state.lag_from(offset, reports.read_limit));

@@ -11,7 +11,7 @@ use crate::queue::{Batch, Claim};
 
 /// `id` is always a partition's. The methods that have a default are events that only a sink follows.
 pub(super) trait Dispatch<T>: Debug + Sync {
-    /// When a record takes its key.
+    /// Whether a record blocks the later ones of its key from its admission on, or only once it is in a call.
     fn claim(&self) -> Claim;
 
     /// Whether [`take`](Self::take) has records.
@@ -20,7 +20,7 @@ pub(super) trait Dispatch<T>: Debug + Sync {
     /// Why a partition does not have the next call, although it has a ready record and its route has a slot.
     fn wait(&self, scheduler: &Scheduler<T>, id: usize) -> Option<Wait>;
 
-    /// Whether partitions queue for calls although nothing is wrong, even without a rate limit.
+    /// Whether a long wait for a slot is normal even without a rate limit, so that the health does not report it.
     fn makes_partitions_queue(&self) -> bool;
 
     /// Takes a slot and the records of the route's next call.
@@ -53,7 +53,7 @@ pub(super) trait Dispatch<T>: Debug + Sync {
     /// The slots and the places in a batch that a share group keeps free for this many calls in backoff.
     fn room_for_retries(&self, retries: usize, batch_size: usize) -> (usize, usize);
 
-    /// The end of a drain of this length in which collected records no longer start; `None` if none are collected.
+    /// How long before the end of a drain of this length the last collected records start; `None` if none are collected.
     fn flush_margin(&self, drain: Duration) -> Option<Duration>;
 
     /// Time has passed.

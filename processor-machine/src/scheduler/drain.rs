@@ -133,7 +133,7 @@ impl<T> Scheduler<T> {
         self.partitions[id].is_open = last_start.is_some();
         self.refresh(id);
         let will_start = last_start.is_some_and(|last| match self.wait_of(id) {
-            Some(Wait::Backoff | Wait::Outage) if drain == Drain::All => true,
+            Some(Wait::Backoff | Wait::Outage | Wait::StoreDown(_)) if drain == Drain::All => true,
             wait => wait.is_none_or(|wait| wait.ends_by(last)),
         });
         will_start || self.partitions[id].running > 0

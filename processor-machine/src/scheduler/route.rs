@@ -124,7 +124,7 @@ pub(super) struct Hold {
 impl Hold {
     pub(super) const fn wait(self) -> Wait {
         if self.is_outage {
-            Wait::Outage
+            Wait::StoreDown(self.until)
         } else {
             Wait::Hold(self.until)
         }
@@ -302,7 +302,7 @@ impl<T> Scheduler<T> {
             next = earlier(
                 next,
                 earlier(
-                    route.hold.map(|hold| hold.until),
+                    route.own_wait().and_then(Wait::ends_at),
                     reopens_at(&route.limiter),
                 ),
             );

@@ -81,7 +81,7 @@ impl<T> Dispatch<T> for Sink {
         (0, retries.min(batch_size / 2))
     }
 
-    /// An unwritten batch is merely read again, so a sink keeps half of the time for a write that is slower than usual.
+    /// Writes start only in the first half, which leaves time for a slow one. The next owner reads the unwritten records again.
     fn flush_margin(&self, drain: Duration) -> Option<Duration> {
         Some(drain / 2)
     }

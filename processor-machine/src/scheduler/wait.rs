@@ -1,8 +1,15 @@
 //! Why a call does not start.
 //!
-//! Every condition that holds a call back is a variant of [`Wait`]. To add one, add its variant, and return it from
-//! [`Scheduler::route_wait`] if it concerns a whole route, or else from [`Scheduler::partition_wait`]. The compiler then lists the
-//! matches that must know it: whether a drain waits for it, whether the health reports it, and whether its route counts as stopped.
+//! Every condition that holds a call back is a variant of [`Wait`]. To add one:
+//!
+//! 1. Add its variant. The compiler then lists the four matches that must know it: when it ends, whether its route stops taking
+//!    memory, whether a drain waits for it, and what the health reports.
+//! 2. If it concerns a whole route, return it from [`Route::own_wait`]. The scheduler then wakes at [`Wait::ends_at`], and calls
+//!    [`Scheduler::end_waits`], where you clear its state.
+//! 3. If it concerns one partition, return it from [`Scheduler::partition_wait`]. That result is cached, so call
+//!    [`Scheduler::refresh`] when its cause changes.
+//!
+//! A delay of single records needs no variant: put them into a [backoff](super::retries), which holds only their keys.
 
 use std::time::Instant;
 
@@ -33,6 +40,8 @@ pub enum Wait {
     Backoff,
     /// The dependency is down, so only probes start.
     Outage,
+    /// A sink's whole store is down, so its next write starts at this time.
+    StoreDown(Instant),
     /// The handler has requested that no call starts before this time, or a sink is spacing its failed writes.
     Hold(Instant),
     /// A rate limit allows the next call at this time, if that is known yet.
@@ -47,11 +56,44 @@ pub enum Wait {
     Turn,
 }
 
+/// A wait that the application has chosen, so that its length is no sign of trouble.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Intent {
+    /// It has paused the route.
+    Pause,
+    /// A sink's batch is filling.
+    Batch,
+    /// Calls are ending, and a rate limit or a sink's batches make the partitions queue for them.
+    Turn,
+}
+
 impl Wait {
-    /// Whether the wait can last any time, however fast the calls are. Memory that such a route takes is lost to the others.
+    /// When the wait ends by itself, if it has a time.
+    pub(super) const fn ends_at(self) -> Option<Instant> {
+        match self {
+            Self::StoreDown(until) | Self::Hold(until) => Some(until),
+            Self::RateLimit(until) => until,
+            Self::Paused
+            | Self::Unconfirmed
+            | Self::Closed
+            | Self::NoRecord
+            | Self::Commit
+            | Self::SideWrites
+            | Self::Backoff
+            | Self::Outage
+            | Self::Slots
+            | Self::Solo
+            | Self::Batch
+            | Self::Turn => None,
+        }
+    }
+
+    /// Whether a route's [own wait](Route::own_wait) may last indefinitely. Such a route takes no memory from the pool, which the other
+    /// routes would lack.
     pub(super) const fn stops_route(self) -> bool {
         match self {
-            Self::Paused | Self::Outage | Self::Hold(_) => true,
+            Self::Paused | Self::Outage | Self::StoreDown(_) | Self::Hold(_) => true,
             Self::Unconfirmed
             | Self::Closed
             | Self::NoRecord
@@ -78,16 +120,18 @@ impl Wait {
             | Self::Commit
             | Self::SideWrites
             | Self::Backoff
-            | Self::Outage => false,
+            | Self::Outage
+            | Self::StoreDown(_) => false,
         }
     }
 
-    /// Whether the application has chosen this wait, so that its length is no sign of trouble. `is_paced` says that the route's calls
-    /// are ending, and that a rate limit or a sink's batches make partitions queue for them.
-    const fn is_by_design(self, is_paced: bool) -> bool {
+    /// `None` if a long wait of this kind is trouble. `is_paced` says that queueing for calls is normal on this route.
+    fn intent(self, is_paced: bool) -> Option<Intent> {
         match self {
-            Self::Paused | Self::RateLimit(_) | Self::Batch => true,
-            Self::Slots | Self::Solo | Self::Turn => is_paced,
+            Self::Paused => Some(Intent::Pause),
+            Self::Batch => Some(Intent::Batch),
+            Self::RateLimit(_) => Some(Intent::Turn),
+            Self::Slots | Self::Solo | Self::Turn => is_paced.then_some(Intent::Turn),
             Self::Unconfirmed
             | Self::Closed
             | Self::NoRecord
@@ -95,7 +139,8 @@ impl Wait {
             | Self::SideWrites
             | Self::Backoff
             | Self::Outage
-            | Self::Hold(_) => false,
+            | Self::StoreDown(_)
+            | Self::Hold(_) => None,
         }
     }
 }
@@ -193,23 +238,22 @@ impl<T> Scheduler<T> {
             .map_or(Some(Wait::Closed), |id| self.wait_of(*id))
     }
 
-    /// Whether the partition's oldest record waits because the application wants it to, and so is not stuck.
-    pub fn is_waiting_by_design(&self, name: &TopicPartition, now: Instant) -> bool {
-        let Some(&id) = self.by_name.get(name) else {
-            return false;
-        };
+    /// Why the application wants the partition's oldest record to wait; `None` if it may be stuck.
+    pub fn intent(&self, name: &TopicPartition, now: Instant) -> Option<Intent> {
+        let id = *self.by_name.get(name)?;
         let (partition, route) = (&self.partitions[id], self.route_of(id));
         let is_limited = route.limiter.is_some()
             || self.limiter.is_some()
             || self.dispatch.makes_partitions_queue();
         let is_paced = is_limited && route.calls_are_ending(now);
         let has_outlived_error = self.collector.has_outlived_error(&partition.writer);
-        if has_outlived_error && partition.running > 0 {
-            return is_paced;
+        let intent = match self.wait_of(id) {
+            Some(Wait::NoRecord) if has_outlived_error => Wait::Turn,
+            wait => wait.unwrap_or(Wait::Turn),
         }
+        .intent(is_paced);
         let is_untried =
-            partition.running == 0 && (partition.last_error.is_none() || has_outlived_error);
-        (self.wait_of(id)).map_or(is_paced, |wait| wait.is_by_design(is_paced))
-            && (is_untried || route.is_paused())
+            has_outlived_error || partition.running == 0 && partition.last_error.is_none();
+        intent.filter(|intent| is_untried || *intent == Intent::Pause)
     }
 }

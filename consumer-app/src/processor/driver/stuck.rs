@@ -8,7 +8,7 @@ use std::convert::Infallible;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use processor_machine::Wait;
+use processor_machine::Intent;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
@@ -47,11 +47,7 @@ impl StuckWatch {
             quiet_intervals = quiet_intervals.saturating_add(1);
             let (mut next, mut stuck) = (Intervals::new(), Vec::new());
             for record in self.shared.metrics().oldest_unfinished {
-                if (self.shared).with(|state| {
-                    state
-                        .scheduler
-                        .is_waiting_by_design(&record.partition, actor_kit::now())
-                }) {
+                if self.intent(&record.partition).is_some() {
                     continue;
                 }
                 let id = (record.partition.clone(), record.offset);
@@ -96,6 +92,10 @@ impl StuckWatch {
         }
     }
 
+    fn intent(&self, partition: &TopicPartition) -> Option<Intent> {
+        (self.shared).with(|state| state.scheduler.intent(partition, actor_kit::now()))
+    }
+
     fn intervals(&self) -> MutexGuard<'_, Intervals> {
         self.intervals
             .lock()
@@ -112,18 +112,14 @@ impl Handlers for StuckWatch {
             .unwrap_or(now);
         let unfinished = metrics.oldest_unfinished.iter().map(|record| {
             let id = (record.partition.clone(), record.offset);
-            let is_waiting_by_design = (self.shared)
-                .with(|state| state.scheduler.is_waiting_by_design(&record.partition, now));
-            let wait = (self.shared).with(|state| state.scheduler.wait(&record.partition));
+            let intent = self.intent(&record.partition);
             let unfinished = Unfinished {
                 offset: record.offset,
                 age: record.age,
                 // The latest sample can be from before a recovery.
-                is_stuck: !is_waiting_by_design
+                is_stuck: intent.is_none()
                     && (self.intervals().get(&id)).is_some_and(|count| *count >= STUCK_INTERVALS),
-                is_paused: wait == Some(Wait::Paused),
-                awaits_turn: is_waiting_by_design && wait != Some(Wait::Batch),
-                is_waiting_by_design,
+                intent,
                 is_overtaken: self
                     .shared
                     .with(|state| state.scheduler.is_overtaken(&record.partition, recently)),
