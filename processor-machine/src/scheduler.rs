@@ -346,8 +346,11 @@ impl<T> Scheduler<T> {
         route.running += 1;
         route.first_attempts += usize::from(purpose != Purpose::Retry);
         route.last_call = self.calls;
+        let wants_workers = route.running > route.busiest;
+        route.busiest <<= u32::from(wants_workers);
 
         Call {
+            wants_workers,
             is_solo: false,
             partitions: 1,
             contact: Contact::Likely,

@@ -98,6 +98,9 @@ impl Attempt {
     }
 
     fn prepare_call(&mut self) {
+        if self.work.as_ref().is_some_and(Work::wants_workers) {
+            self.shared.workers_wanted.notify_one();
+        }
         let metered = self.work.as_ref().filter(|work| work.is_metered());
         self.meter = metered.map(|work| Meter(Arc::clone(&self.shared), work.route()));
         self.span = span::process(self);

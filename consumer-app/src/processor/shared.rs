@@ -54,7 +54,8 @@ pub(crate) struct Shared {
     pub(crate) intake_changed: Notify,
     /// The earliest backoff has changed.
     pub(crate) retry_changed: Notify,
-    pub(crate) concurrency_changed: Notify,
+    /// A route has more slots, or has run more calls at once than before.
+    pub(crate) workers_wanted: Notify,
     /// Partitions were assigned.
     pub(crate) assigned_changed: Notify,
     /// The application waits for the next item of the stream.
@@ -150,7 +151,7 @@ impl Shared {
             intake_changed: Notify::new(),
             retry_changed: Notify::new(),
             is_stream_waiting: false.into(),
-            concurrency_changed: Notify::new(),
+            workers_wanted: Notify::new(),
             assigned_changed: Notify::new(),
             transactions: Transactions::default(),
             changed: Notify::new(),

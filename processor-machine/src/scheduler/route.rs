@@ -19,6 +19,9 @@ const STOPPED_PACE: Duration = Duration::from_secs(60);
 /// Calls of this length make the health report the partitions that wait for them.
 const SLOW_CALL: Duration = Duration::from_secs(15);
 
+/// The tasks that a route starts with, if it has that many slots. Each takes about 2 kB.
+const FIRST_WORKERS: usize = 128;
+
 /// A route's index, in the order of their definitions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
@@ -150,6 +153,8 @@ pub(super) struct Route {
     /// The highest slot time of a partition at one of its starts.
     pub(super) slot_time: Duration,
     pub(super) running: usize,
+    /// A bound on `running` so far. It doubles when it is exceeded.
+    pub(super) busiest: usize,
     /// The calls that have [returned their slots](super::side_writes).
     pub(super) detached: usize,
     /// The running calls that are no retries.
@@ -177,6 +182,7 @@ impl Route {
             turns: Turns::default(),
             slot_time: Duration::ZERO,
             running: 0,
+            busiest: FIRST_WORKERS / 2,
             detached: 0,
             first_attempts: 0,
             fresh: 0,
@@ -248,9 +254,10 @@ impl<T> Scheduler<T> {
         }
     }
 
-    /// The route's slots.
-    pub fn concurrency(&self, route: RouteId) -> usize {
-        self.routes[route.0].concurrency
+    /// The tasks that the route needs for its calls. There are spare ones, since a task can be busy without a slot.
+    pub fn workers(&self, route: RouteId) -> usize {
+        let route = &self.routes[route.0];
+        route.concurrency.min(2 * route.busiest)
     }
 
     /// The calls that pauses, holds and rate limits allow now, whether or not they have slots.

@@ -37,6 +37,7 @@ pub(super) struct Call {
     pub(super) stage: Stage,
     pub(super) is_metered: bool,
     pub(super) is_solo: bool,
+    pub(super) wants_workers: bool,
     pub(super) retry: Retry,
     pub(super) contact: Contact,
 }
@@ -168,6 +169,11 @@ impl<T> Work<T> {
     /// Whether it keeps the route's other calls from starting until [`Scheduler::waited`](super::Scheduler::waited).
     pub const fn is_solo(&self) -> bool {
         self.call.is_solo
+    }
+
+    /// Whether its start has raised [`Scheduler::workers`](super::Scheduler::workers).
+    pub const fn wants_workers(&self) -> bool {
+        self.call.wants_workers
     }
 
     /// Reports what the call says about the dependency. The default is [`Contact::Likely`].

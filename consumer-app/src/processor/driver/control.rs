@@ -105,7 +105,7 @@ pub(crate) fn apply(
     });
     let scope = scope.transpose()?;
     shared.with(|state| state.scheduler.control(scope, control));
-    shared.concurrency_changed.notify_one();
+    shared.workers_wanted.notify_one();
     // The intake's demand depends on the concurrency, and in a share group on all controls.
     shared.intake_changed.notify_one();
     info!(

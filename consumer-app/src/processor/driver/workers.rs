@@ -1,10 +1,11 @@
-//! The tasks that call the handlers: one for each slot of each route.
+//! The tasks that call the handlers. A route gets more of them as it runs more calls, up to one for each slot.
 
 use std::convert::Infallible;
+use std::pin::pin;
 use std::sync::Arc;
 
-use futures_util::TryFutureExt;
 use futures_util::future::BoxFuture;
+use futures_util::{FutureExt, TryFutureExt};
 use processor_machine::{RouteId, Stop};
 use producer_actor::Message;
 use tokio::task::JoinSet;
@@ -71,31 +72,40 @@ impl<S: Future> Processor<S> {
             .chain(routed)
             .map(|worker| (worker, 0))
             .collect();
-        let supervised = async {
-            loop {
-                // After a reduction, the surplus tasks find no slot and stay idle.
-                for (index, (worker, spawned)) in workers.iter_mut().enumerate() {
-                    let route = RouteId::new(index);
-                    let slots = shared.with(|state| state.scheduler.concurrency(route));
-                    while *spawned < slots {
-                        tasks.spawn(worker.0(Arc::clone(&shared), route));
-                        *spawned += 1;
+        let mut supervised = pin!(
+            async {
+                loop {
+                    // After a reduction, the surplus tasks find no slot and stay idle.
+                    for (index, (worker, spawned)) in workers.iter_mut().enumerate() {
+                        let route = RouteId::new(index);
+                        let wanted = shared.with(|state| state.scheduler.workers(route));
+                        while *spawned < wanted {
+                            tasks.spawn(worker.0(Arc::clone(&shared), route));
+                            *spawned += 1;
+                        }
+                    }
+                    tokio::select! {
+                        biased;
+                        // Only a panic outside the handler ends a worker, for example in an error's `Display`.
+                        Some(Err(error)) = tasks.join_next() => return error,
+                        () = shared.workers_wanted.notified() => {}
                     }
                 }
-                tokio::select! {
-                    biased;
-                    // Only a panic outside the handler ends a worker, for example in an error's `Display`.
-                    Some(Err(error)) = tasks.join_next() => return error,
-                    () = shared.concurrency_changed.notified() => {}
-                }
             }
-        };
+            .map(|error| shared.fail(ProcessorError::HandlerUnavailable(error.into())))
+            .fuse()
+        );
         tokio::select! {
             biased;
             result = running.result() => return result,
             () = Arc::clone(&shared.signal).watch(shutdown) => shared.stop(Stop::Requested),
-            error = supervised => shared.fail(ProcessorError::HandlerUnavailable(error.into())),
+            () = &mut supervised => {}
         }
-        running.result().await
+        // A drain may still start more calls than ever ran at once.
+        tokio::select! {
+            biased;
+            result = running.result() => result,
+            () = supervised => running.result().await,
+        }
     }
 }

@@ -256,3 +256,22 @@ fn version_2_is_written_only_for_a_failing_record_with_a_deadline() {
         }
     });
 }
+
+#[test]
+fn unused_slots_have_no_tasks_and_all_slots_can_be_used() {
+    run(async {
+        let (broker, running) = (keyed(1, 10, 10), Counter::default());
+        let counter = running.clone();
+        let _service = Service::start(processor(&broker).concurrency(20_000), move |_| {
+            hang_if(counter.count_if(true))
+        });
+        until(|| running.get() == 10).await;
+        let tasks = tokio::runtime::Handle::current()
+            .metrics()
+            .num_alive_tasks();
+        assert!(tasks < 200, "{tasks}");
+        append(&broker, 0, 10..21_000, 1);
+        sleep(SECOND * 10).await;
+        assert_eq!(running.get(), 20_000);
+    });
+}
