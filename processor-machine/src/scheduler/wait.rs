@@ -203,20 +203,30 @@ impl<T> Scheduler<T> {
         }
     }
 
+    #[inline]
+    fn is_runnable(&self, route: &Route) -> bool {
+        self.route_wait(route).is_none() && self.dispatch.has_work(self, route)
+    }
+
     /// Routes take turns under the processor's rate limit, or the one whose handlers wake first would use all of it.
     #[inline]
     pub(super) fn can_start(&self, id: RouteId) -> bool {
-        let is_runnable =
-            |route: &Route| self.route_wait(route).is_none() && self.dispatch.has_work(self, route);
         let route = &self.routes[id.0];
-        let goes_first = |other: &Route| other.last_call < route.last_call && is_runnable(other);
-        is_runnable(route) && (self.limiter.is_none() || !self.routes.iter().any(goes_first))
+        let goes_first =
+            |other: &Route| other.last_call < route.last_call && self.is_runnable(other);
+        self.is_runnable(route) && (self.limiter.is_none() || !self.routes.iter().any(goes_first))
     }
 
-    /// The routes for which [`start`](Self::start) has work.
+    /// The routes for which [`start`](Self::start) has work. If they take turns, that is the next one.
     pub fn startable(&self) -> RouteSet {
         let routes = (0..self.routes.len()).map(RouteId);
-        routes.filter(|route| self.can_start(*route)).collect()
+        let runnable = routes.filter(|route| self.is_runnable(&self.routes[route.0]));
+        match self.limiter {
+            None => runnable.collect(),
+            Some(_) => {
+                RouteSet::from_iter(runnable.min_by_key(|route| self.routes[route.0].last_call))
+            }
+        }
     }
 
     pub(super) fn wait_of(&self, id: usize) -> Option<Wait> {

@@ -54,8 +54,8 @@ const MUTATIONS: [Mutation; 8] = [
     Mutation {
         promise: 5,
         file: "processor-machine/src/scheduler/wait.rs",
-        original: "is_runnable(route) &&",
-        replacement: "is_runnable(route) && !(MUTATED && self.backoffs.calls() > 0) &&",
+        original: "self.route_wait(route).is_none() &&",
+        replacement: "self.route_wait(route).is_none() && !(MUTATED && self.backoffs.calls() > 0) &&",
         within: "handler=RetryAfter",
     },
     // The processor takes a hundred times its budget.
