@@ -63,10 +63,16 @@ impl TopicError {
 pub(crate) struct Topics {
     by_name: BTreeMap<Arc<str>, Topic>,
     names: HashMap<Uuid, Arc<str>>,
+    /// The topics by their names in metrics, which must differ.
+    by_metric_name: HashMap<String, Arc<str>>,
     /// The names that have a DENY ACL. An ACL does not depend on its topic's existence.
     denied: BTreeSet<Arc<str>>,
     /// The number of topics ever created.
     created: u64,
+}
+
+fn metric_name(topic: &str) -> String {
+    topic.replace('.', "_")
 }
 
 impl Topics {
@@ -165,6 +171,7 @@ impl Topics {
     pub(super) fn remove(&mut self, name: &str) -> Option<Topic> {
         let topic = self.by_name.remove(name)?;
         self.names.remove(&topic.id);
+        self.by_metric_name.remove(&metric_name(name));
         Some(topic)
     }
 
@@ -175,8 +182,7 @@ impl Topics {
             let message = format!("Topic '{}' already exists.", topic.name);
             return Err(TopicError::new(ResponseError::TopicAlreadyExists, message));
         }
-        let collides = |other: &&Arc<str>| other.replace('.', "_") == topic.name.replace('.', "_");
-        if let Some(other) = self.by_name.keys().find(collides) {
+        if let Some(other) = self.by_metric_name.get(&metric_name(&topic.name)) {
             let message = format!(
                 "Topic '{}' and the existing '{other}' would have the same metric names.",
                 topic.name
@@ -203,6 +209,8 @@ impl Topics {
         let id = new_id(rng);
         self.created += 1;
         self.names.insert(id, Arc::clone(&name));
+        self.by_metric_name
+            .insert(metric_name(&name), Arc::clone(&name));
         let partitions = replicas.into_iter().map(Partition::new).collect();
         let created = Topic {
             name: Arc::clone(&name),
