@@ -126,8 +126,16 @@ pub(crate) fn summary(failure: &Failure) -> String {
 
 /// A destination for dead letters, such as a database table; see [`Processor::dead_letter_sink`](crate::processor::Processor::dead_letter_sink).
 pub trait DeadLetterSink: Send + Sync + 'static {
-    /// Stores the letter. Return `Ok` only once it is durable, because the record is then committed. An error or a panic stops the
-    /// processor, so retry transient failures here. Calls are concurrent, and are cancelled like handlers.
+    /// Stores the letter. Return `Ok` only once it is durable, because the record is then committed.
+    ///
+    /// **A failed write is not retried**, even if its error is an [`Outage`](crate::processor::Outage). After an error or a panic,
+    /// the processor drains, commits the other finished records and returns
+    /// [`DeadLetterFailed`](crate::processor::ProcessorError::DeadLetterFailed). The record stays uncommitted, and has all its
+    /// attempts again after a restart. So retry transient failures here, with your own timeout; `handler_timeout` does not apply.
+    ///
+    /// As many writes run at once as the `concurrency` at the start allows, or 16 if that is more. A write that hangs keeps its
+    /// record unfinished while the others continue, and the end of a drain cancels it. A failed or cancelled write may have taken
+    /// effect, so make it idempotent, for example with the topic, partition and offset as the table's key.
     fn write(&self, letter: DeadLetter) -> impl Future<Output = Result<(), BoxError>> + Send;
 }
 

@@ -55,8 +55,8 @@ impl Output {
         }
     }
 
-    /// The key, whose murmur2 hash selects the partition as in Java's producer. Outputs without one that are written together go to
-    /// one partition, and the next batch to another.
+    /// The key, whose murmur2 hash selects the partition as in Java's producer. librdkafka's default hash differs, so it may
+    /// put the same key elsewhere. Outputs without a key that are written together go to one partition, and the next batch to another.
     pub fn key(mut self, key: impl Into<Bytes>) -> Self {
         self.key = Some(key.into());
         self
