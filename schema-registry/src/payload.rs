@@ -117,6 +117,7 @@ impl<'a> Payload<'a> {
     }
 
     /// The full name of the Avro type or Protobuf message, or the JSON Schema's title. It tells apart the event types of a topic.
+    /// For an Avro union, it is the name of the record's branch.
     pub fn type_name(&self) -> Option<String> {
         match &*self.schema {
             #[cfg(feature = "avro")]
@@ -136,7 +137,18 @@ impl<'a> Payload<'a> {
         self.data
     }
 
-    /// Decodes any format into a serde type, matching fields by their names in the schema.
+    /// Decodes any format into a serde type, matching fields by their names in the schema. Fields that `T` lacks are
+    /// skipped. An error names the field, such as `lines[2].quantity`, or `/lines/1/count` for JSON, where a map's key appears as `*`.
+    ///
+    /// # Buffered types
+    /// Serde buffers the content of `#[serde(flatten)]` fields and of untagged or internally tagged enums. From Protobuf, those
+    /// receive the values that a `serde_json::Value` would. From Avro, a `Value` in there receives a union's value without the
+    /// branch's name, a float widened to a double (`123.44999694824219`), and `null` for NaN and infinity.
+    ///
+    /// # Required proto2 fields
+    /// If `T` requires an unset proto2 field that declares no default, the record is decoded again. That happens once per field,
+    /// schema and type; only a field that `T` knows by a serde alias costs passes in every record. A record gets at most 256 passes.
+    /// An `Option` or `#[serde(default)]` avoids them.
     ///
     /// # Errors
     /// The data does not match its schema or `T`, or the format's feature is off.
