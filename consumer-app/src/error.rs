@@ -257,6 +257,11 @@ impl Error {
 
     /// Whether the same call may succeed later. That includes failures that end only when an operator corrects a password or an ACL;
     /// [`needs_operator`](Self::needs_operator) identifies those.
+    ///
+    /// It is true for every [`Unreachable`](Self::Unreachable), for a partition whose topic or ACL is missing, and for the partition
+    /// errors `RecordTooLarge`, `CorruptMessage`, `NoProgress` and `TopicIdChanged`. Among the [`GroupError`]s it is true for
+    /// `TimedOut`, `RebalanceInProgress`, `PartitionsRevoked`, `Refused` for a full group, and `OffsetRefused` and
+    /// `OffsetsUnreadable` with a retriable error code, because the group's state may change by the next call.
     pub fn is_retriable(&self) -> bool {
         match self {
             Self::Unreachable { .. } | Self::MemoryHeld { .. } | Self::Unconfirmed(_) => true,
