@@ -23,8 +23,8 @@ section! {
     "bootstrap.servers" => pub bootstrap_servers: BootstrapServers as &BootstrapServers
         = Servers, BootstrapServers::default();
 
-    /// Identifies the client in broker logs and quotas. If empty, it is generated as in Java:
-    /// `consumer-GROUP-N`, where GROUP is `group.id` or `null`, and N is `group.instance.id` or a per-process counter.
+    /// Identifies the client in broker logs and quotas. If empty, it is Java's `consumer-GROUP-N`: `group.id` or `null`,
+    /// then `group.instance.id` or a per-process counter.
     "client.id" => pub client_id: String as &str = Text::SENT, String::new();
 
     /// The rack or zone of this client, so that it may read from the nearest replica (KIP-392).
@@ -70,8 +70,8 @@ section! {
     "send.buffer.bytes" => pub send_buffer_bytes: Option<u32>
         = OrMinusOne::new(Number::int(1), "OS default"), Some(131_072);
 
-    /// The socket's receive buffer in bytes. Java's default of 65536 limits throughput to about 1 MB/s at a round trip of
-    /// 100 ms, so the default here is OS auto-tuning.
+    /// The socket's receive buffer in bytes. Java's default of 65536 would limit throughput to about 1 MB/s at a round
+    /// trip of 100 ms.
     "receive.buffer.bytes" => pub receive_buffer_bytes: Option<u32>
         = OrMinusOne::new(Number::int(1), "OS default"), None;
 

@@ -42,8 +42,8 @@ section! {
     "isolation.level" => pub isolation_level: IsolationLevel
         = OneOf::<IsolationLevel>::in_any_case(), IsolationLevel::ReadUncommitted;
 
-    /// Whether a poll reports, in `partition_eofs`, each partition whose position has reached the high watermark (the last
-    /// stable offset under `read_committed`). The key is librdkafka's; here the signal is not an error.
+    /// Whether `partition_eofs` lists the partitions that have reached the high watermark (the last stable offset under
+    /// `read_committed`). Unlike librdkafka's, the signal is no error.
     "enable.partition.eof" => pub enable_partition_eof: bool = LibrdkafkaFlag, false;
 
     /// Whether each batch's CRC is verified before its records are delivered.

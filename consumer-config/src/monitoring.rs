@@ -12,7 +12,6 @@ section! {
     Monitoring in monitoring, None;
 
     /// How often the log end is looked up for partitions that are paused or wait for memory, so that their lag keeps growing.
-    /// Partitions that are being fetched need no lookup.
     "lag.refresh.interval.ms" => pub lag_refresh_interval: Option<Duration>
         = OrMinusOne::new(Span::int_ms(100), "never"), Some(Duration::from_secs(10));
 

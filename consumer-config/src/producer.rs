@@ -19,7 +19,7 @@ section! {
     /// After this time the broker aborts the transaction of an exactly-once processor that has crashed; 10 s by default.
     "transaction.timeout.ms" => pub transaction_timeout_ms: Option<String> as Option<&str> = Optional(Text::ANY), None;
 
-    /// The prefix of an exactly-once processor's transactional id; `group.id` by default. Each instance appends `-` and its
-    /// `group.instance.id` or a random suffix. If the prefix is not `group.id`, a static member also appends `@` and `group.id`.
+    /// The prefix of an exactly-once processor's transactional id; `group.id` by default. Each instance appends its own
+    /// suffix.
     "transactional.id" => pub transactional_id: Option<String> as Option<&str> = Optional(Text::ANY), None;
 }

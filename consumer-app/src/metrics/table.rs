@@ -356,7 +356,7 @@ static DEFINITIONS: &[MetricDefinition] = &[
     java(CONSUMER, "last-poll-seconds-ago", Gauge, "s", "Time since the last poll began; absent before the first (Java: -1).", Client(|m| m.polls.since_last.and_then(seconds))),
     java(CONSUMER, "time-between-poll-avg", Gauge, "ms", "Time between the starts of consecutive polls.", Client(|m| m.polls.time_between.avg())),
     java(CONSUMER, "time-between-poll-max", Gauge, "ms", "Maximum time; the limit is `max.poll.interval.ms`.", Client(|m| m.polls.time_between.max)),
-    java(CONSUMER, "poll-idle-ratio-avg", Gauge, "0 to 1", "Fraction of time spent in `poll`: near 1 the consumer waits for records, near 0 the application is the bottleneck. Java divides a poll's duration by that duration plus the time since the previous poll began.", Client(|m| m.polls.idle_ratio.avg())),
+    java(CONSUMER, "poll-idle-ratio-avg", Gauge, "0 to 1", "Fraction of time spent in `poll`. Java divides a poll's duration by that duration plus the time since the previous poll began.", Client(|m| m.polls.idle_ratio.avg())),
     java(CONSUMER, "connection-count", Gauge, "connections", "Open connections, for any purpose.", Client(|m| Some(m.network.connections() as f64))),
     java(CONSUMER, "connection-creation-total", Counter, "connections", "Connections opened.", Client(|m| Some(m.network.connections_opened as f64))),
     java(CONSUMER, "connection-creation-rate", Gauge, "connections/s", "Rate per second.", Client(|m| Some(m.network.recently_opened.rate()))),
@@ -375,7 +375,7 @@ static DEFINITIONS: &[MetricDefinition] = &[
     java(CONSUMER, "network-io-total", Counter, "messages", "Requests plus responses.", Client(|m| Some((m.network.requests + m.network.responses) as f64))),
     java(CONSUMER, "network-io-rate", Gauge, "messages/s", "Rate per second.", Client(|m| Some(m.network.request_size.frequency() + m.network.response_size.frequency()))),
 
-    own("records-committed-lag", Gauge, "records", "High watermark (last stable offset under `read_committed`) minus the group's committed offset, so it includes the records being processed. Until the group has an offset, it counts from the first uncommitted record. Absent without a group.", Partition(|p| p.committed_lag.map(|lag| lag as f64))),
+    own("records-committed-lag", Gauge, "records", "High watermark (last stable offset under `read_committed`) minus the group's committed offset, so it includes the records being processed. Absent without a group.", Partition(|p| p.committed_lag.map(|lag| lag as f64))),
     own("fetch-requests-total", Counter, "requests", "Fetch requests sent.", Client(|m| Some(m.fetch_requests as f64))),
     own("session-touches-total", Counter, "requests", "Requests that only kept a fetch session alive.", Client(|m| Some(m.session_touches as f64))),
     own("sessions-lost-total", Counter, "sessions", "Fetch sessions evicted by the broker or lost with their connection (KAFKA-17182).", Client(|m| Some(m.sessions_lost as f64))),

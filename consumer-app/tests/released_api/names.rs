@@ -76,10 +76,13 @@ fn keys_and_metrics(names: &mut BTreeSet<String>) {
                 .map(|cell| cell.trim_matches('`'))
                 .collect();
             match cells[..] {
-                [key, _, default, _, _] if page.ends_with("configuration.md") => {
+                [key, default, _, _] if page.ends_with("configuration.md") => {
                     names.extend([format!("key {key} = {default}")])
                 }
                 [name, tags, kind, _, _] => {
+                    // The page omits the tag that all metrics have.
+                    let tags = format!("client-id, {tags}");
+                    let tags = tags.trim_end_matches(", ");
                     names.extend([format!("metric {group} {name} {kind} ({tags})")])
                 }
                 _ => {}

@@ -10,11 +10,9 @@ use crate::key::{ConfigKey, KeyStatus, SECTIONS};
 const HEAD: &str = "\
 # Configuration
 
-Every key of librdkafka 2.16 and of the Java 4.4 consumer, producer and admin client is recognized, as are those of Confluent's schema registry
-clients. `max.decompressed.batch.bytes` exists only in this client. [Configuration files](guide/configuration-files.md) describes the sources
-and where the two dialects differ.
-
-Group keys have no effect without `group.id`, as in Java; TLS and SASL keys have none unless `security.protocol` enables them.
+Every key of librdkafka 2.16, of the Java 4.4 consumer, producer and admin client, and of Confluent's schema registry
+clients is recognized. [Configuration files](guide/configuration-files.md) describes the sources and the two dialects.
+Group keys have no effect without `group.id`; TLS and SASL keys have none unless `security.protocol` enables them.
 
 This page is generated from the code: `UPDATE_DOCS=1 cargo test -p consumer-config documentation`.
 ";
@@ -40,17 +38,43 @@ fn table<const N: usize>(
     text
 }
 
-fn field_row(key: &ConfigKey) -> [String; 5] {
+/// A section with a list of `items`, wrapped at 120 columns.
+fn list(title: &str, items: impl Iterator<Item = String>) -> String {
+    let mut text = format!("\n## {title}\n\n");
+    for item in items {
+        let mut line = "-".to_owned();
+        let mut word = String::new();
+        for part in item.split(' ') {
+            word = word + " " + part;
+            // A line must not end within inline code.
+            if word.matches('`').count() % 2 == 1 {
+                continue;
+            }
+            if line.len() + word.len() > 120 {
+                writeln!(text, "{line}").unwrap();
+                line = " ".to_owned();
+            }
+            line += &std::mem::take(&mut word);
+        }
+        writeln!(text, "{line}").unwrap();
+    }
+    text
+}
+
+fn field_row(key: &ConfigKey) -> [String; 4] {
     let default = match key.default_value() {
         None => "none".to_owned(),
         Some(value) if value.is_empty() => "empty".to_owned(),
         Some(value) => format!("`{value}`"),
     };
+    let values = match key.allowed().as_str() {
+        "" => key.type_name().to_owned(),
+        values => values.replace(&format!("to {}", i64::MAX), "or more"),
+    };
     [
         format!("`{}`", key.name()),
-        key.type_name().to_owned(),
         default,
-        key.allowed(),
+        values,
         key.meaning().to_owned(),
     ]
 }
@@ -60,7 +84,7 @@ fn page() -> String {
     for (title, keys) in SECTIONS {
         page += &table(
             title,
-            ["key", "type", "default", "valid", "meaning"],
+            ["key", "default", "values", "meaning"],
             keys.iter().map(field_row),
         );
     }
@@ -75,7 +99,11 @@ fn page() -> String {
         match key.status() {
             KeyStatus::Supported => others.push([name, key.meaning().to_owned()]),
             KeyStatus::Alias(target) => {
-                aliases.push([name, format!("`{target}`"), key.meaning().to_owned()])
+                let target = match key.meaning() {
+                    "" => format!("`{target}`"),
+                    note => format!("`{target}`. {note}"),
+                };
+                aliases.push([name, target]);
             }
             KeyStatus::Skipped(reason) => skipped.entry(reason.to_owned()).or_default().push(name),
             KeyStatus::Refused(reason) => rejected
@@ -89,16 +117,15 @@ fn page() -> String {
         }
     }
     page += &table("Placeholders and prefixes", ["key", "meaning"], others);
-    page += &table("Aliases", ["key", "sets", "note"], aliases);
-    for (title, groups) in [("Skipped keys", skipped), ("Rejected keys", rejected)] {
-        page += &table(
-            title,
-            ["reason", "keys"],
-            groups
-                .into_iter()
-                .map(|(reason, keys)| [reason, keys.join(", ")]),
-        );
-    }
+    page += &table("Aliases", ["key", "sets"], aliases);
+    let skipped = skipped
+        .iter()
+        .map(|(reason, keys)| format!("**{reason}:** {}", keys.join(", ")));
+    page += &list("Skipped keys", skipped);
+    let rejected = rejected
+        .iter()
+        .map(|(reason, keys)| format!("{}: {reason}.", keys.join(", ")));
+    page += &list("Rejected keys", rejected);
     page
 }
 

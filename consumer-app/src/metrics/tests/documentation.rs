@@ -10,23 +10,16 @@ use super::left_out;
 const HEAD: &str = "\
 # Metrics
 
-`consumer.metrics()` returns a snapshot: as typed fields, and under the Java client's names (4.4) through `Metrics::iter`. With the
-feature `metrics` (on by default) `MetricsExporter::record` and `ConsumerHandle::export_metrics` pass the same values to the recorder of the
-[metrics](https://docs.rs/metrics/0.24) crate, and so to any exporter; see `consumer-app/examples/prometheus.rs`. Exported names are
-`kafka.<group>.<name>`, which Prometheus shows as `kafka_consumer_fetch_manager_metrics_records_lag_max`, and tags are labels.
+`consumer.metrics()` returns a snapshot, as typed fields and under the names of the Java client 4.4 (`Metrics::iter`,
+or `Metrics::iter_nodes` for `consumer-node-metrics`). [Monitoring](guide/monitoring.md) explains how to export them.
+An exported name is `kafka.<group>.<name>`, which Prometheus shows as
+`kafka_consumer_fetch_manager_metrics_records_lag_max`, with tags as labels.
 
-**The exporter must be built on `metrics` 0.24**, such as `metrics-exporter-prometheus` 0.18. Each version of `metrics` has its own global recorder, so
-an exporter on 0.25 (`metrics-exporter-prometheus` 0.19) compiles and receives nothing. `cargo tree -i metrics` shows the versions in use. The
-[inspector](guide/inspector.md) serves the Prometheus format without that crate.
-
-Totals count since the consumer was created. Averages, extremes and rates cover the last 30 to 60 s: two windows of 30 s, Java's defaults. An unknown
-value is absent, where Java reports NaN or -1. Counting costs nothing per record: it is done once per response, and once per poll and partition.
-
-As in Java, `records-consumed-*`, `bytes-consumed-*`, `records-lag-max` and `records-lead-min` each name a value of the whole consumer and values per topic
-or partition. A sum over all series therefore counts twice. In Prometheus, select `{topic=\"\"}` for the consumer or `{topic!=\"\"}` for its parts.
-
-The values of `consumer-node-metrics` are in `Metrics::nodes` and `Metrics::iter_nodes`, not in `Metrics::iter`. As in Java, broker 1 has the tag `node-id=node-1`.
-Connections to bootstrap addresses count only in `consumer-metrics`. Brokers can also [request the metrics](guide/monitoring.md#client-telemetry).
+- Every metric has the tag `client-id`, besides those in the tables. As in Java, broker 1 has the tag `node-id=node-1`.
+  Connections to bootstrap addresses count only in `consumer-metrics`.
+- Totals count since the consumer was created. Averages, extremes and rates cover the last 30 to 60 s, as in Java.
+- An unknown value is absent, where Java reports NaN or -1.
+- Counting costs nothing per record: it is done once per response, and once per poll and partition.
 
 This page is generated from the code: `UPDATE_DOCS=1 cargo test -p consumer-app documentation`.
 ";
@@ -55,7 +48,9 @@ fn page() -> String {
                 MetricKind::Counter => "counter",
                 MetricKind::Gauge => "gauge",
             };
-            let (name, tags) = (metric.name(), metric.tags().join(", "));
+            let tags = metric.tags();
+            assert_eq!(tags[0], "client-id");
+            let (name, tags) = (metric.name(), tags[1..].join(", "));
             let (unit, meaning) = (metric.unit(), metric.meaning());
             writeln!(page, "| `{name}` | {tags} | {kind} | {unit} | {meaning} |").unwrap();
         }
@@ -69,7 +64,7 @@ fn page() -> String {
     }
     for ((group, tags, reason), names) in reasons {
         let names = names.join("`, `");
-        let tags = tags.replace(',', ", ");
+        let tags = Vec::from_iter(tags.split(',').filter(|tag| *tag != "client-id")).join(", ");
         writeln!(page, "| {group} | `{names}` | {tags} | {reason} |").unwrap();
     }
     page
