@@ -47,8 +47,8 @@ struct Draft {
     /// The partitions with staged records that have yet to take their share of `room`.
     claimants: u64,
     records: usize,
-    /// The size limit has left records out.
-    is_capped: bool,
+    /// Why records that could have committed were left out.
+    cutoff: Option<Cutoff>,
     /// The partitions with records that wait for a retry.
     held: Vec<TopicPartition>,
 }
@@ -70,6 +70,14 @@ pub(crate) enum Choice {
     Hold,
     /// The partition has used up its share of the size limit.
     Stop,
+}
+
+/// Why a partition has taken fewer records than it could commit. Among partitions, the greater one counts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Cutoff {
+    /// A resumed partition commits its first record alone, which shows nothing about the size limit.
+    FirstRecord,
+    SizeLimit,
 }
 
 /// What the transactions so far have shown.
@@ -196,22 +204,22 @@ impl Planner {
         if fits { Choice::Take } else { Choice::Stop }
     }
 
-    /// Notes what a partition has taken. `is_capped` says that it could have committed more, and `is_held` that a record waits for a retry.
+    /// Notes what a partition has taken. `is_held` says that a record waits for a retry.
     pub(crate) fn selected<T>(
         &mut self,
         partition: &TopicPartition,
         records: &[Staged<T>],
-        is_capped: bool,
+        cutoff: Option<Cutoff>,
         is_held: bool,
     ) {
         let draft = &mut self.draft;
         draft.records += records.len();
-        draft.is_capped |= is_capped;
+        draft.cutoff = draft.cutoff.max(cutoff);
         draft.held.extend(is_held.then(|| partition.clone()));
         for record in records {
             draft.room = draft.room.saturating_sub(record.weight());
         }
-        if is_capped && records.is_empty() {
+        if cutoff.is_some() && records.is_empty() {
             self.starved.push_back(partition.clone());
         }
         (self.outages).include(records.iter().flat_map(|record| &record.outputs));
@@ -251,7 +259,7 @@ impl Draft {
             room,
             claimants: 0,
             records: 0,
-            is_capped: false,
+            cutoff: None,
             held: Vec::new(),
         }
     }

@@ -6,7 +6,7 @@ use actor_kit::Backoff;
 use kafka_types::{ErrorCode, TopicPartition};
 use producer_actor::{AbortCause, ProduceError, TransactionError, TransientCause, WriteReport};
 
-use super::{Planner, Scope};
+use super::{Cutoff, Planner, Scope};
 use crate::scheduler::Selection;
 use crate::tracker::Receipt;
 
@@ -157,7 +157,8 @@ impl Planner {
             self.rest_until = self.rest_until.min(now);
         }
         let accepted_before = std::mem::take(&mut self.accepted);
-        let is_filled = self.draft.is_capped && self.draft.scope == Scope::All;
+        let is_filled =
+            self.draft.cutoff == Some(Cutoff::SizeLimit) && self.draft.scope == Scope::All;
         match ending {
             _ if !rejections.is_empty() => {
                 (self.accepted, is_corrected) = (count_accepted(selections), true);
@@ -200,7 +201,7 @@ impl Planner {
             return NextTransaction::Backoff(now + delay);
         }
         self.failures = 0;
-        if !is_committed || self.draft.is_capped || self.draft.scope == Scope::Accepted {
+        if !is_committed || self.draft.cutoff.is_some() || self.draft.scope == Scope::Accepted {
             return NextTransaction::Now;
         }
         let rest = Some(self.rest_until).filter(|_| self.draft.is_resting);

@@ -2,6 +2,9 @@
 //!
 //! The [`Planner`] chooses among them in offset order. A record that it leaves out keeps the later records of its key out too, so the
 //! outputs of a key keep their order. Of the chosen records, the transaction takes as many as the commit metadata can list.
+//!
+//! The record at a partition's stored commit may have stopped the previous run with a rejected output. Each restart would write the
+//! later outputs with it and abort them, so a [resumed](Scheduler::resume_commits) partition commits one record before it takes more.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +14,7 @@ use producer_actor::Packer;
 use super::Scheduler;
 use super::staging::{Stage, Staged};
 use super::work::Owner;
-use crate::planner::{Choice, Planner};
+use crate::planner::{Choice, Cutoff, Planner};
 use crate::tracker::Checkpoint;
 
 /// The records of one partition in a transaction. It must be passed back to the scheduler.
@@ -38,8 +41,8 @@ struct Chosen {
     skipped: Option<i64>,
     /// The lowest record that waits for a retry.
     held: Option<i64>,
-    /// The record at which the size limit has ended the choice.
-    stopped: Option<i64>,
+    /// The record at which the choice has ended, and why.
+    stopped: Option<(i64, Cutoff)>,
 }
 
 fn choose<T>(stage: &Stage<T>, is_in_order: bool, planner: &mut Planner) -> Chosen {
@@ -48,7 +51,12 @@ fn choose<T>(stage: &Stage<T>, is_in_order: bool, planner: &mut Planner) -> Chos
         return chosen;
     }
     let (share, mut taken, mut waiting_keys) = (planner.next_share(), 0_u64, BTreeSet::new());
+    let mut has_outputs = false;
     for (&offset, record) in stage.candidates() {
+        if stage.is_resumed && has_outputs {
+            chosen.stopped = Some((offset, Cutoff::FirstRecord));
+            break;
+        }
         let choice = match record.key() {
             Some(key) if waiting_keys.contains(&key) => Choice::Skip,
             _ => planner.choose(record, taken, share),
@@ -57,10 +65,11 @@ fn choose<T>(stage: &Stage<T>, is_in_order: bool, planner: &mut Planner) -> Chos
             Choice::Take => {
                 chosen.offsets.push(offset);
                 taken = taken.saturating_add(record.weight());
+                has_outputs |= !record.outputs.is_empty();
                 continue;
             }
             Choice::Stop => {
-                chosen.stopped = Some(offset);
+                chosen.stopped = Some((offset, Cutoff::SizeLimit));
                 break;
             }
             Choice::Hold => chosen.held = chosen.held.or(Some(offset)),
@@ -76,6 +85,13 @@ fn choose<T>(stage: &Stage<T>, is_in_order: bool, planner: &mut Planner) -> Chos
 }
 
 impl<T> Scheduler<T> {
+    /// Notes that a newly assigned partition continues from a stored commit.
+    pub fn resume_commits(&mut self, name: &TopicPartition) {
+        if let Some(&id) = self.by_name.get(name) {
+            self.partitions[id].stage.is_resumed = true;
+        }
+    }
+
     /// An estimate of the bytes that a partition has for a transaction; 0 if it has no staged record.
     pub(crate) fn claim(&self, name: &TopicPartition) -> u64 {
         let staged = self.get(name).filter(|found| found.stage.count() > 0);
@@ -98,7 +114,9 @@ impl<T> Scheduler<T> {
         let mut chosen = choose(stage, is_in_order, planner);
         let staged = chosen.offsets.iter().copied();
         // The record at which the choice has stopped counts too, to find out whether a larger transaction could have taken it.
-        let wanted = staged.clone().chain(chosen.stopped);
+        let wanted = staged
+            .clone()
+            .chain(chosen.stopped.map(|(offset, _)| offset));
         let reachable = match is_in_order {
             true => (wanted.zip(tracker.unfinished()))
                 .take_while(|(own, lowest)| own == lowest)
@@ -133,8 +151,9 @@ impl<T> Scheduler<T> {
         let records = stage.take(&chosen.offsets, chosen.skipped);
         stage.selected = chosen.offsets;
         stage.packer = Packer::default();
-        let is_capped = count == most && reachable > most;
-        planner.selected(name, &records, is_capped, chosen.held.is_some());
+        let stopped = chosen.stopped.filter(|_| count == most && reachable > most);
+        let cutoff = stopped.map(|(_, cutoff)| cutoff);
+        planner.selected(name, &records, cutoff, chosen.held.is_some());
         // The partition must outlive its selection, as it outlives a running call.
         partition.selections += 1;
         let owner = Owner {

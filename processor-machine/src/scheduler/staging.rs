@@ -95,6 +95,8 @@ pub(super) struct Stage<T> {
     pub(super) held: Option<i64>,
     /// The most bytes that staging one of its recent records has added; 0 before the first.
     pub(super) usual_bytes: u64,
+    /// The partition continues from an earlier run's commit, and has committed no record since.
+    pub(super) is_resumed: bool,
     /// These records have left the stage to be given up. Later records wait until they are back.
     rejected: BTreeSet<i64>,
     /// Each transaction starts a new one, so that its commit frees whole buffers.
@@ -111,6 +113,7 @@ impl<T> Default for Stage<T> {
             awaited: None,
             held: None,
             usual_bytes: 0,
+            is_resumed: false,
             rejected: BTreeSet::new(),
             packer: Packer::default(),
         }
@@ -257,6 +260,7 @@ impl<T> Scheduler<T> {
             }
             self.unstage(id, record, is_owned);
         }
+        self.partitions[id].stage.is_resumed &= !is_owned || selection.records.is_empty();
         self.end_selection(id);
         selection.records
     }

@@ -112,10 +112,10 @@ async fn adopt(
             return;
         }
         state.takeovers += 1;
-        commits.restored(state, committed);
         let added = trackers.into_iter().zip(&routes);
         (state.scheduler)
             .assign(added.map(|((partition, tracker), route)| (partition, *route, tracker)));
+        commits.restored(state, committed);
         for (partition, route) in partitions.iter().zip(&routes) {
             let assignment = Assignment::new(partition.clone(), *route);
             state.assignments.insert(partition.clone(), assignment);

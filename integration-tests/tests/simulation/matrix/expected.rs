@@ -2,10 +2,10 @@
 //!
 //! None of them may excuse a lost record, a wrong order or a false success.
 
-use super::axes::{Broker, Controls, Handler, LastResort, Load, Member, Scenario, Topic};
+use super::axes::{Broker, Controls, Handler, Load, Member, Scenario, Topic};
 use super::promises::Breach::{
     self, BystanderStarved, RemedyFailed, SlowAfterTrouble, StallUnexplained, StoppedForOneTopic,
-    TooManyFetches, TooManyWrites,
+    TooManyFetches,
 };
 
 pub(super) struct Expected {
@@ -54,13 +54,6 @@ pub(super) const EXPECTED: &[Expected] = &[
         breaches: &[StallUnexplained],
         within: |s| (s.api.is_share() || s.api.is_exactly_once()) && s.broker.loses_requests(),
         example: "api=ShareSink,broker=FailingRequests,seed=380",
-    },
-    // Each restart after a rejected output writes the outputs after it again, to look for further rejections.
-    Expected {
-        id: "X03",
-        breaches: &[TooManyWrites],
-        within: |s| s.api.is_exactly_once() && s.topic == Topic::RejectedOutputs && s.last_resort == LastResort::Stop,
-        example: "api=ExactlyOnce,last_resort=Stop,topic=RejectedOutputs,seed=235",
     },
     // A record cannot be given up while its partition's last transaction before a revocation is failing.
     Expected {

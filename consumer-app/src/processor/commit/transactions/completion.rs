@@ -74,7 +74,10 @@ impl Commits for Transactional {
         let stored = stored
             .into_iter()
             .filter_map(|(partition, next)| Some((partition, next?)));
-        state.commits.stored.extend(stored);
+        for (partition, next) in stored {
+            state.scheduler.resume_commits(&partition);
+            state.commits.stored.insert(partition, next);
+        }
     }
 
     fn hasten<'a>(

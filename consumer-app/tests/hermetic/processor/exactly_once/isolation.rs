@@ -5,6 +5,7 @@ use consumer_app::processor::{ControlError, Output, TransactionMetrics};
 
 use super::super::pipeline::start_with;
 use super::*;
+use crate::processor::transform::MODES;
 use crate::support::log::logged;
 use crate::support::tp;
 
@@ -198,6 +199,31 @@ fn rejected_outputs_at_most_triple_the_writes() {
             let found = totals(&service);
             let records = written(&broker) - (found.commits + found.aborts) as i64;
             assert!(records <= 3 * 950, "{records} in {found:?}");
+        });
+    }
+}
+
+#[test]
+fn a_restart_that_stops_at_the_same_rejected_output_writes_no_later_one() {
+    for mode in &MODES[1..] {
+        run(async {
+            let broker = versioned(2, 1, 100);
+            let limit = [("max.message.bytes", "10000")];
+            broker.create_topic_with("small", 1, limit).unwrap();
+            let mut after_first_run = None;
+            for _ in 0..3 {
+                let processor = mode(processor(&broker));
+                let service = serve(processor, |record| match record.offset() {
+                    3 => vec![to("small", record).value(vec![0; 10_001])],
+                    _ => vec![to("out", record)],
+                });
+                let error = service.error().await;
+                let is_own = matches!(error, ProcessorError::RecordFailed { offset: 3, .. });
+                assert!(is_own, "{error}");
+                let written = written(&broker);
+                assert_eq!(written, *after_first_run.get_or_insert(written));
+            }
+            assert_eq!((committed(&broker, 0), count(&broker, "out")), (3, 3));
         });
     }
 }
