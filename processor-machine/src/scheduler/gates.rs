@@ -10,18 +10,24 @@
 //! Outputs that wait for an unavailable partition or a slow broker must not stop the partitions that need neither. The exemption
 //! therefore continues beside them, and a partition with smaller outputs is judged by its own. Both end when the pool is overdrawn by
 //! the outputs of `concurrency` calls, so that the running calls can at most double that.
+//!
+//! Outputs that have overtaken many records keep the memory for many transactions, each of which would have only the needed record.
+//! Within the same bound, a few records [after it](super::staging::Stage::next_in_line) may therefore start too, one at a time.
 
 use super::partition::Partition;
 use super::{RouteId, Scheduler};
 use crate::tracker::Receipt;
 
+/// The most records that start without room before the first of them has committed. It bounds the search for the next one.
+const MAX_REACH: usize = 32;
+
 /// Which of a partition's records may start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Gate {
     Open,
-    /// Only the needed record, which is the first fresh one.
+    /// Only the exempt record, which is the first fresh one.
     OldestFresh,
-    /// Only the needed record, which waits for its retry.
+    /// Only the exempt record, which waits for its retry.
     OldestRetry,
     Closed,
 }
@@ -101,6 +107,14 @@ impl<T> Scheduler<T> {
         self.gates.repaying == 0 && (self.gates.held == 0 || self.may_overdraw(id))
     }
 
+    /// The record that may start without room to lengthen a transaction.
+    fn next_in_line(&self, id: usize) -> Option<i64> {
+        let partition = &self.partitions[id];
+        let tracker = (partition.tracker.as_ref()).filter(|_| self.may_overdraw(id))?;
+        let reach = (self.route_of(id).concurrency / 2).min(MAX_REACH);
+        partition.stage.next_in_line(tracker, reach)
+    }
+
     /// The part of a partition's share that its running calls will fill.
     #[inline]
     pub(super) fn promised_bytes(&self, id: usize) -> u64 {
@@ -117,15 +131,17 @@ impl<T> Scheduler<T> {
             return Gate::Open;
         };
         let partition = &self.partitions[id];
-        let is_needed = |receipt| partition.is_needed(receipt);
         if self.budget.reserved(partition.bytes) >= self.promised_bytes(id).saturating_add(expected)
         {
-            Gate::Open
-        } else if !self.allows_exemption(id) {
-            Gate::Closed
-        } else if (partition.queue.first_fresh()).is_some_and(|job| is_needed(job.receipt)) {
+            return Gate::Open;
+        }
+        let (allows_exemption, next) = (self.allows_exemption(id), self.next_in_line(id));
+        let is_exempt = |receipt: Receipt| {
+            next == Some(receipt.offset) || (allows_exemption && partition.is_needed(receipt))
+        };
+        if (partition.queue.first_fresh()).is_some_and(|job| is_exempt(job.receipt)) {
             Gate::OldestFresh
-        } else if partition.queue.oldest_retry().is_some_and(is_needed) {
+        } else if partition.queue.oldest_retry().is_some_and(is_exempt) {
             Gate::OldestRetry
         } else {
             Gate::Closed

@@ -147,6 +147,7 @@ impl<T> Scheduler<T> {
         drop(unfinished);
         stage.held = chosen.held;
         let (count, commit) = best?;
+        stage.is_sequential = is_in_order || count < most;
         chosen.offsets.truncate(count);
         let records = stage.take(&chosen.offsets, chosen.skipped);
         stage.selected = chosen.offsets;

@@ -91,6 +91,8 @@ pub(super) struct Stage<T> {
     /// The lowest record that is not staged, if the latest selection could take none of those before it. The first failure time of
     /// that record can displace a range from full commit metadata.
     pub(super) awaited: Option<i64>,
+    /// The latest selection could not take every record that has overtaken an unfinished one.
+    pub(super) is_sequential: bool,
     /// The lowest record that the latest selection has left for a retry.
     pub(super) held: Option<i64>,
     /// The most bytes that staging one of its recent records has added; 0 before the first.
@@ -111,6 +113,7 @@ impl<T> Default for Stage<T> {
             count: 0,
             bytes: 0,
             awaited: None,
+            is_sequential: false,
             held: None,
             usual_bytes: 0,
             is_resumed: false,
@@ -162,6 +165,15 @@ impl<T> Stage<T> {
     /// The offset of the record whose staging is certain to let a transaction free some of the partition's memory.
     pub(super) fn needed(&self, tracker: &Tracker) -> Option<i64> {
         self.awaited.or_else(|| Some(tracker.oldest()?.0))
+    }
+
+    /// The lowest record that is not staged, if later outputs wait for it and fewer than `reach` staged records precede it.
+    pub(super) fn next_in_line(&self, tracker: &Tracker, reach: usize) -> Option<i64> {
+        if !self.is_sequential || self.held.is_some() {
+            return None;
+        }
+        let mut first = tracker.unfinished().take(reach.min(self.count));
+        first.find(|offset| !self.contains(*offset) && !self.is_selected(*offset))
     }
 
     /// Whether the open transaction or the next one frees memory, even if no further record finishes.

@@ -62,7 +62,7 @@ pub(super) const EXPECTED: &[Expected] = &[
         within: |s| s.api.is_exactly_once() && s.member != Member::None && (s.topic.blocks_outputs() || s.topic.blocks_letters()),
         example: "api=ExactlyOnce,topic=OutputLeaderless,member=Standbys,remedy=DeadLetter,seed=31",
     },
-    // With a slow broker, transactions of a large fan-out grow too slowly to work off a backlog in time.
+    // A record whose outputs outlast the transaction timeout delays its successors for three timeouts, even if it comes after the trouble.
     Expected {
         id: "X04",
         breaches: &[SlowAfterTrouble],

@@ -193,3 +193,34 @@ fn a_partition_continues_while_the_outputs_of_a_stuck_one_fill_the_memory() {
         assert_eq!((committed(&broker, 0), committed(&broker, 1)), (0, 400));
     });
 }
+
+#[test]
+fn outputs_that_wait_for_a_frequent_key_do_not_limit_a_transaction_to_one_record() {
+    for (mode, metadata_bytes) in [(MODES[2], 4096), (MODES[1], 0)] {
+        run(async {
+            let builder = TestBroker::builder().offset_metadata_max_bytes(metadata_bytes);
+            let broker = cluster(builder, 1, 0);
+            // The keys at the end run first, and their outputs fill the memory.
+            let key = |offset| if offset < 100 { 0 } else { offset };
+            append(&broker, 0, (0..130).map(key), 1);
+            broker.inject(Fault::delay(SECOND).on(ApiKey::EndTxn));
+            let builder = member(&broker).set("buffer.memory", &BUFFER_MEMORY.to_string());
+            let processor = mode(builder.processor(["t"])).concurrency(16);
+            let service = start_with(processor, async |_| {
+                sleep(SECOND / 100).await;
+                Ok(vec![Output::to("out").key("k").value(vec![0; OUTPUT])])
+            });
+            let mut peak = 0;
+            until(|| {
+                peak = service.handle.metrics().held_bytes.max(peak);
+                committed(&broker, 0) == 130
+            })
+            .await;
+            assert!(commits(&broker) <= 40, "{}", commits(&broker));
+            assert!(
+                peak <= BUFFER_MEMORY / 2 + 17 * (OUTPUT as u64 + 1000),
+                "{peak}"
+            );
+        });
+    }
+}
