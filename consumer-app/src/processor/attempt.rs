@@ -21,7 +21,7 @@ use producer_actor::Message;
 use tokio::task::coop;
 use tracing::{Instrument, Span};
 
-use crate::processor::model::assignment::Assignment;
+use crate::processor::model::assignment::{Assignment, Task};
 use crate::processor::model::delivery::{Delivery, Received};
 use crate::processor::model::error::{BoxError, Failure, Outage, ProcessorError, Unavailable};
 use crate::processor::shared::Shared;
@@ -42,6 +42,7 @@ pub(crate) struct Attempt {
     pub(crate) meter: Option<Meter>,
     pub(crate) first: Delivery,
     pub(crate) span: Span,
+    task: Task,
 }
 
 /// A call's reservation in the rate limits. Dropping it reports that the handler has been entered.
@@ -79,6 +80,7 @@ impl Attempt {
             work: Some(work),
             meter: None,
             span: Span::none(),
+            task: Task::Handling,
         }
     }
 
@@ -94,6 +96,7 @@ impl Attempt {
         let failures = work.first.failures;
         let mut attempt = Self::new(shared, work);
         attempt.first.attempt = failures.max(1);
+        attempt.task = Task::Dismissal;
         attempt
     }
 
@@ -121,7 +124,8 @@ impl Attempt {
     }
 
     fn is_cancelled(&self) -> bool {
-        self.first.is_cancelled() || self.other_assignments().any(Assignment::is_cancelled)
+        self.first.received.assignment.is_too_late_for(self.task)
+            || self.other_assignments().any(Assignment::is_cancelled)
     }
 
     /// Tells the circuit breaker whether the call has used the dependency for a record whose index `counts`.
@@ -331,7 +335,7 @@ impl Attempt {
                 record.offset() == offset && std::ptr::eq(&*record.assignment, assignment)
             })
         };
-        assignment.interruption(is_in_call).await;
+        assignment.interruption(self.task, is_in_call).await;
     }
 
     /// Keeps the records from starting again until the operator's request has taken its own.

@@ -10,6 +10,7 @@ use tracing::{info, warn};
 use super::handle::ProcessorHandle;
 use crate::TopicPartition;
 use crate::processor::attempt::Attempt;
+use crate::processor::model::assignment::Task;
 use crate::processor::model::dead_letter::Destination;
 use crate::processor::model::error::Failure;
 use crate::processor::model::settings::{
@@ -222,6 +223,7 @@ impl ProcessorHandle {
     ///
     /// With [`exactly_once`](crate::processor::Processor::exactly_once), a record is unfinished until its transaction has committed. This
     /// drops its outputs or its dead letter. If they are in the open transaction, it waits for the end of that, which may commit them.
+    /// A partition that is being revoked accepts the call for as long as it waits for its last transaction.
     ///
     /// ```
     /// # async fn example(handle: consumer_app::processor::ProcessorHandle) -> Result<(), consumer_app::processor::ControlError> {
@@ -237,6 +239,7 @@ impl ProcessorHandle {
     /// [`ControlError::NotUnfinished`], [`ControlError::StillRunning`], [`ControlError::InTransaction`] or [`ControlError::Stopped`].
     pub async fn skip(&self, partition: &TopicPartition, offset: i64) -> Result<(), ControlError> {
         let shared = self.running(partition, offset)?;
+        let _dismissal = shared.transactions.begin_dismissal(partition);
         let (attempt, receipt, _) = withdraw(&shared, partition, offset).await?;
         (shared.transactions.awaited).dropped(&attempt.first.received.assignment, receipt);
         warn!(%partition, offset, "skipping a record at the application's request");
@@ -259,6 +262,7 @@ impl ProcessorHandle {
     ) -> Result<(), ControlError> {
         let shared = self.running(partition, offset)?;
         let destination = destination(&shared, partition, offset)?;
+        let dismissal = shared.transactions.begin_dismissal(partition);
         let (attempt, receipt, last_error) = withdraw(&shared, partition, offset).await?;
         warn!(%partition, offset, "writing a dead letter at the application's request");
         let cause = last_error.map_or_else(String::new, |error| format!("; last error: {error}"));
@@ -269,9 +273,10 @@ impl ProcessorHandle {
         let assignment = Arc::clone(&attempt.first.received.assignment);
         let awaited = is_staged.then(|| shared.transactions.awaited.add(assignment, receipt));
         // A task, so that dropping this future does not abandon the write.
-        let write = shared
-            .runtime
-            .spawn(attempt.write_dead_letter(destination, failure));
+        let write = shared.runtime.spawn(async move {
+            let _dismissal = dismissal;
+            attempt.write_dead_letter(destination, failure).await
+        });
         let is_written = match (write.await, awaited) {
             (Ok(true), Some(record)) => {
                 shared.transactions.wanted.notify_one();
@@ -334,8 +339,7 @@ async fn withdraw(
                 .scheduler
                 .last_error(partition, offset)
                 .map(str::to_owned);
-            // A cancelled partition may already have made its last commit.
-            if assignment.is_cancelled() {
+            if assignment.is_too_late_for(Task::Dismissal) {
                 return (Withdrawal::NotUnfinished, None);
             }
             (

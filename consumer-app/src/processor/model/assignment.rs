@@ -14,9 +14,19 @@ pub(crate) struct Assignment {
     pub(crate) route: RouteId,
     /// Its handlers must stop.
     is_cancelled: AtomicBool,
+    /// It waits for its last transaction, which can still commit a record that an operator gives up.
+    is_committing: AtomicBool,
     /// The offsets whose calls an operator wants to end.
     interrupted: Mutex<Vec<i64>>,
     changed: Notify,
+}
+
+/// What is being done with a record, which decides how long it may continue during a revocation.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Task {
+    Handling,
+    /// An operator gives it up.
+    Dismissal,
 }
 
 impl Assignment {
@@ -25,12 +35,14 @@ impl Assignment {
             partition,
             route,
             is_cancelled: false.into(),
+            is_committing: false.into(),
             interrupted: Mutex::default(),
             changed: Notify::new(),
         })
     }
 
     pub(crate) fn cancel(&self) {
+        self.is_committing.store(false, Ordering::Release);
         self.is_cancelled.store(true, Ordering::Release);
         self.changed.notify_waiters();
     }
@@ -39,14 +51,26 @@ impl Assignment {
         self.is_cancelled.load(Ordering::Acquire)
     }
 
+    /// Allows dismissals again, until the next [`cancel`](Self::cancel).
+    pub(crate) fn begin_last_transaction(&self) {
+        self.is_committing.store(true, Ordering::Release);
+    }
+
+    /// Whether no commit would include the task's result.
+    pub(crate) fn is_too_late_for(&self, task: Task) -> bool {
+        self.is_cancelled()
+            && (task == Task::Handling || !self.is_committing.load(Ordering::Acquire))
+    }
+
     pub(crate) async fn cancelled(&self) {
         self.until(|| self.is_cancelled()).await;
     }
 
-    /// Completes when a call must end: the partition is cancelled, or an offset for which `is_in_call` holds is interrupted.
-    pub(crate) async fn interruption(&self, is_in_call: impl Fn(i64) -> bool) {
+    /// Completes when a task must end: it is too late, or an offset for which `is_in_call` holds is interrupted.
+    pub(crate) async fn interruption(&self, task: Task, is_in_call: impl Fn(i64) -> bool) {
         let is_interrupted = || self.interrupted().iter().any(|offset| is_in_call(*offset));
-        self.until(|| self.is_cancelled() || is_interrupted()).await;
+        self.until(|| self.is_too_late_for(task) || is_interrupted())
+            .await;
     }
 
     /// Interrupts every call for this offset until the result is dropped.

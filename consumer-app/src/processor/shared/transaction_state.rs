@@ -22,6 +22,15 @@ impl Transactions {
         *self.wait.borrow()
     }
 
+    /// Must precede the withdrawal of a record. The partition's last transaction waits until the result is dropped.
+    pub(crate) fn begin_dismissal(&self, partition: &TopicPartition) -> Dismissal {
+        (self.rounds).send_modify(|rounds| rounds.dismissing.push(partition.clone()));
+        Dismissal {
+            rounds: self.rounds.clone(),
+            partition: partition.clone(),
+        }
+    }
+
     /// Shows a call of the producer in the health while it lasts.
     pub(crate) async fn wait_for<T>(
         &self,
@@ -42,5 +51,30 @@ pub(crate) struct Rounds {
     pub(crate) complete: u64,
     /// The partitions whose records that round has left for a retry.
     pub(crate) held: Vec<TopicPartition>,
+    /// The partition of each record that an operator is giving up.
+    pub(crate) dismissing: Vec<TopicPartition>,
+    /// The first round that includes all records that have been given up.
+    pub(crate) after_dismissals: u64,
     pub(crate) has_failed: bool,
+}
+
+/// An operator's request, until its record is staged or the request has failed.
+pub(crate) struct Dismissal {
+    rounds: watch::Sender<Rounds>,
+    partition: TopicPartition,
+}
+
+impl Drop for Dismissal {
+    fn drop(&mut self) {
+        self.rounds.send_modify(|rounds| {
+            if let Some(index) = rounds
+                .dismissing
+                .iter()
+                .position(|it| *it == self.partition)
+            {
+                rounds.dismissing.swap_remove(index);
+            }
+            rounds.after_dismissals = rounds.begun + 1;
+        });
+    }
 }

@@ -4,6 +4,7 @@ mod fatal_errors;
 mod field_reports;
 mod ids;
 mod isolation;
+mod last_transaction;
 mod memory;
 mod recovery;
 mod recreation;

@@ -2,10 +2,9 @@
 //!
 //! None of them may excuse a lost record, a wrong order or a false success.
 
-use super::axes::{Broker, Controls, Handler, Load, Member, Scenario, Topic};
+use super::axes::{Broker, Controls, Handler, Load, Scenario, Topic};
 use super::promises::Breach::{
-    self, BystanderStarved, RemedyFailed, SlowAfterTrouble, StallUnexplained, StoppedForOneTopic,
-    TooManyFetches,
+    self, BystanderStarved, SlowAfterTrouble, StallUnexplained, StoppedForOneTopic, TooManyFetches,
 };
 
 pub(super) struct Expected {
@@ -54,13 +53,6 @@ pub(super) const EXPECTED: &[Expected] = &[
         breaches: &[StallUnexplained],
         within: |s| (s.api.is_share() || s.api.is_exactly_once()) && s.broker.loses_requests(),
         example: "api=ShareSink,broker=FailingRequests,seed=380",
-    },
-    // A record cannot be given up while its partition's last transaction before a revocation is failing.
-    Expected {
-        id: "X09",
-        breaches: &[RemedyFailed],
-        within: |s| s.api.is_exactly_once() && s.member != Member::None && (s.topic.blocks_outputs() || s.topic.blocks_letters()),
-        example: "api=ExactlyOnce,topic=OutputLeaderless,member=Standbys,remedy=DeadLetter,seed=31",
     },
     // A record whose outputs outlast the transaction timeout delays its successors for three timeouts, even if it comes after the trouble.
     Expected {

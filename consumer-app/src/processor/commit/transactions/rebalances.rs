@@ -35,21 +35,30 @@ pub(super) async fn commit_finally(
 ) -> crate::Result<()> {
     let mut rounds = shared.transactions.rounds.subscribe();
     let next = rounds.borrow().begun + 1;
+    let assignments = Vec::from_iter(partitions.iter().filter_map(|it| shared.assignment(it)));
     // The close revokes partitions that have been released, after the loop has ended.
-    if partitions
-        .iter()
-        .all(|partition| shared.assignment(partition).is_none())
-    {
+    if assignments.is_empty() {
         return Ok(());
     }
-    shared.transactions.wanted.notify_one();
+    assignments
+        .iter()
+        .for_each(|it| it.begin_last_transaction());
     // A failure of the loop has already become the processor's result.
     let released = BTreeSet::from_iter(partitions);
     let is_over = |rounds: &Rounds| {
-        let is_held = || rounds.held.iter().any(|held| released.contains(held));
-        (rounds.complete >= next && !is_held()) || rounds.has_failed
+        let needed = next.max(rounds.after_dismissals);
+        if rounds.begun < needed {
+            shared.transactions.wanted.notify_one();
+        }
+        let mut unfinished = rounds.held.iter().chain(&rounds.dismissing);
+        (rounds.complete >= needed && !unfinished.any(|it| released.contains(it)))
+            || rounds.has_failed
     };
-    let committed = async { drop(rounds.wait_for(is_over).await) };
+    let committed = async {
+        // No dismissal can begin while the rounds are borrowed, so each is either committed or rejected.
+        let _rounds = rounds.wait_for(is_over).await;
+        assignments.iter().for_each(|it| it.cancel());
+    };
     let group = shared.group().into();
     let error = tokio::select! {
         biased;
