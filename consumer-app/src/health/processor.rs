@@ -214,19 +214,30 @@ fn failing_writes(handlers: &HandlerReport) -> Option<Problem> {
 }
 
 /// Reports a few slow aborts in a row, which reach neither the limit on their number nor that on one transaction's time. It also
-/// reports a slow transaction that prolongs a stall which has begun for another reason.
+/// reports a slow transaction that prolongs a stall which has begun for another reason. A commit whose confirmation came late has
+/// not interrupted the stall that readers see, so that delay counts too.
 fn no_commit(reports: &Reports, transactions: &TransactionMetrics) -> Option<Problem> {
     let mut still = reports.standing_still.iter();
     let is_stalled = still.any(|name| reports.handlers.unfinished.contains_key(name));
-    let limit = if is_stalled { GRACE } else { STALL };
-    let seconds = reports
-        .uncommitted_for
-        .filter(|time| *time >= limit)?
-        .as_secs();
+    let since = reports.transactions.uncommitted_since?;
+    let (time, confirmation) = (
+        reports.now.saturating_duration_since(since),
+        reports.transactions.confirmation,
+    );
+    if time + confirmation < STALL && !(is_stalled && time >= GRACE) {
+        return None;
+    }
+    let (seconds, late) = (
+        time.as_secs(),
+        (confirmation >= GRACE).then_some(confirmation.as_secs()),
+    );
     let last_abort =
         (transactions.last_abort.as_ref()).filter(|_| transactions.consecutive_aborts > 0);
     let retried = reports.handlers.retried_error.as_ref();
     let causes = [
+        late.map(|seconds| {
+            format!("; the coordinators took {seconds} s to confirm the last commit")
+        }),
         last_abort.map(|cause| format!("; last abort: {cause}")),
         retried.map(|error| format!("; last error: {error}")),
     ];

@@ -72,6 +72,15 @@ pub(crate) struct Unfinished {
     pub(crate) is_partition_full: bool,
 }
 
+/// What an exactly-once processor's transactions have achieved lately.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct TransactionTimes {
+    /// When it began its first transaction since its last commit.
+    pub(super) uncommitted_since: Option<Instant>,
+    /// How long that commit may have preceded its confirmation.
+    pub(super) confirmation: Duration,
+}
+
 /// The parts of a consumer that start after it, none of which the registry keeps alive, and what its health checks remember.
 #[derive(Default)]
 pub(crate) struct Registry {
@@ -82,8 +91,7 @@ pub(crate) struct Registry {
     pub(super) backlog: OnceLock<SharedBacklog>,
     /// What keeps a job from ending, and since when.
     job_wait: Mutex<Option<(String, Instant)>>,
-    /// When an exactly-once processor began its first transaction since its last commit.
-    uncommitted_since: Mutex<Option<Instant>>,
+    transactions: Mutex<TransactionTimes>,
     standstills: Mutex<Standstills>,
 }
 
@@ -112,16 +120,19 @@ impl Registry {
 
     /// Records that a transaction begins. The time of an earlier one remains, if that did not commit.
     pub(crate) fn begin_transaction(&self) {
-        self.uncommitted_since().get_or_insert_with(actor_kit::now);
+        (self.transactions().uncommitted_since).get_or_insert_with(actor_kit::now);
     }
 
-    /// Records that a transaction has committed, or that nothing is left to commit.
-    pub(crate) fn settle_transactions(&self) {
-        *self.uncommitted_since() = None;
+    /// Records that a transaction has committed within the past `confirmation`, or that nothing is left to commit.
+    pub(crate) fn settle_transactions(&self, confirmation: Duration) {
+        *self.transactions() = TransactionTimes {
+            uncommitted_since: None,
+            confirmation,
+        };
     }
 
-    fn uncommitted_since(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.uncommitted_since
+    fn transactions(&self) -> MutexGuard<'_, TransactionTimes> {
+        self.transactions
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
     }
@@ -165,8 +176,7 @@ pub(super) struct Reports {
     /// Present until a consumer with `ready.when.caught.up` has caught up.
     pub(super) catching_up: Option<Problem>,
     pub(super) job_wait: Option<(String, Instant)>,
-    /// For how long an exactly-once processor has been attempting transactions without a commit.
-    pub(super) uncommitted_for: Option<Duration>,
+    pub(super) transactions: TransactionTimes,
     /// The partitions that have work left, and have not advanced for [`STALL`].
     pub(super) standing_still: BTreeSet<TopicPartition>,
 }
@@ -227,8 +237,7 @@ impl Reports {
                 .unwrap_or_default(),
             catching_up: None,
             job_wait: ports.registry.job_wait().clone(),
-            uncommitted_for: (ports.registry.uncommitted_since())
-                .map(|since| now.saturating_duration_since(since)),
+            transactions: *ports.registry.transactions(),
             standing_still: BTreeSet::new(),
         };
         ports.registry.standstills().check(&mut reports);

@@ -138,7 +138,7 @@ async fn round(
     if check.is_due(!parts.is_empty(), actor_kit::now()) {
         shared.consumer.ports.metadata.do_send(LeaderUnknown);
     }
-    let health = &shared.consumer.ports.registry;
+    let (health, began) = (&shared.consumer.ports.registry, Instant::now());
     if !parts.is_empty() {
         health.begin_transaction();
     }
@@ -147,7 +147,8 @@ async fn round(
         false => commit(shared, producer, member, &parts, planner.suspects()).await,
     };
     if error.is_none() {
-        health.settle_transactions();
+        let write_time = writes.write_time.unwrap_or_default();
+        health.settle_transactions(began.elapsed().saturating_sub(write_time));
     }
     let mut selections = Vec::from_iter(parts.iter_mut().map(|part| &mut part.selection));
     let ending = Ending::of(error.as_ref());

@@ -47,11 +47,10 @@ pub(super) const EXPECTED: &[Expected] = &[
         example: "api=Run,load=SmallBudget,handler=SomeKeysDown",
     },
     // A share member is `healthy` between the failures of its sessions, although their redeliveries crowd out one partition.
-    // An exactly-once member that is also removed from its group can be too.
     Expected {
         id: "N12",
         breaches: &[StallUnexplained],
-        within: |s| (s.api.is_share() || s.api.is_exactly_once()) && s.broker.loses_requests(),
+        within: |s| s.api.is_share() && s.broker.loses_requests(),
         example: "api=ShareSink,broker=FailingRequests,seed=380",
     },
     // A record whose outputs outlast the transaction timeout delays its successors for three timeouts, even if it comes after the trouble.

@@ -326,3 +326,27 @@ fn t19_a_duplicate_that_the_group_rejects_does_not_fence_the_member() {
         first.stop().await;
     });
 }
+
+#[test]
+fn a_commit_that_is_confirmed_late_does_not_hide_a_stall_from_the_health() {
+    run(async {
+        let broker = versioned(2, 1, 5);
+        let service = start(pipeline(member(&broker)), succeed);
+        complete(&broker, 1, 5).await;
+        let unconfirmed = Fault::error(ResponseError::CoordinatorNotAvailable).on(ApiKey::EndTxn);
+        let unconfirmed = broker.inject(unconfirmed.after_applying());
+        extend(&broker, 0, 5..10);
+        sleep(SECOND).await;
+        broker.inject(Fault::delay(SECOND * 9).on(ApiKey::Produce).times(1));
+        extend(&broker, 0, 10..15);
+        sleep(SECOND * 24).await;
+        broker.remove_fault(unconfirmed);
+        sleep(SECOND * 7).await;
+        assert_eq!(committed(&broker, 0), 10);
+        let consumer = service.handle.consumer().await.unwrap();
+        let health = consumer.health().await.to_string();
+        assert!(health.contains("no transaction has committed"), "{health}");
+        complete(&broker, 1, 15).await;
+        assert_eq!(consumer.health().await.to_string(), "healthy");
+    });
+}
