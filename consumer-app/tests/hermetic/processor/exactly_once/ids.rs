@@ -65,3 +65,32 @@ fn a_static_member_with_a_new_transactional_id_waits_for_its_predecessors_transa
         });
     }
 }
+
+#[test]
+fn groups_whose_default_ids_coincide_learn_the_cause_and_a_remedy_that_works() {
+    run(async {
+        let broker = versioned(2, 1, 5);
+        let instance = |group, instance| {
+            (member(&broker).set("group.id", group)).set("group.instance.id", instance)
+        };
+        let first = start(pipeline(instance("a", "b-c")), succeed);
+        sleep(SECOND * 20).await;
+        let second = start(pipeline(instance("a-b", "c")), succeed);
+        sleep(SECOND * 20).await;
+        extend(&broker, 0, 5..10);
+        let error = first.error().await.to_string();
+        let advice = "set transactional.id to a prefix other than group.id";
+        assert!(error.contains(advice), "{error}");
+
+        let builder = instance("a", "b-c").set("transactional.id", "own");
+        let first = start(pipeline(builder), succeed);
+        sleep(SECOND * 20).await;
+        extend(&broker, 0, 10..15);
+        sleep(SECOND * 20).await;
+        assert_eq!(
+            (first.stop().await.len(), second.stop().await.len()),
+            (10, 15)
+        );
+        assert_eq!(ids(&broker), ["a-b-c", "own-b-c@a"]);
+    });
+}
