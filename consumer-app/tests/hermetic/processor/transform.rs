@@ -1,5 +1,6 @@
 //! `run_transform`, in what both guarantees have in common.
 
+use consumer_app::health::{HealthStatus, ProblemKind};
 use consumer_app::processor::{DeadLetter, DeadLetterSink, Output};
 use test_broker::{ApiKey, Fault, ResponseError};
 
@@ -335,4 +336,33 @@ fn a_share_group_writes_outputs_at_least_once_and_rejects_transactions() {
         let _service = start(worker(&broker), succeed);
         until(|| visible(&broker).len() == 30).await;
     });
+}
+
+#[test]
+fn the_health_names_the_topic_whose_failing_writes_keep_a_record_stuck() {
+    for topic in ["out", "dead"] {
+        run(async {
+            let broker = cluster(TestBroker::builder(), 1, 1);
+            let fault = Fault::error(ResponseError::NotEnoughReplicas).on(ApiKey::Produce);
+            broker.inject(fault.topic(topic));
+            let processor = processor(&broker).max_attempts(1).dead_letter_topic("dead");
+            let service = start(processor, move |_| fail_if(topic == "dead"));
+            sleep(SECOND * 20).await;
+            let consumer = service.handle.consumer().await.unwrap();
+            let failing_writes = async || {
+                let mut problems = consumer.health().await.problems.into_iter();
+                problems.find(|problem| problem.kind == ProblemKind::WritesFailing)
+            };
+            assert!(failing_writes().await.is_none());
+            sleep(SECOND * 25).await;
+            let message = failing_writes().await.unwrap().message;
+            let cause = format!("Produce to {topic} failed: NOT_ENOUGH_REPLICAS");
+            assert!(message.contains(&cause), "{message}");
+            assert!(consumer.health().await.is_live());
+
+            broker.clear_faults();
+            until(|| committed(&broker, 0) == 1).await;
+            assert_eq!(consumer.health().await.status, HealthStatus::Healthy);
+        });
+    }
 }
