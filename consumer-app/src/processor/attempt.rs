@@ -336,6 +336,15 @@ impl Attempt {
             })
         };
         assignment.interruption(self.task, is_in_call).await;
+        // Cancelling a sink's write for a deleted topic would repeat the records of the other topics.
+        if assignment.is_deleted() && self.has_existing_topic() {
+            std::future::pending().await
+        }
+    }
+
+    fn has_existing_topic(&self) -> bool {
+        !self.first.received.assignment.is_deleted()
+            || self.other_assignments().any(|other| !other.is_deleted())
     }
 
     /// Keeps the records from starting again until the operator's request has taken its own.

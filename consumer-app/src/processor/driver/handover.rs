@@ -92,12 +92,10 @@ async fn rebalance(shared: &Shared, commits: &dyn Commits, start: Start, event: 
         }
         RebalanceEvent::Lost(partitions) => {
             // A deleted topic has no records to redeliver, and the other partitions can still be committed.
-            if shared.stopping.initialized()
-                && !shared.assigned().is_empty()
-                && !standing(shared)
-                    .await
-                    .is_some_and(|standing| standing.is_losing_deleted_topic)
-            {
+            if (standing(shared).await).is_some_and(|standing| standing.is_losing_deleted_topic) {
+                let assignments = partitions.iter().filter_map(|name| shared.assignment(name));
+                assignments.for_each(|assignment| assignment.mark_deleted());
+            } else if shared.stopping.initialized() && !shared.assigned().is_empty() {
                 let error = GroupError::CommitFailed {
                     group: shared.group().into(),
                     error: ErrorCode::NONE,

@@ -14,6 +14,8 @@ pub(crate) struct Assignment {
     pub(crate) route: RouteId,
     /// Its handlers must stop.
     is_cancelled: AtomicBool,
+    /// It was cancelled only because its topic was deleted, so no other member will repeat its records.
+    is_deleted: AtomicBool,
     /// It waits for its last transaction, which can still commit a record that an operator gives up.
     is_committing: AtomicBool,
     /// The offsets whose calls an operator wants to end.
@@ -35,6 +37,7 @@ impl Assignment {
             partition,
             route,
             is_cancelled: false.into(),
+            is_deleted: false.into(),
             is_committing: false.into(),
             interrupted: Mutex::default(),
             changed: Notify::new(),
@@ -49,6 +52,15 @@ impl Assignment {
 
     pub(crate) fn is_cancelled(&self) -> bool {
         self.is_cancelled.load(Ordering::Acquire)
+    }
+
+    /// Call it before [`cancel`](Self::cancel).
+    pub(crate) fn mark_deleted(&self) {
+        self.is_deleted.store(true, Ordering::Release);
+    }
+
+    pub(crate) fn is_deleted(&self) -> bool {
+        self.is_deleted.load(Ordering::Acquire)
     }
 
     /// Allows dismissals again, until the next [`cancel`](Self::cancel).

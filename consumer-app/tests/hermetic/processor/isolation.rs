@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use consumer_app::health::{HealthStatus, PartitionStatus};
 use consumer_app::processor::{BadRecords, Outage, RetryAfter};
+use futures_util::FutureExt;
 
 use super::sink::{Store, accept, reject_if};
 use super::*;
@@ -265,4 +266,33 @@ fn a_shutdown_during_a_revocation_ends_within_the_drain_timeout() {
         let _second = start(SECOND * 600);
         timeout(SECOND * 21, first).await.unwrap().unwrap().unwrap();
     });
+}
+
+#[test]
+fn a_deleted_topic_does_not_cancel_a_write_that_it_shares() {
+    for (key, value) in PROTOCOLS {
+        run(async {
+            let (broker, rows) = (keyed(1, 5, 5), Journal::default());
+            broker.create_topic("doomed", 1).unwrap();
+            append_to(&broker, "doomed", 0, 0..5, 1);
+            let member = member(&broker)
+                .set(key, value)
+                .set("metadata.max.age.ms", "1000");
+            let sink = member
+                .set("allow.auto.create.topics", "false")
+                .processor(["t", "doomed"]);
+            let written = rows.clone();
+            spawn_local(
+                sink.local()
+                    .run_sink(10, SECOND, move |batch: Vec<Delivery>| {
+                        batch.iter().for_each(|row| written.add(row));
+                        sleep(SECOND * 12).map(Handled::Ok)
+                    }),
+            );
+            until(|| rows.len() == 10).await;
+            broker.delete_topic("doomed").unwrap();
+            until(|| committed(&broker, 0) == 5).await;
+            assert_eq!(rows.len(), 10, "{value}");
+        });
+    }
 }
