@@ -114,6 +114,13 @@ impl<T> Scheduler<T> {
         };
         let margin = match drain {
             Drain::Running => None,
+            // The intake of all partitions waits for a revocation, and the next owner reads a backlog just as well.
+            Drain::Collected
+                if self.life == Life::Running
+                    && self.route_of(id).fresh > self.limits.batch_size.saturating_mul(2) =>
+            {
+                None
+            }
             Drain::Collected => self.dispatch.flush_margin(period.end - period.start),
             Drain::All => Some(Duration::ZERO),
         };
