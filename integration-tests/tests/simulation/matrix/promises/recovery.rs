@@ -3,13 +3,13 @@
 
 use std::time::Duration;
 
-use consumer_app::health::{HealthStatus, ProblemKind};
+use consumer_app::health::{HealthStatus, Problem, ProblemKind};
 use consumer_app::processor::ProcessorError;
 
 use super::isolation::lacks_evidence;
 use super::{Breach, Findings, is_owed};
 use crate::matrix::axes::{Broker, Group, Identity, LastResort, Life, Subscription, Topic};
-use crate::matrix::history::{EXTRA, End, History, Input, Process};
+use crate::matrix::history::{Call, EXTRA, End, History, Input, Process};
 use crate::matrix::limits::Limit;
 use crate::matrix::traffic::BURST;
 
@@ -198,18 +198,27 @@ fn has_recovered(history: &History, findings: &mut Findings, burst: Duration) {
             .records
             .iter()
             .any(|record| record.committed < Some(burst) && record.is_open_at(sample.at));
+        // A record that is still bad after an outage can be told from it only then, and a sink needs several writes to find it.
+        let is_searching = history.scenario.api.is_sink()
+            && history.scenario.handler.is_full_outage()
+            && history.records.iter().any(|record| {
+                let is_found = |call: &Call| {
+                    call.records == [record.id] && call.ended.is_some_and(|at| at <= sample.at)
+                };
+                record.is_bad && record.is_open_at(sample.at) && !history.calls.iter().any(is_found)
+            });
+        let is_justified = |problem: &Problem| match problem.kind {
+            ProblemKind::CatchingUp => is_catching_up,
+            ProblemKind::PartitionsStalled => is_searching,
+            _ => false,
+        };
         for view in sample
             .views
             .iter()
             .filter(|view| view.snapshot.health.status != HealthStatus::Healthy)
         {
             let health = &view.snapshot.health;
-            if !(is_catching_up
-                && health
-                    .problems
-                    .iter()
-                    .all(|problem| problem.kind == ProblemKind::CatchingUp))
-            {
+            if !health.problems.iter().all(is_justified) {
                 let is_slowed = health
                     .problems
                     .iter()
