@@ -77,6 +77,8 @@ pub(super) struct Breaker {
     opened_at: Option<Instant>,
     idle_since: Option<Instant>,
     last_success: u64,
+    /// The latest success that was not immediate, or was a retry.
+    last_proof: u64,
     /// How strongly the immediate successes look like filtered records.
     doubt: u16,
     /// The immediate successes that no failure has followed yet.
@@ -102,7 +104,7 @@ impl Breaker {
         }
         let key = job.key.map(|key| (partition, key));
         let suspect = key.filter(|key| self.suspects.contains(key));
-        if job.first_failure < self.last_success {
+        if job.first_failure < self.last_evidence() {
             if let (Some(key), None) = (key, suspect) {
                 self.suspects.truncate(MAX_SUSPECTS - 1);
                 self.suspects.push_front(key);
@@ -119,10 +121,24 @@ impl Breaker {
         Blame::Outage
     }
 
+    /// Filtered records return before the failures beside them do, so their successes are doubted in hindsight too. A few failures among
+    /// many successes do not cause that, or poison records at the end of a log would wait for good.
+    fn last_evidence(&self) -> u64 {
+        match self.doubt >= DOUBT.0 && 2 * self.doubt > u16::from(self.unpaired) {
+            true => self.last_proof,
+            false => self.last_success,
+        }
+    }
+
     fn weigh_failure(&mut self, call: &Call) {
-        if call.purpose != Purpose::Retry && call.contact == Contact::Likely && self.unpaired > 0 {
-            self.unpaired -= 1;
-            self.doubt = (self.doubt + DOUBT_PER_FAILURE).min(DOUBT.1);
+        if call.purpose != Purpose::Retry && call.contact == Contact::Likely {
+            // After a restart, only the failing records of an outage remain. The next filtered record must not count as a recovery.
+            let most = match self.unpaired {
+                0 => self.doubt.max(DOUBT.0 + DOUBT_PER_FAILURE),
+                _ => DOUBT.1,
+            };
+            self.unpaired = self.unpaired.saturating_sub(1);
+            self.doubt = (self.doubt + DOUBT_PER_FAILURE).min(most);
         }
     }
 
@@ -139,6 +155,7 @@ impl Breaker {
             }
             Contact::Unlikely | Contact::Likely => {
                 (self.doubt, self.unpaired) = (0, 0);
+                self.last_proof = self.last_proof.max(call.number);
                 true
             }
         }
