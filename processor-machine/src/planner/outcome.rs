@@ -19,6 +19,9 @@ const MAX_TIMEOUTS: u8 = 3;
 /// The same under a quota, which other clients may have used up for a while.
 const MAX_THROTTLED_TIMEOUTS: u8 = 5;
 
+/// A record counts as alone if the others have at most this fraction of the transaction's bytes.
+const COMPANY: u64 = 16;
+
 const BACKOFF: Backoff = Backoff {
     base: Duration::from_millis(20),
     max: Duration::from_secs(1),
@@ -180,7 +183,7 @@ impl Planner {
             Ending::TimedOut => {
                 self.size.timed_out(bytes, progress.written, report);
                 self.has_timed_out = report.throttle_time.is_zero();
-                rejections.extend(self.blame_lone_record(selections, report, now));
+                rejections.extend(self.blame_lone_record(selections, bytes, report, now));
             }
             Ending::Fenced => self.fenced_at = Some(now),
             Ending::UnknownInputs(gone) => {
@@ -208,10 +211,12 @@ impl Planner {
         NextTransaction::Complete(rest.into_iter().chain(self.outages.next_retry()).min())
     }
 
-    /// Counts a timeout against the transaction's only record, if the brokers were taking its outputs without an error.
+    /// Counts a timeout against the record that has nearly all `bytes` of the transaction, if the brokers were taking its outputs without
+    /// an error. From then on the record is alone.
     fn blame_lone_record<T>(
         &mut self,
         selections: &mut [&mut Selection<T>],
+        bytes: u64,
         report: &WriteReport,
         now: Instant,
     ) -> Option<Rejection> {
@@ -220,11 +225,17 @@ impl Planner {
             false => report.requests > 0,
         };
         let is_healthy = !report.has_retried && report.unavailable.is_empty();
-        if self.draft.records != 1 || !was_writing || !is_healthy {
+        if !was_writing || !is_healthy {
             return None;
         }
-        let (selection, record) = (selections.iter_mut().enumerate())
-            .find_map(|(index, selection)| Some((index, selection.records.first_mut()?)))?;
+        let (selection, record) =
+            (selections.iter_mut().enumerate()).find_map(|(index, selection)| {
+                let mut records = selection.records.iter_mut();
+                Some((
+                    index,
+                    records.find(|record| record.bytes() >= bytes - bytes / COMPANY)?,
+                ))
+            })?;
         record.timeouts += 1;
         let is_throttled = !report.throttle_time.is_zero();
         let most = match is_throttled {

@@ -188,6 +188,21 @@ fn a_record_that_keeps_timing_out_alone_fails_and_lets_the_others_commit_meanwhi
 }
 
 #[test]
+fn a_timeout_beside_much_smaller_records_counts_against_the_large_one() {
+    let mut test = Pipeline::new();
+    test.stage(0, 0..1, &vec![output("out", 4_000); 50]);
+    test.stage(1, 0..1, &[output("out", 1)]);
+    assert_eq!(test.begin(), [(1, 0), (0, 0)]);
+    test.end(&Ending::TimedOut, &cut_short(20..51));
+    assert_eq!(test.commit(), [(1, 0)]);
+    for attempt in 2..=3 {
+        test.now += TIMEOUT;
+        let rejections = test.fail(&Ending::TimedOut, &cut_short(20..50)).rejections;
+        assert_eq!(rejections.len(), usize::from(attempt == 3));
+    }
+}
+
+#[test]
 fn a_timeout_with_a_brokers_error_does_not_count_against_a_record() {
     let mut test = Pipeline::new();
     test.stage(0, 0..1, &vec![output("out", 10_000); 50]);
