@@ -53,7 +53,7 @@ pub use self::model::error::{BoxError, Failure, Outage, Permanent, ProcessorErro
 pub use self::model::metrics::{
     HandlerTime, ProcessorMetrics, RouteMetrics, TransactionMetrics, UnfinishedRecord,
 };
-pub use self::model::output::Output;
+pub use self::model::output::{Output, UnwritableTopic};
 pub use self::model::settings::Order;
 use self::model::settings::{FOREVER, GroupKind, LastResort};
 use self::model::topics::Topics;
@@ -187,6 +187,7 @@ impl<S> Processor<S> {
     /// processor. Replaces [`skip_failed`](Self::skip_failed) or a sink.
     ///
     /// A missing topic causes a warning at the start. With `allow.auto.create.topics`, the broker may create it at the first letter.
+    /// With [`on_unwritable_topic`](Self::on_unwritable_topic), a letter waits for a missing or denied topic instead of stopping the processor.
     ///
     /// ```
     /// # fn example(builder: consumer_app::ConsumerBuilder) {
@@ -218,6 +219,30 @@ impl<S> Processor<S> {
     /// ```
     pub fn dead_letter_sink(self, sink: impl DeadLetterSink) -> Self {
         self.last_resort(LastResort::sink(sink))
+    }
+
+    /// What happens when the topic of an output or of a dead letter is missing, or an ACL denies it. The default is
+    /// [`UnwritableTopic::Stop`]. It applies to all routes. A dead letter is never dropped: it waits, or stops the processor.
+    ///
+    /// ```
+    /// use consumer_app::processor::{BoxError, Delivery, Output, UnwritableTopic};
+    ///
+    /// # async fn example(builder: consumer_app::ConsumerBuilder) -> Result<(), BoxError> {
+    /// // An order of a tenant without a topic becomes a dead letter, and the other tenants continue.
+    /// builder
+    ///     .processor(["orders"])
+    ///     .dead_letter_topic("orders.dlq")
+    ///     .on_unwritable_topic(UnwritableTopic::FailRecord)
+    ///     .run_transform(|order: Delivery| async move {
+    ///         let tenant = String::from_utf8_lossy(order.key().unwrap_or_default());
+    ///         Ok::<_, BoxError>([Output::to(format!("invoices.{tenant}")).value("due")])
+    ///     })
+    ///     .await?;
+    /// # Ok(()) }
+    /// ```
+    pub fn on_unwritable_topic(mut self, action: UnwritableTopic) -> Self {
+        self.settings.unwritable_topic = action;
+        self
     }
 
     fn last_resort(mut self, last_resort: LastResort) -> Self {

@@ -4,7 +4,10 @@ pub(crate) mod keys;
 #[cfg(test)]
 mod tests;
 
+use std::sync::Arc;
+
 pub(crate) use producer_actor::Producer;
+use producer_actor::UnwritableTopic;
 
 use crate::error::Result;
 use crate::facade::GetProducer;
@@ -19,11 +22,19 @@ pub(crate) enum Writes {
     Transactions,
 }
 
+/// What the producer does with the records for a missing or denied topic.
+#[derive(Debug)]
+pub(crate) struct TopicPolicy {
+    pub(crate) unwritable: UnwritableTopic,
+    /// The records for these topics wait instead.
+    pub(crate) awaited: Vec<Arc<str>>,
+}
+
 impl ConsumerHandle {
     /// Returns the consumer's producer, which the first call starts for `writes`. It shares the consumer's thread, connector and
     /// configuration, and stops after the consumer has left its group.
-    pub(crate) async fn producer(&self, writes: Writes) -> Result<Producer> {
-        let producer = self.ports.facade.send(GetProducer(writes)).await;
+    pub(crate) async fn producer(&self, writes: Writes, topics: TopicPolicy) -> Result<Producer> {
+        let producer = self.ports.facade.send(GetProducer(writes, topics)).await;
         producer.map_err(|_| self.ports.status.gone())
     }
 }

@@ -36,6 +36,24 @@ pub struct ProducerConfig {
     pub max_request_size: usize,
     /// Makes the producer transactional. It then writes only through [`transact`](crate::Producer::transact).
     pub transactions: Option<TransactionConfig>,
+    /// What happens to the records for a topic that is missing or denied.
+    pub unwritable_topic: UnwritableTopic,
+    /// The topics to which [`UnwritableTopic::Wait`] applies instead.
+    pub awaited_topics: Vec<Arc<str>>,
+}
+
+/// What happens to the records for an [unwritable topic](crate::ProduceError::unwritable_topic). A topic counts as missing after the
+/// [`delivery_timeout`](ProducerConfig::delivery_timeout), because a new one takes time to reach every broker.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum UnwritableTopic {
+    /// Their call fails. A transaction fails with [`FatalError::Produce`](crate::FatalError::Produce).
+    Fail,
+    /// Like `Fail`, but an [isolating](crate::Producer::transact_isolating) transaction reports them as
+    /// [rejected](crate::WriteReport::rejected). Once a topic counts as missing, further records for it fail after one lookup.
+    Reject,
+    /// They are retried without a deadline, like those for a partition without a leader.
+    Wait,
 }
 
 impl ProducerConfig {
@@ -58,6 +76,8 @@ impl ProducerConfig {
             batch_size: 1_000_000,
             max_request_size: 4 << 20,
             transactions: None,
+            unwritable_topic: UnwritableTopic::Fail,
+            awaited_topics: Vec::new(),
         }
     }
 }

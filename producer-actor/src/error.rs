@@ -176,6 +176,20 @@ impl ProduceError {
         self.is_retriable() || matches!(self, Self::UnknownTopic { .. })
     }
 
+    /// The topic, if it takes no record at all: it is missing, an ACL denies it, or it is one that clients may not write or create.
+    pub const fn unwritable_topic(&self) -> Option<&Arc<str>> {
+        match self {
+            Self::UnknownTopic { topic }
+            | Self::Unauthorized { topic }
+            | Self::Rejected {
+                topic,
+                code: ErrorCode::INVALID_TOPIC_EXCEPTION,
+                ..
+            } => Some(topic),
+            _ => None,
+        }
+    }
+
     /// The code of a [`Rejected`](Self::Rejected) error.
     pub(crate) const fn rejection(&self) -> Option<ErrorCode> {
         match self {

@@ -28,7 +28,7 @@ mod tests;
 mod transaction;
 
 pub use actor::ProducerActor;
-pub use config::{ProducerConfig, TransactionConfig};
+pub use config::{ProducerConfig, TransactionConfig, UnwritableTopic};
 pub use error::{ProduceError, RetriedError, SendFailure};
 pub use handle::Producer;
 pub use message::Message;

@@ -12,7 +12,8 @@ use crate::{Message, ProduceError, SendFailure};
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct WriteReport {
-    /// The records that [cannot be written](ProduceError::is_caused_by_record), by ascending index.
+    /// The records that [cannot be written](ProduceError::is_caused_by_record), or whose topic
+    /// [rejects](crate::UnwritableTopic::Reject) them, by ascending index.
     pub rejected: Vec<SendFailure>,
     /// The indices of the records that were neither acknowledged nor rejected, ascending.
     pub unwritten: Vec<usize>,

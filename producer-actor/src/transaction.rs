@@ -135,7 +135,7 @@ pub enum TransactionError {
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum AbortCause {
-    /// This record cannot be written; see [`ProduceError::is_caused_by_record`].
+    /// This record cannot be written; see [`WriteReport::rejected`](crate::WriteReport::rejected).
     #[error(transparent)]
     Message(SendFailure),
     /// The member's identity is not current.

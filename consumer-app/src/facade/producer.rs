@@ -7,19 +7,23 @@ use metadata_actor::messages::SnapshotChanged;
 use producer_actor::Producer;
 
 use super::FacadeActor;
-use crate::producer::Writes;
+use crate::producer::{TopicPolicy, Writes};
 
 /// Handle -> Facade: return the consumer's producer.
 #[derive(Debug, actix::Message)]
 #[rtype(result = "Producer")]
-pub(crate) struct GetProducer(pub(crate) Writes);
+pub(crate) struct GetProducer(pub(crate) Writes, pub(crate) TopicPolicy);
 
 impl Handler<GetProducer> for FacadeActor {
     type Result = MessageResult<GetProducer>;
 
-    fn handle(&mut self, GetProducer(writes): GetProducer, _: &mut Context<Self>) -> Self::Result {
+    fn handle(
+        &mut self,
+        GetProducer(writes, topics): GetProducer,
+        _: &mut Context<Self>,
+    ) -> Self::Result {
         let producer = self.producer.get_or_insert_with(|| {
-            let producer = self.wiring.start_producer(writes);
+            let producer = self.wiring.start_producer(writes, topics);
             // The bootstrap servers may be gone by the time of the first dead letter.
             if let Some(snapshot) = &self.snapshot {
                 producer

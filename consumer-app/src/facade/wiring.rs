@@ -16,7 +16,7 @@ use session_actor::{LaneNeighbours, LaneOptions, SessionActor};
 use super::Plan;
 use super::{Ports, settings};
 use crate::group::GroupPort;
-use crate::producer::Writes;
+use crate::producer::{TopicPolicy, Writes};
 
 /// Selects the recipient of messages addressed to an actor. Test harnesses substitute a probe.
 pub(crate) trait Route {
@@ -179,8 +179,9 @@ impl<R: Route> Wiring<R> {
         context.run(actor.watched(self.vital("metadata")))
     }
 
-    pub(super) fn start_producer(&self, writes: Writes) -> Producer {
-        let config = settings::producer(&self.plan.config, writes);
+    pub(super) fn start_producer(&self, writes: Writes, topics: TopicPolicy) -> Producer {
+        let mut config = settings::producer(&self.plan.config, writes);
+        (config.unwritable_topic, config.awaited_topics) = (topics.unwritable, topics.awaited);
         let actor = ProducerActor::new(config, self.link_options(), fastrand::u64(..));
         Producer::start(actor.watched(self.vital("producer")))
     }

@@ -166,7 +166,8 @@ impl Shared {
 
     /// The producer of outputs and dead letters, which starts on first use.
     pub(crate) async fn producer(&self) -> Result<&Producer, Error> {
-        let start = || self.consumer.producer(self.settings.writes());
+        let start =
+            || (self.consumer).producer(self.settings.writes(), self.settings.topic_policy());
         self.producer.get_or_try_init(start).await
     }
 

@@ -9,12 +9,16 @@ use record_batch::OwnedRecord;
 use test_broker::RequestSummary;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{Producer, Writes};
+use super::{Producer, TopicPolicy, Writes};
 use crate::testing::{self, ApiKey, Fault, ResponseError, TestBroker, run};
 use crate::{Consumer, ConsumerBuilder, Error, TopicPartition};
 
 const SECOND: Duration = Duration::from_secs(1);
 const DEADLINE: Duration = Duration::from_secs(60);
+const FAIL: TopicPolicy = TopicPolicy {
+    unwritable: producer_actor::UnwritableTopic::Fail,
+    awaited: Vec::new(),
+};
 
 struct Fixture {
     broker: TestBroker,
@@ -35,7 +39,7 @@ impl Fixture {
         let broker = broker.nodes(2).topic("dlq", 3).start_in_memory().unwrap();
         broker.move_leader("dlq", 0, 1).unwrap();
         let consumer = configure(testing::builder(&broker)).spawn_local().unwrap();
-        let producer = consumer.producer(Writes::DeadLetters).await.unwrap();
+        let producer = consumer.producer(Writes::DeadLetters, FAIL).await.unwrap();
         Self {
             broker,
             consumer,
@@ -360,7 +364,7 @@ fn connects_at_the_first_send_and_stops_with_the_consumer() {
         assert!(matches!(in_flight, Err(ProduceError::Closed)));
         assert!(matches!(send().await, Err(ProduceError::Closed)));
         assert!(matches!(
-            handle.producer(Writes::DeadLetters).await,
+            handle.producer(Writes::DeadLetters, FAIL).await,
             Err(Error::Closed)
         ));
     });

@@ -34,6 +34,7 @@ mod sink;
 mod sink_order;
 mod stuck_keys;
 mod transform;
+mod unwritable_topics;
 mod write_failures;
 
 use std::sync::{Arc, Mutex};

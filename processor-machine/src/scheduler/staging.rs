@@ -55,6 +55,11 @@ impl<T> Staged<T> {
         &self.job.record
     }
 
+    /// The offset of the input record.
+    pub const fn offset(&self) -> i64 {
+        self.job.receipt.offset
+    }
+
     pub(crate) const fn receipt(&self) -> Receipt {
         self.job.receipt
     }

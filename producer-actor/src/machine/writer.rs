@@ -3,6 +3,7 @@
 //! Each partition has a queue. A transient failure makes the queue back off and look its leader up again.
 
 mod responses;
+mod unwritable;
 mod watch;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -12,13 +13,14 @@ use std::time::{Duration, Instant};
 use actor_kit::Jitter;
 use kafka_types::{Address, ErrorCode, NodeId, Peer, TopicPartition};
 
+use self::unwritable::MissingTopics;
 use self::watch::Watch;
 use super::batch::{Encoder, Plan};
 use super::cluster::Cluster;
 use super::queue::{Queue, Route, Run, State};
 use super::sequences::{Mode, Sequences};
 use super::{Batches, CallId, Effect, Session};
-use crate::{Message, ProduceError, ProducerConfig, SendFailure};
+use crate::{Message, ProduceError, ProducerConfig, SendFailure, UnwritableTopic};
 
 /// Above the default `socket.request.max.bytes`, a broker disconnects instead of returning an error.
 const MAX_REQUEST_BYTES: usize = 100_000_000;
@@ -59,6 +61,7 @@ pub(crate) struct Writer {
     /// The latest throttle time.
     last_throttle: Duration,
     watch: Option<Watch>,
+    missing_topics: MissingTopics,
     /// The time of the latest input.
     now: Option<Instant>,
     calls: BTreeMap<CallId, Pending>,
@@ -89,6 +92,7 @@ impl Writer {
             throttle_time: Duration::ZERO,
             last_throttle: Duration::ZERO,
             watch: None,
+            missing_topics: MissingTopics::new(),
             now: None,
             calls: BTreeMap::new(),
             queues: BTreeMap::new(),
@@ -231,11 +235,13 @@ impl Writer {
         (self.queues.values()).find_map(|queue| queue.last_error.as_ref())
     }
 
-    /// Whether records wait for a missing topic. They fail at their deadline.
+    /// Whether records wait for a missing topic, and fail at their deadline.
     pub(super) fn awaits_topic(&self) -> bool {
-        self.queues
-            .values()
-            .any(|queue| queue.missing_since.is_some() && !queue.waiting.is_empty())
+        self.queues.values().any(|queue| {
+            queue.missing_since.is_some()
+                && !queue.waiting.is_empty()
+                && self.policy_of(queue) != Some(UnwritableTopic::Wait)
+        })
     }
 
     pub(super) fn next_timeout(&self) -> Option<Instant> {
@@ -260,8 +266,9 @@ impl Writer {
         if queue.state == State::InFlight {
             return None;
         }
-        let not_before = match self.sequences.mode {
-            Mode::Plain => None,
+        let not_before = match (self.policy_of(queue), self.sequences.mode) {
+            (Some(UnwritableTopic::Wait), _) => return None,
+            (None | Some(UnwritableTopic::Fail), Mode::Plain) => None,
             _ => Some(queue.missing_since?),
         };
         let (run, call) = queue
@@ -283,11 +290,14 @@ impl Writer {
                         last: last.map(Box::new),
                     },
                 };
-                Some((run.first(), error))
+                Some((route.clone(), run.first(), error))
             })
         };
-        while let Some((record, error)) = expired(self) {
-            self.fail(record, error);
+        while let Some((route, record, error)) = expired(self) {
+            match self.is_rejection(&error) {
+                true => self.fail_queue(now, &route, &error),
+                false => self.fail(record, error),
+            }
         }
     }
 

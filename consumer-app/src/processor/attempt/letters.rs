@@ -1,6 +1,5 @@
 //! Writes dead letters, and checks their topics at the start.
 
-use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::Arc;
@@ -15,11 +14,12 @@ use tokio::time::sleep;
 use tracing::warn;
 
 use super::Attempt;
+use crate::ErrorCode;
 use crate::processor::model::dead_letter::{DeadLetter, Destination};
 use crate::processor::model::error::{BoxError, Failure};
+use crate::processor::model::output::UnwritableTopic;
 use crate::processor::shared::Shared;
 use crate::processor::shared::completion::Outputs;
-use crate::{ConsumerHandle, ErrorCode};
 
 impl Attempt {
     /// Returns whether the letter was written, or staged for a transaction.
@@ -84,25 +84,17 @@ impl Destination {
 /// Warns once for each dead-letter topic that cannot be used. Otherwise a misspelt name would be noticed only at the first letter, or
 /// never if the broker creates the topic then.
 pub(crate) async fn check_topics(shared: &Shared) -> Infallible {
-    let routes = shared.settings.routes.iter();
-    let topics: BTreeSet<_> = routes
-        .filter_map(|route| route.policy.dead_letter_topic())
-        .collect();
-    join_all(
-        topics
-            .into_iter()
-            .map(|topic| check_topic(&shared.consumer, topic)),
-    )
-    .await;
+    let topics = shared.settings.dead_letter_topics().into_iter();
+    join_all(topics.map(|topic| check_topic(shared, topic))).await;
     std::future::pending().await
 }
 
-async fn check_topic(consumer: &ConsumerHandle, topic: &str) {
+async fn check_topic(shared: &Shared, topic: &str) {
     const BACKOFF: Backoff = Backoff {
         base: Duration::from_millis(100),
         max: Duration::from_secs(30),
     };
-    let mut attempt = 0;
+    let (consumer, mut attempt) = (&shared.consumer, 0);
     let error = loop {
         if let Some(status) = consumer.topic_status(topic.into(), attempt).await {
             break status;
@@ -110,17 +102,23 @@ async fn check_topic(consumer: &ConsumerHandle, topic: &str) {
         sleep(BACKOFF.delay(attempt, fastrand::u64(..))).await;
         attempt = attempt.saturating_add(1);
     };
+    let outcome = match shared.settings.unwritable_topic {
+        UnwritableTopic::Stop => "stops the processor",
+        UnwritableTopic::FailRecord | UnwritableTopic::Wait => "waits for it",
+    };
     match error {
         ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {
             let outcome = if consumer.config().allow_auto_create_topics() {
-                "creates it with the broker's defaults, or stops the processor if the broker does not allow that"
+                format!(
+                    "creates it with the broker's defaults, or {outcome} if the broker does not allow that"
+                )
             } else {
-                "stops the processor"
+                outcome.to_owned()
             };
             warn!(topic, %error, "the dead-letter topic does not exist; create it, or the first dead letter {outcome}");
         }
         ErrorCode::TOPIC_AUTHORIZATION_FAILED => {
-            warn!(topic, %error, "the dead-letter topic is not accessible; grant Write on it, or the first dead letter stops the processor");
+            warn!(topic, %error, "the dead-letter topic is not accessible; grant Write on it, or the first dead letter {outcome}");
         }
         _ => {}
     }

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::task::Poll;
 
 use processor_machine::{Finish, output_bytes};
-use producer_actor::{Message, SendFailure};
+use producer_actor::{Message, ProduceError, SendFailure};
 use tokio::time::timeout;
 
 use super::Attempt;
 use crate::processor::model::error::{BoxError, Failure, Permanent, ProcessorError};
+use crate::processor::model::output::UnwritableTopic;
 
 /// `None` if the call was cancelled or interrupted.
 type Written<T> = Option<Result<T, Failure>>;
@@ -72,17 +73,26 @@ impl Attempt {
             .with(|state| state.scheduler.set_extra_bytes(work, bytes, 0));
         match result {
             Some(Ok(Ok(()))) => return Some(self),
-            Some(Ok(Err(SendFailure { error, .. }))) if error.is_caused_by_record() => {
+            Some(Ok(Err(SendFailure { error, .. }))) if self.is_own_fault(&error) => {
                 self.fail(Failure::Error(Permanent::new(error).into()));
             }
-            Some(Ok(Err(failure))) => self
-                .shared
-                .fail(ProcessorError::CannotWrite(failure.error.into())),
-            Some(Err(failure)) => self
-                .shared
-                .fail(ProcessorError::CannotWrite(failure.to_string().into())),
+            Some(Ok(Err(failure))) => self.cannot_write(failure.error),
+            Some(Err(failure)) => self.cannot_write(failure.to_string()),
             None => self.interrupted(),
         }
         None
+    }
+
+    /// Whether the error fails the input, instead of the processor.
+    fn is_own_fault(&self, error: &ProduceError) -> bool {
+        error.is_caused_by_record()
+            || (error.unwritable_topic().is_some()
+                && self.shared.settings.unwritable_topic == UnwritableTopic::FailRecord)
+    }
+
+    fn cannot_write(&self, cause: impl Into<BoxError>) {
+        let received = &self.first.received;
+        let (partition, offset) = (&received.assignment.partition, received.offset());
+        (self.shared).fail(ProcessorError::cannot_write(partition, offset, cause));
     }
 }

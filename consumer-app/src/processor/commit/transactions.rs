@@ -8,6 +8,7 @@ mod completion;
 mod rebalances;
 mod renewals;
 mod settlement;
+mod unwritable;
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -153,6 +154,7 @@ async fn round(
     let mut selections = Vec::from_iter(parts.iter_mut().map(|part| &mut part.selection));
     let ending = Ending::of(error.as_ref());
     let conclusion = planner.end(&mut selections, &ending, &writes, actor_kit::now());
+    let stop = (error.as_ref()).and_then(|error| unwritable::stop(&parts, error));
     // Held records free no memory, which the other partitions must learn even if no transaction runs.
     if !parts.is_empty() || was_unavailable || !planner.held().is_empty() {
         settle(
@@ -167,7 +169,7 @@ async fn round(
     if let Some(TransactionError::Fatal(FatalError::Produce(_))) = error {
         renewals::renew_before_failing(shared, producer).await;
     }
-    report(shared, error, was_unavailable)?;
+    report(shared, error, was_unavailable).map_err(|error| stop.unwrap_or(error))?;
     Ok(conclusion.next)
 }
 

@@ -69,7 +69,8 @@ impl<S: Future> Processor<S> {
     /// ```
     ///
     /// # Errors
-    /// As [`run`](Self::run); [`ProcessorError::CannotWrite`] for a missing topic or ACL, or if transactions are unavailable.
+    /// As [`run`](Self::run); [`ProcessorError::CannotWrite`] if transactions are unavailable, and for a missing topic or ACL unless
+    /// [`on_unwritable_topic`](Self::on_unwritable_topic) is set.
     pub async fn run_transform<H, F, O, E>(mut self, handler: H) -> Result<(), ProcessorError>
     where
         H: Fn(Delivery) -> F + Send + Sync + 'static,

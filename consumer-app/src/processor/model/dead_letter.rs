@@ -1,5 +1,6 @@
 //! Records that failed their last attempt, and where they go.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
@@ -11,9 +12,11 @@ use record_batch::Record;
 
 use super::delivery::Delivery;
 use super::error::{BoxError, Failure};
-use super::settings::LastResort;
+use super::output::UnwritableTopic;
+use super::settings::{LastResort, Settings};
 use crate::TopicPartition;
 use crate::handle::topics::is_topic_name;
+use crate::producer::TopicPolicy;
 
 /// The prefix that brokers use for the dead letters of share groups (KIP-1191).
 const HEADER_PREFIX: &str = "__dlq.errors.";
@@ -159,6 +162,27 @@ pub(crate) enum Destination {
 impl LastResort {
     pub(crate) fn sink(sink: impl DeadLetterSink) -> Self {
         Self::DeadLetter(Destination::Sink(Arc::new(sink)))
+    }
+}
+
+impl Settings {
+    pub(crate) fn dead_letter_topics(&self) -> BTreeSet<&Arc<str>> {
+        let routes = self.routes.iter();
+        (routes.filter_map(|route| route.policy.dead_letter_topic())).collect()
+    }
+
+    /// A dead letter has no further last resort, so its topic is awaited even if outputs fail their inputs.
+    pub(crate) fn topic_policy(&self) -> TopicPolicy {
+        use producer_actor::UnwritableTopic::{Fail, Reject, Wait};
+        let (unwritable, awaited) = match self.unwritable_topic {
+            UnwritableTopic::Stop => (Fail, BTreeSet::new()),
+            UnwritableTopic::FailRecord => (Reject, self.dead_letter_topics()),
+            UnwritableTopic::Wait => (Wait, BTreeSet::new()),
+        };
+        TopicPolicy {
+            unwritable,
+            awaited: awaited.into_iter().cloned().collect(),
+        }
     }
 }
 

@@ -55,6 +55,9 @@ pub enum ProcessorError {
     },
     /// Outputs or transactions cannot be written until an operator acts: a topic or an ACL is missing, the brokers are too old, or
     /// another instance has the transactional id. It also reports failures that outlast the final transaction of a shutdown.
+    ///
+    /// For a missing or denied topic, the error names the input record, and its source is the producer's error.
+    /// [`on_unwritable_topic`](crate::processor::Processor::on_unwritable_topic) keeps the processor running instead.
     #[error("cannot write the outputs: {0}")]
     CannotWrite(BoxError),
     /// An exactly-once processor cannot read which records the previous owner has written.
@@ -71,6 +74,30 @@ pub enum ProcessorError {
     /// The actor has stopped, or the service's `poll_ready` has failed. No record is skipped or dead-lettered for that.
     #[error("the handler is unavailable: {0}")]
     HandlerUnavailable(BoxError),
+}
+
+impl ProcessorError {
+    /// A [`CannotWrite`](Self::CannotWrite) that names the input record.
+    pub(crate) fn cannot_write(
+        partition: &TopicPartition,
+        offset: i64,
+        cause: impl Into<BoxError>,
+    ) -> Self {
+        Self::CannotWrite(Box::new(OfInput {
+            partition: partition.clone(),
+            offset,
+            cause: cause.into(),
+        }))
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("{partition} at offset {offset}: {cause}")]
+struct OfInput {
+    partition: TopicPartition,
+    offset: i64,
+    #[source]
+    cause: BoxError,
 }
 
 /// Why one attempt failed. It displays an error with all its sources.

@@ -9,6 +9,7 @@ use processor_machine::{
 };
 
 use super::dead_letter::Destination;
+use super::output::UnwritableTopic;
 use super::topics::Topics;
 use super::wall_clock;
 use crate::handle::topics::is_topic_name;
@@ -213,6 +214,7 @@ pub(crate) struct Settings {
     pub(crate) batch_bytes: Option<u64>,
     pub(crate) commit_interval: Option<Duration>,
     pub(crate) drain_timeout: Duration,
+    pub(crate) unwritable_topic: UnwritableTopic,
     pub(crate) is_bounded: bool,
     pub(crate) is_redrive: bool,
     pub(crate) is_local: bool,
@@ -232,6 +234,7 @@ impl Settings {
             batch_bytes: None,
             commit_interval: None,
             drain_timeout: Duration::from_secs(15),
+            unwritable_topic: UnwritableTopic::Stop,
             is_bounded: false,
             is_redrive: false,
             is_local: false,

@@ -137,6 +137,8 @@ axes! {
         DeletedRecords,
         Recreated,
     }
+    /// `on_unwritable_topic`, where an output or dead-letter topic is missing or denied. No other scenario sets it.
+    unwritable: Unwritable { Wait, FailRecord, Stop, }
     broker: Broker {
         None,
         Quota,
@@ -221,6 +223,7 @@ pub(super) fn rules() -> Vec<Rule> {
         Rule::meaningless(not([ExactlyOnce, ExactlyOnceInOrder]), of([Member::CrashInTransaction])),
         Rule::meaningless(not([ExactlyOnce, ExactlyOnceInOrder]), of([Cluster::OldTransactions, Cluster::LastEpochs])),
         Rule::meaningless(not([LastResort::LetterTopic]), letters),
+        Rule::meaningless(not([Topic::OutputMissing, Topic::OutputDenied, Topic::LettersMissing, Topic::LettersDenied]), not([Unwritable::Wait])),
         Rule::meaningless(of([LastResort::Skip, LastResort::Stop]), of([Remedy::DeadLetter])),
         Rule::meaningless(of([Subscription::Names, Subscription::Pattern]), of([Controls::RoutePause, Controls::BothPauses])),
         Rule::meaningless(not([Run]), of([Controls::RoutePause, Controls::BothPauses])),
@@ -232,6 +235,13 @@ pub(super) fn rules() -> Vec<Rule> {
         // A job would have ended by then.
         Rule::meaningless(jobs, of([Onset::Later])),
     ]
+}
+
+impl Scenario {
+    /// Whether the application has chosen that the troubled outputs fail their inputs.
+    pub(super) fn fails_unwritable_outputs(&self) -> bool {
+        self.unwritable == Unwritable::FailRecord && self.topic.blocks_outputs()
+    }
 }
 
 impl Api {
@@ -305,6 +315,15 @@ impl Topic {
     /// The input topic is absent from the member's metadata.
     pub(super) const fn hides_input(self) -> bool {
         matches!(self, Self::InputMissing | Self::InputDenied)
+    }
+
+    /// The error with which the broker reports a missing or denied output or dead-letter topic.
+    pub(super) const fn unwritable_error(self) -> Option<&'static str> {
+        match self {
+            Self::OutputMissing | Self::LettersMissing => Some("UNKNOWN_TOPIC_OR_PARTITION"),
+            Self::OutputDenied | Self::LettersDenied => Some("TOPIC_AUTHORIZATION_FAILED"),
+            _ => None,
+        }
     }
 
     pub(super) const fn blocks_outputs(self) -> bool {

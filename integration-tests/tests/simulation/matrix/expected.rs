@@ -4,7 +4,7 @@
 
 use super::axes::{Broker, Controls, Handler, Load, Scenario, Topic};
 use super::promises::Breach::{
-    self, BystanderStarved, SlowAfterTrouble, StallUnexplained, StoppedForOneTopic, TooManyFetches,
+    self, BystanderStarved, SlowAfterTrouble, StallUnexplained, TooManyFetches,
 };
 
 pub(super) struct Expected {
@@ -18,20 +18,6 @@ pub(super) struct Expected {
 
 #[rustfmt::skip]
 pub(super) const EXPECTED: &[Expected] = &[
-    // One record for a missing topic stops the processor.
-    Expected {
-        id: "X07",
-        breaches: &[StoppedForOneTopic],
-        within: |s| s.topic == Topic::OutputMissing,
-        example: "api=ExactlyOnce,topic=OutputMissing",
-    },
-    // A denied output topic, or a missing or denied dead-letter topic, stops the records that do not need it.
-    Expected {
-        id: "N01",
-        breaches: &[StoppedForOneTopic],
-        within: |s| matches!(s.topic, Topic::OutputDenied | Topic::LettersMissing | Topic::LettersDenied),
-        example: "api=Run,topic=LettersDenied",
-    },
     // In a share group, one partition's failing or numerous records take all slots, and the health does not report it.
     Expected {
         id: "N04",

@@ -5,8 +5,8 @@
 
 use std::ops::Range;
 
-use super::axes::{AXES, Scenario, TROUBLES, rules};
-use super::scenario::Rule;
+use super::axes::{AXES, Scenario, TROUBLES, Topic, rules};
+use super::scenario::{Rule, of};
 
 /// The index of an axis, and of one of its values.
 type Choice = (usize, usize);
@@ -71,6 +71,8 @@ fn is_between(rule: &Rule, one: Choice, other: Choice) -> bool {
 
 struct Space {
     forbidden: Pairs,
+    /// The index of the `topic` axis.
+    topic: usize,
 }
 
 impl Space {
@@ -78,7 +80,8 @@ impl Space {
         let rules = rules();
         let forbidden =
             Pairs::of(|one, other| rules.iter().any(|rule| is_between(rule, one, other)));
-        Self { forbidden }
+        let topic = of([Topic::None]).axis;
+        Self { forbidden, topic }
     }
 
     /// Adds the choices, if the result can still be completed.
@@ -96,7 +99,9 @@ impl Space {
     }
 
     fn can_complete(&self, draft: &mut Draft) -> bool {
-        let Some(axis) = draft.iter().position(Option::is_none) else {
+        // Another axis can leave the topic's trouble no value, which must show before all axes between them have been tried.
+        let mut axes = std::iter::once(self.topic).chain(0..draft.len());
+        let Some(axis) = axes.find(|axis| draft[*axis].is_none()) else {
             return true;
         };
         for choice in choices(axis) {

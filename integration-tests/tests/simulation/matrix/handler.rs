@@ -197,6 +197,10 @@ impl Running {
         };
         if is_troubled && world.scenario.topic.blocks_outputs() {
             trouble.strike(world.now());
+            if world.scenario.fails_unwritable_outputs() && trouble.is_active() {
+                record.is_bad = true;
+                record.failures += 1;
+            }
         }
         if is_troubled
             && world.scenario.topic == Topic::RejectedOutputs

@@ -55,7 +55,11 @@ impl Transactions {
                         writer.cluster.topics.remove(partition.topic());
                     }
                 }
-                Failure::of_partitions(&call, rejected)
+                let is_of_outputs = matches!(call.request, Request::AddPartitions(..));
+                match is_of_outputs.then(|| writer.partitions_denied(now, &rejected)) {
+                    Some(Some(cause)) => Some(Failure::End(TransactionError::Aborted(cause))),
+                    _ => Failure::of_partitions(&call, rejected),
+                }
             }
             Ok(Response::Error(code)) if is_fenced(code) && self.step > Step::Commit => {
                 return self.fenced(now, writer);

@@ -8,11 +8,11 @@ use kafka_types::{ErrorCode, NodeId};
 use kafka_wire::WireError;
 
 use super::Writer;
-use crate::ProduceError;
 use crate::machine::batch::Batch;
-use crate::machine::queue::{Route, Run, State};
+use crate::machine::queue::{Route, State};
 use crate::machine::sequences::Mode;
 use crate::machine::{CONCURRENT_BACKOFF, Effect, Metadata, Produced, ProducerId};
+use crate::{ProduceError, UnwritableTopic};
 
 /// For how long a partition must be missing before a batch that it may contain goes to another one. A broker with stale metadata
 /// also omits a new partition, and the records would then be written twice.
@@ -44,6 +44,7 @@ impl Writer {
         for (topic, leaders) in metadata.topics {
             match leaders {
                 Ok(leaders) => {
+                    self.missing_topics.remove(&topic);
                     let random = self.jitter.next();
                     self.cluster
                         .set_leaders(now, &topic, leaders, self.config.batch_size, random);
@@ -67,10 +68,8 @@ impl Writer {
                 }
                 None => ErrorCode::LEADER_NOT_AVAILABLE,
             };
-            match ProduceError::from_code(&route.topic, code, None) {
-                error if error.is_transient() => self.back_off(now, &route, error),
-                error => self.fail_queue(&route, &error),
-            }
+            let error = ProduceError::from_code(&route.topic, code, None);
+            self.retry_or_fail(now, &route, error);
         }
     }
 
@@ -87,7 +86,7 @@ impl Writer {
             if error.is_transient() || !self.tried_all_peers(failures) {
                 self.back_off(now, route, error);
             } else {
-                self.fail_queue(route, &error);
+                self.fail_queue(now, route, &error);
             }
         }
     }
@@ -107,7 +106,7 @@ impl Writer {
             };
             return strays
                 .iter()
-                .for_each(|route| self.fail_queue(route, &error));
+                .for_each(|route| self.fail_queue(now, route, &error));
         }
         let patience = STALE_METADATA.min(self.config.delivery_timeout / 2);
         for route in strays {
@@ -302,14 +301,19 @@ impl Writer {
                 queue.failures = queue.failures.saturating_add(1);
                 queue.batch = Some(batch);
             }
-            _ if error.is_transient() && !error.is_caused_by_record() => {
+            _ if self.is_retried(now, &error) && !error.is_caused_by_record() => {
                 // Even NOT_LEADER_OR_FOLLOWER can follow a write (KAFKA-13574).
-                batch.may_be_written |= !matches!(error, ProduceError::UnknownTopic { .. });
+                batch.may_be_written |= error.unwritable_topic().is_none();
                 match batch.sequence {
                     Some(_) => self.queue(route).batch = Some(batch),
                     None => self.requeue(route, batch),
                 }
                 self.back_off(now, route, error);
+            }
+            // The later records of the partition would meet the same error.
+            _ if self.is_watched() && self.policy_for(&error) == Some(UnwritableTopic::Reject) => {
+                self.queue(route).batch = Some(batch);
+                self.fail_queue(now, route, &error);
             }
             _ => self.give_up(route, batch, &error),
         }
@@ -353,7 +357,8 @@ impl Writer {
         }
     }
 
-    fn back_off(&mut self, now: Instant, route: &Route, error: ProduceError) {
+    pub(super) fn back_off(&mut self, now: Instant, route: &Route, error: ProduceError) {
+        self.extend_wait(now, route, &error);
         self.cluster.forget_leader(route);
         if let Some(watch) = &mut self.watch {
             watch.report.has_retried = true;
@@ -369,13 +374,5 @@ impl Writer {
         let is_missing = matches!(error, ProduceError::UnknownTopic { .. });
         queue.missing_since = is_missing.then(|| queue.missing_since.unwrap_or(now));
         queue.last_error = Some(error);
-    }
-
-    fn fail_queue(&mut self, route: &Route, error: &ProduceError) {
-        let queue = self.queue(route);
-        queue.state = State::Ready;
-        for record in queue.runs().map(Run::first).collect::<Vec<_>>() {
-            self.fail(record, error.clone());
-        }
     }
 }

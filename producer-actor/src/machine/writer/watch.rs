@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use super::Writer;
 use crate::machine::CallId;
 use crate::machine::queue::{Queue, Route, State};
-use crate::{ProduceError, SendFailure, Unavailable, WriteReport};
+use crate::{ProduceError, SendFailure, Unavailable, UnwritableTopic, WriteReport};
 
 /// For how long a partition may keep failing, at most. A leader election takes less, and should not cost an abort.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -20,6 +20,8 @@ pub(super) struct Watch {
     call: CallId,
     /// A suspect leaves this map when it has acknowledged a batch.
     pub(super) suspects: BTreeMap<Route, Unavailable>,
+    /// The partitions that have failed the transaction.
+    blamed: BTreeMap<Route, Unavailable>,
     /// When the writes began, until they end.
     writing_since: Option<Instant>,
     pub(super) report: WriteReport,
@@ -37,6 +39,7 @@ impl Writer {
         self.watch = Some(Watch {
             call,
             suspects: suspects.collect(),
+            blamed: BTreeMap::new(),
             writing_since: None,
             report: WriteReport {
                 timeout,
@@ -74,7 +77,10 @@ impl Writer {
     }
 
     pub(in crate::machine) fn end_watch(&mut self, started: Instant) -> Option<WriteReport> {
-        let mut report = self.watch.take()?.report;
+        let Watch {
+            blamed, mut report, ..
+        } = self.watch.take()?;
+        report.unavailable = blamed.into_values().collect();
         report.total_time = self.now?.saturating_duration_since(started);
         report.throttle_time = self.throttle_time;
         report.rejected.sort_by_key(|failure| failure.index);
@@ -90,10 +96,10 @@ impl Writer {
         mut indices: impl ExactSizeIterator<Item = usize>,
         error: &ProduceError,
     ) {
-        let (Some(watch), Some(pending), true) = (
+        let (true, Some(watch), Some(pending)) = (
+            self.is_rejection(error),
             &mut self.watch,
             self.calls.get_mut(&call),
-            error.is_caused_by_record(),
         ) else {
             if let Some(index) = indices.next() {
                 self.fail((call, index), error.clone());
@@ -105,6 +111,21 @@ impl Writer {
         if pending.unacknowledged == 0 {
             self.complete(call);
         }
+    }
+
+    /// Reports a partition whose topic rejects all records as unavailable too, so that the caller collects further records for it.
+    /// Otherwise a steady stream of them would abort every transaction.
+    pub(super) fn note_rejecting(&mut self, route: &Route, error: &ProduceError) {
+        let mut found = self.unavailable(route);
+        found.error = Some(error.clone());
+        if let Some(watch) = &mut self.watch {
+            watch.blamed.insert(route_of(&found), found);
+        }
+    }
+
+    fn unavailable(&self, route: &Route) -> Unavailable {
+        let partition = route.partition.zip(self.cluster.count(&route.topic));
+        Unavailable::new(Arc::clone(&route.topic), partition)
     }
 
     /// The first rejected record of the watched call.
@@ -171,6 +192,9 @@ impl Writer {
                 // This suspect may have recovered, which another one's failure must not hide.
                 None if is_suspect && watch.writing_since.is_some() => return false,
                 Some(since) if matches!(queue.state, State::BackingOff(_)) => {
+                    // If the data can name any topic, each transaction could otherwise wait for another missing one.
+                    has_lost |=
+                        (self.policy_of(queue)).is_some_and(|it| it != UnwritableTopic::Fail);
                     has_lost |= is_suspect || (queue.failures > 1 && now - since >= patience);
                 }
                 _ => {}
@@ -179,17 +203,16 @@ impl Writer {
         has_lost
     }
 
-    /// Reports the partitions that are failing or silent, and returns the first. The call fails if a topic has been missing for
-    /// longer than the delivery timeout, over all transactions.
+    /// Reports the partitions that are failing or silent, and returns the first. The records for a topic fail if it has been
+    /// missing for longer than the delivery timeout, over all transactions, unless they wait for it.
     pub(in crate::machine) fn blame_partitions(&mut self, now: Instant) -> Option<Unavailable> {
         let timeout = self.watch.as_ref()?.report.timeout;
-        let (mut blamed, mut expired) = (BTreeMap::new(), None);
+        let (mut blamed, mut expired) = (BTreeMap::new(), Vec::new());
         for (route, queue) in self.watched_queues() {
             if queue.failing_since.is_none() && !self.is_silent(now, route, timeout) {
                 continue;
             }
-            let partition = route.partition.zip(self.cluster.count(&route.topic));
-            let mut found = Unavailable::new(Arc::clone(&route.topic), partition);
+            let mut found = self.unavailable(route);
             let earlier = self.suspect(&route_of(&found));
             found.error.clone_from(&queue.last_error);
             found.failures =
@@ -198,18 +221,17 @@ impl Writer {
                 .map(|since| earlier.and_then(|it| it.missing_since).unwrap_or(since));
             if (found.missing_since)
                 .is_some_and(|since| now - since >= self.config.delivery_timeout)
+                && self.policy_of(queue) != Some(UnwritableTopic::Wait)
+                && queue.state != State::InFlight
             {
-                let mut runs = queue
-                    .runs()
-                    .filter(|run| self.calls.contains_key(&run.call));
-                expired = runs.next().map(|run| run.first()).zip(found.error.clone());
+                expired.extend(found.error.clone().map(|error| (route.clone(), error)));
             }
             blamed.insert(route_of(&found), found);
         }
         let first = blamed.values().next().cloned();
-        self.watch.as_mut()?.report.unavailable = blamed.into_values().collect();
-        if let Some((record, error)) = expired {
-            self.fail(record, error);
+        self.watch.as_mut()?.blamed.extend(blamed);
+        for (route, error) in expired {
+            self.fail_queue(now, &route, &error);
         }
         first
     }

@@ -6,7 +6,6 @@ use tokio::time::{Instant, sleep_until};
 
 use super::renewals;
 use crate::health::TransactionWait;
-use crate::processor::model::error::ProcessorError;
 use crate::processor::shared::transaction_state::Rounds;
 use crate::processor::shared::{Shared, standing};
 use crate::{ErrorCode, GroupError, TopicPartition};
@@ -78,7 +77,7 @@ pub(super) async fn commit_finally(
         let error = format!(
             "the final transaction timed out, and uncommitted records will be redelivered; last error: {cause}"
         );
-        shared.fail(ProcessorError::CannotWrite(error.into()));
+        shared.fail(super::unwritable::at_shutdown(shared, error));
         return Ok(());
     }
     Err(error.in_final_commit(partitions.to_vec()).into())

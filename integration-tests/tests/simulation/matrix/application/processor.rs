@@ -4,12 +4,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use consumer_app::ConsumerBuilder;
-use consumer_app::processor::{self, BoxError, Delivery, Processor, ProcessorError, Route};
+use consumer_app::processor::{
+    self, BoxError, Delivery, Processor, ProcessorError, Route, UnwritableTopic,
+};
 use futures_util::StreamExt;
 use tokio::task::spawn_local;
 
 use super::{pattern, topics};
-use crate::matrix::axes::{Api, Controls, Handler, LastResort, Life, Order, Subscription};
+use crate::matrix::axes::{
+    Api, Controls, Handler, LastResort, Life, Order, Subscription, Unwritable,
+};
 use crate::matrix::handler::{LetterTable, Running, is_filtered};
 use crate::matrix::history::SIDE;
 use crate::matrix::members::Process;
@@ -174,6 +178,13 @@ fn configure(process: &Arc<Process>, processor: Processor) -> Processor {
         Controls::BreakerAndRetryFor => processor.circuit_breaker().retry_for(RETRY_FOR),
         Controls::None | Controls::Pause | Controls::RoutePause | Controls::BothPauses => processor,
     };
+    if scenario.topic.unwritable_error().is_some() {
+        processor = processor.on_unwritable_topic(match scenario.unwritable {
+            Unwritable::Wait => UnwritableTopic::Wait,
+            Unwritable::FailRecord => UnwritableTopic::FailRecord,
+            Unwritable::Stop => UnwritableTopic::Stop,
+        });
+    }
     match scenario.last_resort {
         LastResort::LetterTopic => processor.dead_letter_topic(LETTERS),
         LastResort::LetterSink => processor.dead_letter_sink(LetterTable(Arc::clone(process))),

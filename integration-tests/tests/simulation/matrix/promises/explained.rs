@@ -160,7 +160,8 @@ fn names_a_cause(history: &History, sample: &Sample, view: &View, input: Input) 
         topic if topic.blocks_outputs() => text.contains(TROUBLED_OUTPUTS),
         topic if topic.blocks_letters() => text.contains(LETTERS),
         _ => false,
-    };
+    } && (scenario.topic.unwritable_error())
+        .is_none_or(|code| text.contains(code) || !history.topic_trouble.is_active_at(sample.at));
     let of_broker = match scenario.broker {
         Broker::Quota => {
             text.contains("throttl")

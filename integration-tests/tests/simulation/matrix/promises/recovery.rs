@@ -8,10 +8,13 @@ use consumer_app::processor::ProcessorError;
 
 use super::isolation::lacks_evidence;
 use super::{Breach, Findings, is_owed};
-use crate::matrix::axes::{Broker, Group, Identity, LastResort, Life, Subscription, Topic};
+use crate::matrix::axes::{
+    Broker, Group, Identity, LastResort, Life, Subscription, Topic, Unwritable,
+};
 use crate::matrix::history::{Call, EXTRA, End, History, Input, Process};
 use crate::matrix::limits::Limit;
 use crate::matrix::traffic::BURST;
+use crate::matrix::world::{LETTERS, TROUBLED_OUTPUTS};
 
 /// Without trouble, the slowest scenario needs nearly this long for the burst: one record at a time, each written to a slow broker.
 pub(in crate::matrix) const BURST_TIME: Duration = Duration::from_secs(16);
@@ -138,6 +141,7 @@ fn judge(
         {
             return None;
         }
+        _ if is_chosen_stop(history, error) => return None,
         ProcessorError::CannotWrite(_)
             if scenario.topic.blocks_outputs() || scenario.topic.blocks_letters() =>
         {
@@ -160,6 +164,35 @@ fn judge(
         }
         _ => (Breach::Ended, None),
     })
+}
+
+/// Whether the application has chosen to stop for the unwritable topic, and the error names it, its cause and a record that needs it.
+pub(super) fn is_chosen_stop(history: &History, error: &ProcessorError) -> bool {
+    let (scenario, text) = (history.scenario, error.to_string());
+    let is_output = scenario.topic.blocks_outputs();
+    let topic = if is_output { TROUBLED_OUTPUTS } else { LETTERS };
+    // A transaction writes the letters among its outputs.
+    let has_right_kind = match is_output || scenario.api.is_exactly_once() {
+        true => matches!(error, ProcessorError::CannotWrite(_)),
+        false => matches!(error, ProcessorError::DeadLetterFailed { .. }),
+    };
+    let names_its_input = history.records.iter().any(|record| {
+        let needs_topic = match is_output {
+            true => record.input == Input::Troubled && record.calls > 0,
+            false => {
+                let mut dismissed = history.dismissals.iter();
+                record.is_bad || record.failures > 0 || dismissed.any(|it| it.record == record.id)
+            }
+        };
+        let (input, offset) = (record.input, record.offset);
+        let (topic, partition) = (input.topic(), input.partition());
+        needs_topic && text.contains(&format!("{topic}-{partition} at offset {offset}:"))
+    });
+    scenario.unwritable == Unwritable::Stop
+        && has_right_kind
+        && names_its_input
+        && (scenario.topic.unwritable_error())
+            .is_some_and(|code| text.contains(&format!("Produce to {topic} failed: {code}")))
 }
 
 /// The broker reports the same as it would for a second instance with the static id.

@@ -2,9 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use consumer_app::processor::ProcessorError;
+
+use super::recovery::is_chosen_stop;
 use super::{Breach, Findings};
-use crate::matrix::axes::{Broker, Controls, LastResort, Member, Topic};
-use crate::matrix::history::{Call, Finish, History, Pause};
+use crate::matrix::axes::{Broker, Controls, Handler, LastResort, Life, Member, Topic, Unwritable};
+use crate::matrix::history::{Call, End, Finish, History, Input, Pause};
 use crate::matrix::world::{CONCURRENCY, RATE, RETRY_FOR, SECOND};
 
 pub(super) fn check(history: &History, findings: &mut Findings) {
@@ -93,6 +96,9 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
             ));
         }
     }
+    if ignores_unwritable_topic(history) {
+        broken(&format_args!("{:?} has had no effect", scenario.unwritable));
+    }
     // Delays and deadlines begin again with each assignment.
     if history.processes.len() > 1
         || scenario.member != Member::None
@@ -132,4 +138,27 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
             }
         }
     }
+}
+
+/// Whether the processor has only waited for a missing or denied topic, although it was set to stop or to fail the record. Other
+/// troubles and restarts can use up the time after which a topic counts as missing.
+fn ignores_unwritable_topic(history: &History) -> bool {
+    let scenario = history.scenario;
+    let is_undisturbed = (scenario.handler, scenario.broker, scenario.member)
+        == (Handler::None, Broker::None, Member::None)
+        && scenario.life != Life::Restarts;
+    let mut errors = (history.processes.iter()).filter_map(|process| match &process.end {
+        Some((_, End::Failed(error))) => Some(error),
+        _ => None,
+    });
+    let has_effect = match scenario.unwritable {
+        Unwritable::Stop => errors.any(|error| is_chosen_stop(history, error)),
+        _ if scenario.fails_unwritable_outputs() => {
+            errors.any(|error| matches!(error, ProcessorError::RecordFailed { .. }))
+                || (history.records_of(Input::Troubled))
+                    .any(|record| matches!(record.finish, Some((_, Finish::GivenUp))))
+        }
+        Unwritable::Wait | Unwritable::FailRecord => true,
+    };
+    is_undisturbed && !has_effect
 }

@@ -19,6 +19,10 @@ pub(in crate::matrix) async fn run(stage: &Stage) {
         _ => EXTRA,
     };
     stage.begin(trouble);
+    if world.scenario.fails_unwritable_outputs() {
+        stage.read_logs().await;
+        condemn_unwritten(world);
+    }
     // The handler notes when it returns an output or an error that needs the topic. Every member needs the inputs.
     let lasts = || async {
         if topic == EXTRA && value != Topic::RejectedOutputs {
@@ -75,6 +79,16 @@ pub(in crate::matrix) async fn run(stage: &Stage) {
         }
     }
     stage.end(trouble);
+}
+
+/// The outputs that the handler has already returned meet the trouble too, unless they have been written.
+fn condemn_unwritten(world: &World) {
+    for record in &mut world.history().records {
+        if record.input == Input::Troubled && record.calls > 0 && record.finish.is_none() {
+            record.is_bad = true;
+            record.failures += 1;
+        }
+    }
 }
 
 fn delete(world: &World, topic: &str) {

@@ -1,0 +1,35 @@
+//! Names the input whose output or dead letter cannot be written.
+
+use producer_actor::{FatalError, TransactionError};
+
+use super::Part;
+use crate::processor::model::error::ProcessorError;
+use crate::processor::shared::Shared;
+
+/// The processor's result, if a missing or denied topic has failed the transaction of these parts.
+pub(super) fn stop(parts: &[Part], error: &TransactionError) -> Option<ProcessorError> {
+    let TransactionError::Fatal(FatalError::Produce(cause)) = error else {
+        return None;
+    };
+    let topic = &**cause.unwritable_topic()?;
+    parts.iter().find_map(|part| {
+        let mut records = part.selection.records.iter();
+        let first = records.find(|record| record.outputs.iter().any(|it| it.topic() == topic))?;
+        let (partition, offset) = (&part.partition, first.offset());
+        Some(ProcessorError::cannot_write(
+            partition,
+            offset,
+            error.clone(),
+        ))
+    })
+}
+
+/// The result of a shutdown whose final transaction has timed out. It names the oldest record of a partition that waits for a retry.
+pub(super) fn at_shutdown(shared: &Shared, error: String) -> ProcessorError {
+    let held = shared.transactions.rounds.borrow().held.clone();
+    let mut unfinished = shared.metrics().oldest_unfinished.into_iter();
+    match unfinished.find(|record| held.contains(&record.partition)) {
+        Some(record) => ProcessorError::cannot_write(&record.partition, record.offset, error),
+        None => ProcessorError::CannotWrite(error.into()),
+    }
+}
