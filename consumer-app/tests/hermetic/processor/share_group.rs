@@ -110,6 +110,58 @@ fn a_handler_that_outlasts_the_drain_is_released() {
 }
 
 #[test]
+fn a_drain_starts_a_retry_only_if_it_can_end_by_the_deadline() {
+    run(async {
+        // The retry is due after 7 s, and takes 6 s.
+        for (drain_timeout, calls, accepted) in [(10, 2, vec![1]), (15, 3, vec![0, 1])] {
+            let (broker, started) = (keyed(1, 2, 1), Counter::default());
+            let processor = (worker(&broker).drain_timeout(SECOND * drain_timeout))
+                .retry_backoff(SECOND, SECOND);
+            let counter = started.clone();
+            let service = Service::start(processor, move |record| {
+                let is_first = counter.get() == 0;
+                counter.count_if(true);
+                async move {
+                    sleep(SECOND * if record.offset() == 0 { 6 } else { 9 }).await;
+                    fail_if(is_first).await
+                }
+            });
+            until(|| started.get() == 2).await;
+            service.stop().await;
+            assert_eq!(
+                (started.get(), in_state(&broker, Accepted)),
+                (calls, accepted)
+            );
+            assert_eq!(
+                (attempts(&broker), in_state(&broker, Acquired)),
+                (2, vec![])
+            );
+        }
+    });
+}
+
+#[test]
+fn a_drain_waits_for_the_rate_limit_only_if_it_reopens_before_the_deadline() {
+    run(async {
+        for (period, state) in [(5, Accepted), (60, Available)] {
+            let (broker, started) = (keyed(1, 1, 1), Counter::default());
+            let processor = (worker(&broker).rate_limit(1, SECOND * period))
+                .retry_backoff(SECOND / 10, SECOND / 10)
+                .drain_timeout(SECOND * 20);
+            let counter = started.clone();
+            let service = Service::start(processor, move |_| {
+                counter.count_if(true);
+                fail_if(counter.get() == 1)
+            });
+            until(|| started.get() == 1).await;
+            sleep(SECOND).await;
+            timeout(SECOND * 10, service.stop()).await.unwrap();
+            assert_eq!(in_state(&broker, state), [0]);
+        }
+    });
+}
+
+#[test]
 fn an_order_is_an_error() {
     run(async {
         let broker = broker(1);
