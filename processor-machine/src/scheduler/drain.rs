@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use kafka_types::TopicPartition;
 
-use super::{Outcome, Scheduler, Source, Wait, Work};
+use super::{Outcome, RouteId, Scheduler, Source, Wait, Work};
 
 /// A call starts only if this many times the route's recent calls fit into the rest of the drain.
 const SAFETY_FACTOR: u32 = 2;
@@ -180,7 +180,9 @@ impl<T> Scheduler<T> {
 
     /// Whether a share group has a call that is running, or that can start by `deadline`.
     pub fn is_busy(&self, deadline: Instant) -> bool {
-        let will_start = |(id, _)| self.wait_of(id).is_none_or(|wait| wait.ends_by(deadline));
-        self.running_records > 0 || self.partitions.iter().any(will_start)
+        // A partition without a turn has no record ready, and no drain waits for the reason.
+        let mut ready = self.routes[RouteId::ONLY.0].turns.partitions();
+        let will_start = |id| self.wait_of(id).is_none_or(|wait| wait.ends_by(deadline));
+        self.running_records > 0 || ready.any(will_start)
     }
 }

@@ -23,6 +23,11 @@ impl Turns {
         self.0.first()
     }
 
+    /// The partitions, in no order.
+    pub(super) fn partitions(&self) -> impl Iterator<Item = usize> {
+        self.0.iter().map(|turn| turn.partition)
+    }
+
     pub(super) const fn len(&self) -> usize {
         self.0.len()
     }
