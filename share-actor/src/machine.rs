@@ -29,12 +29,14 @@ mod context;
 mod ledger;
 mod membership;
 mod quota;
+mod relapses;
 mod retry;
 mod round;
 mod routes;
 mod session;
 #[cfg(test)]
 mod tests;
+mod turns;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -301,7 +303,7 @@ impl ShareMachine {
             None => Application::Absent,
         };
         self.sessions.retain(|node, session| {
-            session.wanted = leaders.remove(node);
+            session.want(leaders.remove(node), cx.now);
             session.advance(application, cx);
             let ends = is_overdue || session.has_ended();
             if ends {

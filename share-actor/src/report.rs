@@ -127,4 +127,6 @@ pub struct SessionReport {
     pub rate_limit: Option<u64>,
     /// Why its requests fail.
     pub failure: Option<(ShareError, Duration)>,
+    /// The latest of many recent failures, even if requests have succeeded between them.
+    pub recurring_failure: Option<(ShareError, Duration)>,
 }

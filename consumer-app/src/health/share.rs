@@ -47,10 +47,23 @@ pub(super) fn problems(reports: &Reports) -> Vec<Problem> {
         );
         Some(Problem::new(ProblemKind::ShareFetchThrottled, Degraded, message))
     });
+    let unstable = share.sessions.iter().filter_map(|(node, session)| {
+        // A failure that lasts is reported with the partitions that it stalls.
+        let recurring = session.recurring_failure.as_ref();
+        let (error, lasted) = recurring.filter(|_| lasting(&session.failure).is_none())?;
+        let message = format!(
+            "the share session with broker {} has failed repeatedly for {} s, which spends delivery attempts and delays \
+             other records; last error: {error}",
+            node.0,
+            lasted.as_secs()
+        );
+        Some(Problem::new(ProblemKind::ShareSessionsFailing, Degraded, message))
+    });
     membership
         .into_iter()
         .chain(missing)
         .chain(throttled)
+        .chain(unstable)
         .collect()
 }
 

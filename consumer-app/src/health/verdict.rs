@@ -98,6 +98,8 @@ pub enum ProblemKind {
     Rebalancing,
     /// A processor has a stuck record while its outputs or dead letters are being retried.
     WritesFailing,
+    /// A share session has kept failing for 20 s, although it works in between. Each failure can spend delivery attempts.
+    ShareSessionsFailing,
 }
 
 impl Health {

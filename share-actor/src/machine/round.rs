@@ -56,7 +56,7 @@ impl Pace {
     }
 }
 
-/// Returns whether any request was sent.
+/// Returns whether requests were sent, and none of them is a [turn](super::turns), after which the poll still needs a round.
 pub(super) fn start(
     sessions: &mut BTreeMap<NodeId, Session>,
     demand: &Demand,
@@ -97,11 +97,13 @@ pub(super) fn start(
         .min(demand.deadline.saturating_duration_since(cx.now));
     let count = ready.len();
     limits.max_bytes /= count as u64;
+    let mut has_turn = false;
     for (index, session) in ready.into_iter().enumerate() {
         let total = demand.limits.max_records;
         limits.max_records = total / count + usize::from(index < total % count);
         session.fetch(limits, cx);
         session.pace.turn = cx.traffic.fetch_requests;
+        has_turn |= session.turns.is_taken();
     }
-    true
+    !has_turn
 }

@@ -14,9 +14,11 @@ use kafka_wire::share::{
 use super::context::{Context, Effect, count};
 use super::ledger::Ledger;
 use super::quota::Quota;
+use super::relapses::Relapses;
 use super::retry::Retry;
 use super::round::{GRACE, Pace};
 use super::routes::{Partitions, Routes};
+use super::turns::Turns;
 use crate::{AcknowledgeError, Acquisition, Event, Fetched, SessionReport, ShareError};
 
 const OPEN: i32 = 0;
@@ -54,13 +56,15 @@ pub(super) struct Session {
     /// The partitions that the broker has in the session.
     partitions: Partitions,
     /// The partitions to fetch; `None` if the broker leads no assigned partition.
-    pub(super) wanted: Option<Partitions>,
+    wanted: Option<Partitions>,
     pub(super) ledgers: BTreeMap<PartitionKey, Ledger>,
     lock_timeout: Duration,
     throttled_until: Instant,
     quota: Quota,
     pub(super) pace: Pace,
+    pub(super) turns: Turns,
     pub(super) retry: Retry,
+    relapses: Relapses,
     /// The last failure was a request's, so a new connection does not prove a recovery.
     has_request_failed: bool,
 }
@@ -81,7 +85,9 @@ impl Session {
             throttled_until: now,
             quota: Quota::default(),
             pace: Pace::default(),
+            turns: Turns::default(),
             retry: Retry::default(),
+            relapses: Relapses::default(),
             has_request_failed: false,
         }
     }
@@ -90,6 +96,14 @@ impl Session {
         Peer {
             node: Some(self.node.0),
             address: self.address.clone(),
+        }
+    }
+
+    /// Sets the partitions that the next ShareFetch may read.
+    pub(super) fn want(&mut self, partitions: Option<Partitions>, now: Instant) {
+        self.wanted = partitions;
+        if let Some(wanted) = &mut self.wanted {
+            self.turns.narrow(wanted, now);
         }
     }
 
@@ -107,10 +121,14 @@ impl Session {
 
     /// Whether a request is in flight and not yet overdue.
     pub(super) fn is_awaited(&self, cx: &mut Context) -> bool {
+        self.overdue_at().is_some_and(|at| !cx.is_due(at))
+    }
+
+    fn overdue_at(&self) -> Option<Instant> {
         match self.state {
-            State::Fetching { max_wait } => !cx.is_due(self.started + max_wait + GRACE),
-            State::Acknowledging => !cx.is_due(self.started + GRACE),
-            State::Disconnected | State::Connecting | State::Idle => false,
+            State::Fetching { max_wait } => Some(self.started + max_wait + GRACE),
+            State::Acknowledging => Some(self.started + GRACE),
+            State::Disconnected | State::Connecting | State::Idle => None,
         }
     }
 
@@ -210,6 +228,10 @@ impl Session {
         limits.max_bytes = limits.max_bytes.min(partition_bytes).max(1);
         self.quota.restrict(&mut limits, cx.now);
         limits.min_bytes = limits.min_bytes.min(limits.max_bytes);
+        self.turns.sent(limits.max_records);
+        if self.turns.is_taken() {
+            limits.max_wait = Duration::ZERO;
+        }
         let added = self
             .partitions
             .keys()
@@ -267,6 +289,7 @@ impl Session {
         self.lose_locks(&AcknowledgeError::Disconnected(error.clone().into()), cx);
         self.reset(cx);
         let error = ShareError::of_request(error, &cx.config.group_id, ShareError::Session);
+        self.relapses.fail(&error, started, cx.now);
         self.retry.fail(error, started, cx.config.reconnect, cx);
         cx.refresh_metadata(Some(self.node));
     }
@@ -310,6 +333,7 @@ impl Session {
             return self.rejected(api, response.error, cx);
         }
         self.retry.succeed();
+        self.relapses.succeed();
         self.epoch = self.epoch.checked_add(1).unwrap_or(1);
         self.lock_timeout = response.lock_timeout.unwrap_or(self.lock_timeout);
         let partitions: BTreeMap<_, _> = response
@@ -330,6 +354,9 @@ impl Session {
             for key in self.partitions.keys() {
                 routes.fetched(self.node, key, partitions.get(key), cx);
             }
+            if !is_throttled {
+                self.turns.responded(&self.partitions, &partitions, cx.now);
+            }
             let bytes: u64 = partitions
                 .into_values()
                 .map(|partition| self.acquire(partition, cx))
@@ -337,7 +364,9 @@ impl Session {
             if !is_throttled {
                 self.quota.passed(bytes, cx.now);
             }
-            self.pace.fetched(bytes > 0, self.started, max_wait, cx.now);
+            if bytes > 0 || !self.turns.is_taken() {
+                self.pace.fetched(bytes > 0, self.started, max_wait, cx.now);
+            }
             cx.traffic.fetched(bytes, self.started, cx.now);
         }
     }
@@ -358,6 +387,7 @@ impl Session {
             code,
         };
         let error = ShareError::of_request(error, &cx.config.group_id, ShareError::Session);
+        self.relapses.fail(&error, self.started, cx.now);
         self.retry.fail(error, self.started, cx.config.retry, cx);
     }
 
@@ -415,6 +445,8 @@ impl Session {
             throttle: self.unthrottled_at().saturating_duration_since(now),
             rate_limit: self.quota.rate(now),
             failure: self.retry.failure(),
+            recurring_failure: (self.relapses)
+                .report(self.overdue_at().map_or(now, |at| at.min(now))),
         }
     }
 }

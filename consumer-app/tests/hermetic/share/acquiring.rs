@@ -166,3 +166,41 @@ fn acknowledgements_in_flight_do_not_starve_short_polls() {
         }
     });
 }
+
+#[test]
+fn a_backlog_keeps_no_partition_waiting_when_the_rotation_falls_in_step() {
+    run(async {
+        // Each commit advances the session's epoch, so every ShareFetch would begin with the same one or two partitions.
+        for count in [2, 4] {
+            let broker = broker(count);
+            produce_each(&broker, 0..count, 200);
+            let mut consumer = member(&broker, &[]).await;
+            let mut polls = vec![0; count as usize];
+            for _ in 0..20 {
+                let records = consumer.poll_at_most(5, SECOND * 5).await.unwrap();
+                polls[records.iter().next().unwrap().partition() as usize] += 1;
+                sleep(SECOND).await;
+                consumer.commit().await.unwrap().into_result().unwrap();
+            }
+            assert!(polls.iter().all(|polls| *polls >= 10 / count), "{polls:?}");
+            assert_eq!(
+                (attempts(&broker), in_state(&broker, Accepted).len()),
+                (100, 100)
+            );
+        }
+    });
+}
+
+#[test]
+fn the_turn_of_an_empty_partition_does_not_leave_a_poll_empty() {
+    run(async {
+        let broker = broker_with(&[100, 0]);
+        let mut consumer = member(&broker, &[]).await;
+        sleep(SECOND * 2).await;
+        for _ in 0..10 {
+            let records = consumer.poll_at_most(5, Duration::ZERO).await.unwrap();
+            assert_eq!(records.len(), 5);
+            sleep(SECOND * 2).await;
+        }
+    });
+}

@@ -1,6 +1,6 @@
 //! Errors, membership and health.
 
-use consumer_app::health::{HealthStatus, PartitionStatus};
+use consumer_app::health::{HealthStatus, PartitionStatus, ProblemKind};
 use consumer_app::share::ShareError;
 use consumer_app::{Consumer, Error};
 use test_broker::{Fault, ResponseError};
@@ -260,6 +260,32 @@ fn settings_and_calls_of_the_other_group_type_are_errors() {
                 matches!(result, Err(Error::Share(ShareError::NotApplicable))),
                 "{result:?}"
             );
+        }
+    });
+}
+
+#[test]
+fn a_session_that_keeps_failing_is_reported_although_it_works_in_between() {
+    run(async {
+        let lost = Fault::error(ResponseError::ShareSessionNotFound);
+        for fault in [Fault::close(), lost] {
+            let broker = broker(1);
+            let mut consumer = member(&broker, &[]).await;
+            let handle = consumer.handle();
+            for failures in 1..=6 {
+                broker.inject(fault.clone().on(ApiKey::ShareFetch).times(1));
+                assert!(poll(&mut consumer).await.is_empty());
+                if failures <= 3 {
+                    assert_eq!(handle.health().await.status, HealthStatus::Healthy);
+                }
+            }
+            let health = handle.health().await;
+            assert_eq!(
+                (health.status, health.problems[0].kind),
+                (HealthStatus::Degraded, ProblemKind::ShareSessionsFailing)
+            );
+            assert!(consumer.poll(SECOND * 6).await.unwrap().is_empty());
+            assert_eq!(handle.health().await.status, HealthStatus::Healthy);
         }
     });
 }

@@ -1,0 +1,75 @@
+//! Notices a session that keeps failing although it works in between.
+//!
+//! Each failure can end its locks, so the records that it acquires next are the same ones again, and the later ones wait.
+
+use std::time::{Duration, Instant};
+
+use actor_kit::Streak;
+
+use crate::ShareError;
+
+/// A session that has worked for this long has recovered.
+const RECOVERY: Duration = Duration::from_secs(30);
+
+/// Fewer failures, or those of a shorter time, occur whenever a broker restarts.
+const FAILURES: u32 = 3;
+const LASTING: Duration = Duration::from_secs(20);
+
+/// For how long after the latest failure they are reported.
+const RECENT: Duration = Duration::from_secs(10);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    /// Every request since the first failure has failed. That is one outage, which ends with the next success.
+    Outage,
+    Recovered,
+    Relapsed,
+}
+
+#[derive(Debug)]
+struct Failures {
+    streak: Streak<ShareError>,
+    count: u32,
+    phase: Phase,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Relapses(Option<Failures>);
+
+impl Relapses {
+    /// The attempt that began at `started` has failed.
+    pub(super) fn fail(&mut self, error: &ShareError, started: Instant, now: Instant) {
+        self.0
+            .take_if(|failures| failures.streak.last_failure() + RECOVERY <= started);
+        let failures = self.0.get_or_insert_with(|| Failures {
+            streak: Streak::new(error.clone(), started, RECOVERY),
+            count: 0,
+            phase: Phase::Outage,
+        });
+        failures.streak.record(error.clone(), now);
+        failures.count = failures.count.saturating_add(1);
+        if failures.phase == Phase::Recovered {
+            failures.phase = Phase::Relapsed;
+        }
+    }
+
+    pub(super) fn succeed(&mut self) {
+        if let Some(failures) = &mut self.0
+            && failures.phase == Phase::Outage
+        {
+            failures.phase = Phase::Recovered;
+        }
+    }
+
+    /// The latest failure and the time for which they have recurred, unless the session has worked for a while by `worked_until`.
+    pub(super) fn report(&self, worked_until: Instant) -> Option<(ShareError, Duration)> {
+        let Failures {
+            streak,
+            count,
+            phase,
+        } = self.0.as_ref()?;
+        let is_recent = worked_until < streak.last_failure() + RECENT;
+        (*phase == Phase::Relapsed && is_recent && *count >= FAILURES && streak.lasted() >= LASTING)
+            .then(|| (streak.cause().clone(), streak.lasted()))
+    }
+}
