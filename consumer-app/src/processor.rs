@@ -97,7 +97,8 @@ impl<S> Processor<S> {
 
     /// Joins `group.id` as a [share group](crate::share), which implies [`Order::Unordered`]. The processor acquires records only
     /// for free slots, renews their locks until they are finished, and then accepts them; skipped records are rejected. A record
-    /// in backoff counts against the [`concurrency`](Self::concurrency). `enable.auto.commit` must not be set.
+    /// in backoff keeps its lock but not its slot. After a run of such records, their partition waits until one of them finishes,
+    /// and the other partitions continue. `enable.auto.commit` must not be set.
     ///
     /// ```
     /// # fn example(builder: consumer_app::ConsumerBuilder) {

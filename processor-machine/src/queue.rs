@@ -58,6 +58,8 @@ pub struct Job<T> {
     pub(crate) holds_key: bool,
     /// It was in a call that may have failed because of it, so it is not batched again, unless a sink acquits it.
     pub(crate) is_isolated: bool,
+    /// It is a share group's record, and was in a call that did not finish it.
+    pub(crate) is_failing: bool,
     /// It counts as a failing key of its topic.
     pub(crate) is_in_outage: bool,
     /// The handler chose its latest backoff.

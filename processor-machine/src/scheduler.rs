@@ -27,6 +27,7 @@ mod sink;
 mod solo;
 mod staging;
 mod turns;
+mod vacancies;
 mod verdict;
 mod wait;
 mod withdrawal;
@@ -59,6 +60,8 @@ pub use self::sink::{Chain, RecordResult, Remains, WriteLimits};
 use self::sink::{Collector, Sink};
 pub use self::staging::{Staged, output_bytes};
 use self::turns::Turn;
+pub use self::vacancies::SlowPartitions;
+use self::vacancies::Trials;
 pub use self::verdict::{Fault, Mark, Next, Verdict};
 pub use self::wait::{Intent, Wait};
 pub use self::withdrawal::Withdrawal;
@@ -143,6 +146,7 @@ pub struct Scheduler<T: 'static> {
     /// The number of the latest call or lookup.
     calls: u64,
     running_records: usize,
+    trials: Option<Trials>,
     handler_time: HandlerTime,
     /// The bytes that were staged since the latest transaction began.
     staged_bytes: u64,
@@ -187,6 +191,7 @@ impl<T> Scheduler<T> {
             sequence: 0,
             calls: 0,
             running_records: 0,
+            trials: Trials::of(limits.source),
             handler_time: HandlerTime::default(),
             staged_bytes: 0,
             is_waiting_for_commit: false,
@@ -281,34 +286,6 @@ impl<T> Scheduler<T> {
         self.partitions[*self.by_name.get(name)?].tracker.as_mut()
     }
 
-    /// How many more records of a share group could start at once, with room kept for those that wait or are in backoff.
-    pub fn vacancies(&self) -> usize {
-        let route = &self.routes[RouteId::ONLY.0];
-        let (mut waiting, mut retries) = (0, self.backoffs.calls());
-        for (_, partition) in &self.partitions {
-            waiting += partition.queue.len();
-            retries += partition.brake.as_ref().map_or(0, |brake| brake.calls());
-        }
-        let (retried_calls, retried_records) =
-            (self.dispatch).room_for_retries(retries, self.limits.batch_size);
-        let slots = route
-            .concurrency
-            .saturating_sub(route.running + retried_calls);
-        (slots.min(self.allowed_calls(route)))
-            .saturating_mul(self.limits.batch_size)
-            .saturating_sub(waiting + retried_records)
-    }
-
-    /// The vacancies of a stream that waits for an item. Its real concurrency is unknown, so this at most doubles what it runs.
-    pub fn stream_vacancies(&self) -> usize {
-        let route = &self.routes[RouteId::ONLY.0];
-        if route.turns.is_empty() {
-            self.vacancies().min(route.running.max(1))
-        } else {
-            0
-        }
-    }
-
     /// The part of the budget that no record takes.
     pub const fn free_bytes(&self) -> u64 {
         self.budget.free()
@@ -373,6 +350,7 @@ impl<T> Scheduler<T> {
         partition.running += 1;
         route.slot_time = route.slot_time.max(partition.slot_time);
         self.running_records += batch.len();
+        self.begin_trials(id, batch);
         self.refresh(id);
         Owner {
             partition: id,
@@ -441,6 +419,7 @@ impl<T> Scheduler<T> {
     ) {
         let id = owner.partition;
         self.end_part(id, batch.len(), call, now);
+        self.end_trials(id, &mut batch, outcome);
         if self.partitions[id].revocations != owner.revocations {
             batch.jobs_mut().for_each(|job| self.remove(id, job));
         } else if outcome.is_finish() {
@@ -473,6 +452,7 @@ impl<T> Scheduler<T> {
 
     fn remove(&mut self, id: usize, job: &mut Job<T>) {
         self.set_in_outage(id, job, false);
+        self.end_failing(id, job);
         self.overdraft
             .take_if(|overdraft| overdraft.sequence == job.sequence);
         let partition = &mut self.partitions[id];

@@ -272,6 +272,7 @@ impl Handler<ShareCommand> for ShareActor {
                 self.commit = Some(done);
                 Input::Acknowledge(acknowledgements)
             }
+            ShareCommand::Exclude(partitions) => Input::Exclude(partitions),
             ShareCommand::Unreadable(error) => Input::Unreadable(error),
             ShareCommand::Close(timeout, done) => {
                 self.close = Some(done);

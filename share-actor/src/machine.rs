@@ -5,7 +5,7 @@
 //!
 //! [`ShareMachine::handle`] applies one [`Input`] at the current time and returns the effects.
 //!
-//! - From the application: `Subscribe`, `Poll`, `Acknowledge`, `Unreadable`, `Interrupt` and `Close`.
+//! - From the application: `Subscribe`, `Poll`, `Acknowledge`, `Exclude`, `Unreadable`, `Interrupt` and `Close`.
 //! - From the metadata actor: `Metadata`.
 //! - From the shell: `Group` for the coordinator's responses, `Link` for the events of a leader's connection, and
 //!   `Timer`.
@@ -42,7 +42,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use kafka_types::{ClusterSnapshot, NodeId};
+use kafka_types::{ClusterSnapshot, NodeId, TopicPartition};
 use kafka_wire::WireError;
 use kafka_wire::share::ShareResponse;
 use metadata_actor::messages::WatchTopics;
@@ -67,6 +67,7 @@ pub(crate) enum Input {
     Subscribe(BTreeSet<Arc<str>>),
     Poll(Acknowledgements, Demand),
     Acknowledge(Acknowledgements),
+    Exclude(BTreeSet<TopicPartition>),
     Unreadable(ShareError),
     /// The poll should end after its current round.
     Interrupt,
@@ -99,6 +100,8 @@ pub(crate) struct ShareMachine {
     watched: WatchTopics,
     member: Membership,
     routes: Routes,
+    /// The partitions of which the application wants no records for now.
+    excluded: BTreeSet<TopicPartition>,
     sessions: BTreeMap<NodeId, Session>,
     poll: Option<Poll>,
     /// When the application last subscribed, polled or acknowledged; `None` after `max.poll.interval.ms`.
@@ -116,6 +119,7 @@ impl ShareMachine {
             watched: WatchTopics::default(),
             member: Membership::default(),
             routes: Routes::default(),
+            excluded: BTreeSet::new(),
             sessions: BTreeMap::new(),
             poll: None,
             active_at: None,
@@ -190,6 +194,7 @@ impl ShareMachine {
                 });
             }
             Input::Acknowledge(acknowledgements) => self.acknowledge(acknowledgements),
+            Input::Exclude(partitions) => self.excluded = partitions,
             Input::Interrupt => self
                 .poll
                 .iter_mut()
@@ -283,7 +288,7 @@ impl ShareMachine {
         let mut leaders = if is_closing {
             BTreeMap::new()
         } else {
-            self.routes.by_leader(&self.cluster, cx)
+            self.routes.by_leader(&self.cluster, &self.excluded, cx)
         };
         for (node, address) in self
             .cluster

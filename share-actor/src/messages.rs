@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kafka_types::TopicPartition;
 use tokio::sync::oneshot;
 
 use crate::{Acknowledgements, Demand, ShareError};
@@ -22,6 +23,8 @@ pub enum ShareCommand {
     Poll(Acknowledgements, Demand, Done),
     /// Acknowledge, and complete when all acknowledgements have a result.
     Commit(Acknowledgements, Done),
+    /// Replace the set of partitions from which polls acquire nothing. Their locks are kept.
+    Exclude(BTreeSet<TopicPartition>),
     /// Back off from the partition of this [`ShareError::CorruptBatch`].
     Unreadable(ShareError),
     /// Finish the acknowledgements, close the sessions, leave the group and stop, within this time.

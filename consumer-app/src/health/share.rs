@@ -158,9 +158,10 @@ fn diagnose(reports: &Reports, partition: &PartitionReport) -> Diagnosis {
         Some(error) => return PartitionStatus::Failing.because(error),
         None => {}
     }
+    let is_held_back = unfinished.is_some_and(|record| record.is_partition_full);
     let status = match session.filter(|session| session.epoch > 0) {
         _ if reports.poll_idle >= GRACE => PartitionStatus::NotPolling,
-        _ if reports.handlers.is_saturated => PartitionStatus::HandlersBusy,
+        _ if reports.handlers.is_saturated || is_held_back => PartitionStatus::HandlersBusy,
         None => PartitionStatus::Starting,
         Some(session) if !session.throttle.is_zero() => PartitionStatus::Throttled,
         Some(session) if session.has_records || partition.has_locks => PartitionStatus::Consuming,

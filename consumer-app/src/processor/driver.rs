@@ -6,6 +6,7 @@ pub(crate) mod fence;
 pub(crate) mod handle;
 pub(crate) mod handover;
 pub(crate) mod intake;
+mod last_deliveries;
 pub(crate) mod log_start;
 pub(crate) mod share_group;
 pub(crate) mod start;

@@ -22,7 +22,7 @@ use crate::facade::reader_options;
 use crate::handle::topics::check_subscribed_name;
 use crate::reader::HeldToken;
 use crate::status::Inputs;
-use crate::{Consumer, ConsumerHandle, Error, Result};
+use crate::{Consumer, ConsumerHandle, Error, Result, TopicPartition};
 
 /// Keeps a deadline from overflowing.
 const LONGEST_POLL: Duration = Duration::from_secs(u32::MAX as u64);
@@ -223,6 +223,11 @@ impl ShareConsumer {
         records
     }
 
+    /// Replaces the set of partitions from which polls acquire nothing.
+    pub(crate) fn exclude(&self, partitions: BTreeSet<TopicPartition>) {
+        self.base.send_to_share(ShareCommand::Exclude(partitions));
+    }
+
     /// Returns up to `count` records that are already acquired, and acquires no others.
     pub(crate) fn take_acquired(&mut self, count: usize) -> ShareRecords {
         self.receive();
@@ -298,6 +303,13 @@ impl ShareConsumer {
     /// [`ShareError::ImplicitMode`].
     pub fn acknowledge_receipt(&mut self, receipt: &Receipt, kind: AcknowledgeType) -> Result<()> {
         self.push(&receipt.acquisition, receipt.offset, kind)
+    }
+
+    /// Like [`acknowledge_receipt`](Self::acknowledge_receipt) in explicit mode, for a caller that is about to poll or commit. It
+    /// sends nothing, because the first of many acknowledgements would otherwise cost a round trip of its own.
+    pub(crate) fn queue_acknowledgement(&mut self, receipt: &Receipt, kind: AcknowledgeType) {
+        let offsets = receipt.offset..receipt.offset.saturating_add(1);
+        (self.outbox.ready).push(&receipt.acquisition, offsets, Some(kind));
     }
 
     /// Sends the pending acknowledgements and waits for all results, including those of acknowledgements that polls have sent

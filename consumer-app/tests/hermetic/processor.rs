@@ -28,6 +28,7 @@ mod replays;
 mod routes;
 mod share_attempts;
 mod share_group;
+mod share_isolation;
 mod short_calls;
 mod simulated_faults;
 mod sink;

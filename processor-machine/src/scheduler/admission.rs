@@ -504,6 +504,7 @@ impl<T> Scheduler<T> {
             retries,
             holds_key: false,
             is_isolated: failures > 0,
+            is_failing: false,
             is_in_outage: false,
             has_delay: false,
             is_delayed: false,

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use super::route::Route;
 use super::work::{Call, Purpose};
-use super::{Next, Outcome, RouteId, Scheduler, Wait, Work};
+use super::{Next, Outcome, RouteId, Scheduler, SlowPartitions, Wait, Work};
 use crate::queue::{Batch, Claim};
 
 /// `id` is always a partition's. The methods that have a default are events that only a sink follows.
@@ -50,8 +50,11 @@ pub(super) trait Dispatch<T>: Debug + Sync {
     /// How a failed call of several records is retried.
     fn after_failed_batch(&self) -> Next;
 
-    /// The slots and the places in a batch that a share group keeps free for this many calls in backoff.
-    fn room_for_retries(&self, retries: usize, batch_size: usize) -> (usize, usize);
+    /// Whether a call with this outcome suggests that the calls of all other partitions would fail too.
+    fn stops_all(&self, outcome: Outcome) -> bool;
+
+    /// The partitions whose calls take much longer than another's.
+    fn slow_partitions(&self, scheduler: &Scheduler<T>) -> Option<SlowPartitions>;
 
     /// How long before the end of a drain of this length the last collected records start; `None` if none are collected.
     fn flush_margin(&self, drain: Duration) -> Option<Duration>;
@@ -145,8 +148,12 @@ impl<T> Dispatch<T> for PerPartition {
         Next::Singly
     }
 
-    fn room_for_retries(&self, retries: usize, _: usize) -> (usize, usize) {
-        (retries, 0)
+    fn stops_all(&self, _: Outcome) -> bool {
+        false
+    }
+
+    fn slow_partitions(&self, scheduler: &Scheduler<T>) -> Option<SlowPartitions> {
+        scheduler.compare_call_times()
     }
 
     fn flush_margin(&self, _: Duration) -> Option<Duration> {

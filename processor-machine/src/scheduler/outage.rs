@@ -117,11 +117,6 @@ impl<T> Brake<T> {
         (self.has_arrivals, self.took_newest_probe) = (true, false);
     }
 
-    /// The retries that it holds back.
-    pub(super) fn calls(&self) -> usize {
-        self.retries.len()
-    }
-
     /// Uses a probe, and chooses it among `count` fresh jobs. A random choice cannot fall in step with a pattern of failing keys.
     pub(super) fn take_probe(&mut self, count: usize, jitter: &mut Jitter) -> usize {
         self.probes = self.probes.saturating_sub(1);

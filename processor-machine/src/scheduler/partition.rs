@@ -12,6 +12,7 @@ use super::gates::{Debt, Gate};
 use super::outage::Brake;
 use super::sink::Writer;
 use super::staging::Stage;
+use super::vacancies::Acquired;
 use super::work::Purpose;
 use super::{RouteId, Wait};
 use crate::queue::{Batch, Job, Queue};
@@ -36,6 +37,8 @@ pub(super) struct Partition<T> {
     pub(super) jobs: usize,
     pub(super) bytes: u64,
     pub(super) running: usize,
+    /// Only a share group keeps it.
+    pub(super) acquired: Acquired,
     /// The part of `bytes` that [detached](super::side_writes) calls hold.
     pub(super) detached_bytes: u64,
     pub(super) stage: Stage<T>,
@@ -95,6 +98,7 @@ impl<T> Partition<T> {
             jobs: 0,
             bytes: 0,
             running: 0,
+            acquired: Acquired::default(),
             detached_bytes: 0,
             stage: Stage::default(),
             selections: 0,

@@ -115,7 +115,7 @@ impl<T> Scheduler<T> {
                 partition: partition.name.clone(),
                 offset,
                 age: now.saturating_duration_since(since),
-                is_partition_full: self.is_full(id) || partition.is_paused,
+                is_partition_full: self.is_full(id) || partition.is_paused || self.is_held_back(id),
                 last_error: self.last_error(&partition.name, offset).map(str::to_owned),
             })
         });

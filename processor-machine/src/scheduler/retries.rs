@@ -18,10 +18,6 @@ impl<T> Default for Backoffs<T> {
 }
 
 impl<T> Backoffs<T> {
-    pub(super) fn calls(&self) -> usize {
-        self.0.len()
-    }
-
     pub(super) fn remove(&mut self, due: Instant, sequence: u64) -> Option<Batch<T>> {
         Some(self.0.remove(&(due, sequence))?.1)
     }

@@ -15,7 +15,7 @@ pub use self::partial_writes::{Chain, RecordResult, Remains};
 use super::dispatch::Dispatch;
 use super::route::Route;
 use super::work::Call;
-use super::{Next, Outcome, RouteId, Scheduler, Wait, Work};
+use super::{Next, Outcome, RouteId, Scheduler, SlowPartitions, Wait, Work};
 use crate::queue::{Batch, Claim};
 
 /// Its state is the scheduler's [`Collector`] and each partition's [`Writer`], which stay empty without a sink.
@@ -76,9 +76,13 @@ impl<T> Dispatch<T> for Sink {
         Next::InParts
     }
 
-    /// A sink has one slot by default, so a record in backoff takes a place in the batch instead.
-    fn room_for_retries(&self, retries: usize, batch_size: usize) -> (usize, usize) {
-        (0, retries.min(batch_size / 2))
+    fn stops_all(&self, outcome: Outcome) -> bool {
+        outcome == Outcome::Outage
+    }
+
+    /// The partitions share their writes, and so their times.
+    fn slow_partitions(&self, _: &Scheduler<T>) -> Option<SlowPartitions> {
+        None
     }
 
     /// Writes start only in the first half, which leaves time for a slow one. The next owner reads the unwritten records again.

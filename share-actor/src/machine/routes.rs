@@ -1,6 +1,6 @@
 //! The leader and the backoff of each assigned partition.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use actor_kit::Backoff;
@@ -93,10 +93,11 @@ impl Routes {
         }
     }
 
-    /// Every leader, with its partitions that are not in backoff.
+    /// Every leader, with its partitions that are neither excluded nor in backoff.
     pub(super) fn by_leader(
         &mut self,
         cluster: &ClusterSnapshot,
+        excluded: &BTreeSet<TopicPartition>,
         cx: &mut Context,
     ) -> BTreeMap<NodeId, Partitions> {
         let mut leaders = BTreeMap::<_, Partitions>::new();
@@ -107,7 +108,8 @@ impl Routes {
             if leader.is_none() && route.retry.is_due(cx) {
                 route.fail(ErrorCode::LEADER_NOT_AVAILABLE, cx);
             }
-            let fetchable = route.retry.is_due(cx).then(|| (*key, route.name.clone()));
+            let is_fetchable = route.retry.is_due(cx) && !excluded.contains(&route.name);
+            let fetchable = is_fetchable.then(|| (*key, route.name.clone()));
             if let Some(node) = leader {
                 leaders.entry(node).or_default().extend(fetchable);
             }

@@ -3,6 +3,7 @@
 //! Every acquisition spends a delivery attempt. The feed therefore acquires only what can start, and a stop still runs all of that. A
 //! crash cannot, so a record that would be dropped by one runs apart from the others.
 
+use std::collections::BTreeSet;
 use std::collections::btree_map::{BTreeMap, Entry};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -14,6 +15,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tracing::warn;
 
 use super::handover::{self, CANCEL_TIMEOUT};
+use super::last_deliveries::{Allowed, LastDeliveries, RecordId};
 use crate::processor::model::assignment::Assignment;
 use crate::processor::model::delivery::Received;
 use crate::processor::model::settings::{
@@ -30,15 +32,6 @@ const IDLE_POLL: Duration = Duration::from_millis(500);
 /// How often a stopping member looks for the records of a late ShareFetch response.
 const RESPONSE_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Kafka's default `share.delivery.count.limit`; a member cannot learn its group's. The broker makes the last delivery singly, so
-/// that a record that kills its consumer is dropped alone. Acquiring more beside it would undo that.
-const LAST_DELIVERY: u16 = 5;
-
-/// The longest time for which an unfinished last delivery prevents other acquisitions.
-const ISOLATION_TIMEOUT: Duration = Duration::from_secs(30);
-
-type RecordId = (i64, TopicPartition);
-
 pub(crate) async fn run(shared: &Arc<Shared>, consumer: &mut ShareConsumer) -> Result<()> {
     let observer = Arc::clone(shared);
     consumer.on_acknowledged(move |acknowledged| {
@@ -51,18 +44,18 @@ pub(crate) async fn run(shared: &Arc<Shared>, consumer: &mut ShareConsumer) -> R
         consumer,
         receipts: BTreeMap::new(),
         record_bytes: RECORD_OVERHEAD,
-        isolated: Vec::new(),
-        admitted_at: Instant::now(),
-        // Batch handlers forgo it, for a full first batch.
-        single_polls: usize::from(shared.settings.batch_size == 1),
+        excluded: BTreeSet::new(),
+        is_slow_turn: false,
+        // The feed begins with one record. Batch handlers forgo that, for a full first batch.
+        last_deliveries: LastDeliveries::new(usize::from(shared.settings.batch_size == 1)),
     };
-    feed.take_records().await?;
+    feed.take_records().await;
     let drain_timeout = shared.settings.drain_timeout;
     let deadline = Instant::now() + drain_timeout;
     // The last of these records need time to finish.
-    feed.take_leftovers(drain_timeout / 2).await?;
+    feed.take_leftovers(drain_timeout / 2).await;
     shared.with(|state| state.scheduler.close_by(deadline.into_std()));
-    if !feed.drain(deadline).await? {
+    if !feed.drain(deadline).await {
         warn!(
             ?drain_timeout,
             "cancelling handlers that did not finish in time; their records will be released"
@@ -75,7 +68,7 @@ pub(crate) async fn run(shared: &Arc<Shared>, consumer: &mut ShareConsumer) -> R
         );
     }
     handover::cancel(shared, &shared.assigned());
-    feed.drain(Instant::now() + CANCEL_TIMEOUT).await?;
+    feed.drain(Instant::now() + CANCEL_TIMEOUT).await;
     handover::release(shared, &shared.assigned());
     consumer.close(CLOSE_TIMEOUT).await
 }
@@ -87,23 +80,33 @@ struct Feed<'a> {
     receipts: BTreeMap<RecordId, (Arc<Received>, Receipt)>,
     /// The mean memory of the latest new records.
     record_bytes: u64,
-    /// The last deliveries among the latest records.
-    isolated: Vec<RecordId>,
-    admitted_at: Instant,
-    /// How many more records to acquire singly. A larger response has a last delivery of each partition that has one, so the feed
-    /// begins with one record, and after a last delivery lets the broker rotate through the partitions.
-    single_polls: usize,
+    last_deliveries: LastDeliveries,
+    /// The partitions from which the consumer acquires nothing.
+    excluded: BTreeSet<TopicPartition>,
+    /// The previous poll has left out the slow partitions, and the others had too few records.
+    is_slow_turn: bool,
 }
 
 impl Feed<'_> {
     /// Runs until shutdown. It never cancels a poll, which would waste delivery attempts.
-    async fn take_records(&mut self) -> Result<()> {
+    async fn take_records(&mut self) {
         let shared = self.shared;
         let mut polled_at = Instant::now();
         while !shared.stopping.initialized() {
             let count = self.demand();
-            self.acknowledge()?;
-            let count = count.min(self.isolation_limit());
+            self.acknowledge();
+            let allowed = self.last_deliveries.allowed(
+                actor_kit::now(),
+                |id| self.receipts.contains_key(id),
+                |name| shared.with(|state| state.scheduler.is_only_retrying(name)),
+            );
+            let allowed = if count == 0 {
+                Allowed::Nothing
+            } else {
+                allowed
+            };
+            let (count, is_without_slow) =
+                self.choose_partitions(count.min(allowed.records()), allowed);
             let timeout = match count {
                 0 if timeout_at(polled_at + BUSY_POLL, shared.intake_changed.notified())
                     .await
@@ -112,21 +115,27 @@ impl Feed<'_> {
                     continue;
                 }
                 0 => Duration::ZERO,
+                _ if is_without_slow || self.last_deliveries.is_hurried(allowed) => Duration::ZERO,
                 _ if self.receipts.is_empty() => IDLE_POLL,
                 _ => BUSY_POLL,
             };
             match self.consumer.poll_at_most(count, timeout).await {
-                Ok(records) => self.admit(&records),
+                Ok(records) => {
+                    if allowed != Allowed::OneOfSuspects {
+                        self.is_slow_turn = is_without_slow && records.len() < count;
+                    }
+                    self.admit(&records);
+                    self.last_deliveries.polled(allowed, !records.is_empty());
+                }
                 Err(error) if !error.needs_operator() => shared.tolerate(error),
                 Err(error) => shared.fail(error.into()),
             }
             polled_at = Instant::now();
         }
-        Ok(())
     }
 
     /// Admits the records that were acquired but not polled: those of a late response, and those beyond a poll's count or memory.
-    async fn take_leftovers(&mut self, limit: Duration) -> Result<()> {
+    async fn take_leftovers(&mut self, limit: Duration) {
         let deadline = Instant::now() + limit;
         while Instant::now() < deadline
             && !self.shared.with(|state| state.scheduler.is_halted())
@@ -134,7 +143,7 @@ impl Feed<'_> {
         {
             let records = self.consumer.take_acquired(self.demand());
             self.admit(&records);
-            self.acknowledge()?;
+            self.acknowledge();
             self.consumer.commit_async();
             let _ = timeout(
                 RESPONSE_CHECK_INTERVAL,
@@ -142,20 +151,33 @@ impl Feed<'_> {
             )
             .await;
         }
-        Ok(())
     }
 
-    /// The number of records that may be acquired without putting two last deliveries at risk together.
-    fn isolation_limit(&self) -> usize {
-        let is_unfinished = |id| self.receipts.contains_key(id);
-        if self.isolated.iter().any(is_unfinished) && self.admitted_at.elapsed() < ISOLATION_TIMEOUT
-        {
-            0
-        } else if self.single_polls > 0 {
-            1
-        } else {
-            usize::MAX
+    /// Excludes partitions from the next poll. Returns its count, and whether it leaves out slow partitions that could use the slots.
+    fn choose_partitions(&mut self, count: usize, allowed: Allowed) -> (usize, bool) {
+        if count == 0 {
+            return (0, false);
         }
+        let (mut excluded, slow) = self.shared.with(|State { scheduler, .. }| {
+            let held_back = BTreeSet::from_iter(scheduler.held_back().cloned());
+            (held_back, scheduler.slow_partitions())
+        });
+        let assignment = || self.shared.consumer.assignment();
+        excluded.extend(self.last_deliveries.excluded(allowed, assignment));
+        let choice = match slow.filter(|_| !self.is_slow_turn && allowed != Allowed::OneOfSuspects)
+        {
+            Some(slow) if slow.room == 0 => {
+                excluded.extend(slow.names);
+                (count, true)
+            }
+            Some(slow) => (count.min(slow.room), false),
+            None => (count, false),
+        };
+        if excluded != self.excluded {
+            self.excluded = excluded.clone();
+            self.consumer.exclude(excluded);
+        }
+        choice
     }
 
     /// The number of records that can start and are expected to fit into memory.
@@ -182,8 +204,7 @@ impl Feed<'_> {
         if records.is_empty() {
             return;
         }
-        self.isolated.clear();
-        self.admitted_at = Instant::now();
+        let now = actor_kit::now();
         let mut rest = records.iter().peekable();
         let (mut bytes, mut count) = (0, 0);
         while let Some(partition) = rest.peek().map(|record| record.topic_partition()) {
@@ -191,7 +212,7 @@ impl Feed<'_> {
             let records =
                 std::iter::from_fn(|| rest.next_if(|record| record.topic_partition() == partition));
             let arrivals: Vec<_> = records
-                .filter_map(|record| self.receive(record, &assignment))
+                .filter_map(|record| self.receive(record, &assignment, now))
                 .collect();
             bytes += arrivals.iter().map(|arrival| arrival.bytes).sum::<u64>();
             count += arrivals.len() as u64;
@@ -202,14 +223,9 @@ impl Feed<'_> {
                     .store(false, Ordering::Relaxed);
             }
             self.shared
-                .with(|state| state.scheduler.admit(partition, arrivals, actor_kit::now()));
+                .with(|state| state.scheduler.admit(partition, arrivals, now));
         }
         self.record_bytes = bytes.checked_div(count).unwrap_or(self.record_bytes);
-        self.single_polls = if self.isolated.is_empty() {
-            self.single_polls.saturating_sub(1)
-        } else {
-            self.shared.consumer.assignment().len()
-        };
     }
 
     /// Returns `None` for the redelivery of an unfinished record, whose handler takes over the new lock.
@@ -217,12 +233,12 @@ impl Feed<'_> {
         &mut self,
         delivered: ShareRecord<'_>,
         assignment: &Arc<Assignment>,
+        now: std::time::Instant,
     ) -> Option<Arrival<Arc<Received>>> {
         let (offset, record) = (delivered.offset(), PackedRecord::from(delivered.inner));
         let id = (offset, assignment.partition.clone());
-        if delivered.delivery_count() >= LAST_DELIVERY {
-            self.isolated.push(id.clone());
-        }
+        let partitions = || self.shared.consumer.assignment().len();
+        (self.last_deliveries).delivered(&id, delivered.delivery_count(), now, partitions);
         // After a truncation or in a recreated topic, the offset names another record.
         if let Some((_, receipt)) = self
             .receipts
@@ -246,7 +262,7 @@ impl Feed<'_> {
         Some(Arrival::new(record, offset, None, None, bytes))
     }
 
-    fn acknowledge(&mut self) -> Result<()> {
+    fn acknowledge(&mut self) {
         for (finished, kind) in self
             .shared
             .with(|state| std::mem::take(&mut state.acknowledgements))
@@ -255,14 +271,13 @@ impl Feed<'_> {
             if let Entry::Occupied(entry) = self.receipts.entry(id)
                 && Arc::ptr_eq(&entry.get().0, &finished)
             {
-                self.consumer.acknowledge_receipt(&entry.remove().1, kind)?;
+                self.consumer.queue_acknowledgement(&entry.remove().1, kind);
             }
         }
-        Ok(())
     }
 
     /// Acknowledges records as they finish, and returns whether all handlers ended in time.
-    async fn drain(&mut self, deadline: Instant) -> Result<bool> {
+    async fn drain(&mut self, deadline: Instant) -> bool {
         loop {
             let is_busy = |state: &mut State| state.scheduler.is_busy(deadline.into_std());
             let has_changed = |state: &mut State| {
@@ -270,9 +285,9 @@ impl Feed<'_> {
             };
             let _ = timeout_at(deadline, self.shared.until(has_changed)).await;
             let is_busy = self.shared.with(is_busy);
-            self.acknowledge()?;
+            self.acknowledge();
             if !is_busy || Instant::now() >= deadline {
-                return Ok(!is_busy);
+                return !is_busy;
             }
             self.consumer.commit_async();
         }

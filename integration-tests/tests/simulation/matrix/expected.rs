@@ -3,9 +3,7 @@
 //! None of them may excuse a lost record, a wrong order or a false success.
 
 use super::axes::{Broker, Controls, Handler, Load, Scenario, Topic};
-use super::promises::Breach::{
-    self, BystanderStarved, SlowAfterTrouble, StallUnexplained, TooManyFetches,
-};
+use super::promises::Breach::{self, SlowAfterTrouble, TooManyFetches};
 
 pub(super) struct Expected {
     pub(super) id: &'static str,
@@ -18,26 +16,12 @@ pub(super) struct Expected {
 
 #[rustfmt::skip]
 pub(super) const EXPECTED: &[Expected] = &[
-    // In a share group, one partition's failing or numerous records take all slots, and the health does not report it.
-    Expected {
-        id: "N04",
-        breaches: &[BystanderStarved, StallUnexplained, SlowAfterTrouble],
-        within: |s| s.api.is_share() && (s.handler != Handler::None || s.load == Load::Backlog && s.topic != Topic::None),
-        example: "api=ShareRun,handler=SomeKeysDown",
-    },
     // With little memory, the prefetched records of a stalled partition are dropped and fetched again and again.
     Expected {
         id: "N05",
         breaches: &[TooManyFetches],
         within: |s| s.load == Load::SmallBudget && (s.handler != Handler::None || s.topic != Topic::None || s.controls != Controls::None),
         example: "api=Run,load=SmallBudget,handler=SomeKeysDown",
-    },
-    // A share member is `healthy` between the failures of its sessions, although their redeliveries crowd out one partition.
-    Expected {
-        id: "N12",
-        breaches: &[StallUnexplained],
-        within: |s| s.api.is_share() && s.broker.loses_requests(),
-        example: "api=ShareSink,broker=FailingRequests,seed=380",
     },
     // A record whose outputs outlast the transaction timeout delays its successors for three timeouts, even if it comes after the trouble.
     Expected {

@@ -378,6 +378,11 @@ impl<T> Scheduler<T> {
         self.standing(id) != Standing::Clear
     }
 
+    /// Whether the partition's own writes meet an outage.
+    pub(in crate::scheduler) fn is_store_down_for(&self, id: usize) -> bool {
+        self.standing(id) == Standing::Down
+    }
+
     /// A write has freed memory, so partitions that were full can wait for more records again.
     pub(super) fn collect_again(&mut self) {
         let batches = self.collector.batches.iter();

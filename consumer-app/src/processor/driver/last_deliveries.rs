@@ -1,0 +1,134 @@
+//! Keeps a share group's last deliveries apart from other records. No clock, no I/O.
+//!
+//! The broker makes a record's last delivery singly, so that a record that kills its consumer is dropped alone. Acquiring more beside
+//! it would undo that, and a larger response has a last delivery of each partition that has one. The partitions that are known to
+//! have them are *suspects*: their single polls alternate with ordinary polls of the others.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use crate::TopicPartition;
+
+/// Kafka's default `share.delivery.count.limit`; a member cannot learn its group's.
+const LAST_DELIVERY: u16 = 5;
+
+/// The longest time for which one last delivery restricts other acquisitions.
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+pub(super) type RecordId = (i64, TopicPartition);
+
+/// What the next poll may acquire.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Allowed {
+    Nothing,
+    /// One record of any partition.
+    One,
+    OneOfSuspects,
+    AllButSuspects,
+    All,
+}
+
+impl Allowed {
+    pub(super) const fn records(self) -> usize {
+        match self {
+            Self::Nothing => 0,
+            Self::One | Self::OneOfSuspects => 1,
+            Self::AllButSuspects | Self::All => usize::MAX,
+        }
+    }
+}
+
+pub(super) struct LastDeliveries {
+    /// The unfinished ones, and the ends of their timeouts.
+    unfinished: Vec<(RecordId, Instant)>,
+    /// The partitions whose latest record was one, and the ends of their timeouts.
+    suspects: BTreeMap<TopicPartition, Instant>,
+    /// How many more records to acquire singly, so that the broker rotates through the partitions and shows the suspects.
+    single_polls: usize,
+    /// The latest poll that could acquire, and whether it had records.
+    previous: (Allowed, bool),
+}
+
+impl LastDeliveries {
+    pub(super) const fn new(single_polls: usize) -> Self {
+        Self {
+            unfinished: Vec::new(),
+            suspects: BTreeMap::new(),
+            single_polls,
+            previous: (Allowed::All, false),
+        }
+    }
+
+    /// Notes a delivery. `partitions` returns the size of the assignment.
+    #[inline]
+    pub(super) fn delivered(
+        &mut self,
+        id: &RecordId,
+        delivery_count: u16,
+        now: Instant,
+        partitions: impl FnOnce() -> usize,
+    ) {
+        if delivery_count < LAST_DELIVERY {
+            self.suspects.remove(&id.1);
+            return;
+        }
+        self.unfinished.push((id.clone(), now + TIMEOUT));
+        if self.suspects.insert(id.1.clone(), now + TIMEOUT).is_none() {
+            // The end of this poll takes one off.
+            self.single_polls = partitions() + 1;
+        }
+    }
+
+    /// Notes the end of a poll, after its deliveries.
+    pub(super) fn polled(&mut self, allowed: Allowed, has_records: bool) {
+        self.single_polls = self.single_polls.saturating_sub(has_records.into());
+        if allowed != Allowed::Nothing {
+            self.previous = (allowed, has_records);
+        }
+    }
+
+    /// A last delivery whose call has returned does not kill the process, so it stops only its own partition. A second one stops
+    /// all, because a restart during an outage would drop each of them.
+    pub(super) fn allowed(
+        &mut self,
+        now: Instant,
+        is_unfinished: impl Fn(&RecordId) -> bool,
+        is_only_retrying: impl FnOnce(&TopicPartition) -> bool,
+    ) -> Allowed {
+        (self.unfinished).retain(|(id, until)| is_unfinished(id) && now < *until);
+        self.suspects.retain(|_, until| now < *until);
+        match &self.unfinished[..] {
+            [_, _, ..] => Allowed::Nothing,
+            [((_, partition), _)] if !is_only_retrying(partition) => Allowed::Nothing,
+            _ if self.single_polls > 0 => Allowed::One,
+            _ if self.suspects.is_empty() => Allowed::All,
+            [] if self.previous.0 != Allowed::OneOfSuspects => Allowed::OneOfSuspects,
+            _ => Allowed::AllButSuspects,
+        }
+    }
+
+    /// Whether a poll should not wait for records, because the partitions that it excludes may have some.
+    pub(super) fn is_hurried(&self, allowed: Allowed) -> bool {
+        allowed == Allowed::OneOfSuspects
+            || (allowed, self.previous) == (Allowed::AllButSuspects, (Allowed::OneOfSuspects, true))
+    }
+
+    /// The partitions from which the poll must acquire nothing.
+    pub(super) fn excluded(
+        &self,
+        allowed: Allowed,
+        assignment: impl FnOnce() -> Vec<TopicPartition>,
+    ) -> Vec<TopicPartition> {
+        let mut excluded = match allowed {
+            Allowed::OneOfSuspects => {
+                let all = assignment().into_iter();
+                all.filter(|name| !self.suspects.contains_key(name))
+                    .collect()
+            }
+            Allowed::AllButSuspects => self.suspects.keys().cloned().collect(),
+            Allowed::Nothing | Allowed::One | Allowed::All => Vec::new(),
+        };
+        excluded.extend(self.unfinished.iter().map(|((_, name), _)| name.clone()));
+        excluded
+    }
+}

@@ -1,0 +1,262 @@
+//! Decides how many records a share group acquires, and from which partitions.
+//!
+//! Every acquisition spends a delivery attempt, so a record is acquired only if it can start. A failing record keeps its lock but not
+//! its slot, or the failures of one partition would stop all. Two rules keep such records from piling up, because each restart spends
+//! an attempt of all of them:
+//!
+//! - A partition is *held back* after a run of failing records, until one of them finishes.
+//! - Each record that begins to fail lowers the number of untried ones that may be acquired, and each success raises it. An outage
+//!   of everything thus holds one set of calls, and one more record of each partition.
+
+use std::time::Duration;
+
+use kafka_types::TopicPartition;
+
+use super::partition::Partition;
+use super::route::Route;
+use super::{Outcome, RouteId, Scheduler, Source, Wait};
+use crate::queue::{Batch, Job};
+
+/// The shortest run of failing records that holds a partition back while others succeed.
+const RUN: usize = 8;
+
+/// The failing records that one success makes up for.
+const GROWTH: usize = 4;
+
+/// A partition is slow if its calls take this long, and [`SLOW_FACTOR`] times as long as another partition's.
+const SLOW_CALL: Duration = Duration::from_millis(100);
+const SLOW_FACTOR: u32 = 4;
+
+/// The unfinished records, of one partition or of all, that were in a failed call.
+#[derive(Debug, Clone, Copy, Default)]
+struct Failing {
+    records: usize,
+    /// Those that no success has made up for.
+    run: usize,
+}
+
+impl Failing {
+    const fn add(&mut self) {
+        (self.records, self.run) = (self.records + 1, self.run + 1);
+    }
+
+    fn remove(&mut self) {
+        self.records -= 1;
+        self.run = self.run.min(self.records);
+    }
+}
+
+/// What a share group's calls have shown, in all partitions together.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Trials {
+    failing: Failing,
+    latest_outcome: Option<Outcome>,
+}
+
+impl Trials {
+    /// Reading a log spends no delivery attempts, so it needs none.
+    pub(super) fn of(source: Source) -> Option<Self> {
+        match source {
+            Source::Log => None,
+            Source::ShareGroup => Some(Self::default()),
+        }
+    }
+}
+
+/// What a share group knows about the records of one partition.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Acquired {
+    failing: Failing,
+    /// The running records that are not failing.
+    on_trial: usize,
+}
+
+impl<T> Partition<T> {
+    /// The records that wait for their first call.
+    const fn untried(&self) -> usize {
+        self.jobs - self.acquired.failing.records - self.acquired.on_trial
+    }
+}
+
+/// The partitions whose calls take much longer than another's. With equal turns at the broker, they would collect nearly all slots.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct SlowPartitions {
+    /// Their names.
+    pub names: Vec<TopicPartition>,
+    /// The records that they may add before they have half of the slots.
+    pub room: usize,
+}
+
+impl<T> Scheduler<T> {
+    /// How many more records of a share group could start at once, or as soon as a retry has ended.
+    pub fn vacancies(&self) -> usize {
+        let (route, batch_size) = (&self.routes[RouteId::ONLY.0], self.limits.batch_size);
+        let (mut on_trial, mut waiting, mut apart, mut due_retries) = (0, 0, 0, 0);
+        for (id, partition) in &self.partitions {
+            on_trial += partition.acquired.on_trial;
+            due_retries += partition.queue.len().saturating_sub(partition.untried());
+            match self.waits_apart(id) {
+                true => apart += partition.untried(),
+                false => waiting += partition.untried(),
+            }
+        }
+        // A due retry takes a free slot at once, so the others would never be acquired if it counted in full.
+        let first_calls = route.running.min(on_trial);
+        let retries = (route.running - first_calls + due_retries).min(route.concurrency / 2);
+        let slots = route.concurrency.saturating_sub(first_calls + retries);
+        let calls = slots.min(self.calls_for_untried(route, due_retries));
+        let room =
+            (calls.saturating_mul(batch_size)).saturating_sub(apart.min(self.capacity() / 2));
+        let running = on_trial.min(route.running.saturating_mul(batch_size));
+        (room.min(self.window().saturating_sub(running))).saturating_sub(waiting)
+    }
+
+    /// The untried records that the recent failures allow.
+    fn window(&self) -> usize {
+        let Trials {
+            failing,
+            latest_outcome,
+        } = self.trials.unwrap_or_default();
+        let is_store_down = latest_outcome.is_some_and(|outcome| self.dispatch.stops_all(outcome));
+        // One record can make a whole batch fail, so only a reported outage leaves the others less than half of one.
+        let least = match latest_outcome {
+            Some(Outcome::Outage | Outcome::Unavailable) => 1,
+            _ => self.limits.batch_size.div_ceil(2),
+        };
+        match failing.run {
+            // A shutdown would release them unwritten. An open breaker may be wrong, which only another record can show.
+            _ if is_store_down && failing.records > 0 => self.is_breaker_open(RouteId::ONLY).into(),
+            0 => usize::MAX,
+            run => self.tolerance().saturating_sub(run).max(least),
+        }
+    }
+
+    /// The vacancies of a stream that waits for an item. Its real concurrency is unknown, so this at most doubles what it runs.
+    pub fn stream_vacancies(&self) -> usize {
+        let route = &self.routes[RouteId::ONLY.0];
+        if route.turns.is_empty() {
+            self.vacancies().min(route.running.max(1))
+        } else {
+            0
+        }
+    }
+
+    /// The partitions of which a share group must acquire no records for now.
+    pub fn held_back(&self) -> impl Iterator<Item = &TopicPartition> {
+        let partitions = self.partitions.iter();
+        partitions.filter_map(|(id, partition)| self.is_held_back(id).then_some(&partition.name))
+    }
+
+    /// The partitions that should have more than half of the slots only while the others have no records.
+    pub fn slow_partitions(&self) -> Option<SlowPartitions> {
+        self.dispatch.slow_partitions(self)
+    }
+
+    pub(super) fn compare_call_times(&self) -> Option<SlowPartitions> {
+        let partitions = || self.partitions.iter().map(|(_, partition)| partition);
+        let fastest = partitions().filter_map(|found| found.call_time).min()?;
+        let limit = SLOW_CALL.max(fastest.saturating_mul(SLOW_FACTOR));
+        let slow = || partitions().filter(|found| found.call_time >= Some(limit));
+        let names = Vec::from_iter(slow().map(|found| found.name.clone()));
+        let half = self.routes[RouteId::ONLY.0].concurrency.div_ceil(2);
+        let slots = half.saturating_sub(slow().map(|found| found.running).sum());
+        let room = (slots.saturating_mul(self.limits.batch_size))
+            .saturating_sub(slow().map(Partition::untried).sum());
+        (!names.is_empty()).then_some(SlowPartitions { names, room })
+    }
+
+    /// Whether every unfinished record of a share group's partition has been in a call that failed.
+    pub fn is_only_retrying(&self, name: &TopicPartition) -> bool {
+        (self.get(name)).is_none_or(|found| found.jobs == found.acquired.failing.records)
+    }
+
+    pub(super) fn is_held_back(&self, id: usize) -> bool {
+        let Some(trials) = &self.trials else {
+            return false;
+        };
+        let partition = &self.partitions[id];
+        let failing = partition.acquired.failing;
+        let longest_run = match trials.failing.run >= self.tolerance() {
+            true => 1,
+            false => RUN.max(self.capacity() / self.partitions.len()),
+        };
+        // The shares make up one half of the memory, so records that may stay for long must not exceed the other.
+        let is_hoarding = (failing.records > 0 || partition.detached_bytes > 0)
+            && partition.bytes >= self.budget.share()
+            && self.budget.used() >= self.limits.bytes / 2;
+        failing.run >= longest_run
+            || is_hoarding
+            || (failing.records > 0 && self.is_store_down_for(id))
+            || (partition.untried() > 0 && self.waits_apart(id))
+    }
+
+    /// Whether the partition's untried records wait for something other than a slot.
+    fn waits_apart(&self, id: usize) -> bool {
+        self.partitions[id].wait == Some(Wait::SideWrites) || self.has_failed_writes(id)
+    }
+
+    /// Due retries use up a rate limit as soon as it reopens, so untried records compete with them for up to half of it.
+    fn calls_for_untried(&self, route: &Route, due_retries: usize) -> usize {
+        let limiters = route.limiter.iter().chain(&self.limiter);
+        let half = limiters.map(|limiter| limiter.rate.calls.div_ceil(2)).min();
+        match half.filter(|_| !route.is_stopped()) {
+            Some(half) => (self.allowed_calls(route)).max(due_retries.min(half as usize)),
+            None => self.allowed_calls(route),
+        }
+    }
+
+    /// The records that can run at once.
+    fn capacity(&self) -> usize {
+        let concurrency = self.routes[RouteId::ONLY.0].concurrency;
+        concurrency.saturating_mul(self.limits.batch_size)
+    }
+
+    /// The run of failing records, in all partitions together, that suggests an outage of everything.
+    fn tolerance(&self) -> usize {
+        self.capacity().max(RUN)
+    }
+
+    #[inline]
+    pub(super) fn begin_trials(&mut self, id: usize, batch: &Batch<T>) {
+        if self.trials.is_some() {
+            let untried = batch.jobs().filter(|job| !job.is_failing);
+            self.partitions[id].acquired.on_trial += untried.count();
+        }
+    }
+
+    #[inline]
+    pub(super) fn end_trials(&mut self, id: usize, batch: &mut Batch<T>, outcome: Outcome) {
+        let Some(mut trials) = self.trials else {
+            return;
+        };
+        if outcome != Outcome::GivenUp {
+            trials.latest_outcome = Some(outcome);
+        }
+        if outcome == Outcome::Succeeded {
+            self.partitions[id].acquired.failing.run = 0;
+            let run = trials.failing.run.min(self.tolerance());
+            trials.failing.run = run.saturating_sub(GROWTH * batch.len());
+        }
+        let acquired = &mut self.partitions[id].acquired;
+        for job in batch.jobs_mut().filter(|job| !job.is_failing) {
+            acquired.on_trial -= 1;
+            if !outcome.is_finish() {
+                job.is_failing = true;
+                acquired.failing.add();
+                trials.failing.add();
+            }
+        }
+        self.trials = Some(trials);
+    }
+
+    #[inline]
+    pub(super) fn end_failing(&mut self, id: usize, job: &Job<T>) {
+        if job.is_failing
+            && let Some(trials) = &mut self.trials
+        {
+            self.partitions[id].acquired.failing.remove();
+            trials.failing.remove();
+        }
+    }
+}
