@@ -273,8 +273,11 @@ impl<D> BufferMachine<D> {
         if let Some(node) = self.nodes.get_mut(&live.node) {
             node.largest_batch = node.largest_batch.max(u64::from(fetched.largest_batch));
         }
-        self.list(id);
-        self.notice_data(now, id, effects);
+        // `list` and `notice_data` of the machine would each look the partition up again.
+        if !std::mem::replace(&mut partition.listed, true) {
+            self.ready.push_back(id);
+        }
+        self.reader.notice_data(now, partition, effects);
     }
 
     /// Handles a partition's error code in a Fetch response. The position stays unless the reset policy moves it.

@@ -3,6 +3,7 @@
 
 use std::time::{Duration, Instant};
 
+use super::partition::Partition;
 use super::{BufferMachine, Effects};
 use crate::ids::{PartitionId, TakeId};
 use crate::model::{Completed, Effect, Item, Lease, TakeRequest};
@@ -56,6 +57,43 @@ impl Reader {
 
     pub(super) fn forget(&mut self, id: PartitionId) {
         self.holding.retain(|&(held, _)| held != id);
+    }
+
+    /// Makes the reader aware of new records or a new error of `partition`. A waiting take receives them at the end of
+    /// the event, and a reader that is busy with other partitions gets a notification.
+    #[inline]
+    pub(super) fn notice_data<D>(
+        &mut self,
+        now: Instant,
+        partition: &Partition<D>,
+        effects: &mut Effects<D>,
+    ) {
+        if partition.paused {
+            return;
+        }
+        if self.is_waiting() {
+            self.due = true;
+        } else if !partition.held_by_reader && !self.is_notified {
+            self.notify_of_data(now, effects);
+        }
+    }
+
+    fn notify_of_data<D>(&mut self, now: Instant, effects: &mut Effects<D>) {
+        match self.last_data_notice {
+            Some(last) if now < last + DATA_NOTICE_INTERVAL => {
+                self.data_notice_due = Some(last + DATA_NOTICE_INTERVAL);
+            }
+            _ => {
+                self.last_data_notice = Some(now);
+                self.notify(effects);
+            }
+        }
+    }
+
+    fn notify<D>(&mut self, effects: &mut Effects<D>) {
+        self.is_notified = true;
+        self.data_notice_due = None;
+        effects.push(Effect::Changed);
     }
 }
 
@@ -241,27 +279,13 @@ impl<D> BufferMachine<D> {
         items
     }
 
-    /// Makes the reader aware of new records or a new error of partition `id`. A waiting take receives them at the end
-    /// of the event, and a reader that is busy with other partitions gets a notification.
+    /// Makes the reader aware of the queue of partition `id`, if that has records or an error.
     pub(super) fn notice_data(&mut self, now: Instant, id: PartitionId, effects: &mut Effects<D>) {
         let Some(partition) = self.partitions.get(id) else {
             return;
         };
-        if partition.paused || !partition.listed {
-            return;
-        }
-        if self.reader.is_waiting() {
-            self.reader.due = true;
-        } else if !partition.held_by_reader && !self.reader.is_notified {
-            match self.reader.last_data_notice {
-                Some(last) if now < last + DATA_NOTICE_INTERVAL => {
-                    self.reader.data_notice_due = Some(last + DATA_NOTICE_INTERVAL);
-                }
-                _ => {
-                    self.reader.last_data_notice = Some(now);
-                    self.notify_reader(effects);
-                }
-            }
+        if partition.listed {
+            self.reader.notice_data(now, partition, effects);
         }
     }
 
@@ -270,15 +294,9 @@ impl<D> BufferMachine<D> {
     /// one.
     pub(super) fn notice_change(&mut self, effects: &mut Effects<D>) {
         if !(self.reader.is_notified && mutated!(self, TellsOfOneChange)) {
-            self.notify_reader(effects);
+            self.reader.notify(effects);
         }
         self.reader.due = true;
-    }
-
-    fn notify_reader(&mut self, effects: &mut Effects<D>) {
-        self.reader.is_notified = true;
-        self.reader.data_notice_due = None;
-        effects.push(Effect::Changed);
     }
 
     /// Completes the waiting take if records or errors are ready. It runs at the end of an event, so that the reader
@@ -307,7 +325,7 @@ impl<D> BufferMachine<D> {
             .is_some()
         {
             self.reader.last_data_notice = Some(now);
-            self.notify_reader(effects);
+            self.reader.notify(effects);
         }
     }
 }
