@@ -1,6 +1,7 @@
 //! The buffer's shell. It passes each message to the state machine and sends the resulting effects as one-way messages.
 
 mod cluster;
+mod lanes;
 mod position;
 pub(crate) mod report;
 mod watch;
@@ -21,11 +22,10 @@ use crate::ids::{PartitionId, TakeId, TicketId};
 use crate::machine::{BufferMachine, NotAssigned};
 use crate::memory::Memory;
 use crate::messages::{
-    Abandoned, Assign, AssignmentChanged, Block, FetchDone, Granted, LookUp, LookUpCommitted,
-    MemoryDecision, MemoryReleased, MetadataStale, NeedMemory, Pause, ReadFrom, ReaderGone,
-    Reserve, Take, Withdraw,
+    Abandoned, Assign, AssignmentChanged, Block, Granted, LookUp, LookUpCommitted, MemoryDecision,
+    MemoryReleased, MetadataStale, Pause, ReadFrom, ReaderGone, Reserve, Take, Withdraw,
 };
-use crate::model::{BufferConfig, Effect, Item, Lookup, LookupCommitted, Outcome, TakeRequest};
+use crate::model::{BufferConfig, Effect, Item, Lookup, LookupCommitted, TakeRequest};
 use crate::records::{FetchedRecords, LeasedError, LeasedItem};
 use crate::shared::{EndWatch, PartitionState, SharedState};
 use crate::take_slot::ExpectedReader;
@@ -474,49 +474,6 @@ impl Handler<Withdraw> for BufferActor {
     fn handle(&mut self, message: Withdraw, ctx: &mut Context<Self>) {
         Self::handle(self, ctx, |machine, _, effects| {
             machine.withdraw(message.node, message.lane, effects);
-        });
-    }
-}
-
-impl Handler<FetchDone> for BufferActor {
-    type Result = ();
-
-    fn handle(&mut self, mut message: FetchDone, ctx: &mut Context<Self>) {
-        let id = message.ticket.redeem();
-        if let Outcome::Reply(replies) = &mut message.outcome {
-            let claim = self.memory.claim(message.received);
-            for fetched in replies
-                .iter_mut()
-                .filter_map(|reply| reply.fetched.as_mut())
-            {
-                fetched.data.claim = Some(claim.clone());
-            }
-        }
-        self.sessions.remove(&id);
-        Self::handle(self, ctx, |machine, now, effects| {
-            machine.done(now, id, message.outcome, message.received, effects);
-        });
-    }
-}
-
-impl Handler<Abandoned> for BufferActor {
-    type Result = ();
-
-    fn handle(&mut self, message: Abandoned, ctx: &mut Context<Self>) {
-        self.sessions.remove(&message.0);
-        Self::handle(self, ctx, |machine, now, effects| {
-            machine.done(now, message.0, Outcome::Abandoned, 0, effects);
-        });
-    }
-}
-
-impl Handler<NeedMemory> for BufferActor {
-    type Result = ();
-
-    fn handle(&mut self, message: NeedMemory, ctx: &mut Context<Self>) {
-        self.sessions.insert(message.ticket, message.session);
-        Self::handle(self, ctx, |machine, now, effects| {
-            machine.need_more(now, message.ticket, message.more, effects);
         });
     }
 }

@@ -69,6 +69,7 @@ mod replica;
 mod report;
 mod reserve;
 mod room;
+mod seek;
 mod session_view;
 mod skip;
 mod take;
@@ -102,10 +103,7 @@ use self::room::Room;
 use self::take::Reader;
 use crate::error::PartitionError;
 use crate::ids::{FetchEpoch, Lane, PartitionId, TicketId};
-use crate::model::{
-    Ask, BufferConfig, Completed, Effect, Item, Lookup, LookupCommitted, MaxWait, Origin,
-    ResetPolicy, ResetTo, Sought,
-};
+use crate::model::{Ask, BufferConfig, Completed, Effect, Item, MaxWait, Origin};
 
 /// The machine's effects, in the order in which to perform them. `D` is the type of the records, which the machine
 /// never inspects.
@@ -264,151 +262,6 @@ impl<D> BufferMachine<D> {
         self.partitions
             .iter()
             .map(|(id, partition)| (id, &partition.name))
-    }
-
-    /// Sets the position of an assigned partition to `offset`. Its buffered records and its request in flight become
-    /// stale.
-    ///
-    /// # Errors
-    /// The partition is not assigned.
-    pub fn seek(
-        &mut self,
-        now: Instant,
-        name: &TopicPartition,
-        offset: i64,
-        effects: &mut Effects<D>,
-    ) -> Result<(), NotAssigned> {
-        self.jump(now, name, Position::At(offset), effects)
-    }
-
-    /// Like [`seek`](Self::seek), for an offset that follows a record of `leader_epoch`. The position is validated
-    /// against the leader's log before any record is delivered (KIP-320).
-    ///
-    /// # Errors
-    /// The partition is not assigned.
-    pub fn seek_behind(
-        &mut self,
-        now: Instant,
-        name: &TopicPartition,
-        offset: i64,
-        leader_epoch: i32,
-        effects: &mut Effects<D>,
-    ) -> Result<(), NotAssigned> {
-        let known = Some(leader_epoch).filter(|epoch| *epoch >= 0);
-        let id = self
-            .partitions
-            .find(name)
-            .ok_or_else(|| NotAssigned(name.clone()))?;
-        self.jump_partition(now, id, Position::At(offset), known, effects);
-        self.validate(id, effects);
-        self.notice_change(effects);
-        self.settle(effects);
-        Ok(())
-    }
-
-    /// Like [`seek`](Self::seek), for a position that must be looked up first, such as the start or end of the log.
-    ///
-    /// # Errors
-    /// The partition is not assigned.
-    pub fn seek_to(
-        &mut self,
-        now: Instant,
-        name: &TopicPartition,
-        to: ResetTo,
-        effects: &mut Effects<D>,
-    ) -> Result<(), NotAssigned> {
-        self.jump(now, name, Position::Wanted(to), effects)
-    }
-
-    fn jump(
-        &mut self,
-        now: Instant,
-        name: &TopicPartition,
-        position: Position,
-        effects: &mut Effects<D>,
-    ) -> Result<(), NotAssigned> {
-        let id = self
-            .partitions
-            .find(name)
-            .ok_or_else(|| NotAssigned(name.clone()))?;
-        self.jump_partition(now, id, position, None, effects);
-        self.notice_change(effects);
-        self.settle(effects);
-        Ok(())
-    }
-
-    fn jump_partition(
-        &mut self,
-        now: Instant,
-        id: PartitionId,
-        position: Position,
-        offset_epoch: Option<i32>,
-        effects: &mut Effects<D>,
-    ) {
-        let mut epoch = self.next_epoch();
-        self.end_backoff(id);
-        self.diverged.remove(&id);
-        let Some(partition) = self.partitions.get_mut(id) else {
-            return;
-        };
-        if mutated!(self, SeekKeepsEpoch) {
-            epoch = partition.epoch;
-        }
-        self.queued_bytes -= partition.queued_bytes;
-        self.leased_bytes -= partition.leased_bytes;
-        partition.jump(epoch, position);
-        partition.offset_epoch = offset_epoch;
-        self.reader.forget(id);
-        self.begin(now, id, effects);
-    }
-
-    /// Publishes a partition's new position to the shared state. If the offset is not known yet, it starts the lookup,
-    /// or reports an error if `auto.offset.reset` is `none`.
-    fn begin(&mut self, now: Instant, id: PartitionId, effects: &mut Effects<D>) {
-        let Some(partition) = self.partitions.get(id) else {
-            return;
-        };
-        let (epoch, name) = (partition.epoch, partition.name.clone());
-        let offset = match partition.position {
-            Position::At(offset) => Some(offset),
-            Position::Committed | Position::Wanted(_) | Position::Missing => None,
-        };
-        effects.push(Effect::Position {
-            partition: id,
-            data_epoch: partition.data_epoch,
-            offset,
-            leader_epoch: partition.offset_epoch,
-        });
-        match partition.position {
-            Position::At(_) => {}
-            Position::Committed => effects.push(Effect::LookupCommitted(LookupCommitted {
-                partition: id,
-                name,
-                epoch: partition.data_epoch,
-            })),
-            Position::Wanted(to) => effects.push(Effect::Lookup(Lookup {
-                partition: id,
-                name,
-                epoch,
-                sought: Sought::End(to),
-            })),
-            Position::Missing => {
-                self.report(id, PartitionError::NoOffsetForPartition { partition: name });
-                self.back_off(now, id, BackoffKind::Maximum);
-            }
-        }
-        if !mutated!(self, SeekLooksNotAgain) {
-            self.check_partition(id);
-        }
-    }
-
-    const fn reset_position(&self) -> Position {
-        match self.config.reset {
-            ResetPolicy::Earliest => Position::Wanted(ResetTo::Earliest),
-            ResetPolicy::Latest => Position::Wanted(ResetTo::Latest),
-            ResetPolicy::Since(age) => Position::Wanted(ResetTo::Since(age)),
-            ResetPolicy::None => Position::Missing,
-        }
     }
 
     /// Pauses or resumes partitions. A pause can cause a Fetch request to be granted: lane 1 sends no request while a

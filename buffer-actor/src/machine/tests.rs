@@ -17,8 +17,8 @@ use kafka_types::TopicPartition;
 
 use super::*;
 use crate::model::{
-    Ask, Candidate, CommittedOffset, Fetched, Flaw, Grant, Lease, MaxWait, Outcome, PartitionReply,
-    Start, TakeRequest,
+    Ask, Candidate, CommittedOffset, Fetched, Flaw, Grant, Lease, Lookup, LookupCommitted, MaxWait,
+    Outcome, PartitionReply, ResetPolicy, ResetTo, Sought, Start, TakeRequest,
 };
 use crate::{Backoff, Policy, TakeId};
 

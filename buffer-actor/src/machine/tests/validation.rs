@@ -1,7 +1,7 @@
 //! Tests of the validation of positions against a new leader's log (KIP-320).
 
 use super::*;
-use crate::model::{EpochAnswer, EpochEnd, Sought};
+use crate::model::{EpochAnswer, EpochEnd};
 
 const NEW_LEADER: NodeId = NodeId(2);
 

@@ -1,0 +1,50 @@
+//! The messages with which a lane reports on a granted request.
+
+use actix::{Context, Handler};
+
+use super::BufferActor;
+use crate::messages::{Abandoned, FetchDone, NeedMemory};
+use crate::model::Outcome;
+
+impl Handler<FetchDone> for BufferActor {
+    type Result = ();
+
+    fn handle(&mut self, mut message: FetchDone, ctx: &mut Context<Self>) {
+        let id = message.ticket.redeem();
+        if let Outcome::Reply(replies) = &mut message.outcome {
+            let claim = self.memory.claim(message.received);
+            for fetched in replies
+                .iter_mut()
+                .filter_map(|reply| reply.fetched.as_mut())
+            {
+                fetched.data.claim = Some(claim.clone());
+            }
+        }
+        self.sessions.remove(&id);
+        Self::handle(self, ctx, |machine, now, effects| {
+            machine.done(now, id, message.outcome, message.received, effects);
+        });
+    }
+}
+
+impl Handler<Abandoned> for BufferActor {
+    type Result = ();
+
+    fn handle(&mut self, message: Abandoned, ctx: &mut Context<Self>) {
+        self.sessions.remove(&message.0);
+        Self::handle(self, ctx, |machine, now, effects| {
+            machine.done(now, message.0, Outcome::Abandoned, 0, effects);
+        });
+    }
+}
+
+impl Handler<NeedMemory> for BufferActor {
+    type Result = ();
+
+    fn handle(&mut self, message: NeedMemory, ctx: &mut Context<Self>) {
+        self.sessions.insert(message.ticket, message.session);
+        Self::handle(self, ctx, |machine, now, effects| {
+            machine.need_more(now, message.ticket, message.more, effects);
+        });
+    }
+}
