@@ -7,10 +7,10 @@
 //!
 //! # Inputs
 //!
-//! Each input is a method of [`BufferMachine`]. All except `charge` append to a list of effects.
+//! Each input is a method of [`BufferMachine`]. All except `charge` and `truncated` append to a list of effects.
 //!
 //! - From the planner: `reserve`, `withdraw` and `leaders_changed`.
-//! - From the lanes: `done` and `need_more`.
+//! - From the lanes: `truncated`, `done` and `need_more`.
 //! - From the reader: `take`, `block` and `reader_gone`.
 //! - From the application or the coordinator: `assign`, `pause`, `seek`, `seek_behind`, `seek_to` and `skip_to`.
 //! - From the metadata actor or the coordinator: `position_found`, `validated`, `committed_found`, `topic_id_changed`,
@@ -75,6 +75,7 @@ mod skip;
 mod take;
 #[cfg(test)]
 mod tests;
+mod truncated;
 mod unasked;
 mod validate;
 
@@ -88,6 +89,7 @@ pub use invariants::{Reason, Violation};
 #[cfg(feature = "mutants")]
 pub use mutant::Mutant;
 pub use report::{FetchFailures, FetchReport};
+pub use truncated::TruncatedBatch;
 pub use unasked::Unasked;
 
 use actor_kit::{Derived, Jitter};
@@ -128,6 +130,8 @@ struct Ticket {
     /// The size of this request's response, and the number of partitions for which it has records. Both are 0 until the
     /// response arrives.
     origin: Origin,
+    /// The large batches that the response has truncated.
+    truncated: Vec<TruncatedBatch>,
 }
 
 impl Ticket {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use actix::Recipient;
 
 use crate::ids::TicketId;
+use crate::machine::TruncatedBatch;
 use crate::messages::Abandoned;
 
 /// Holds the custody of one grant's partitions, and cannot be cloned. If it is dropped unused, for example with a dead
@@ -13,6 +14,7 @@ use crate::messages::Abandoned;
 pub struct Ticket {
     id: TicketId,
     buffer: Option<Buffer>,
+    truncated: Vec<TruncatedBatch>,
 }
 
 /// The address to which a dropped ticket reports.
@@ -30,6 +32,7 @@ impl Ticket {
         Self {
             id,
             buffer: Some(Buffer::Own(buffer)),
+            truncated: Vec::new(),
         }
     }
 
@@ -37,6 +40,7 @@ impl Ticket {
         Self {
             id,
             buffer: Some(Buffer::Shared(Arc::clone(buffer))),
+            truncated: Vec::new(),
         }
     }
 
@@ -45,11 +49,17 @@ impl Ticket {
         self.id
     }
 
+    /// Attaches the large batches that the response has truncated, by which the buffer sizes the next request.
+    #[doc(hidden)]
+    pub fn set_truncated(&mut self, batches: Vec<TruncatedBatch>) {
+        self.truncated = batches;
+    }
+
     /// Consumes a ticket that a session has returned to the buffer, so that dropping it does not report the request as
     /// abandoned.
-    pub(crate) fn redeem(mut self) -> TicketId {
+    pub(crate) fn redeem(mut self) -> (TicketId, Vec<TruncatedBatch>) {
         self.buffer = None;
-        self.id
+        (self.id, std::mem::take(&mut self.truncated))
     }
 }
 

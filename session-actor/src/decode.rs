@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use buffer_actor::machine::TruncatedBatch;
 use buffer_actor::{EpochEnd, Fetched, FetchedRecords, Flaw, PartitionId};
 use bytes::Bytes;
 use kafka_types::{Address, ErrorCode, NodeId};
@@ -17,12 +18,14 @@ use crate::machine::{Answer, AnswerPartition};
 /// extra partitions; decoding a few lets the fetch session detect them and reject the response.
 const SLACK: usize = 16;
 
-/// Decodes a response whose correlation id has been removed. The records remain slices of `body`.
+/// Decodes a response whose correlation id has been removed. The records remain slices of `body`. Large truncated
+/// batches are appended to `truncated`.
 pub(crate) fn decode(
     decoder: &mut FetchDecoder,
     version: i16,
     body: &Bytes,
     session: &FetchSession,
+    truncated: &mut Vec<TruncatedBatch>,
 ) -> Result<Answer<FetchedRecords>, Malformed> {
     let response = decoder.decode(version, body, session.len() + SLACK)?;
     let mut partitions = Vec::with_capacity(response.partition_count());
@@ -44,7 +47,9 @@ pub(crate) fn decode(
                     leader_epoch: end.epoch,
                     offset: end.end_offset,
                 }),
-                fetched: requested_offset.and_then(|offset| fetched(&part, offset)),
+                fetched: partition
+                    .zip(requested_offset)
+                    .and_then(|(id, offset)| fetched(&part, id, offset, truncated)),
             });
         }
     }
@@ -85,12 +90,23 @@ fn new_leader(
     })
 }
 
-fn fetched(part: &Partition<'_>, offset: i64) -> Option<Fetched<FetchedRecords>> {
+fn fetched(
+    part: &Partition<'_>,
+    id: PartitionId,
+    offset: i64,
+    truncated: &mut Vec<TruncatedBatch>,
+) -> Option<Fetched<FetchedRecords>> {
     if part.records_len() == 0 {
         return None;
     }
     let bytes = part.records();
     let scan = record_batch::scan(&bytes, offset);
+    if let Some(tail) = scan.tail
+        && let Some(size) = tail.needed
+        && let Some(batch) = TruncatedBatch::if_large(id, scan.whole_bytes, tail.present, size)
+    {
+        truncated.push(batch);
+    }
     let flaw = if scan.corrupt.is_some() {
         Flaw::Corrupt
     } else if scan.entries == 0 {

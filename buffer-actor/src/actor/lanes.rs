@@ -10,7 +10,10 @@ impl Handler<FetchDone> for BufferActor {
     type Result = ();
 
     fn handle(&mut self, mut message: FetchDone, ctx: &mut Context<Self>) {
-        let id = message.ticket.redeem();
+        let (id, truncated) = message.ticket.redeem();
+        if !truncated.is_empty() {
+            self.machine.truncated(id, truncated);
+        }
         if let Outcome::Reply(replies) = &mut message.outcome {
             let claim = self.memory.claim(message.received);
             for fetched in replies

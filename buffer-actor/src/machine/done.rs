@@ -52,6 +52,9 @@ impl<D> BufferMachine<D> {
                 for reply in replies {
                     self.partition_reply(now, ticket, &live, reply, effects);
                 }
+                if !live.truncated.is_empty() {
+                    self.limit_truncated(&live.truncated, received);
+                }
             }
             // The request was never sent, or its response was discarded. Its partitions are flagged so that lane 2 may
             // fetch them again at once, without waiting for lane 1's long poll to end.

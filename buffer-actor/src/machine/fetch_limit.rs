@@ -1,4 +1,4 @@
-//! Smaller fetches for partitions whose prefetched records were evicted while they were paused.
+//! A partition's fetch size, and its reduction after an eviction. [`truncated`](super::truncated) reduces it too.
 //!
 //! If the application pauses and resumes partitions in turn, and their prefetched records together exceed the budget,
 //! then fetching for one partition evicts the records of the next one to be resumed. After an eviction, the paused
@@ -23,6 +23,8 @@ const STEADY_LEASES: u8 = 8;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct FetchLimit {
     bytes: u32,
+    /// The bytes to request beyond a batch of known size, or 0 if truncated batches do not determine the limit.
+    lookahead: u32,
     /// How many times the reader has taken records of the partition since it was last paused or resumed.
     leases: u8,
 }
@@ -30,17 +32,57 @@ pub(super) struct FetchLimit {
 impl FetchLimit {
     pub(super) const NONE: Self = Self {
         bytes: u32::MAX,
+        lookahead: 0,
         leases: 0,
     };
+
+    pub(super) const fn is_none(self) -> bool {
+        self.bytes == Self::NONE.bytes
+    }
 
     pub(super) fn cap(self, full_fetch: u64) -> u64 {
         full_fetch.min(self.bytes.into())
     }
 
-    /// Raises the partition's fetch limit to at least `batch` bytes. A larger batch than the limit could stall the
-    /// partition, because a broker exceeds the limit only for the first partition of a response (KIP-74).
+    /// Lowers the limit to `bytes`, and postpones its growth.
+    pub(super) fn reduce(&mut self, bytes: u32) {
+        self.bytes = self.bytes.min(bytes);
+        self.leases = 0;
+    }
+
+    /// Sets the limit after an eviction. One that follows the truncated batches is only lowered.
+    fn evicted(&mut self, bytes: u32) {
+        if self.lookahead == 0 {
+            self.bytes = bytes;
+        }
+        self.reduce(bytes);
+    }
+
+    /// Makes the limit follow the truncated batches, by `lookahead` bytes, until it grows again.
+    pub(super) fn look_ahead(&mut self, lookahead: u32) {
+        self.lookahead = lookahead;
+        self.reduce(lookahead);
+    }
+
+    /// Makes room for batches of `bytes` that follow the fetch position, if the limit follows the truncated batches.
+    pub(super) const fn expect(&mut self, bytes: u32) {
+        if self.lookahead > 0 {
+            self.bytes = self.lookahead.saturating_add(bytes);
+        }
+    }
+
+    /// Adapts the limit to a fetch whose largest batch has `batch` bytes. A larger batch than the limit waits longer,
+    /// because a broker exceeds the limit only for the first partition of a response (KIP-74). But with room for a large
+    /// batch that does not come next, a few small ones would again be followed by a long truncated one.
+    #[inline]
     pub(super) fn fit(&mut self, batch: u32) {
-        self.bytes = self.bytes.max(batch);
+        if self.is_none() {
+            return;
+        }
+        self.bytes = match self.lookahead {
+            0 => self.bytes.max(batch),
+            lookahead => lookahead,
+        };
     }
 
     pub(super) const fn paused(&mut self) {
@@ -49,13 +91,14 @@ impl FetchLimit {
 
     #[inline]
     pub(super) const fn leased(&mut self) {
-        if self.bytes == Self::NONE.bytes {
+        if self.is_none() {
             return;
         }
         if self.leases < STEADY_LEASES {
             self.leases += 1;
         } else {
             self.bytes = self.bytes.saturating_mul(2);
+            self.lookahead = 0;
         }
     }
 }
@@ -103,7 +146,7 @@ impl<D> BufferMachine<D> {
         let paused = self.partitions.iter().filter(|(_, found)| found.paused);
         for id in paused.map(|(id, _)| id).collect::<Vec<_>>() {
             if let Some(partition) = self.partitions.get_mut(id) {
-                partition.fetch_limit = FetchLimit { bytes, leases: 0 };
+                partition.fetch_limit.evicted(bytes);
             }
         }
     }

@@ -550,6 +550,7 @@ impl<D> BufferMachine<D> {
                     bytes: 0,
                     parts: 0,
                 },
+                truncated: Vec::new(),
             },
         );
         let mut plan = 0;

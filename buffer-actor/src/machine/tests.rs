@@ -4,6 +4,7 @@ mod budget;
 mod committed;
 mod custody;
 mod errors;
+mod fetch_size;
 mod lanes;
 mod reading;
 mod replicas;

@@ -2,6 +2,7 @@
 //! permanently.
 
 mod large_batch;
+mod traffic;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -243,14 +243,16 @@ impl SessionActor {
             self.failed(error, "response with an unexpected correlation id", ctx);
             return;
         }
-        let decoded = decode(&mut self.decoder, version, &body, self.machine.session());
+        let (session, mut truncated) = (self.machine.session(), Vec::new());
+        let decoded = decode(&mut self.decoder, version, &body, session, &mut truncated);
         drop(body);
         match decoded {
             Ok(response) => {
                 // The bytes of a Fetch response normally count against the budget through the request's ticket. A touch
                 // has no ticket, so the bytes of its response are charged to the budget directly.
-                if self.ticket.is_none() {
-                    self.options.memory.charge(received);
+                match &mut self.ticket {
+                    Some(ticket) => ticket.set_truncated(truncated),
+                    None => self.options.memory.charge(received),
                 }
                 let fetched = response.partitions.iter();
                 let fetched = fetched.filter_map(|part| part.fetched.as_ref());
