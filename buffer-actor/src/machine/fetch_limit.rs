@@ -2,7 +2,8 @@
 //!
 //! If the application pauses and resumes partitions in turn, and their prefetched records together exceed the budget,
 //! then fetching for one partition evicts the records of the next one to be resumed. After an eviction, the paused
-//! partitions therefore get a fetch size small enough for all assigned partitions to fit in the budget.
+//! partitions therefore get a fetch size small enough for all assigned partitions to fit in the budget. If even
+//! the smallest fetches do not fit, they stop prefetching, because a prefetched batch would only be evicted again.
 
 use super::BufferMachine;
 use crate::ids::PartitionId;
@@ -19,6 +20,15 @@ const MAX_REDUCTION: u64 = 16;
 /// the partition without a `pause()` in between. Each further lease then doubles the size.
 const STEADY_LEASES: u8 = 8;
 
+/// When a partition is fetched.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+enum Timing {
+    /// It is fetched until more than one fetch size is queued.
+    Prefetch,
+    /// It is fetched only while it has no undelivered records.
+    OnDemand,
+}
+
 /// An upper bound on a partition's fetch size, in addition to `max.partition.fetch.bytes`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct FetchLimit {
@@ -27,6 +37,7 @@ pub(super) struct FetchLimit {
     lookahead: u32,
     /// How many times the reader has taken records of the partition since it was last paused or resumed.
     leases: u8,
+    timing: Timing,
 }
 
 impl FetchLimit {
@@ -34,6 +45,7 @@ impl FetchLimit {
         bytes: u32::MAX,
         lookahead: 0,
         leases: 0,
+        timing: Timing::Prefetch,
     };
 
     pub(super) const fn is_none(self) -> bool {
@@ -44,6 +56,22 @@ impl FetchLimit {
         full_fetch.min(self.bytes.into())
     }
 
+    pub(super) fn is_on_demand(self) -> bool {
+        self.timing == Timing::OnDemand
+    }
+
+    /// Whether a partition with these undelivered bytes has no credit for another fetch.
+    #[inline]
+    pub(super) fn is_at_credit(self, queued: u64, leased: u64, full_fetch: u64) -> bool {
+        if self.is_none() {
+            return queued > full_fetch;
+        }
+        match self.timing {
+            Timing::Prefetch => queued > self.cap(full_fetch),
+            Timing::OnDemand => queued > 0 || leased > 0,
+        }
+    }
+
     /// Lowers the limit to `bytes`, and postpones its growth.
     pub(super) fn reduce(&mut self, bytes: u32) {
         self.bytes = self.bytes.min(bytes);
@@ -51,7 +79,8 @@ impl FetchLimit {
     }
 
     /// Sets the limit after an eviction. One that follows the truncated batches is only lowered.
-    fn evicted(&mut self, bytes: u32) {
+    fn evicted(&mut self, bytes: u32, timing: Timing) {
+        self.timing = timing;
         if self.lookahead == 0 {
             self.bytes = bytes;
         }
@@ -99,6 +128,7 @@ impl FetchLimit {
         } else {
             self.bytes = self.bytes.saturating_mul(2);
             self.lookahead = 0;
+            self.timing = Timing::Prefetch;
         }
     }
 }
@@ -142,12 +172,30 @@ impl<D> BufferMachine<D> {
         let bytes = (share - share % batch)
             .max(batch)
             .max(self.config.fetch_min_bytes.into());
+        // A prefetching partition holds at least two fetches: a leased one and a queued one.
+        let timing = if bytes > self.config.buffer_memory / (2 * assigned) {
+            Timing::OnDemand
+        } else {
+            Timing::Prefetch
+        };
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
         let paused = self.partitions.iter().filter(|(_, found)| found.paused);
         for id in paused.map(|(id, _)| id).collect::<Vec<_>>() {
             if let Some(partition) = self.partitions.get_mut(id) {
-                partition.fetch_limit.evicted(bytes);
+                partition.fetch_limit.evicted(bytes, timing);
             }
         }
+    }
+
+    /// Whether the end of a lease may allow a request, because its partition is fetched on demand.
+    pub(super) fn waits_for_lease(&self) -> bool {
+        // Only an eviction ends prefetching, so a consumer with enough memory examines no partition.
+        self.counters.dropped_paused > 0 && self.reader.held().any(|id| self.is_on_demand(id))
+    }
+
+    /// Whether the partition is fetched only while it has no undelivered records.
+    pub fn is_on_demand(&self, id: PartitionId) -> bool {
+        let partition = self.partitions.get(id);
+        partition.is_some_and(|partition| partition.fetch_limit.is_on_demand())
     }
 }

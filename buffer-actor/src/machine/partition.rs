@@ -204,9 +204,10 @@ impl<D> Partition<D> {
         }
     }
 
-    /// Whether the partition's credit has no room for another fetch. The credit is two full fetches.
+    /// Whether the partition's credit has no room for another fetch. The credit is normally two fetches.
     pub(super) fn is_at_credit(&self, full_fetch: u64) -> bool {
-        self.queued_bytes > self.fetch_limit.cap(full_fetch)
+        self.fetch_limit
+            .is_at_credit(self.queued_bytes, self.leased_bytes, full_fetch)
     }
 
     /// Whether a request may include the partition, given its maximum fetch size and the request that has custody of

@@ -55,6 +55,11 @@ impl Reader {
         self.parked.is_some()
     }
 
+    /// The partitions of which the reader has unread records.
+    pub(super) fn held(&self) -> impl Iterator<Item = PartitionId> {
+        self.holding.iter().map(|&(id, _)| id)
+    }
+
     pub(super) fn forget(&mut self, id: PartitionId) {
         self.holding.retain(|&(held, _)| held != id);
     }
@@ -135,6 +140,7 @@ impl<D> BufferMachine<D> {
             && self.diverged.is_empty()
             && !self.reader.is_waiting()
             && !self.reader.woken
+            && !self.waits_for_lease()
     }
 
     fn answer(&mut self, id: TakeId, items: Vec<Item<D>>, effects: &mut Effects<D>) {

@@ -235,6 +235,10 @@ impl World {
         let reduced = buffer
             .fetch_bytes(entry.id)
             .filter(|_| buffer.counters().dropped_paused > 0);
+        if reduced.is_some() && buffer.is_on_demand(entry.id) {
+            // The buffer learns only from the reader's next take that a lease has been delivered.
+            return self.alive[p] > 0 || !self.reader.is_waiting();
+        }
         buffered > reduced.unwrap_or(self.frame.scenario.partition_max.into())
     }
 

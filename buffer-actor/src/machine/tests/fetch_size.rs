@@ -39,3 +39,28 @@ fn false_size_of_a_truncated_batch_does_not_raise_the_fetch_size() {
     truncate(&mut world, &first, 700_000, u32::MAX);
     assert_eq!(fetch_sizes(&world), [128 << 10, 256 << 10]);
 }
+
+#[test]
+fn evicted_partition_whose_batches_exceed_its_share_is_fetched_only_after_its_lease_has_ended() {
+    let config = BufferConfig {
+        buffer_memory: 2 << 20,
+        ..config()
+    };
+    let mut world = World::new(config, 2);
+    let first = world.reserve(Lane::Session).unwrap();
+    world.done(&first, vec![data(&first.asks[0], 1, 600_000)]);
+    world.machine.charge(1 << 20);
+    world.run(|machine, _, effects| machine.pause([&tp(0)], true, effects).unwrap());
+    let second = world.reserve(Lane::Session).unwrap();
+    assert_eq!(world.machine.counters().dropped_paused, 1);
+    world.fail(&second);
+    world.release(600_000 + (1 << 20));
+
+    world.run(|machine, _, effects| machine.pause([&tp(0)], false, effects).unwrap());
+    let third = world.reserve(Lane::Session).unwrap();
+    world.done(&third, vec![data(&third.asks[0], 1, 600_000)]);
+    assert_eq!(world.take().len(), 1);
+    assert_eq!(world.reserve(Lane::Session), None);
+    assert!(!world.machine.take_would_wait());
+    assert!(grant(world.request(Vec::new(), Vec::new(), None)).is_some());
+}

@@ -59,3 +59,22 @@ fn fetches_regain_their_size_after_a_burst() {
         assert!(fetches <= 40, "{fetches} for 22 MB");
     });
 }
+
+#[test]
+fn a_partition_that_is_paused_after_each_batch_prefetches_nothing_that_would_be_evicted() {
+    run(async {
+        let broker = broker(4);
+        fill_each(&broker, 0..1, 20, 400_000);
+        let mut consumer = reader_of(&broker, 4, &[ONE_MIB, ("max.poll.records", "1")]).await;
+        for offset in 0..20 {
+            assert_eq!(read(&mut consumer, 1).await, [offset]);
+            settle().await;
+            consumer.pause([&tp(0)]).await.unwrap();
+            produce(&broker, 1, 1);
+            assert_eq!(read(&mut consumer, 1).await, [offset]);
+            consumer.resume([&tp(0)]).await.unwrap();
+        }
+        let fetched = broker.counters().record_bytes_sent;
+        assert!(fetched <= 20 * 400_000 * 3 / 2, "{fetched}");
+    });
+}

@@ -2,8 +2,8 @@
 //!
 //! None of them may excuse a lost record, a wrong order or a false success.
 
-use super::axes::{Broker, Controls, Handler, Load, Scenario, Topic};
-use super::promises::Breach::{self, SlowAfterTrouble, TooManyFetches};
+use super::axes::{Broker, Load, Scenario};
+use super::promises::Breach::{self, SlowAfterTrouble};
 
 pub(super) struct Expected {
     pub(super) id: &'static str,
@@ -16,13 +16,6 @@ pub(super) struct Expected {
 
 #[rustfmt::skip]
 pub(super) const EXPECTED: &[Expected] = &[
-    // With little memory, the prefetched records of a stalled partition are dropped and fetched again and again.
-    Expected {
-        id: "N05",
-        breaches: &[TooManyFetches],
-        within: |s| s.load == Load::SmallBudget && (s.handler != Handler::None || s.topic != Topic::None || s.controls != Controls::None),
-        example: "api=Run,load=SmallBudget,handler=SomeKeysDown",
-    },
     // A record whose outputs outlast the transaction timeout delays its successors for three timeouts, even if it comes after the trouble.
     Expected {
         id: "X04",
