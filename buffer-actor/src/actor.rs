@@ -198,6 +198,8 @@ impl BufferActor {
             is_short = self.machine.waits_for_memory();
         }
         self.memory.set_reserved(self.machine.memory_reserved());
+        self.memory
+            .set_evicted_much(self.machine.has_evicted_much());
         self.perform(now, &mut effects);
         self.effects = effects;
         self.budget_depleted.observe(now, is_short);

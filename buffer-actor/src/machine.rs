@@ -200,6 +200,8 @@ pub struct BufferMachine<D> {
     /// current value, so that later requests can list the least recently served partitions first.
     replies: u64,
     counters: BufferCounters,
+    /// The evicted bytes that later responses have not yet made up for. Only the processor's pauses depend on it.
+    eviction_debt: Derived<u64>,
     #[cfg(feature = "mutants")]
     mutant: Option<Mutant>,
 }
@@ -230,6 +232,7 @@ impl<D> BufferMachine<D> {
             last_ticket: 0,
             replies: 0,
             counters: BufferCounters::default(),
+            eviction_debt: Derived(0),
             #[cfg(feature = "mutants")]
             mutant: None,
         }

@@ -63,6 +63,8 @@ struct Shared {
     charged: AtomicU64,
     /// The buffer actor is waiting for memory, so it must be sent a message when a buffer is freed.
     wanted: AtomicBool,
+    /// Records of paused partitions were evicted, and too little has been fetched since to make up for that.
+    has_evicted_much: AtomicBool,
     /// The number of Fetch responses received.
     responses: AtomicU64,
     wake: OnceLock<Recipient<MemoryReleased>>,
@@ -82,6 +84,7 @@ impl Memory {
             released: AtomicU64::new(0),
             charged: AtomicU64::new(0),
             wanted: AtomicBool::new(false),
+            has_evicted_much: AtomicBool::new(false),
             responses: AtomicU64::new(0),
             wake: OnceLock::new(),
         }))
@@ -117,6 +120,16 @@ impl Memory {
     pub fn shortage(&self) -> Option<u64> {
         let is_waiting = self.0.wanted.load(Ordering::Relaxed);
         is_waiting.then(|| self.0.responses.load(Ordering::Relaxed))
+    }
+
+    /// Whether further evictions of paused partitions' records would make up a large part of the traffic.
+    #[doc(hidden)]
+    pub fn has_evicted_much(&self) -> bool {
+        self.0.has_evicted_much.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_evicted_much(&self, has_evicted_much: bool) {
+        (self.0.has_evicted_much).store(has_evicted_much, Ordering::Relaxed);
     }
 
     /// Whether the memory in use, including reservations, exceeds `buffer.memory`. Decompressed batches can cause that.

@@ -98,7 +98,7 @@ pub use scheduler::{
     Arrival, Chain, Contact, Control, Cut, Drain, Fault, Finish, Intent, Limits, Lookup,
     MAX_ROUTES, Mark, Next, OldestRecord, Outcome, Oversized, Progress, Quota, Rate, RecordResult,
     Remains, Report, Retry, RouteId, RouteLimits, RouteReport, RouteSet, Scheduler, Selection,
-    SlowPartitions, Source, Staged, Stop, Verdict, Wait, Withdrawal, Work, WriteLimits,
+    Shortage, SlowPartitions, Source, Staged, Stop, Verdict, Wait, Withdrawal, Work, WriteLimits,
     output_bytes,
 };
 pub use tracker::{Checkpoint, Commit, Position, Receipt, Tracker};

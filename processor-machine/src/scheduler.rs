@@ -49,6 +49,7 @@ pub use self::ends::{Cut, Lookup, Progress};
 use self::gates::{Gate, Gates};
 use self::outage::Topic;
 use self::partition::Partition;
+pub use self::pauses::Shortage;
 use self::rate::Limiter;
 pub use self::rate::Rate;
 pub use self::report::{OldestRecord, Report, RouteReport};

@@ -36,6 +36,7 @@ impl<D> BufferMachine<D> {
         };
         live.origin.bytes = received;
         self.budget.convert(live.reserved, received);
+        self.repay_evictions(received);
         self.memory_queue.forget(ticket);
         self.end_retry(ticket, &outcome, received);
         if live.lane == Lane::Quick && matches!(outcome, Outcome::Reply(_) | Outcome::Failed) {

@@ -29,6 +29,13 @@ enum Timing {
     OnDemand,
 }
 
+/// Whether the budget has room for a reduced fetch of every partition at once.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Fit {
+    Fits,
+    TooLarge,
+}
+
 /// An upper bound on a partition's fetch size, in addition to `max.partition.fetch.bytes`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct FetchLimit {
@@ -157,7 +164,7 @@ impl<D> BufferMachine<D> {
 
     /// Reduces the fetch size of every paused partition. It is called after buffered records of paused partitions were
     /// evicted for lack of memory, so that in future all partitions' records fit in the budget together.
-    pub(super) fn limit_paused(&mut self) {
+    pub(super) fn limit_paused(&mut self) -> Fit {
         let assigned = self.partitions.iter().count().max(1) as u64;
         let share = (self.config.buffer_memory / (FETCHES_PER_SHARE * assigned))
             .max(self.full_fetch() / MAX_REDUCTION);
@@ -178,6 +185,12 @@ impl<D> BufferMachine<D> {
         } else {
             Timing::Prefetch
         };
+        // A request cannot be smaller than a batch, and the requests in flight need as much room again.
+        let fit = if bytes.max(2 * batch) > self.config.buffer_memory / assigned {
+            Fit::TooLarge
+        } else {
+            Fit::Fits
+        };
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
         let paused = self.partitions.iter().filter(|(_, found)| found.paused);
         for id in paused.map(|(id, _)| id).collect::<Vec<_>>() {
@@ -185,6 +198,7 @@ impl<D> BufferMachine<D> {
                 partition.fetch_limit.evicted(bytes, timing);
             }
         }
+        fit
     }
 
     /// Whether the end of a lease may allow a request, because its partition is fetched on demand.

@@ -6,11 +6,15 @@
 use std::collections::VecDeque;
 use std::time::Instant;
 
+use super::fetch_limit::Fit;
 use super::reserve::Wait;
 use super::room::Room;
 use super::{BufferMachine, Effects, Position};
 use crate::ids::{Lane, PartitionId, TicketId};
 use crate::model::{Effect, Item, Origin};
+
+/// An eviction has been made up for once this many times its bytes have been fetched.
+const FETCHED_PER_EVICTED: u64 = 8;
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub(super) struct MemoryQueue {
@@ -157,7 +161,7 @@ impl<D> BufferMachine<D> {
             let partition = self.partitions.get(id);
             partition.is_some_and(|partition| !partition.paused && !partition.is_buffered())
         });
-        let (mut made, mut expected) = (0, 0);
+        let (mut made, mut expected, queued) = (0, 0, self.queued_bytes);
         while starving
             && expected < lacking
             && let Some(origin) = self.newest_paused()
@@ -168,8 +172,9 @@ impl<D> BufferMachine<D> {
                 made += origin.bytes;
             }
         }
-        if expected > 0 {
-            self.limit_paused();
+        // If smaller fetches let all partitions fit, the evictions end by themselves.
+        if expected > 0 && self.limit_paused() == Fit::TooLarge {
+            *self.eviction_debt += queued - self.queued_bytes;
         }
         made
     }
@@ -224,6 +229,18 @@ impl<D> BufferMachine<D> {
         partition.release();
         self.counters.dropped_paused += 1;
         index > 0 || !std::mem::take(&mut partition.requeued)
+    }
+
+    pub(super) fn repay_evictions(&mut self, received: u64) {
+        *self.eviction_debt = self
+            .eviction_debt
+            .saturating_sub(received / FETCHED_PER_EVICTED);
+    }
+
+    /// Whether so much was evicted, compared with what has been fetched since, that further evictions would make up a
+    /// large part of the traffic.
+    pub fn has_evicted_much(&self) -> bool {
+        *self.eviction_debt > 0
     }
 
     pub(super) fn discard_overdue(&mut self, now: Instant, effects: &mut Effects<D>) {

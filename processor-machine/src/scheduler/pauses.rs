@@ -38,12 +38,32 @@ mod patience {
     pub(super) const EQUAL: Duration = Duration::from_secs(60);
 }
 
+/// A lack of memory that keeps the buffer from fetching.
+#[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
+pub struct Shortage {
+    /// The time since the buffer last fetched anything.
+    pub lasted: Duration,
+    /// Whether earlier pauses have made the buffer drop many records, compared with those that it has fetched since.
+    pub has_evicted_much: bool,
+}
+
+impl Shortage {
+    /// A shortage that has `lasted` this long.
+    pub const fn new(lasted: Duration, has_evicted_much: bool) -> Self {
+        Self {
+            lasted,
+            has_evicted_much,
+        }
+    }
+}
+
 /// The partitions for which others are paused.
 #[derive(Default)]
 struct Starved {
     /// One of them justifies pausing any partition.
     is_urgent: bool,
-    /// Handlers are idle while one of them has a lag.
+    /// Handlers are idle while one of them has a lag, and keeping them busy is worth fetching records again.
     wastes_slots: bool,
     /// The shortest call time among them.
     fastest: Option<Duration>,
@@ -77,12 +97,12 @@ impl<T> Scheduler<T> {
             })
     }
 
-    /// Reconsiders all partitions; call it periodically. `shortage` is the time for which a lack of memory has kept the buffer from
-    /// fetching, and `is_caught_up` says whether a partition was at the log end in its last Fetch response.
+    /// Reconsiders all partitions; call it periodically. `is_caught_up` says whether a partition was at the log end in its last
+    /// Fetch response.
     pub fn review(
         &mut self,
         now: Instant,
-        shortage: Option<Duration>,
+        shortage: Option<Shortage>,
         is_caught_up: impl Fn(&TopicPartition) -> bool,
     ) {
         self.restore_shares();
@@ -94,7 +114,7 @@ impl<T> Scheduler<T> {
         {
             self.defer_overdraft();
         }
-        let starved = shortage.map(|lasted| self.starved(lasted, is_caught_up));
+        let starved = shortage.map(|shortage| self.starved(shortage, is_caught_up));
         let is_overdraft_stalled = (self.overdraft).is_some_and(|record| {
             let holder = &self.partitions[record.partition];
             holder.running > 0 && holder.silence(now) >= STALL
@@ -157,7 +177,7 @@ impl<T> Scheduler<T> {
 
     fn starved(
         &self,
-        shortage: Duration,
+        shortage: Shortage,
         is_caught_up: impl Fn(&TopicPartition) -> bool,
     ) -> Starved {
         let mut starved = Starved::default();
@@ -192,16 +212,17 @@ impl<T> Scheduler<T> {
                     .map(|time| time.max(route.pace()));
                 let patience = match (is_caught_up(&partition.name), call_time) {
                     (false, _) if has_idle_slots => {
-                        starved.wastes_slots = true;
+                        // If the batches of equally fast partitions do not fit together, each pause drops what another needs next.
+                        starved.wastes_slots = !shortage.has_evicted_much;
                         patience::LAGGING
                     }
                     (false, _) => patience::LAGGING,
                     (true, Some(_)) => patience::CAUGHT_UP,
                     (true, None) => patience::UNUSED,
                 };
-                starved.is_urgent |= shortage >= patience::EQUAL;
+                starved.is_urgent |= shortage.lasted >= patience::EQUAL;
                 match call_time {
-                    _ if shortage < patience => {}
+                    _ if shortage.lasted < patience => {}
                     Some(time) => {
                         starved.fastest =
                             Some(starved.fastest.map_or(time, |other| other.min(time)))

@@ -443,6 +443,7 @@ fn p10_order_and_limits_hold_through_retries_and_reassignments() {
                         .rng
                         .bool()
                         .then(|| Duration::from_secs(model.rng.u64(..100)));
+                    let shortage = shortage.map(|lasted| crate::Shortage::new(lasted, false));
                     model.scheduler.review(model.now, shortage, |_| false);
                 }
                 6..24 if !model.running.is_empty() => model.settle(),

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use buffer_actor::PartitionState;
-use processor_machine::{Arrival, OrderKey, Oversized, Position, Quota};
+use processor_machine::{Arrival, OrderKey, Oversized, Position, Quota, Shortage};
 use record_batch::{PackedRecord, Record};
 use tokio::time::sleep;
 use tracing::warn;
@@ -110,7 +110,8 @@ impl<'a> Intake<'a> {
             let same = previous.filter(|(previous, _)| *previous == wait);
             same.unwrap_or((wait, now))
         });
-        let shortage = self.shortage.map(|(_, since)| now - since);
+        let shortage = (self.shortage)
+            .map(|(_, since)| Shortage::new(now - since, ports.memory.has_evicted_much()));
         let is_caught_up = |name: &TopicPartition| {
             let partition = ports.shared.get(name);
             partition

@@ -116,19 +116,27 @@ fn p07_p08_a_partition_assigned_later_finds_room_beside_a_full_one() {
 
 #[test]
 fn bursts_of_large_records_are_downloaded_about_once() {
-    for (partitions, rounds, call) in [(32, 20, SECOND / 20), (8, 60, SECOND / 5)] {
+    // The memory, the partitions, the batches of each, the record size in a burst, and the time of a call.
+    for (memory, partitions, rounds, large, call) in [
+        (64 * MIB, 32, 20, 30_000, SECOND / 20),
+        (64 * MIB, 8, 60, 30_000, SECOND / 5),
+        (8 * MIB, 16, 12, 20_000, SECOND / 20),
+        (8 * MIB, 16, 12, 20_000, SECOND / 5),
+        (8 * MIB, 16, 30, 8_000, SECOND / 10),
+    ] {
         run(async {
             let broker = broker(partitions);
             let mut total = 0;
             for round in 0..rounds {
                 for partition in 0..partitions {
                     let is_burst = (round + partition) % 5 == 4;
-                    let size = if is_burst { 30_000 } else { 100 };
+                    let size = if is_burst { large } else { 100 };
                     append(&broker, partition, [0; 25], size);
                     total += 25 * size as u64;
                 }
             }
-            let service = Service::start(processor(&broker), move |_| async move {
+            let member = member(&broker).set("buffer.memory", &memory.to_string());
+            let service = Service::start(member.processor(["t"]), move |_| async move {
                 sleep(call).await;
                 Ok(())
             });
