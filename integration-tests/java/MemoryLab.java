@@ -30,16 +30,16 @@ public final class MemoryLab {
             for (int i = 0; i < 4; i++) {
                 consumer.poll(POLL);
             }
-            System.out.println("idle rss=" + resident("VmRSS:"));
+            System.out.println("{\"idle\":" + resident("VmRSS:") + "}");
             consumer.assign(all(arguments[1], partitions));
             long records = consumer.poll(POLL).count();
             Thread.sleep(Long.parseLong(arguments[4]));
-            System.out.println("stopped rss=" + resident("VmRSS:"));
+            System.out.println("{\"stopped\":" + resident("VmRSS:") + "}");
             while (records < expected) {
                 records += consumer.poll(POLL).count();
             }
             Thread.sleep(1000);
-            System.out.println("end rss=" + resident("VmRSS:") + " peak=" + resident("VmHWM:") + " records=" + records);
+            System.out.println("{\"end\":" + resident("VmRSS:") + ",\"peak\":" + resident("VmHWM:") + ",\"records\":" + records + "}");
         }
     }
 

@@ -9,8 +9,8 @@ import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 
 /**
  * {@code OverlapLab TOPIC PARTITIONS SKIP RECORDS WORK_NS [KEY=VALUE]...}: reads a topic from its beginning with one consumer and works on each
- * record for WORK_NS. The first {@code SKIP} records are not measured. Prints how many records were measured, in how many nanoseconds, and how many
- * polls and fetches they took.
+ * record for WORK_NS. The first {@code SKIP} records are not measured. Prints as JSON how many records were measured, in how many nanoseconds, and how
+ * many polls and fetches they took.
  */
 public final class OverlapLab {
     private OverlapLab() {}
@@ -39,7 +39,8 @@ public final class OverlapLab {
                 records += work.on(consumer.poll(Duration.ofSeconds(1)).count(), workNanos);
             }
             long nanos = System.nanoTime() - begun;
-            System.out.println(records + " " + nanos + " " + polls + " " + (long) (fetches(consumer) - fetches));
+            System.out.println("{\"records\":" + records + ",\"nanos\":" + nanos + ",\"polls\":" + polls
+                + ",\"fetches\":" + (long) (fetches(consumer) - fetches) + "}");
         }
     }
 

@@ -6,7 +6,7 @@ import java.util.Optional;
 import java.util.Scanner;
 
 /**
- * Java's side of share-lab. Arguments: servers, topic, max.poll.records. For each line {@code GROUP ACQUIRE_MODE RECORDS} of stdin, it accepts every
+ * Java's side of `lab share`. Arguments: servers, topic, max.poll.records. For each line {@code GROUP ACQUIRE_MODE RECORDS} of stdin, it accepts every
  * record and prints the cost as JSON, so that the JVM stays warm while the other clients take their turns.
  */
 final class ShareLab {

@@ -1,11 +1,25 @@
-//! The measurements and reporting that the labs share: targets, statistics, CPU time and memory.
+//! What the labs share: their brokers, targets, statistics, CPU time and memory.
+
+#[cfg(feature = "lab")]
+mod broker;
 
 use std::cmp::Ordering;
-use std::process::ExitCode;
 use std::time::Duration;
 use std::{fmt, fs};
 
 use anyhow::{Context, Result};
+use consumer_app::TopicPartition;
+
+#[cfg(feature = "lab")]
+pub use broker::{Broker, Embedded};
+
+/// The JVM option for the optimizing JIT compiler, which production brokers and clients run with.
+pub const FULL_JIT: &str = "-XX:TieredStopAtLevel=4";
+
+/// The first `count` partitions of a topic.
+pub fn partitions(topic: &str, count: i32) -> Vec<TopicPartition> {
+    Vec::from_iter((0..count).map(|index| TopicPartition::new(topic, index)))
+}
 
 /// A requirement on a lab's measurements, and whether they meet it.
 #[derive(Clone, Debug)]
@@ -34,15 +48,6 @@ pub fn print_targets(targets: &[Target]) -> bool {
 /// The outcome of a target, for a cell of a Markdown table.
 pub fn outcome_cell(is_met: bool) -> &'static str {
     if is_met { "met" } else { "**missed**" }
-}
-
-/// The exit code of a lab, which fails if it missed a target.
-pub fn exit_code(all_met: bool) -> ExitCode {
-    if all_met {
-        ExitCode::SUCCESS
-    } else {
-        ExitCode::FAILURE
-    }
 }
 
 /// The median. For an even count it is the greater of the two middle values.
@@ -76,7 +81,7 @@ pub fn percentile(sorted: &[f64], fraction: f64) -> f64 {
 ///
 /// # Errors
 /// Fails if `getrusage` does.
-#[cfg(all(unix, any(feature = "real-kafka", feature = "scale-lab")))]
+#[cfg(all(unix, feature = "lab"))]
 pub fn cpu_time() -> Result<Duration> {
     use nix::sys::resource::{UsageWho, getrusage};
     use nix::sys::time::TimeValLike;

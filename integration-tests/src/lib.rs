@@ -2,15 +2,18 @@
 //!
 //! The library holds shared helpers: [`read_to`] consumes a topic, [`Tally`] compares two readers by count and checksum, and
 //! [`Proxy`] and [`Line`] relay traffic between clients and a broker. With the `real-kafka` feature, the `kafka` module starts
-//! Apache Kafka and drives it with the Java client. [`lab`] has the measurements and reporting of the benchmark programs.
+//! Apache Kafka and drives it with the Java client, and `Program` runs a client in a child process. [`lab`] has the brokers,
+//! measurements and reporting of the labs.
 
 mod key_order;
 mod line;
+#[cfg(feature = "lab")]
+mod program;
 mod proxy;
 mod reading;
 mod tally;
 
-#[cfg(feature = "real-kafka")]
+#[cfg(feature = "lab")]
 pub mod kafka;
 pub mod lab;
 pub mod pipeline;
@@ -18,6 +21,8 @@ pub mod pipeline;
 pub use key_order::{Call, KeyOrder};
 pub use lab::rss;
 pub use line::Line;
+#[cfg(feature = "lab")]
+pub use program::{Lines, Program};
 pub use proxy::Proxy;
 pub use reading::{Reading, read_to};
 pub use tally::Tally;

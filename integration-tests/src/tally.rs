@@ -12,11 +12,7 @@
 /// assert_eq!(tally.checksum(), 1 + 31 * 3 + 1_000_003 * 10);
 /// ```
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[cfg_attr(
-    feature = "real-kafka",
-    derive(serde::Deserialize),
-    serde(try_from = "Wire")
-)]
+#[cfg_attr(feature = "lab", derive(serde::Deserialize), serde(try_from = "Wire"))]
 pub struct Tally {
     /// Number of records.
     pub records: u64,
@@ -54,7 +50,7 @@ impl Tally {
 }
 
 /// A tally as the Java helper writes it: the checksum is a decimal string, since JSON readers may round a large number.
-#[cfg(feature = "real-kafka")]
+#[cfg(feature = "lab")]
 #[derive(serde::Deserialize)]
 struct Wire {
     records: u64,
@@ -63,7 +59,7 @@ struct Wire {
     checksum: String,
 }
 
-#[cfg(feature = "real-kafka")]
+#[cfg(feature = "lab")]
 impl TryFrom<Wire> for Tally {
     type Error = std::num::ParseIntError;
 

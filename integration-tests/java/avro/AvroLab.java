@@ -17,7 +17,7 @@ import org.apache.kafka.common.errors.SerializationException;
 import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.apache.kafka.common.serialization.Deserializer;
 
-/** Java's side of labs/processor-lab/avro.rs: a poll loop. The system properties are the schema and the fields of timed.rs's Task. */
+/** Java's side of labs/processor/avro.rs: a poll loop. The system properties are the schema and the fields of timed.rs's Task. */
 public final class AvroLab {
     private static final OperatingSystemMXBean system = ManagementFactory.getPlatformMXBean(OperatingSystemMXBean.class);
     private static long handled;

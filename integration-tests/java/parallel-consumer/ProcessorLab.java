@@ -11,7 +11,7 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
-/** parallel-consumer's side of labs/processor-lab. With an output topic, it copies each record in its transactional mode. */
+/** parallel-consumer's side of labs/processor. With an output topic, it copies each record in its transactional mode. */
 public final class ProcessorLab {
     public static void main(String[] arguments) throws InterruptedException {
         String servers = System.getProperty("servers"), output = System.getProperty("output"), id = UUID.randomUUID().toString();

@@ -7,7 +7,7 @@ import org.apache.kafka.streams.StreamsConfig;
 import org.apache.kafka.streams.kstream.Consumed;
 import org.apache.kafka.streams.kstream.Produced;
 
-/** Kafka Streams' side of labs/processor-lab/pipeline.rs: it copies each record exactly once. */
+/** Kafka Streams' side of labs/processor/pipeline.rs: it copies each record exactly once. */
 public final class StreamsLab {
     public static void main(String[] arguments) throws InterruptedException {
         var builder = new StreamsBuilder();

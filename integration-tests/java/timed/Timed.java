@@ -3,7 +3,7 @@ import java.lang.management.ManagementFactory;
 import java.time.Duration;
 import java.util.concurrent.atomic.AtomicLong;
 
-/** The handler and the measurement of labs/processor-lab/timed.rs, for a Java client. The system properties are the fields of its Task. */
+/** The handler and the measurement of labs/processor/timed.rs, for a Java client. The system properties are the fields of its Task. */
 final class Timed {
     private static final AtomicLong handled = new AtomicLong();
     private static final AtomicLong handlerNanos = new AtomicLong();

@@ -1,10 +1,5 @@
 //! Starts the cluster, restarts its brokers, and moves its leaders and coordinators.
 
-#![expect(
-    clippy::disallowed_methods,
-    reason = "waits for processes, by the wall clock"
-)]
-
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -16,7 +11,7 @@ use integration_tests::lab::Target;
 use integration_tests::pipeline::{DEAD_LETTERS, OUTPUTS};
 use test_broker::tls::{Authority, Validity};
 
-use crate::member::TOPIC;
+use super::member::TOPIC;
 
 /// The file of the CA certificate, in the run's directory.
 pub(crate) const CA_FILE: &str = "ca.pem";

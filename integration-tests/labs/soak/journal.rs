@@ -9,7 +9,7 @@ use anyhow::Result;
 use integration_tests::kafka::JavaText;
 use integration_tests::lab::Target;
 
-use crate::member::Group;
+use super::member::Group;
 
 /// A record's partition and offset.
 type Entry = (i32, i64);

@@ -1,14 +1,14 @@
 //! A member in its own process: a consumer that seeks and pauses at random, a processor or a pipeline. It takes commands
 //! from stdin, and closes when stdin does.
 
-use std::io::{self, BufRead, Write};
+use std::io::{self, BufRead};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, thread};
 
 use anyhow::{Context, Result, bail, ensure};
-use clap::{Args, ValueEnum};
+use clap::ValueEnum;
 use consumer_app::processor::{Delivery, ProcessorHandle};
 use consumer_app::{Consumer, ConsumerBuilder, ConsumerHandle, OffsetReset, TopicPartition};
 use fastrand::Rng;
@@ -19,9 +19,9 @@ use tokio::sync::mpsc::{self, UnboundedReceiver};
 use tokio::time::{Instant, sleep};
 use tracing_subscriber::EnvFilter;
 
-use crate::brokers::CA_FILE;
-use crate::journal::Journal;
-use crate::sample::Sample;
+use super::brokers::CA_FILE;
+use super::journal::Journal;
+use super::sample::Sample;
 
 pub(crate) const TOPIC: &str = "orders";
 
@@ -35,7 +35,7 @@ const ACTION_INTERVAL: Duration = Duration::from_secs(5);
 const BACK: i64 = 500;
 
 /// A group, and the way in which its members consume.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum Group {
     Consumers,
     Processor,
@@ -56,7 +56,7 @@ impl fmt::Display for Group {
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
 pub(crate) enum Protocol {
     Classic,
     Consumer,
@@ -89,20 +89,20 @@ pub(crate) enum Command {
     Settle,
 }
 
-#[derive(Debug, Args)]
-pub(crate) struct Arguments {
-    servers: String,
-    group: Group,
-    protocol: Protocol,
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Task {
+    pub(crate) servers: String,
+    pub(crate) group: Group,
+    pub(crate) protocol: Protocol,
     /// The directory of the CA certificate and the journals.
-    folder: PathBuf,
-    /// Runs a consumer's actors in the application's runtime, so that their tasks are counted.
-    #[arg(long)]
-    one_thread: bool,
+    pub(crate) folder: PathBuf,
+    /// Whether a consumer's actors run in the application's runtime, so that their tasks are counted.
+    pub(crate) one_thread: bool,
 }
 
 /// Runs the member until stdin closes.
-pub(crate) fn run(arguments: &Arguments) -> Result<()> {
+pub(crate) fn run(task: &Task) -> Result<()> {
+    super::allocator::start_counting();
     tracing_subscriber::fmt()
         .with_env_filter(EnvFilter::try_from_default_env().or_else(|_| EnvFilter::try_new("info"))?)
         .with_writer(io::stderr)
@@ -120,28 +120,28 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         .enable_all()
         .build_local(LocalOptions::default())?;
     runtime.block_on(async {
-        match arguments.group {
-            Group::Consumers => consume(arguments, commands).await,
-            Group::Processor => process(arguments, commands).await,
-            Group::Pipeline => transform(arguments, commands).await,
+        match task.group {
+            Group::Consumers => consume(task, commands).await,
+            Group::Processor => process(task, commands).await,
+            Group::Pipeline => transform(task, commands).await,
         }
     })
 }
 
-fn builder(arguments: &Arguments) -> ConsumerBuilder {
+fn builder(task: &Task) -> ConsumerBuilder {
     let builder = Consumer::builder()
-        .bootstrap_servers(&arguments.servers)
-        .group_id(&arguments.group.to_string())
+        .bootstrap_servers(&task.servers)
+        .group_id(&task.group.to_string())
         .auto_offset_reset(OffsetReset::Earliest)
         .set("security.protocol", "SSL")
         .set(
             "ssl.ca.location",
-            &arguments.folder.join(CA_FILE).to_string_lossy(),
+            &task.folder.join(CA_FILE).to_string_lossy(),
         )
-        .set("group.protocol", arguments.protocol.name())
+        .set("group.protocol", task.protocol.name())
         .set("buffer.memory", "8388608")
         .set("request.timeout.ms", "5000");
-    match arguments.protocol {
+    match task.protocol {
         Protocol::Classic => builder
             .set("session.timeout.ms", "10000")
             .set("heartbeat.interval.ms", "1000"),
@@ -149,9 +149,9 @@ fn builder(arguments: &Arguments) -> ConsumerBuilder {
     }
 }
 
-async fn process(arguments: &Arguments, commands: UnboundedReceiver<Command>) -> Result<()> {
-    let journal = Arc::new(Journal::open(&arguments.folder, arguments.group)?);
-    let processor = builder(arguments)
+async fn process(task: &Task, commands: UnboundedReceiver<Command>) -> Result<()> {
+    let journal = Arc::new(Journal::open(&task.folder, task.group)?);
+    let processor = builder(task)
         .processor([TOPIC])
         .concurrency(64)
         .retry_backoff(Duration::from_millis(100), Duration::from_secs(1));
@@ -171,8 +171,8 @@ async fn handle(journal: Arc<Journal>, record: Delivery) -> Result<()> {
     Ok(journal.append([(record.partition(), record.offset())])?)
 }
 
-async fn transform(arguments: &Arguments, commands: UnboundedReceiver<Command>) -> Result<()> {
-    let builder = builder(arguments).set("transaction.timeout.ms", "10000");
+async fn transform(task: &Task, commands: UnboundedReceiver<Command>) -> Result<()> {
+    let builder = builder(task).set("transaction.timeout.ms", "10000");
     let processor = pipeline::processor(builder, TOPIC);
     let closed = serve_samples(processor.handle(), commands);
     Ok(processor
@@ -195,12 +195,12 @@ async fn serve_samples(processor: ProcessorHandle, mut commands: UnboundedReceiv
     }
 }
 
-async fn consume(arguments: &Arguments, mut commands: UnboundedReceiver<Command>) -> Result<()> {
-    let journal = Journal::open(&arguments.folder, arguments.group)?;
-    let mut consumer = if arguments.one_thread {
-        builder(arguments).spawn_local()?
+async fn consume(task: &Task, mut commands: UnboundedReceiver<Command>) -> Result<()> {
+    let journal = Journal::open(&task.folder, task.group)?;
+    let mut consumer = if task.one_thread {
+        builder(task).spawn_local()?
     } else {
-        builder(arguments).build().await?
+        builder(task).build().await?
     };
     consumer.subscribe([TOPIC]).await?;
     let mut random = Rng::new();
@@ -242,10 +242,8 @@ async fn print_sample(consumer: &ConsumerHandle) -> Result<()> {
     let metrics = consumer.metrics().await?;
     let echo = requested.elapsed().as_micros();
     let sample = Sample::read(&metrics, u64::try_from(echo)?)?;
-    let mut out = io::stdout().lock();
-    serde_json::to_writer(&mut out, &sample)?;
-    writeln!(out)?;
-    out.flush().context("flush the sample")
+    println!("{}", serde_json::to_string(&sample)?);
+    Ok(())
 }
 
 /// Seeks back in one partition, pauses about half of the partitions, or resumes all. Errors are only logged, because a

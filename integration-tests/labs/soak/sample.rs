@@ -40,7 +40,7 @@ pub(crate) struct Sample {
 
 impl Sample {
     pub(crate) fn read(metrics: &Metrics, echo_us: u64) -> Result<Self> {
-        let counts = crate::ALLOCATOR.stats();
+        let counts = stats_alloc::INSTRUMENTED_SYSTEM.stats();
         let live = |allocated: usize, freed: usize| allocated.saturating_sub(freed) as u64;
         let lags = metrics.partitions.values();
         Ok(Self {

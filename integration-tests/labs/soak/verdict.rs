@@ -2,7 +2,7 @@
 
 use integration_tests::lab::Target;
 
-use crate::sample::Sample;
+use super::sample::Sample;
 
 /// Extracts one metric from a sample.
 type Metric = fn(&Sample) -> u64;

@@ -1,7 +1,7 @@
 //! A process that cannot outlive the test process.
 
 use std::fs::{self, File};
-use std::io::{self, BufRead, BufReader, Write};
+use std::io::{self, BufRead, BufReader, PipeWriter, Write};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, ChildStdin, ChildStdout, Command, ExitStatus, Stdio};
@@ -12,13 +12,15 @@ use super::error::{Context, Result};
 
 /// A shell script that runs the program in its arguments as a child. It reads signal names from stdin, sends each to
 /// the program, and responds with a line. When stdin closes, as it does however the test process dies, the script kills
-/// the program, even a stopped one. The script exits with the program's status.
+/// the program, even a stopped one. The script exits with the program's status. Since stdin carries the signals, the
+/// program's input arrives as the script's stderr.
 const GUARD: &str = r#"
-exec 3<&0
+exec 3<&0 4<&2 2>/dev/null
 out=$1 err=$2
 shift 2
-"$@" </dev/null >>"$out" 2>>"$err" 3<&- &
+"$@" <&4 >>"$out" 2>>"$err" 3<&- 4<&- &
 program=$!
+exec 4<&-
 echo "$program"
 {
     while read -r signal <&3; do
@@ -52,7 +54,17 @@ impl Process {
     /// [`Error::Io`](super::Error::Io) if a file cannot be opened or the shell cannot be started. A program that does
     /// not exist exits with status 127.
     pub fn spawn(program: &Command, out: &Path, err: &Path) -> Result<Self> {
+        Self::spawn_with_input(program, out, err).map(|(process, _)| process)
+    }
+
+    /// Like [`spawn`](Self::spawn), and also returns the program's stdin.
+    pub(crate) fn spawn_with_input(
+        program: &Command,
+        out: &Path,
+        err: &Path,
+    ) -> Result<(Self, PipeWriter)> {
         let name = program.get_program().to_string_lossy();
+        let (stdin, input) = io::pipe().context(|| format!("start {name}"))?;
         for file in [out, err] {
             File::options()
                 .create(true)
@@ -69,7 +81,7 @@ impl Process {
             .process_group(0)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
-            .stderr(Stdio::null())
+            .stderr(stdin)
             .spawn()
             .context(|| format!("start {name}"))?;
         let (Some(signals), Some(responses)) = (shell.stdin.take(), shell.stdout.take()) else {
@@ -86,7 +98,7 @@ impl Process {
             .parse()
             .map_err(io::Error::other)
             .context(|| format!("start {name}: pid {line:?}"))?;
-        Ok(process)
+        Ok((process, input))
     }
 
     /// The program's process id.
@@ -128,10 +140,10 @@ impl Process {
     ///
     /// Fails if the operating system cannot report the status.
     pub fn wait(&mut self, limit: Duration) -> io::Result<Option<ExitStatus>> {
-        let end = Instant::now() + limit;
+        let begin = Instant::now();
         loop {
             let ended = self.ended()?;
-            if ended.is_some() || Instant::now() >= end {
+            if ended.is_some() || begin.elapsed() >= limit {
                 return Ok(ended);
             }
             thread::sleep(Duration::from_millis(10));

@@ -1,4 +1,4 @@
-// franz-go's side of share-lab: accepts every record of a topic and prints the cost as JSON.
+// franz-go's side of `lab share`: accepts every record of a topic and prints the cost as JSON.
 package main
 
 import (

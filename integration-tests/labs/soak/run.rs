@@ -1,0 +1,287 @@
+//! Runs the producer and the members, schedules the samples and the churn, and collects the results.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+use std::{fs, panic, thread};
+
+use anyhow::{Result, ensure};
+use integration_tests::Program;
+use integration_tests::kafka::{Cluster, Key, ProduceSpec, Production, Value};
+use integration_tests::lab::Target;
+use integration_tests::pipeline::check_outputs;
+
+use super::member::{Command, Group, Protocol, TOPIC, Task};
+use super::sample::Sample;
+use super::{brokers, journal, verdict};
+use crate::Child;
+
+/// The interval at which one of the groups gains or loses a member.
+const CHURN: Duration = Duration::from_secs(8);
+/// The interval at which the lasting consumers take turns leaving and rejoining their group.
+const REJOINS: Duration = Duration::from_secs(45);
+/// The time in which each group must commit the whole topic after the last fault.
+const CATCH_UP: Duration = Duration::from_secs(180);
+/// The timeout for a member to close. It covers a processor's drain and final commit during a broker's restart.
+const CLOSE: Duration = Duration::from_secs(60);
+
+/// The name of the consumer whose actors run on the application's thread.
+const LOCAL: &str = "local";
+
+pub(crate) struct Plan {
+    pub(crate) length: Duration,
+    pub(crate) interval: Duration,
+    pub(crate) restart: Duration,
+    pub(crate) protocol: Protocol,
+}
+
+/// Runs the soak test, and returns the targets by subject.
+pub(crate) fn run(plan: &Plan) -> Result<Vec<(&'static str, Vec<Target>)>> {
+    let folder = std::env::temp_dir().join(format!("soak-{}", std::process::id()));
+    fs::create_dir(&folder)?;
+    println!("The members' logs are in {}.", folder.display());
+    let kafka = Arc::new(brokers::start(&folder)?);
+    let production = Production::start(Arc::clone(&kafka), records(), Duration::from_millis(700));
+    let mut members = Members::start(Task {
+        servers: brokers::tls_servers(&kafka)?,
+        protocol: plan.protocol,
+        folder: folder.clone(),
+        group: Group::Consumers,
+        one_thread: false,
+    })?;
+    let (begin, is_over) = (Instant::now(), AtomicBool::new(false));
+    let faults = thread::scope(|scope| {
+        let faults = scope.spawn(|| brokers::disturb(&kafka, plan.restart, begin, &is_over));
+        // The thread ends early only if a broker does not start again.
+        let outcome = members.run(plan, begin, || faults.is_finished());
+        is_over.store(true, Ordering::Relaxed);
+        let faults = faults
+            .join()
+            .unwrap_or_else(|panic| panic::resume_unwind(panic));
+        outcome.and(faults)
+    })?;
+    let acknowledged = production.end()?;
+    let mut results = vec![("faults", vec![faults.target(), members.churn()])];
+    results.extend(members.finish(&kafka)?);
+
+    let inputs = kafka.java_texts(TOPIC)?;
+    let acknowledged: u64 = acknowledged
+        .values()
+        .map(|partition| partition.all.records)
+        .sum();
+    let mut records = vec![Target {
+        is_met: inputs.len() as u64 == acknowledged,
+        description: format!(
+            "Java reads {} of {acknowledged} acknowledged inputs",
+            inputs.len()
+        ),
+    }];
+    for group in [Group::Consumers, Group::Processor] {
+        records.push(journal::judge(
+            group,
+            &journal::read(&folder, group)?,
+            &inputs,
+        ));
+    }
+    drop(inputs);
+    let outputs = check_outputs(&kafka, TOPIC);
+    records.push(Target {
+        is_met: outputs.is_ok(),
+        description: match outputs {
+            Ok(()) => "pipeline: each output and dead letter once, in key order".into(),
+            Err(error) => format!("pipeline: {error:#}"),
+        },
+    });
+    results.push(("records", records));
+    Ok(results)
+}
+
+fn records() -> ProduceSpec {
+    ProduceSpec {
+        keys: vec![Key::Numbered {
+            distinct: 100,
+            size: 7,
+        }],
+        values: vec![Value::Text(100)],
+        linger_ms: 20,
+        ..ProduceSpec::new(TOPIC, 250)
+    }
+}
+
+/// The members of all groups.
+struct Members {
+    /// The settings of a consumer, from which those of the other members derive.
+    common: Task,
+    /// The members that run from start to end, with their samples. The first two are the consumers.
+    lasting: Vec<(&'static str, Program, Vec<Sample>)>,
+    guests: BTreeMap<Group, Program>,
+    closed: usize,
+    killed: usize,
+}
+
+impl Members {
+    fn start(common: Task) -> Result<Self> {
+        let mut lasting = Vec::new();
+        for (name, group) in [
+            ("threads", Group::Consumers),
+            (LOCAL, Group::Consumers),
+            ("processor", Group::Processor),
+            ("pipeline", Group::Pipeline),
+        ] {
+            lasting.push((name, launch(&common, name, group)?, Vec::new()));
+        }
+        Ok(Self {
+            common,
+            lasting,
+            guests: BTreeMap::new(),
+            closed: 0,
+            killed: 0,
+        })
+    }
+
+    fn run(&mut self, plan: &Plan, begin: Instant, has_failed: impl Fn() -> bool) -> Result<()> {
+        println!("{}", Sample::HEADER);
+        let mut samples = Every::new(plan.interval, begin);
+        let mut churn = Every::new(CHURN, begin);
+        let mut rejoins = Every::new(REJOINS, begin);
+        while begin.elapsed() < plan.length && !has_failed() {
+            thread::sleep(Duration::from_millis(fastrand::u64(50..150)));
+            let at = begin.elapsed().as_secs_f64();
+            if samples.next().is_some() {
+                for (name, member, samples) in &mut self.lasting {
+                    send(member, Command::Sample)?;
+                    let sample = Sample {
+                        at,
+                        ..member.receive()?
+                    };
+                    println!("{at:7.0} {name:9} {sample}");
+                    samples.push(sample);
+                }
+            }
+            if let Some(count) = churn.next() {
+                let group = Group::ALL[count % Group::ALL.len()];
+                println!("{at:7.0} a guest of {group} {}", self.change_guest(group)?);
+            }
+            if let Some(count) = rejoins.next() {
+                let (name, member, _) = &mut self.lasting[count % 2];
+                send(member, Command::Rejoin)?;
+                println!("{at:7.0} {name} leaves and joins");
+            }
+        }
+        Ok(())
+    }
+
+    /// Starts a guest, or closes or kills the one that the group has. Returns what happened to it.
+    fn change_guest(&mut self, group: Group) -> Result<&'static str> {
+        match self.guests.remove(&group) {
+            None => {
+                self.guests
+                    .insert(group, launch(&self.common, "guest", group)?);
+                Ok("joins")
+            }
+            Some(mut guest) if fastrand::bool() => {
+                self.closed += 1;
+                guest.close(CLOSE).map(|()| "has left")
+            }
+            Some(mut guest) => {
+                self.killed += 1;
+                guest.kill().map(|()| "was killed")
+            }
+        }
+    }
+
+    fn churn(&self) -> Target {
+        Target {
+            is_met: self.closed > 0 && self.killed > 0,
+            description: format!(
+                "{} guests left and {} were killed",
+                self.closed, self.killed
+            ),
+        }
+    }
+
+    /// Lets the groups commit the whole topic, closes the members, and judges their samples.
+    fn finish(mut self, kafka: &Cluster) -> Result<Vec<(&'static str, Vec<Target>)>> {
+        self.guests
+            .into_values()
+            .try_for_each(|mut guest| guest.close(CLOSE))?;
+        for (_, consumer, _) in &mut self.lasting[..2] {
+            send(consumer, Command::Settle)?;
+        }
+        for group in Group::ALL {
+            await_commits(kafka, group)?;
+        }
+        let judged = self.lasting.into_iter().map(|(name, mut member, samples)| {
+            member
+                .close(CLOSE)
+                .map(|()| (name, verdict::judge(&samples)))
+        });
+        judged.collect()
+    }
+}
+
+fn launch(common: &Task, name: &str, group: Group) -> Result<Program> {
+    let protocol = match group {
+        Group::Processor => common.protocol.other(),
+        Group::Consumers | Group::Pipeline => common.protocol,
+    };
+    let task = Task {
+        group,
+        protocol,
+        one_thread: name == LOCAL,
+        ..common.clone()
+    };
+    Program::start_in(
+        &common.folder,
+        &Child::Soak(task).command()?,
+        &format!("{group}-{name}"),
+    )
+}
+
+fn send(member: &mut Program, command: Command) -> Result<()> {
+    member.send(&serde_json::to_string(&command)?)
+}
+
+fn await_commits(kafka: &Cluster, group: Group) -> Result<()> {
+    let (begin, ends) = (Instant::now(), kafka.end_offsets(TOPIC)?);
+    loop {
+        let committed = kafka.committed(&group.to_string())?.into_iter();
+        let committed: BTreeMap<_, _> = committed.map(|one| (one.partition, one.offset)).collect();
+        if committed == ends {
+            return Ok(());
+        }
+        ensure!(
+            begin.elapsed() < CATCH_UP,
+            "{group} has committed {committed:?} of {ends:?}"
+        );
+        thread::sleep(Duration::from_millis(500));
+    }
+}
+
+/// A periodic timer that first fires after one interval.
+struct Every {
+    interval: Duration,
+    next: Instant,
+    count: usize,
+}
+
+impl Every {
+    fn new(interval: Duration, begin: Instant) -> Self {
+        Self {
+            interval,
+            next: begin + interval,
+            count: 0,
+        }
+    }
+
+    /// If the timer is due, returns how often it has fired before.
+    fn next(&mut self) -> Option<usize> {
+        if Instant::now() < self.next {
+            return None;
+        }
+        self.next += self.interval;
+        self.count += 1;
+        Some(self.count - 1)
+    }
+}
