@@ -2,11 +2,13 @@
 //!
 //! The library holds shared helpers: [`read_to`] consumes a topic, [`Tally`] compares two readers by count and checksum, and
 //! [`Proxy`] and [`Line`] relay traffic between clients and a broker. With the `real-kafka` feature, the `kafka` module starts
-//! Apache Kafka and drives it with the Java client, and `Program` runs a client in a child process. [`lab`] has the brokers,
-//! measurements and reporting of the labs.
+//! Apache Kafka and drives it with the Java client, and `Program` runs a client in a child process. `Member` is such a client
+//! in a group. [`lab`] has the brokers, measurements and reporting of the labs.
 
 mod key_order;
 mod line;
+#[cfg(feature = "real-kafka")]
+mod member;
 #[cfg(feature = "lab")]
 mod program;
 mod proxy;
@@ -21,6 +23,8 @@ pub mod pipeline;
 pub use key_order::{Call, KeyOrder};
 pub use lab::rss;
 pub use line::Line;
+#[cfg(feature = "real-kafka")]
+pub use member::{Client, Member};
 #[cfg(feature = "lab")]
 pub use program::{Lines, Program};
 pub use proxy::Proxy;

@@ -83,9 +83,14 @@ impl Program {
         &self.name
     }
 
+    /// The process id.
+    pub fn pid(&self) -> u32 {
+        self.process.pid()
+    }
+
     /// The CPU time so far, with a resolution of 10 ms.
     pub fn cpu_time(&self) -> Result<Duration> {
-        cpu_time_of(self.process.pid()).with_context(|| self.failure("has no CPU time"))
+        cpu_time_of(self.pid()).with_context(|| self.failure("has no CPU time"))
     }
 
     /// Writes a line to the program's stdin. Fails if the program has exited.
@@ -123,6 +128,18 @@ impl Program {
     pub fn close(&mut self, limit: Duration) -> Result<()> {
         self.input = None;
         self.await_exit(limit, &[0])
+    }
+
+    /// Sends a signal by name, such as `STOP`. Fails if the program has exited.
+    pub fn signal(&mut self, name: &str) -> Result<()> {
+        ensure!(self.process.signal(name)?, self.failure("has stopped"));
+        Ok(())
+    }
+
+    /// Sends SIGTERM, and does not wait. The program may exit before the signal is confirmed, so that is no error.
+    pub fn terminate(&mut self) -> Result<()> {
+        self.process.signal("TERM")?;
+        Ok(())
     }
 
     /// Sends SIGKILL, and requires that the program dies of it.

@@ -6,7 +6,6 @@
 )]
 
 mod groups {
-    pub(crate) mod child;
     pub(crate) mod churn;
     pub(crate) mod commit_loop;
     pub(crate) mod coordinator;

@@ -1,16 +1,15 @@
 //! Runs an exactly-once pipeline in member processes while inputs keep arriving. The suites `older_brokers` and `other_brokers` use it too.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use integration_tests::kafka::{Cluster, Key, Offset, Process, ProduceSpec, Value};
+use integration_tests::kafka::{Cluster, Key, Offset, ProduceSpec, Value};
 use integration_tests::pipeline::{DEAD_LETTERS, OUTPUTS, check_outputs};
+use integration_tests::{Client, Member};
 
 /// The name of the input topic and of the group.
 pub(crate) const ORDERS: &str = "orders";
@@ -23,8 +22,6 @@ pub(crate) const PROMPT_ABORTS: (&str, &str) = (
 /// A freeze of this length exceeds the transaction timeout (3 s) and the session timeout (6 s).
 pub(crate) const FREEZE: Duration = Duration::from_secs(8);
 const LIMIT: Duration = Duration::from_secs(120);
-/// The exit status after SIGKILL.
-const KILLED: i32 = 128 + 9;
 const INPUT_INTERVAL: Duration = Duration::from_micros(700);
 const CODECS: [&str; 5] = ["none", "lz4", "zstd", "gzip", "snappy"];
 
@@ -119,26 +116,6 @@ pub(crate) struct Members<'a> {
     started: usize,
 }
 
-struct Member {
-    process: Process,
-    /// This file grows whenever the member commits.
-    commits: PathBuf,
-    log: PathBuf,
-}
-
-impl Member {
-    fn signal(&mut self, name: &str) -> Result<()> {
-        ensure!(self.process.signal(name)?, self.stopped());
-        Ok(())
-    }
-
-    fn stopped(&self) -> String {
-        let log = fs::read_to_string(&self.log).unwrap_or_default();
-        let error = log.rsplit_once("\nError: ").map_or("", |(_, error)| error);
-        format!("a member has stopped: {error}; see {}", self.log.display())
-    }
-}
-
 impl Members<'_> {
     /// Sets further arguments for the members that start from now on.
     pub(crate) fn configure(&mut self, settings: impl IntoIterator<Item = &'static str>) {
@@ -156,9 +133,9 @@ impl Members<'_> {
             folder,
             ..
         } = *self.pipeline;
-        let mut command = Command::new(env!("CARGO_BIN_EXE_member"));
+        let mut command = Member::command(bootstrap_servers, ORDERS, ORDERS)?;
         command
-            .args([bootstrap_servers, ORDERS, ORDERS, "pipeline=exactly-once"])
+            .arg("pipeline=exactly-once")
             .args(["transaction.timeout.ms=3000", "request.timeout.ms=5000"])
             .args(&self.settings)
             .arg(format!("group.protocol={protocol}"))
@@ -173,17 +150,9 @@ impl Members<'_> {
         if protocol == "classic" && slot % 2 == 1 {
             command.arg(format!("group.instance.id={slot}"));
         }
-        let commits = folder.join(format!("member-{}-slot-{slot}", self.started));
-        let log = commits.with_extension("log");
-        let process = Process::spawn(&command, &commits, &log)?;
-        self.running.insert(
-            slot,
-            Member {
-                process,
-                commits,
-                log,
-            },
-        );
+        let name = format!("member-{}-slot-{slot}", self.started);
+        let member = Member::spawn(&command, Client::Ours, folder, &name)?;
+        self.running.insert(slot, member);
         Ok(())
     }
 
@@ -191,14 +160,7 @@ impl Members<'_> {
     pub(crate) fn stop(&mut self, slot: u8) -> Result<()> {
         self.check()?;
         let mut member = self.running.remove(&slot).context("an empty slot")?;
-        // The process may exit before the signal is confirmed, so only its status is checked.
-        member.process.signal("TERM")?;
-        let status = member
-            .process
-            .wait(LIMIT)?
-            .context("a member ignores SIGTERM")?;
-        ensure!(status.success(), member.stopped());
-        Ok(())
+        member.stop(LIMIT)
     }
 
     pub(crate) fn stop_all(&mut self) -> Result<()> {
@@ -212,21 +174,13 @@ impl Members<'_> {
     pub(crate) fn kill(&mut self, slot: u8) -> Result<()> {
         self.check()?;
         let mut member = self.running.remove(&slot).context("an empty slot")?;
-        member.process.signal("KILL")?;
-        let status = member.process.wait(LIMIT)?;
-        ensure!(
-            status.and_then(|status| status.code()) == Some(KILLED),
-            member.stopped()
-        );
-        Ok(())
+        member.kill()
     }
 
     /// Waits until all members have exited by themselves, and requires that they succeeded.
     pub(crate) fn await_success(&mut self) -> Result<()> {
-        while let Some((slot, mut member)) = self.running.pop_first() {
-            let status = member.process.wait(LIMIT)?;
-            let status = status.with_context(|| format!("slot {slot} does not finish"))?;
-            ensure!(status.success(), member.stopped());
+        while let Some((_, mut member)) = self.running.pop_first() {
+            member.await_exit(LIMIT, &[0])?;
         }
         Ok(())
     }
@@ -260,17 +214,17 @@ impl Members<'_> {
 
     /// Waits until a member in one of `slots` commits, and returns the slots of those that did.
     pub(crate) fn await_commit(&mut self, slots: &[u8]) -> Result<Vec<u8>> {
-        let mut before = Vec::new();
+        // A member prints a line whenever it has committed, so this discards the earlier commits.
         for &slot in slots {
-            before.push((slot, fs::metadata(&self.member(slot)?.commits)?.len()));
+            self.member(slot)?.lines()?;
         }
         let begin = Instant::now();
         loop {
             sleep(Duration::from_millis(300));
             self.check()?;
             let mut committing = Vec::new();
-            for &(slot, length) in &before {
-                if fs::metadata(&self.member(slot)?.commits)?.len() > length {
+            for &slot in slots {
+                if !self.member(slot)?.lines()?.is_empty() {
                     committing.push(slot);
                 }
             }
@@ -292,10 +246,9 @@ impl Members<'_> {
 
     /// Fails if a member has stopped by itself, for example because it took a timeout for fencing.
     pub(crate) fn check(&mut self) -> Result<()> {
-        for member in self.running.values_mut() {
-            ensure!(member.process.ended()?.is_none(), member.stopped());
-        }
-        Ok(())
+        self.running
+            .values_mut()
+            .try_for_each(|member| member.check())
     }
 
     /// Waits until all inputs are committed, stops the members, and waits until no transaction is open.

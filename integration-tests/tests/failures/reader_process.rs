@@ -1,23 +1,25 @@
 //! Runs our consumer in a separate process and observes its output.
 
 use std::collections::BTreeMap;
-use std::io::{BufRead, BufReader, Read};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
-use integration_tests::lab::cpu_time_of;
+use anyhow::{Result, ensure};
+use integration_tests::{Client, Lines, Member};
+use tempfile::TempDir;
 
 /// A limit that only a hang exceeds.
 const WAIT_LIMIT: Duration = Duration::from_secs(90);
+/// The interval at which the output is read, and so the resolution of its arrival times.
+const CHECK_INTERVAL: Duration = Duration::from_millis(5);
 
-/// A running `follow` program. It ends when this value is dropped, or when the test process exits and thereby closes
-/// its stdin.
+/// The program `member` with a manual assignment.
 pub(crate) struct ReaderProcess {
-    process: Child,
+    member: Member,
     seen: Arc<Mutex<Seen>>,
+    _folder: TempDir,
 }
 
 /// The output of the process so far.
@@ -76,27 +78,40 @@ impl ReaderProcess {
         pause: Duration,
         properties: &[&str],
     ) -> Result<Self> {
-        let mut process = Command::new(env!("CARGO_BIN_EXE_follow"))
-            .args([servers, topic])
-            .args([partitions.to_string(), pause.as_millis().to_string()])
-            .args(properties)
-            .env("RUST_LOG", "warn,consumer_app=debug,session_actor=debug")
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()
-            .context("start follow")?;
+        let ours = Member::command(servers, topic, "none")?;
+        let mut command = Command::new("env");
+        command
+            .arg("RUST_LOG=warn,consumer_app=debug,session_actor=debug")
+            .arg(ours.get_program())
+            .args(ours.get_args())
+            .arg(format!("follow.partitions={partitions}"))
+            .arg(format!("follow.pause.ms={}", pause.as_millis()))
+            .args(properties);
+        let folder = tempfile::tempdir()?;
+        let mut output = Lines::follow(&folder.path().join("reader"))?;
+        let mut log = Lines::follow(&folder.path().join("reader.log"))?;
         let seen = Arc::new(Mutex::new(Seen::default()));
-        let (out, err) = (process.stdout.take(), process.stderr.take());
-        each_line(out.context("stdout")?, &seen, |seen, line| {
-            if seen.take(&line).is_none() {
-                seen.wrong.push(line);
+        let watched = Arc::downgrade(&seen);
+        // The thread records arrival times also while the test waits for a broker.
+        thread::spawn(move || {
+            while let Some(seen) = watched.upgrade() {
+                let mut seen = seen.lock().unwrap_or_else(PoisonError::into_inner);
+                for line in output.by_ref().map_while(Result::ok) {
+                    if seen.take(&line).is_none() {
+                        seen.wrong.push(line);
+                    }
+                }
+                let lines = log.by_ref().map_while(Result::ok);
+                seen.log.extend(lines.map(|line| (Instant::now(), line)));
+                drop(seen);
+                thread::sleep(CHECK_INTERVAL);
             }
         });
-        each_line(err.context("stderr")?, &seen, |seen, line| {
-            seen.log.push((Instant::now(), line));
-        });
-        Ok(Self { process, seen })
+        Ok(Self {
+            member: Member::spawn(&command, Client::Ours, folder.path(), "reader")?,
+            seen,
+            _folder: folder,
+        })
     }
 
     /// Returns the output so far.
@@ -111,16 +126,14 @@ impl ReaderProcess {
             if is_met(&self.seen()) {
                 return Ok(());
             }
-            if let Some(status) = self.process.try_wait()? {
-                bail!("follow ended ({status}):\n{}", self.end_of_log());
-            }
+            self.member.check()?;
+            let next = self.seen().next.clone();
             ensure!(
                 Instant::now() < end,
-                "{what}: not within {WAIT_LIMIT:?}; at {:?}\n{}",
-                self.seen().next,
+                "{what}: not within {WAIT_LIMIT:?}; at {next:?}\n{}",
                 self.end_of_log()
             );
-            thread::sleep(Duration::from_millis(5));
+            thread::sleep(CHECK_INTERVAL);
         }
     }
 
@@ -138,7 +151,7 @@ impl ReaderProcess {
 
     /// Returns the CPU time of the process, in user and kernel mode.
     pub(crate) fn cpu(&self) -> Result<Duration> {
-        cpu_time_of(self.process.id())
+        self.member.cpu_time()
     }
 
     fn end_of_log(&self) -> String {
@@ -146,28 +159,4 @@ impl ReaderProcess {
         let lines = seen.log.iter().rev().take(30).rev();
         lines.map(|(_, line)| format!("{line}\n")).collect()
     }
-}
-
-impl Drop for ReaderProcess {
-    fn drop(&mut self) {
-        // These calls may fail if the process has already exited.
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
-}
-
-fn each_line(
-    from: impl Read + Send + 'static,
-    seen: &Arc<Mutex<Seen>>,
-    take: impl Fn(&mut Seen, String) + Send + 'static,
-) {
-    let seen = Arc::clone(seen);
-    thread::spawn(move || {
-        for line in BufReader::new(from).lines().map_while(Result::ok) {
-            take(
-                &mut seen.lock().unwrap_or_else(PoisonError::into_inner),
-                line,
-            );
-        }
-    });
 }

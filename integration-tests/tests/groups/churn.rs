@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use fastrand::Rng;
+use integration_tests::Client;
 
-use super::child::Client;
 use super::group::{Group, Outcome};
 use super::shared::{COOPERATIVE, KAFKA, RANGE, Settings, classic, consumer, length, rng};
 

@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use fastrand::Rng;
+use integration_tests::Client;
 use integration_tests::kafka::Cluster;
 
-use super::child::Client;
 use super::group::Group;
 use super::shared::{COOPERATIVE, RANGE, Settings, classic, consumer, length, rng};
 

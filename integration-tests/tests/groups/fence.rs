@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use integration_tests::kafka::{Partitioning, ProduceSpec};
+use integration_tests::{Client, Member};
 
-use super::child::{Child, Client};
 use super::service::Service;
 use super::shared::{COOPERATIVE, KAFKA, classic};
 
@@ -23,16 +23,8 @@ fn a_processor_keeps_working_while_a_cooperative_rebalance_outlasts_its_session(
 
     let folder = tempfile::tempdir()?;
     let patient = with_session("300000");
-    let join = |member: &str| {
-        Child::start(
-            &KAFKA,
-            name,
-            Client::Ours,
-            &patient,
-            folder.path(),
-            member.into(),
-        )
-    };
+    let join =
+        |member: &str| Member::start(&KAFKA, name, Client::Ours, &patient, folder.path(), member);
     let is_stable = |members: usize| {
         let group = KAFKA.describe_group(name)?;
         let shares = Vec::from_iter(group.members.iter().map(|member| member.partitions));

@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
 use integration_tests::kafka::{Cluster, Error, GroupDescription, Key, Partitioning, ProduceSpec};
+use integration_tests::{Client, Member};
 use tempfile::TempDir;
 
-use super::child::{Child, Client};
 use super::member::LIMIT;
 
 /// The interval at which the broker and the output files are checked.
@@ -24,11 +24,11 @@ pub(crate) struct Group {
     partitions: i32,
     producer: Producer,
     /// The running members.
-    pub(crate) members: Vec<Child>,
+    pub(crate) members: Vec<Member>,
     /// The members that have received SIGTERM.
-    leaving: Vec<Child>,
+    leaving: Vec<Member>,
     /// The members that have left or were killed.
-    gone: Vec<Child>,
+    gone: Vec<Member>,
     deliveries: Deliveries,
     started: usize,
     /// The log directory, which is kept after a failure.
@@ -118,7 +118,7 @@ impl Group {
         self.started += 1;
         let name = format!("{}-{client:?}", self.started);
         let folder = self.folder.path();
-        let member = Child::start(self.kafka, &self.name, client, settings, folder, name)?;
+        let member = Member::start(self.kafka, &self.name, client, settings, folder, &name)?;
         self.members.push(member);
         Ok(())
     }
@@ -126,7 +126,7 @@ impl Group {
     /// Signals a member to leave, without waiting for it.
     pub(crate) fn leave(&mut self, member: usize) -> Result<()> {
         let mut member = self.members.remove(member);
-        member.leave()?;
+        member.terminate()?;
         self.leaving.push(member);
         Ok(())
     }
@@ -230,7 +230,7 @@ impl Group {
             twice: self.deliveries.twice(),
             twice_to_ours: self.deliveries.twice_to_ours(),
             repeats: self.deliveries.repeats(),
-            faults: self.gone.iter().flat_map(Child::faults).collect(),
+            faults: self.gone.iter().flat_map(Member::faults).collect(),
             folder: self.folder,
         })
     }

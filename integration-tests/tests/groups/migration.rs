@@ -2,9 +2,9 @@
 //! members may repeat none among themselves.
 
 use anyhow::{Result, ensure};
+use integration_tests::Client;
 use integration_tests::kafka::GroupDescription;
 
-use super::child::Client;
 use super::group::{Group, Outcome};
 use super::shared::{COOPERATIVE, KAFKA, RANGE, Settings, classic, consumer};
 

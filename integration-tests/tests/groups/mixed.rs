@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use consumer_app::{Consumer, TopicPartition};
 use integration_tests::kafka::{Cluster, Partitioning, ProduceSpec};
+use integration_tests::{Client, Member};
 
-use super::child::{Child, Client};
 use super::group::Deliveries;
 use super::member::{CommitOnRevoke, LIMIT, builder, poll_until};
 
@@ -30,8 +30,7 @@ async fn share(
 ) -> Result<()> {
     kafka.create_topic(group, 6, 1, &[])?;
     let folder = tempfile::tempdir()?;
-    let name = "java".to_owned();
-    let mut member = Child::start(kafka, group, Client::Java, java, folder.path(), name)?;
+    let mut member = Member::start(kafka, group, Client::Java, java, folder.path(), "java")?;
     let mut by_java = Vec::new();
     let listener = CommitOnRevoke::default();
     let start = || async {
@@ -90,7 +89,7 @@ async fn share(
     let mut add = |partition, offset| deliveries.add(Client::Ours, "ours", [(partition, offset)]);
     poll_until(&mut consumer, &mut add, has_half).await?;
     produce(kafka, group)?;
-    member.leave()?;
+    member.terminate()?;
     let has_all = |consumer: &Consumer| {
         let there = kafka.end_offsets(group).unwrap_or_default();
         let positions = there.iter().map(|(partition, end)| {

@@ -6,10 +6,10 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use integration_tests::Client;
 use integration_tests::kafka::Cluster;
 use integration_tests::{Call, KeyOrder};
 
-use super::child::Client;
 use super::crashes::{self, classic_with_short_sessions};
 use super::group::{Group, Outcome};
 use super::shared::{COOPERATIVE, KAFKA, RANGE, Settings, classic, consumer, rng};

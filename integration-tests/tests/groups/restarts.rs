@@ -5,9 +5,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
+use integration_tests::Client;
 use integration_tests::kafka::{Cluster, Key, ProduceSpec, Value};
 
-use super::child::Client;
 use super::service::Service;
 use super::shared::{COOPERATIVE, RANGE};
 

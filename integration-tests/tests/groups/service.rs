@@ -1,15 +1,14 @@
 //! A service that is started, stopped and killed, with a tally of the records that it handled in all its runs.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use integration_tests::kafka::{Cluster, Jars, ProduceSpec};
+use integration_tests::{Client, Member};
 use tempfile::TempDir;
 
-use super::child::{Child, Client};
 use super::member::LIMIT;
 use super::shared::Settings;
 
@@ -24,7 +23,7 @@ pub(crate) struct Service {
     settings: Settings<'static>,
     folder: TempDir,
     runs: usize,
-    child: Option<Child>,
+    child: Option<Member>,
     /// Partitions and offsets by label, since a recreated topic repeats offsets.
     handled: BTreeMap<String, BTreeSet<String>>,
 }
@@ -66,30 +65,26 @@ impl Service {
     /// Starts a run with this `auto.offset.reset` and time per record, and waits for its assignment.
     pub(crate) fn start(&mut self, reset: &str, delay: Duration) -> Result<()> {
         self.wait_for_empty_group()?;
+        let (servers, topics) = (self.kafka.bootstrap_servers(), self.topics.join(","));
         let mut command;
         if self.client == Client::Java {
             command = Jars::fetch()?.java();
-            command.arg("Service");
+            command.args(["Service", servers, &topics, &self.name]);
         } else {
-            command = Command::new(env!("CARGO_BIN_EXE_member"));
+            command = Member::command(servers, &topics, &self.name)?;
         }
         let settings = self.settings.iter();
         command
-            .args([
-                self.kafka.bootstrap_servers(),
-                &self.topics.join(","),
-                &self.name,
-            ])
             .args(settings.map(|(key, value)| format!("{key}={value}")))
             .arg(format!("auto.offset.reset={reset}"))
             .arg(format!("service.delay.ms={}", delay.as_millis()));
         self.runs += 1;
         let run = format!("{}-{}", self.name, self.runs);
-        self.child = Some(Child::spawn(
+        self.child = Some(Member::spawn(
             &command,
             self.client,
             self.folder.path(),
-            run,
+            &run,
         )?);
         self.wait_for("an assignment", |service| {
             // The group does not exist before its first member has joined.
@@ -109,14 +104,14 @@ impl Service {
 
     /// Sends SIGTERM. Fails unless the run ends without an error.
     pub(crate) fn stop(&mut self) -> Result<()> {
-        self.end(|child| child.leave().and_then(|()| child.left()))
+        self.end(|child| child.terminate().and_then(|()| child.left()))
     }
 
     pub(crate) fn kill(&mut self) -> Result<()> {
-        self.end(Child::kill)
+        self.end(|child| child.kill())
     }
 
-    fn end(&mut self, end: impl FnOnce(&mut Child) -> Result<()>) -> Result<()> {
+    fn end(&mut self, end: impl FnOnce(&mut Member) -> Result<()>) -> Result<()> {
         let result = end(self.child.as_mut().context("no run")?);
         self.read()?;
         self.child = None;

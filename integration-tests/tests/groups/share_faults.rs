@@ -1,19 +1,17 @@
 //! Our share consumers and Java's read a compacted, transactional topic on three brokers, while leaders move and processes die.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, File};
-use std::io::{BufRead, BufReader};
+use std::fs;
 use std::path::Path;
-use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use integration_tests::kafka::Outcome::{Abort, Commit};
 use integration_tests::kafka::{
-    Cluster, Codec, ConsumeSpec, Isolation, Jars, Key, Partitioning, Process, ProduceSpec,
-    Transactions,
+    Cluster, Codec, ConsumeSpec, Isolation, Jars, Key, Partitioning, ProduceSpec, Transactions,
 };
+use integration_tests::{Client, Lines, Member};
 
 use super::member::LIMIT;
 
@@ -223,7 +221,7 @@ fn move_leaders(kafka: &Cluster, topic: &str) -> Result<()> {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Client {
+enum Kind {
     Explicit,
     Implicit,
     Processor,
@@ -233,66 +231,59 @@ enum Client {
 struct Group<'a> {
     kafka: &'a Cluster,
     folder: &'a Path,
-    members: Vec<(Client, Process)>,
+    members: Vec<(Kind, Member)>,
     history: History,
 }
 
 impl<'a> Group<'a> {
     fn start(kafka: &'a Cluster, folder: &'a Path) -> Result<Self> {
-        let history = History::new(File::create_new(folder.join("events"))?);
+        let history = History::new(Lines::follow(&folder.join("events"))?);
         let mut group = Self {
             kafka,
             folder,
             members: Vec::new(),
             history,
         };
-        for client in [
-            Client::Java,
-            Client::Explicit,
-            Client::Implicit,
-            Client::Processor,
-        ] {
-            group.join(client)?;
+        for kind in [Kind::Java, Kind::Explicit, Kind::Implicit, Kind::Processor] {
+            group.join(kind)?;
         }
         Ok(group)
     }
 
-    fn join(&mut self, client: Client) -> Result<()> {
-        let (common, events) = (
-            [self.kafka.bootstrap_servers(), NAME, NAME],
-            self.folder.join("events"),
-        );
-        let mut command;
-        if client == Client::Java {
-            command = Jars::fetch()?.java();
-            command.arg("ShareMember").args(common).arg(events);
+    fn join(&mut self, kind: Kind) -> Result<()> {
+        let (servers, events) = (self.kafka.bootstrap_servers(), self.folder.join("events"));
+        let (client, mut command);
+        if kind == Kind::Java {
+            (client, command) = (Client::Java, Jars::fetch()?.java());
+            command
+                .args(["ShareMember", servers, NAME, NAME])
+                .arg(events);
         } else {
-            command = Command::new(env!("CARGO_BIN_EXE_member"));
-            command.args(common).arg("max.poll.records=100");
+            (client, command) = (Client::Ours, Member::command(servers, NAME, NAME)?);
+            command.arg("max.poll.records=100");
             command.arg(format!("share.events={}", events.display()));
-            command.args(match client {
-                Client::Explicit => Some("share.acknowledgement.mode=explicit"),
-                Client::Implicit => Some("share.acknowledgement.mode=implicit"),
-                Client::Processor | Client::Java => None,
+            command.args(match kind {
+                Kind::Explicit => Some("share.acknowledgement.mode=explicit"),
+                Kind::Implicit => Some("share.acknowledgement.mode=implicit"),
+                Kind::Processor | Kind::Java => None,
             });
         }
-        let log = self.folder.join(format!("{client:?}.log"));
-        let process = Process::spawn(&command, &log, &log)?;
-        println!("{client:?} is process {}", process.pid());
-        self.members.push((client, process));
+        let process = Member::spawn(&command, client, self.folder, &format!("{kind:?}"))?;
+        println!("{kind:?} is process {}", process.pid());
+        self.members.push((kind, process));
         Ok(())
     }
 
-    fn take_ours(&mut self) -> Vec<(Client, Process)> {
+    fn take_ours(&mut self) -> Vec<(Kind, Member)> {
         self.members
-            .extract_if(.., |(client, _)| *client != Client::Java)
+            .extract_if(.., |(kind, _)| *kind != Kind::Java)
             .collect()
     }
 
     fn replace_ours(&mut self) -> Result<()> {
-        for (client, mut process) in self.take_ours() {
-            process.signal("KILL")?;
-            self.join(client)?;
+        for (kind, mut process) in self.take_ours() {
+            process.kill()?;
+            self.join(kind)?;
         }
         Ok(())
     }
@@ -306,8 +297,8 @@ impl<'a> Group<'a> {
                 progressed.elapsed() < LIMIT,
                 "stalled at {accepted} records"
             );
-            for (client, process) in &mut self.members {
-                ensure!(process.ended()?.is_none(), "{client:?} exited");
+            for (_, process) in &mut self.members {
+                process.check()?;
             }
             thread::sleep(Duration::from_millis(100));
             self.history.read()?;
@@ -319,19 +310,14 @@ impl<'a> Group<'a> {
     }
 
     fn close(mut self) -> Result<History> {
-        for (client, process) in &self.members {
+        for (kind, process) in &self.members {
             ensure!(
                 self.history.active.contains(&process.pid()),
-                "{client:?} received nothing after the last fault"
+                "{kind:?} received nothing after the last fault"
             );
         }
-        for (client, mut process) in self.take_ours() {
-            process.signal("TERM")?;
-            let status = process.wait(LIMIT)?;
-            ensure!(
-                status.is_some_and(|status| status.success()),
-                "{client:?} closed with {status:?}"
-            );
+        for (_, mut process) in self.take_ours() {
+            process.stop(LIMIT)?;
         }
         self.history.read()?;
         Ok(self.history)
@@ -340,8 +326,7 @@ impl<'a> Group<'a> {
 
 /// The members' events, by partition and offset.
 struct History {
-    file: BufReader<File>,
-    line: String,
+    lines: Lines,
     delivered: BTreeMap<(i32, i64), u32>,
     accepted: BTreeSet<(i32, i64)>,
     confirmed: BTreeSet<(i32, i64)>,
@@ -350,10 +335,9 @@ struct History {
 }
 
 impl History {
-    fn new(file: File) -> Self {
+    fn new(lines: Lines) -> Self {
         Self {
-            file: BufReader::new(file),
-            line: String::new(),
+            lines,
             delivered: BTreeMap::new(),
             accepted: BTreeSet::new(),
             confirmed: BTreeSet::new(),
@@ -362,8 +346,7 @@ impl History {
     }
 
     fn read(&mut self) -> Result<()> {
-        while self.file.read_line(&mut self.line)? > 0 && self.line.ends_with('\n') {
-            let line = std::mem::take(&mut self.line);
+        while let Some(line) = self.lines.next().transpose()? {
             self.add(&line).context(line)?;
         }
         Ok(())

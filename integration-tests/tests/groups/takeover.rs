@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use consumer_app::processor::{Delivery, Order};
 use integration_tests::kafka::ProduceSpec;
+use integration_tests::{Client, Member};
 use tokio::time::{sleep, timeout};
 
-use super::child::{Child, Client};
 use super::member::{LIMIT, PROTOCOLS, builder};
 use super::shared::KAFKA;
 
@@ -28,13 +28,13 @@ async fn java_takes_over_at_the_first_unfinished_record_and_hands_back() -> Resu
         assert_eq!(process(&name, &settings, &[10], 1).await?, [10, 700]);
 
         let folder = tempfile::tempdir()?;
-        let mut java = Child::start(
+        let mut java = Member::start(
             &KAFKA,
             &name,
             Client::Java,
             &settings,
             folder.path(),
-            "java".into(),
+            "java",
         )?;
         let (mut offsets, start) = (Vec::new(), Instant::now());
         while offsets.last() != Some(&999) && start.elapsed() < LIMIT {
@@ -42,7 +42,7 @@ async fn java_takes_over_at_the_first_unfinished_record_and_hands_back() -> Resu
             offsets.extend(java.records()?.into_iter().map(|(_, offset)| offset));
         }
         assert_eq!(offsets, Vec::from_iter(10..1_000));
-        java.leave()?;
+        java.terminate()?;
         java.left()?;
 
         KAFKA.produce(ProduceSpec::new(&name, 2))?;

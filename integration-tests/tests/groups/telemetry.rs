@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use consumer_app::Consumer;
 use integration_tests::kafka::{Cluster, Partitioning, ProduceSpec};
+use integration_tests::{Client, Member};
 use serde::Deserialize;
 
-use super::child::{Child, Client};
 use super::member::{LIMIT, builder};
 
 const GROUP: &str = "telemetry";
@@ -111,13 +111,13 @@ async fn b208_the_plugin_receives_our_metrics_in_the_form_of_the_java_client() -
         ]
     };
     let folder = tempfile::tempdir()?;
-    let _java = Child::start(
+    let _java = Member::start(
         &kafka,
         GROUP,
         Client::Java,
         &settings("java"),
         folder.path(),
-        "java".into(),
+        "java",
     )?;
     let mut consumer = builder(&kafka, GROUP, &settings("ours")).build().await?;
     consumer.subscribe([GROUP]).await?;

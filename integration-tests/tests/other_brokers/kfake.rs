@@ -18,9 +18,9 @@ use integration_tests::kafka::{
 };
 use integration_tests::pipeline::OUTPUTS;
 use integration_tests::read_to;
+use integration_tests::{Client, Member};
 
 use super::cluster;
-use super::groups::child::{Child, Client};
 use super::groups::dead_letters;
 use super::groups::group::Group;
 use super::groups::shared::{COOPERATIVE, classic, consumer};
@@ -127,14 +127,14 @@ async fn one_fetch_session_per_broker_lasts_through_pauses() -> Result<()> {
 }
 
 /// Starts a member of the group `t` with a new topic `t` of one partition, whose leader is broker 0.
-fn member(kafka: &Cluster, client: Client, folder: &Path) -> Result<Child> {
+fn member(kafka: &Cluster, client: Client, folder: &Path) -> Result<Member> {
     kafka.create_topic("t", 1, 3, &[])?;
     kafka.move_leader("t", 0, 0)?;
-    Child::start(kafka, "t", client, &[], folder, "member".into())
+    Member::start(kafka, "t", client, &[], folder, "member")
 }
 
 /// Requires the member's next records to have exactly these offsets.
-fn await_offsets(member: &mut Child, expected: Range<i64>) -> Result<()> {
+fn await_offsets(member: &mut Member, expected: Range<i64>) -> Result<()> {
     let (mut offsets, start) = (Vec::new(), Instant::now());
     while offsets.len() < expected.clone().count() && start.elapsed() < LIMIT {
         sleep(Duration::from_millis(100));

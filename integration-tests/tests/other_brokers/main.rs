@@ -17,7 +17,6 @@ mod data_path {
 #[path = "../groups"]
 #[expect(dead_code, reason = "the helpers also serve tests that are left out")]
 mod groups {
-    pub(crate) mod child;
     mod commit_loop;
     pub(crate) mod dead_letters;
     pub(crate) mod group;

@@ -1,12 +1,12 @@
 //! Starts and stops the processes of a group's members, and passes their events to a ledger in causal order.
 
 use std::fmt::Display;
-use std::fs::{self, File};
-use std::io::{BufRead, BufReader};
+use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
+use integration_tests::Lines;
 use integration_tests::kafka::Process;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -38,9 +38,7 @@ struct Member {
     command: Command,
     /// The file with the events of all its processes.
     output: PathBuf,
-    lines: BufReader<File>,
-    /// The start of a line that was incomplete at the last read.
-    rest: Vec<u8>,
+    lines: Lines,
     /// The latest timestamp so far.
     clock: u64,
     process: Option<Process>,
@@ -84,9 +82,8 @@ impl<L: Ledger> Members<L> {
             .arg(config);
         self.members.push(Member {
             command,
-            lines: BufReader::new(File::open(&output)?),
+            lines: Lines::follow(&output)?,
             output,
-            rest: Vec::new(),
             clock: 0,
             process: None,
             state: State::Dead,
@@ -136,7 +133,7 @@ impl<L: Ledger> Members<L> {
             self.refresh()?;
             let member = &mut self.members[index];
             // SIGKILL may have cut the last line.
-            member.rest.clear();
+            member.lines = Lines::follow(&member.output)?;
             member.state = State::Dead;
             self.ledger.remove(index);
         }
@@ -221,13 +218,11 @@ impl<L: Ledger> Members<L> {
 
 impl Member {
     fn next_event(&mut self) -> Result<Option<Value>> {
-        self.lines.read_until(b'\n', &mut self.rest)?;
-        if !self.rest.ends_with(b"\n") {
+        let Some(line) = self.lines.next().transpose()? else {
             return Ok(None);
-        }
-        let line = std::mem::take(&mut self.rest);
-        let event: Value = serde_json::from_slice(&line)
-            .with_context(|| format!("not an event: {}", String::from_utf8_lossy(&line)))?;
+        };
+        let event: Value =
+            serde_json::from_str(&line).with_context(|| format!("not an event: {line}"))?;
         let timestamp = event["timestamp"]
             .as_u64()
             .context("an event has no timestamp")?;

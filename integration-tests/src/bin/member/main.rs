@@ -14,8 +14,10 @@
 //! With `pipeline=exactly-once` it writes outputs in transactions; see [`pipeline`].
 //! With `pipeline.until.end=true` as well it is a job, and `pipeline.rate=N` limits it to N records per second.
 //! With `partition.streams=true` it prints each partition's records in a task of its own, and commits only automatically or on revocation.
+//! With `follow.partitions=N` it ignores GROUP, assigns N partitions, and sleeps for `follow.pause.ms` after each poll; see [`follow`].
 
 mod events;
+mod follow;
 mod pipeline;
 mod processor;
 mod service;
@@ -29,6 +31,7 @@ use anyhow::{Context, Result, bail};
 use consumer_app::{
     Consumer, OffsetReset, RebalanceContext, RebalanceListener, Records, TopicPartition,
 };
+use integration_tests::lab::partitions;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::Instant;
 use tracing_subscriber::EnvFilter;
@@ -49,11 +52,9 @@ async fn main() -> Result<()> {
     let [servers, topic, group, properties @ ..] = arguments.as_slice() else {
         bail!("usage: member BOOTSTRAP_SERVERS TOPIC GROUP [KEY=VALUE]...");
     };
-    let mut builder = Consumer::builder()
-        .bootstrap_servers(servers)
-        .group_id(group);
+    let mut builder = Consumer::builder().bootstrap_servers(servers);
     let (mut events, mut share_events, mut delay) = (None, None, None);
-    let mut is_sink = false;
+    let (mut is_sink, mut followed, mut pause) = (false, None, Duration::ZERO);
     for property in properties {
         let (key, value) = property.split_once('=').context("KEY=VALUE")?;
         match key {
@@ -61,6 +62,8 @@ async fn main() -> Result<()> {
             "processor.sink" => is_sink = value.parse()?,
             "share.events" => share_events = Some(value),
             "service.delay.ms" => delay = Some(Duration::from_millis(value.parse()?)),
+            "follow.partitions" => followed = Some(partitions(topic, value.parse()?)),
+            "follow.pause.ms" => pause = Duration::from_millis(value.parse()?),
             "pipeline" | "pipeline.until.end" | "pipeline.rate" | "partition.streams" => {}
             _ => builder = builder.set(key, value),
         }
@@ -70,12 +73,18 @@ async fn main() -> Result<()> {
             .iter()
             .find_map(|property| property.strip_prefix(prefix))
     };
+    if followed.is_none() {
+        builder = builder.group_id(group);
+    }
     if let Some(events) = share_events {
         let mode = setting("share.acknowledgement.mode=");
         return share::run(builder, topic, events, mode, end.recv()).await;
     }
     if setting("auto.offset.reset=").is_none() {
         builder = builder.auto_offset_reset(OffsetReset::Earliest);
+    }
+    if let Some(partitions) = followed {
+        return follow::run(builder, partitions, pause).await;
     }
     if setting("pipeline=") == Some("exactly-once") {
         let is_job = setting("pipeline.until.end=") == Some("true");
