@@ -8,8 +8,6 @@
 //! | struct, reader schema | `Payload::avro` with a reader schema that equals the writer's |
 //! | json | `Payload::to_json` |
 
-#[path = "support/avro_order.rs"]
-mod order;
 mod support;
 
 use std::hint::black_box;
@@ -18,7 +16,7 @@ use schema_registry::avro;
 use serde_avro_fast::ser::SerializerConfig;
 use stage_bench::{Per, Stages};
 
-use self::order::{Order, SCHEMA, order};
+use self::support::order::{AVRO_SCHEMA, Order, order};
 
 /// Enough records that reading the clock is a small part of a measurement.
 const RECORDS: u64 = 100;
@@ -30,12 +28,12 @@ fn add<T>(stages: &mut Stages, name: &str, decode: impl Fn() -> T) {
 }
 
 fn main() {
-    let peer: serde_avro_fast::Schema = SCHEMA.parse().expect("a valid schema");
+    let peer: serde_avro_fast::Schema = AVRO_SCHEMA.parse().expect("a valid schema");
     let id = vec![0, 0, 0, 0, 1];
     let framed = serde_avro_fast::to_datum(&order(), id, &mut SerializerConfig::new(&peer));
     let framed = framed.expect("an order that matches the schema");
-    let payload = support::payload("AVRO", SCHEMA, &framed);
-    let reader = avro::Schema::parse(SCHEMA).expect("a valid schema");
+    let payload = support::payload("AVRO", AVRO_SCHEMA, &framed);
+    let reader = avro::Schema::parse(AVRO_SCHEMA).expect("a valid schema");
 
     let ours = || {
         black_box(&payload)

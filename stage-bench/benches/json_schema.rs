@@ -10,66 +10,15 @@ mod support;
 
 use std::hint::black_box;
 
-use serde::{Deserialize, Serialize};
 use stage_bench::{Per, Stages};
+
+use self::support::order::{Order, order};
 
 /// Enough records that reading the clock is a small part of a measurement.
 const RECORDS: u64 = 100;
 
 /// Without validation, the schema does not affect the work per record.
 const SCHEMA: &str = r#"{"title": "Order", "type": "object"}"#;
-
-#[derive(Debug, PartialEq, Serialize, Deserialize)]
-struct Order {
-    id: i64,
-    reference: String,
-    customer: String,
-    status: Status,
-    created_at: i64,
-    currency: String,
-    total_cents: i64,
-    tax_rate: f64,
-    express: bool,
-    coupon: Option<String>,
-    note: Option<String>,
-    lines: Vec<Line>,
-}
-
-#[derive(Debug, PartialEq, Serialize, Deserialize)]
-enum Status {
-    Open,
-    Paid,
-    Shipped,
-}
-
-#[derive(Debug, PartialEq, Serialize, Deserialize)]
-struct Line {
-    sku: String,
-    quantity: i32,
-    price_cents: i64,
-}
-
-fn order() -> Order {
-    let line = |quantity: i32| Line {
-        sku: format!("SKU-0004{quantity}"),
-        quantity,
-        price_cents: 1999,
-    };
-    Order {
-        id: 9_000_000_123,
-        reference: "123e4567-e89b-12d3-a456-426614174000".to_owned(),
-        customer: "customer-48213".to_owned(),
-        status: Status::Paid,
-        created_at: 1_767_225_600_000,
-        currency: "EUR".to_owned(),
-        total_cents: 11_994,
-        tax_rate: 0.19,
-        express: true,
-        coupon: None,
-        note: Some("Leave at the door".to_owned()),
-        lines: (1..=3).map(line).collect(),
-    }
-}
 
 /// Each result is dropped within the measurement, as a handler would drop it.
 fn add<T>(stages: &mut Stages, name: &str, decode: impl Fn() -> T) {

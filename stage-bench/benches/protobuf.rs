@@ -15,6 +15,8 @@ use schema_registry::prost::{self, Message};
 use serde::Deserialize;
 use stage_bench::{Per, Stages};
 
+use self::support::order::{self as sample, Status};
+
 /// Enough records that reading the clock is a small part of a measurement.
 const RECORDS: u64 = 100;
 
@@ -68,37 +70,32 @@ struct Line {
     price_cents: i64,
 }
 
-#[derive(Deserialize)]
-enum Status {
-    Open,
-    Paid,
-    Shipped,
-}
-
 /// Prost stores an enum as its number. A serde type matches the symbol, so the measurement includes that work.
 fn status<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<i32, D::Error> {
     Status::deserialize(deserializer).map(|status| status as i32)
 }
 
+/// The sample order, in the types that prost needs.
 fn order() -> Order {
-    let line = |quantity: i32| Line {
-        sku: format!("SKU-0004{quantity}"),
-        quantity,
-        price_cents: 1999,
+    let order = sample::order();
+    let line = |line: sample::Line| Line {
+        sku: line.sku,
+        quantity: line.quantity,
+        price_cents: line.price_cents,
     };
     Order {
-        id: 9_000_000_123,
-        reference: "123e4567-e89b-12d3-a456-426614174000".to_owned(),
-        customer: "customer-48213".to_owned(),
-        status: Status::Paid as i32,
-        created_at: 1_767_225_600_000,
-        currency: "EUR".to_owned(),
-        total_cents: 11_994,
-        tax_rate: 0.19,
-        express: true,
-        coupon: None,
-        note: Some("Leave at the door".to_owned()),
-        lines: (1..=3).map(line).collect(),
+        id: order.id,
+        reference: order.reference,
+        customer: order.customer,
+        status: order.status as i32,
+        created_at: order.created_at,
+        currency: order.currency,
+        total_cents: order.total_cents,
+        tax_rate: order.tax_rate,
+        express: order.express,
+        coupon: order.coupon,
+        note: order.note,
+        lines: order.lines.into_iter().map(line).collect(),
     }
 }
 

@@ -117,7 +117,7 @@ fn serve(registry: &Registry, schemas: Vec<Registered>) {
 
 async fn run(path: &Path) -> Result<(), String> {
     let case: Case = serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap();
-    let registry = Registry::start().await;
+    let registry = Registry::start();
     serve(&registry, case.registry);
     let broker = TestBroker::builder().start().await.unwrap();
     broker

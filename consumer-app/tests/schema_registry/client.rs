@@ -16,7 +16,7 @@ async fn failure(client: &Client, bytes: &[u8]) -> ErrorKind {
 
 #[tokio::test]
 async fn each_schema_and_reference_is_requested_once_until_evicted() {
-    let registry = Registry::start().await;
+    let registry = Registry::start();
     for id in 2..=4 {
         registry.add(id, "AVRO", r#"["R"]"#, &[("R", 1)]);
     }
@@ -35,7 +35,7 @@ async fn each_schema_and_reference_is_requested_once_until_evicted() {
 
 #[tokio::test]
 async fn only_the_registrys_own_404_means_an_unknown_schema() {
-    let registry = Registry::start().await;
+    let registry = Registry::start();
     assert_eq!(
         failure(&registry.client(), &framed(9, b"")).await,
         ErrorKind::UnknownSchema
@@ -72,7 +72,7 @@ async fn a_silent_registry_is_an_outage() {
 
 #[tokio::test]
 async fn the_client_fails_over_and_stays_with_the_working_url() {
-    let (first, second) = (Registry::start().await, Registry::start().await);
+    let (first, second) = (Registry::start(), Registry::start());
     first.state().failures.push((503, ""));
     let client = Client::builder(&format!("{}, {}/", first.url, second.url))
         .build()
@@ -88,7 +88,7 @@ async fn the_client_fails_over_and_stays_with_the_working_url() {
 
 #[tokio::test]
 async fn credentials_come_from_the_usual_keys() {
-    let registry = Registry::start().await;
+    let registry = Registry::start();
     let url = registry.url.replace("//", "//url:secret%2F@");
     // Encoded by coreutils' base64.
     for (settings, expected) in [
@@ -110,7 +110,7 @@ async fn credentials_come_from_the_usual_keys() {
         .await
         .unwrap();
         let request = registry.state().requests.pop().unwrap();
-        assert_eq!(Vec::from_iter(request.get_all("authorization")), [expected]);
+        assert_eq!(request["authorization"], expected);
     }
 }
 
@@ -190,7 +190,7 @@ async fn https_uses_the_registrys_own_ca() {
 
 #[tokio::test]
 async fn invalid_and_oversized_schemas_are_unusable() {
-    let registry = Registry::start().await;
+    let registry = Registry::start();
     let names = Vec::from_iter((0..257).map(|index| index.to_string()));
     let many = Vec::from_iter(names.iter().map(|name| (name.as_str(), 1)));
     let remote = format!(r#"{{"$ref":"{}/schemas/ids/1"}}"#, registry.url);
@@ -221,7 +221,7 @@ async fn invalid_and_oversized_schemas_are_unusable() {
 
 #[tokio::test]
 async fn a_failed_lookup_evicts_no_schema() {
-    let registry = Registry::start().await;
+    let registry = Registry::start();
     let client = Client::builder(&registry.url)
         .cache_capacity(1)
         .build()

@@ -17,10 +17,7 @@ use crate::support::{ID_ONLY, Registry, SEVEN, configured, output, to_json, with
 
 #[tokio::test]
 async fn headers_are_layered_expanded_and_sent() {
-    let (registry, file) = (
-        Registry::start().await,
-        tempfile::NamedTempFile::new().unwrap(),
-    );
+    let (registry, file) = (Registry::start(), tempfile::NamedTempFile::new().unwrap());
     std::fs::write(&file, "key=secret").unwrap();
     let earlier = ConsumerConfig::from_pairs([
         ("schema.registry.url", registry.url.as_str()),
@@ -48,7 +45,7 @@ async fn headers_are_layered_expanded_and_sent() {
 
 #[tokio::test]
 async fn requests_go_through_the_proxy() {
-    let (registry, proxy) = (Registry::start().await, Registry::start().await);
+    let (registry, proxy) = (Registry::start(), Registry::start());
     let port = proxy.url.rsplit(':').next().unwrap();
     for (settings, credentials) in [
         (format!("proxy.host=127.0.0.1\nproxy.port={port}"), None),
@@ -66,7 +63,7 @@ async fn requests_go_through_the_proxy() {
         );
         let headers = state.requests.pop().unwrap();
         let sent = headers.get("proxy-authorization");
-        assert_eq!(sent.map(|value| value.to_str().unwrap()), credentials);
+        assert_eq!(sent.map(String::as_str), credentials);
     }
     assert!(registry.state().requests.is_empty());
 }
@@ -155,7 +152,7 @@ async fn supplied_crypto_provider_serves_the_registry_and_its_token_endpoint() {
     let body = json!({"schema": ID_ONLY, "access_token": "abc", "expires_in": 3600});
     let https = serve_https(tls.unwrap(), body).await;
     let (plain, broker) = (
-        Registry::start().await,
+        Registry::start(),
         TestBroker::builder().start().await.unwrap(),
     );
     let oauth = cfg!(feature = "oidc").then(|| {
@@ -233,7 +230,7 @@ async fn one_oauth_token_serves_many_lookups() {
         "bearer.auth.credentials.source=SASL_OAUTHBEARER_INHERIT\nsasl.oauthbearer.token.endpoint.url=ISSUER\n\
          sasl.oauthbearer.client.id=kafka\nsasl.oauthbearer.client.secret=secret\nbearer.auth.client.id=u",
     ] {
-        let (registry, issuer) = (Registry::start().await, Registry::start().await);
+        let (registry, issuer) = (Registry::start(), Registry::start());
         let token = json!({"access_token": "abc", "token_type": "Bearer", "expires_in": 3600});
         issuer.state().routes.insert("/token".to_owned(), token);
         let settings = settings.replace("ISSUER", &format!("{}/token", issuer.url));
@@ -269,7 +266,7 @@ async fn a_token_source_learns_of_a_rejected_token() {
             self.0.send(token.to_owned()).unwrap();
         }
     }
-    let (registry, (sender, mut rejected)) = (Registry::start().await, unbounded_channel());
+    let (registry, (sender, mut rejected)) = (Registry::start(), unbounded_channel());
     let builder = consumer_app::schema::Client::builder(&registry.url);
     let client = builder.token_source(Source(sender)).build().unwrap();
     for (id, status, expected) in [(1, 503, None), (2, 401, Some("abc"))] {
@@ -283,7 +280,7 @@ async fn a_token_source_learns_of_a_rejected_token() {
 #[tokio::test]
 async fn check_tests_each_registry_url() {
     let broker = TestBroker::builder().start().await.unwrap();
-    let (registry, other) = (Registry::start().await, Registry::start().await);
+    let (registry, other) = (Registry::start(), Registry::start());
     registry
         .state()
         .routes

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::support::{Refund, Registry, SEVEN, framed, to_json, with_guid};
 
 async fn registry() -> Registry {
-    let registry = Registry::start().await;
+    let registry = Registry::start();
     registry.add(
         2,
         "JSON",
@@ -134,7 +134,7 @@ async fn union_branches_of_the_same_shape_are_resolved_by_name() {
     }
     let record =
         |name| json!({"type": "record", "name": name, "fields": [{"name": "id", "type": "long"}]});
-    let registry = Registry::start().await;
+    let registry = Registry::start();
     registry.add(
         2,
         "AVRO",
@@ -156,7 +156,7 @@ async fn union_branches_of_the_same_shape_are_resolved_by_name() {
 
 #[tokio::test]
 async fn a_reader_schema_never_changes_the_meaning_of_a_number() {
-    let registry = Registry::start().await;
+    let registry = Registry::start();
     let decimal =
         |scale| json!({"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": scale});
     let time = |unit| json!({"type": "long", "logicalType": unit});

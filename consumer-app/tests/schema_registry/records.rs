@@ -12,7 +12,7 @@ use test_broker::{ProducerRecord, TestBroker};
 use crate::support::{Refund, Registry, SEVEN, consume, framed, with_guid};
 
 async fn process_during_an_outage(convert: fn(DecodeError) -> BoxError) {
-    let (server, broker) = (Registry::start().await, testing::broker("t", 1));
+    let (server, broker) = (Registry::start(), testing::broker("t", 1));
     broker.create_topic("dead", 1).unwrap();
     let values = [SEVEN.to_vec(), framed(1, b""), framed(9, b"")].map(ProducerRecord::new);
     broker
@@ -71,7 +71,7 @@ async fn an_outage_uses_no_attempts_and_a_malformed_record_gets_one() {
 
 #[tokio::test]
 async fn the_command_line_waits_out_an_outage_and_names_a_malformed_record() {
-    let registry = Registry::start().await;
+    let registry = Registry::start();
     let broker = TestBroker::builder()
         .topic("t", 1)
         .group_initial_rebalance_delay(Duration::ZERO)
@@ -146,7 +146,7 @@ async fn the_command_line_waits_out_an_outage_and_names_a_malformed_record() {
 
 #[tokio::test]
 async fn a_handler_timeout_during_a_lookup_fails_over_without_using_an_attempt() {
-    let (server, broker) = (Registry::start().await, testing::broker("t", 1));
+    let (server, broker) = (Registry::start(), testing::broker("t", 1));
     broker
         .produce("t", 0, [ProducerRecord::new(SEVEN.to_vec())])
         .unwrap();

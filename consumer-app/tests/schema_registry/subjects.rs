@@ -15,7 +15,7 @@ fn route(registry: &Registry, uri: &str, body: Value) {
 
 #[tokio::test]
 async fn schemas_are_requested_and_cached_by_subject() {
-    let registry = Registry::start().await;
+    let registry = Registry::start();
     let subjects = [
         (Subject::ValueOf("a"), "a-value"),
         (Subject::KeyOf("a"), "a-key"),
@@ -41,7 +41,7 @@ async fn schemas_are_requested_and_cached_by_subject() {
 
 #[tokio::test]
 async fn an_unknown_subject_falls_back_to_its_own_context() {
-    let registry = Registry::start().await;
+    let registry = Registry::start();
     for (subject, fallback) in [
         (Subject::ValueOf("mirror.t"), "/schemas/ids/1"),
         (Subject::Named(":.c:t"), "/schemas/ids/1?subject=%3A.c%3A"),
@@ -63,7 +63,7 @@ async fn an_unknown_subject_falls_back_to_its_own_context() {
 
 #[tokio::test]
 async fn a_record_name_strategy_sends_no_subject() {
-    let registry = Registry::start().await;
+    let registry = Registry::start();
     let client = configured(&format!(
         "schema.registry.url={}\nvalue.subject.name.strategy=io.confluent.kafka.serializers.subject.TopicRecordNameStrategy",
         registry.url
@@ -79,7 +79,7 @@ async fn a_record_name_strategy_sends_no_subject() {
 
 #[tokio::test]
 async fn a_rule_that_changes_the_data_is_an_error_unless_rules_are_disabled() {
-    let registry = Registry::start().await;
+    let registry = Registry::start();
     let rule =
         |kind, mode, executor| json!({"name": "r1", "kind": kind, "mode": mode, "type": executor});
     let with = |mut rule: Value, key: &str, value: Value| {

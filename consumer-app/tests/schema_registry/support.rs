@@ -1,86 +1,28 @@
-//! A scripted registry on loopback.
+//! The scripted registry, sample records, and the command line.
 
-use std::collections::HashMap;
+#[path = "../../../schema-registry/tests/support/fake_registry.rs"]
+mod fake_registry;
+
 use std::process::{Command, Output};
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use axum::Router;
-use axum::http::{HeaderMap, StatusCode, Uri};
 use consumer_app::ConsumerConfig;
 use consumer_app::schema::{Client, Error, SchemaRegistry, prost};
-use serde_json::{Value, json};
 use test_broker::TestBroker;
-use tokio::net::TcpListener;
+
+pub(crate) use self::fake_registry::Registry;
 
 /// Schema 1, `{"id": 7}`.
 pub(crate) const SEVEN: &[u8] = b"\0\0\0\0\x01\x0e";
 pub(crate) const ID_ONLY: &str =
     r#"{"type":"record","name":"R","fields":[{"name":"id","type":"long"}]}"#;
 
-#[derive(Clone)]
-pub(crate) struct Registry {
-    pub(crate) url: String,
-    state: Arc<Mutex<State>>,
-}
-
-#[derive(Default)]
-pub(crate) struct State {
-    /// Responses by path and query, or by path alone.
-    pub(crate) routes: HashMap<String, Value>,
-    pub(crate) requests: Vec<HeaderMap>,
-    pub(crate) uris: Vec<String>,
-    /// Responses that replace the next ones.
-    pub(crate) failures: Vec<(u16, &'static str)>,
-}
-
 impl Registry {
     /// Starts with [`ID_ONLY`] as schema 1.
-    pub(crate) async fn start() -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let registry = Self {
-            url: format!("http://{}", listener.local_addr().unwrap()),
-            state: Arc::default(),
-        };
-        let served = registry.clone();
-        let router = Router::new()
-            .fallback(move |uri, headers| std::future::ready(served.respond(&uri, headers)));
-        tokio::spawn(axum::serve(listener, router).into_future());
+    pub(crate) fn start() -> Self {
+        let registry = Self::empty();
         registry.add(1, "AVRO", ID_ONLY, &[]);
         registry
-    }
-
-    fn respond(&self, uri: &Uri, headers: HeaderMap) -> (StatusCode, String) {
-        let mut state = self.state();
-        state.requests.push(headers);
-        state.uris.push(uri.to_string());
-        let failure = state.failures.pop();
-        let exact = state.routes.get(&uri.to_string());
-        match (failure, exact.or_else(|| state.routes.get(uri.path()))) {
-            (Some((status, body)), _) => (status.try_into().unwrap(), body.to_owned()),
-            (None, Some(body)) => (StatusCode::OK, body.to_string()),
-            (None, None) => (StatusCode::NOT_FOUND, r#"{"error_code":40403}"#.to_owned()),
-        }
-    }
-
-    pub(crate) fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap()
-    }
-
-    /// Serves a schema by id, as a reference, and under the GUID with the id's numeric value.
-    pub(crate) fn add(&self, id: u32, format: &str, schema: &str, references: &[(&str, u32)]) {
-        let references = references
-            .iter()
-            .map(|(name, id)| json!({"name": name, "subject": "a/b", "version": id}));
-        let body = json!({"schemaType": format, "schema": schema, "references": Vec::from_iter(references)});
-        let guid = uuid::Uuid::from_u128(id.into());
-        for path in [
-            format!("/schemas/ids/{id}"),
-            format!("/schemas/guids/{guid}"),
-            format!("/subjects/a%2Fb/versions/{id}"),
-        ] {
-            self.state().routes.insert(path, body.clone());
-        }
     }
 
     pub(crate) fn client(&self) -> Client {

@@ -1,6 +1,8 @@
 //! Avro orders from Kafka into a handler, beside the Java consumer with Java Avro (`java/avro/AvroLab.java`).
 
-#[path = "../../../stage-bench/benches/support/avro_order.rs"]
+#[path = "../../../schema-registry/tests/support/fake_registry.rs"]
+mod fake_registry;
+#[path = "../../../stage-bench/benches/support/order.rs"]
 mod order;
 
 use anyhow::{Context, Result, ensure};
@@ -8,10 +10,8 @@ use consumer_app::processor::Delivery;
 use consumer_app::schema::{Client, SchemaRegistry};
 use integration_tests::kafka::{Jars, Key};
 use integration_tests::lab::median_by;
-use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
-use tokio::net::TcpListener;
 
-use self::order::{Order, SCHEMA, order};
+use self::order::{AVRO_SCHEMA, Order, order};
 use super::timed::{Measured, Sample, Task};
 use super::{Lab, Run, print_heading};
 
@@ -33,7 +33,7 @@ pub(crate) fn report(lab: &mut Lab) -> Result<()> {
         window_ms: lab.arguments.window_ms,
         ..Task::whole(lab.kafka.bootstrap_servers(), TOPIC.to_owned(), records)
     };
-    let (jars, schema) = (Jars::fetch_avro()?, format!("-Dschema={SCHEMA}"));
+    let (jars, schema) = (Jars::fetch_avro()?, format!("-Dschema={AVRO_SCHEMA}"));
     let (mut ours, mut java) = (Vec::new(), Vec::new());
     for _ in 0..3 {
         ours.push(Measured::between(Run::Avro(task.clone()).measure()?)?);
@@ -54,10 +54,10 @@ pub(crate) fn report(lab: &mut Lab) -> Result<()> {
 
 /// The child process. A wrong value stops the processor, and so fails the run.
 pub(crate) async fn run(task: Task) -> Result<[Sample; 2]> {
-    let listener = TcpListener::bind("127.0.0.1:0").await?;
-    let url = format!("http://{}", listener.local_addr()?);
-    tokio::spawn(serve_schema(listener));
-    let registry = SchemaRegistry::from(Client::builder(&url).build()?);
+    // The only lookup precedes the measurement.
+    let server = fake_registry::Registry::empty();
+    server.add(1, "AVRO", AVRO_SCHEMA, &[]);
+    let registry = SchemaRegistry::from(Client::builder(&server.url).build()?);
     task.run_with(move |record: Delivery| {
         let registry = registry.clone();
         async move {
@@ -69,20 +69,6 @@ pub(crate) async fn run(task: Task) -> Result<[Sample; 2]> {
         }
     })
     .await
-}
-
-/// Responds to the only lookup, which precedes the measurement.
-async fn serve_schema(listener: TcpListener) -> Result<()> {
-    let mut lines = BufReader::new(listener.accept().await?.0).lines();
-    while lines
-        .next_line()
-        .await?
-        .is_some_and(|line| !line.is_empty())
-    {}
-    let body = serde_json::json!({"schema": SCHEMA}).to_string();
-    let length = body.len();
-    let response = format!("HTTP/1.1 200 OK\r\ncontent-length: {length}\r\n\r\n{body}");
-    Ok(lines.get_mut().write_all(response.as_bytes()).await?)
 }
 
 /// The order in Confluent's wire format, with the schema id 1.

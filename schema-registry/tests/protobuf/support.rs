@@ -1,51 +1,30 @@
-//! A registry on loopback, and an encoder for single fields.
+//! Schemas in the fake registry, and an encoder for single fields.
 
-use std::collections::BTreeMap;
-use std::io::{BufRead, BufReader, Write};
-use std::net::TcpListener;
-use std::sync::{LazyLock, Mutex};
+#[path = "../support/fake_registry.rs"]
+mod fake_registry;
+
+use std::sync::LazyLock;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use schema_registry::prost::encoding::encode_varint;
 use schema_registry::{Client, Error, ErrorKind, Payload};
 use serde::de::{DeserializeOwned, IgnoredAny};
-use serde_json::{Value, json};
+use serde_json::Value;
 use tokio::runtime::{Builder, Runtime};
 
-/// The responses, by schema id. The id also serves as a reference's version.
-static DOCUMENTS: Mutex<BTreeMap<u32, String>> = Mutex::new(BTreeMap::new());
-/// More than the tests register. It bounds the memory of the fuzz target, which shares this file.
-const MAX_DOCUMENTS: usize = 20_000;
+use self::fake_registry::Registry;
 
-static URL: LazyLock<String> = LazyLock::new(|| {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let url = format!("http://{}", listener.local_addr().unwrap());
-    std::thread::spawn(move || {
-        for stream in listener.incoming() {
-            let mut stream = stream.unwrap();
-            let lines = BufReader::new(&stream).lines().map(Result::unwrap);
-            let head = Vec::from_iter(lines.take_while(|line| !line.is_empty()));
-            let Some(request) = head.first() else {
-                continue;
-            };
-            let path = request.split([' ', '?']).nth(1).unwrap();
-            let id: u32 = path.rsplit('/').next().unwrap().parse().unwrap();
-            let body = DOCUMENTS.lock().unwrap()[&id].clone();
-            let length = body.len();
-            let response = format!(
-                "HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n{body}"
-            );
-            stream.write_all(response.as_bytes()).unwrap();
-        }
-    });
-    url
-});
+static REGISTRY: LazyLock<Registry> = LazyLock::new(Registry::empty);
+static NEXT_ID: AtomicU32 = AtomicU32::new(1);
+/// More than the tests register. It bounds the memory of the fuzz target, which shares this file.
+const MAX_SCHEMAS: u32 = 20_000;
 
 thread_local! {
     static CLIENT: (Runtime, Client) = (
         Builder::new_current_thread().enable_all().build().unwrap(),
         // Long enough that a busy machine is not an outage.
-        Client::builder(&URL).timeout(Duration::from_secs(120)).build().unwrap(),
+        Client::builder(&REGISTRY.url).timeout(Duration::from_secs(120)).build().unwrap(),
     );
 }
 
@@ -55,17 +34,10 @@ pub(crate) struct Schema(u32);
 
 impl Schema {
     pub(crate) fn new(text: &str, references: &[(&str, Self)]) -> Self {
-        let references = references
-            .iter()
-            .map(|(name, schema)| json!({"name": name, "subject": "s", "version": schema.0}));
-        let references = Vec::from_iter(references);
-        let body = json!({"schemaType": "PROTOBUF", "schema": text, "references": references});
-        let mut documents = DOCUMENTS.lock().unwrap();
-        let id = documents.last_key_value().map_or(1, |(last, _)| last + 1);
-        documents.insert(id, body.to_string());
-        if documents.len() > MAX_DOCUMENTS {
-            documents.pop_first();
-        }
+        let references = references.iter().map(|(name, schema)| (*name, schema.0));
+        let id = NEXT_ID.fetch_add(1, Ordering::Relaxed);
+        REGISTRY.add(id, "PROTOBUF", text, &Vec::from_iter(references));
+        REGISTRY.forget(id.saturating_sub(MAX_SCHEMAS));
         Self(id)
     }
 

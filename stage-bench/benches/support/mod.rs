@@ -1,36 +1,28 @@
 //! Pairs a record with its schema, for the benchmarks of the schema decoders.
 
-use std::io::{BufRead, BufReader, Write};
-use std::net::TcpListener;
+#[path = "../../../schema-registry/tests/support/fake_registry.rs"]
+mod fake_registry;
+pub(crate) mod order;
+
 use std::time::Duration;
 
 use schema_registry::{Client, Payload};
 
-/// Looks up the schema of `framed` in a loopback registry that responds to one request with `schema`. The registry's
-/// thread has ended on return, so it cannot affect a measurement. JSON validation is off.
+/// Looks up the schema of `framed` in a loopback registry that has `schema` with the id 1. The registry's
+/// threads have ended on return, so they cannot affect a measurement. JSON validation is off.
 pub(crate) fn payload<'a>(format: &str, schema: &str, framed: &'a [u8]) -> Payload<'a> {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let url = format!("http://{}", listener.local_addr().expect("an address"));
-    let body = serde_json::json!({"schemaType": format, "schema": schema}).to_string();
-    let registry = std::thread::spawn(move || {
-        let (mut stream, _) = listener.accept().expect("a connection");
-        let mut head = BufReader::new(&stream).lines();
-        while head
-            .next()
-            .is_some_and(|line| !line.expect("a request").is_empty())
-        {}
-        let length = body.len();
-        let response = format!("HTTP/1.1 200 OK\r\ncontent-length: {length}\r\n\r\n{body}");
-        stream.write_all(response.as_bytes()).expect("a response");
-    });
+    let registry = fake_registry::Registry::empty();
+    registry.add(1, format, schema, &[]);
     // Programs run slowly under callgrind.
-    let client = Client::builder(&url).timeout(Duration::from_secs(120));
+    let client = Client::builder(&registry.url).timeout(Duration::from_secs(120));
     let client = client.validate_json(false).build().expect("a client");
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .expect("a runtime");
     let payload = runtime.block_on(client.payload(framed, None));
-    registry.join().expect("the registry's thread");
+    // The runtime owns the connection.
+    drop(runtime);
+    registry.stop();
     payload.expect("a usable schema")
 }

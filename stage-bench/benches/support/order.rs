@@ -1,8 +1,10 @@
-//! The Avro order of 12 fields and three lines. The processor lab uses it too.
+//! The sample order of 12 fields and three lines, which the benchmarks of all formats and the Avro lab decode.
+
+#![allow(dead_code, reason = "only Avro needs the schema")]
 
 use serde::{Deserialize, Serialize};
 
-pub(crate) const SCHEMA: &str = r#"{"type": "record", "name": "Order", "namespace": "shop", "fields": [
+pub(crate) const AVRO_SCHEMA: &str = r#"{"type": "record", "name": "Order", "namespace": "shop", "fields": [
     {"name": "id", "type": "long"},
     {"name": "reference", "type": "string"},
     {"name": "customer", "type": "string"},
