@@ -65,7 +65,7 @@ pub(crate) fn run(arguments: Arguments) -> Result<bool> {
         [] => &ALL[..],
         named => named,
     };
-    let broker = cluster::start(arguments.embedded)?;
+    let (broker, _proxy) = cluster::start(arguments.embedded)?;
     // All topics are created first, because a node that was frozen cannot host a new topic until the controller has
     // unfenced it.
     for &setting in settings {

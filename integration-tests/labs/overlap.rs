@@ -11,7 +11,7 @@ use anyhow::{Context, Result};
 use clap::Args;
 use integration_tests::kafka::{Cluster, Jars, Partitioning, ProduceSpec, Value};
 use integration_tests::lab::{FULL_JIT, Target, print_targets};
-use integration_tests::{Program, Proxy};
+use integration_tests::{Line, Program};
 
 mod client;
 mod far;
@@ -97,16 +97,16 @@ impl Workload {
     }
 }
 
-/// Starts a broker behind a proxy that adds `delay` each way. Returns the broker and the proxy's address.
-fn start_with_latency(delay: Duration) -> Result<(Cluster, String)> {
-    let proxy = Proxy::open(delay)?;
+/// Starts a broker behind a proxy that adds `delay` each way. The proxy runs until it is dropped.
+fn start_with_latency(delay: Duration) -> Result<(Cluster, Line)> {
+    let proxy = Line::with_delay(delay)?;
     let kafka = Cluster::builder()
         .listener("FAR", "PLAINTEXT")
         .advertised(1, "FAR", &proxy.address().to_string())
         .jvm_option(FULL_JIT)
         .start()?;
     proxy.connect_to(kafka.listener_address(1, "FAR")?.context("it was added")?);
-    Ok((kafka, proxy.address().to_string()))
+    Ok((kafka, proxy))
 }
 
 pub(crate) fn run(arguments: Arguments) -> Result<bool> {
@@ -119,9 +119,9 @@ pub(crate) fn run(arguments: Arguments) -> Result<bool> {
 }
 
 fn overlap(arguments: &Arguments) -> Result<Vec<Target>> {
-    let (kafka, servers) = start_with_latency(Duration::from_millis(arguments.delay))?;
+    let (kafka, proxy) = start_with_latency(Duration::from_millis(arguments.delay))?;
     let workload = Workload {
-        servers,
+        servers: proxy.address().to_string(),
         topic: TOPIC,
         partitions: PARTITIONS,
         properties: &PROPERTIES,

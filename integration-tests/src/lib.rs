@@ -1,7 +1,7 @@
 //! Tests against Apache Kafka, simulations and experiments.
 //!
 //! The library holds shared helpers: [`read_to`] consumes a topic, [`Tally`] compares two readers by count and checksum, and
-//! [`Proxy`] and [`Line`] relay traffic between clients and a broker. With the `real-kafka` feature, the `kafka` module starts
+//! [`Line`] relays traffic between clients and a broker. With the `real-kafka` feature, the `kafka` module starts
 //! Apache Kafka and drives it with the Java client, and `Program` runs a client in a child process. `Member` is such a client
 //! in a group. [`lab`] has the brokers, measurements and reporting of the labs.
 
@@ -11,7 +11,6 @@ mod line;
 mod member;
 #[cfg(feature = "lab")]
 mod program;
-mod proxy;
 mod reading;
 mod tally;
 
@@ -27,6 +26,5 @@ pub use line::Line;
 pub use member::{Client, Member};
 #[cfg(feature = "lab")]
 pub use program::{Lines, Program};
-pub use proxy::Proxy;
 pub use reading::{Reading, read_to};
 pub use tally::Tally;

@@ -1,27 +1,33 @@
-//! A TCP relay between clients and a broker that fails on demand: silently, like a pulled cable, or with resets, like a
-//! crashed broker.
+//! A TCP relay between clients and a broker that can add latency, and that fails on demand: silently, like a pulled cable,
+//! or with resets, like a crashed broker.
 
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
+use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
+use tokio::time::Instant;
 
-/// A relay that listens from [`open`](Self::open) until it is dropped. To add latency, use [`Proxy`](crate::Proxy).
+/// A relay that listens from [`open`](Self::open) until it is dropped.
 #[derive(Debug)]
 #[doc(alias = "relay")]
 pub struct Line {
     address: SocketAddr,
     state: watch::Sender<State>,
+    connections: Arc<AtomicUsize>,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct State {
     target: Option<SocketAddr>,
     condition: Condition,
+    delay: Duration,
     /// The number of resets. A connection is closed when this changes.
     resets: u64,
 }
@@ -46,15 +52,37 @@ impl Line {
         let (state, watched) = watch::channel(State {
             target: None,
             condition: Condition::Forwarding,
+            delay: Duration::ZERO,
             resets: 0,
         });
+        let connections = Arc::default();
+        let listening = listen(listener, watched, Arc::clone(&connections));
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_io()
             .build()?;
         thread::Builder::new()
             .name("line".to_owned())
-            .spawn(move || runtime.block_on(listen(listener, watched)))?;
-        Ok(Self { address, state })
+            .spawn(move || runtime.block_on(listening))?;
+        Ok(Self {
+            address,
+            state,
+            connections,
+        })
+    }
+
+    /// Listens on loopback, and delays data by `delay` in each direction, without a bandwidth limit.
+    ///
+    /// # Errors
+    /// Fails if no port is free.
+    pub fn with_delay(delay: Duration) -> io::Result<Self> {
+        let line = Self::open(Ipv4Addr::LOCALHOST.into())?;
+        line.state.send_modify(|state| state.delay = delay);
+        Ok(line)
+    }
+
+    /// The number of connections forwarded so far.
+    pub fn connections(&self) -> usize {
+        self.connections.load(Ordering::Relaxed)
     }
 
     /// The listening address.
@@ -108,7 +136,7 @@ enum Direction {
 
 type Watched = watch::Receiver<State>;
 
-async fn listen(listener: std::net::TcpListener, watched: Watched) {
+async fn listen(listener: std::net::TcpListener, watched: Watched, connections: Arc<AtomicUsize>) {
     let Ok(listener) = TcpListener::from_std(listener) else {
         return;
     };
@@ -120,7 +148,7 @@ async fn listen(listener: std::net::TcpListener, watched: Watched) {
             _ = &mut dropped => return,
             accepted = listener.accept() => {
                 if let Ok((client, _)) = accepted {
-                    tokio::spawn(serve(client, watched.clone()));
+                    tokio::spawn(serve(client, watched.clone(), Arc::clone(&connections)));
                 }
             }
         }
@@ -128,12 +156,12 @@ async fn listen(listener: std::net::TcpListener, watched: Watched) {
 }
 
 /// Relays one connection until it closes. Errors are not returned, because both peers observe the close.
-async fn serve(mut client: TcpStream, mut watched: Watched) {
+async fn serve(mut client: TcpStream, mut watched: Watched, connections: Arc<AtomicUsize>) {
     let begin = *watched.borrow();
     let mut reset = watched.clone();
     let passed = tokio::select! {
         _ = reset.wait_for(|now| now.resets != begin.resets) => None,
-        passed = connect_and_pass(&mut client, begin, &mut watched) => passed.ok(),
+        passed = connect_and_pass(&mut client, begin, &mut watched, &connections) => passed.ok(),
     };
     if passed.is_none() {
         // Zero linger makes the close a reset instead of a graceful shutdown.
@@ -145,6 +173,7 @@ async fn connect_and_pass(
     client: &mut TcpStream,
     begin: State,
     watched: &mut Watched,
+    connections: &AtomicUsize,
 ) -> io::Result<()> {
     let refused = || io::Error::from(io::ErrorKind::ConnectionRefused);
     if begin.condition == Condition::Refusing {
@@ -156,6 +185,7 @@ async fn connect_and_pass(
     for stream in [&*client, &server] {
         stream.set_nodelay(true)?;
     }
+    connections.fetch_add(1, Ordering::Relaxed);
     let (from_client, to_client) = client.split();
     let (from_server, to_server) = server.split();
     tokio::try_join!(
@@ -176,6 +206,10 @@ async fn pass(
     direction: Direction,
     mut watched: Watched,
 ) -> io::Result<()> {
+    let delay = watched.borrow().delay;
+    if !delay.is_zero() {
+        return pass_late(from, to, direction, watched, delay).await;
+    }
     let mut buffer = vec![0; 64 * 1024];
     loop {
         let read = from.read(&mut buffer).await?;
@@ -185,6 +219,38 @@ async fn pass(
             _ => return to.shutdown().await,
         }
     }
+}
+
+/// Reads ahead of its writes, so that delayed data does not block further reads.
+#[expect(clippy::disallowed_methods, reason = "the sleep has a blocking thread")]
+async fn pass_late(
+    mut from: ReadHalf<'_>,
+    mut to: WriteHalf<'_>,
+    direction: Direction,
+    mut watched: Watched,
+    delay: Duration,
+) -> io::Result<()> {
+    let (sender, mut pieces) = mpsc::unbounded_channel();
+    let read = async move {
+        let mut buffer = vec![0; 64 * 1024];
+        while let Ok(read @ 1..) = from.read(&mut buffer).await {
+            // The receiver outlives this future.
+            let _ = sender.send((Instant::now() + delay, buffer[..read].to_vec()));
+        }
+        Ok(())
+    };
+    let write = async {
+        while let Some((due, piece)) = pieces.recv().await {
+            // Tokio's timer is up to 2 ms late, which would lengthen the round trip that a lab measures with.
+            if Instant::now() < due {
+                tokio::task::spawn_blocking(move || thread::sleep(due - Instant::now())).await?;
+            }
+            forwarding(&mut watched, direction).await?;
+            to.write_all(&piece).await?;
+        }
+        to.shutdown().await
+    };
+    tokio::try_join!(read, write).map(drop)
 }
 
 async fn forwarding(watched: &mut Watched, direction: Direction) -> io::Result<()> {
@@ -201,18 +267,15 @@ async fn forwarding(watched: &mut Watched, direction: Direction) -> io::Result<(
 
 #[cfg(test)]
 mod tests {
-    use std::net::Ipv4Addr;
-    use std::time::Duration;
-
     use super::*;
 
     /// How long a test waits to confirm that no data arrives.
     const QUIET_PERIOD: Duration = Duration::from_millis(200);
 
     /// Starts an echo server and returns a line to it.
-    async fn line_to_an_echo() -> Line {
+    async fn line_to_an_echo(delay: Duration) -> Line {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
-        let line = Line::open(Ipv4Addr::LOCALHOST.into()).unwrap();
+        let line = Line::with_delay(delay).unwrap();
         line.connect_to(listener.local_addr().unwrap());
         tokio::spawn(async move {
             while let Ok((mut stream, _)) = listener.accept().await {
@@ -231,8 +294,18 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_delay_applies_in_each_direction() {
+        let line = line_to_an_echo(QUIET_PERIOD).await;
+        let mut stream = TcpStream::connect(line.address()).await.unwrap();
+        let begin = Instant::now();
+        assert_eq!(echo(&mut stream).await.unwrap(), 7);
+        assert!(begin.elapsed() >= 2 * QUIET_PERIOD);
+        assert_eq!(line.connections(), 1);
+    }
+
+    #[tokio::test]
     async fn data_sent_during_silence_arrives_after_mend() {
-        let line = line_to_an_echo().await;
+        let line = line_to_an_echo(Duration::ZERO).await;
         let mut old = TcpStream::connect(line.address()).await.unwrap();
         assert_eq!(echo(&mut old).await.unwrap(), 7);
         line.silence();
@@ -249,7 +322,7 @@ mod tests {
 
     #[tokio::test]
     async fn reset_closes_open_connections_and_refuse_also_new_ones() {
-        let line = line_to_an_echo().await;
+        let line = line_to_an_echo(Duration::ZERO).await;
         let connect = || TcpStream::connect(line.address());
         let mut stream = connect().await.unwrap();
         assert_eq!(echo(&mut stream).await.unwrap(), 7);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use integration_tests::Proxy;
+use integration_tests::Line;
 use integration_tests::kafka::Cluster;
 use integration_tests::lab::{Broker, Embedded, FULL_JIT};
 use test_broker::{ApiKey, Fault, TestBroker};
@@ -17,14 +17,15 @@ const NODES: usize = 3;
 const PROXIED: &str = "PROXIED";
 const SLOW: Duration = Duration::from_secs(5);
 
-pub(crate) fn start(embedded: bool) -> Result<Broker> {
+/// Returns the cluster and, for Apache Kafka, the proxy of its third node, which runs until it is dropped.
+pub(crate) fn start(embedded: bool) -> Result<(Broker, Option<Line>)> {
     if embedded {
         let broker = TestBroker::builder()
             .nodes(NODES as i32)
             .auto_create_topics(false);
-        return Ok(Broker::Embedded(Embedded::start(broker)?));
+        return Ok((Broker::Embedded(Embedded::start(broker)?), None));
     }
-    let proxy = Proxy::open(SLOW / 2)?;
+    let proxy = Line::with_delay(SLOW / 2)?;
     let cluster = Cluster::builder()
         .nodes(NODES)
         .listener(PROXIED, "PLAINTEXT")
@@ -33,7 +34,7 @@ pub(crate) fn start(embedded: bool) -> Result<Broker> {
         .start()?;
     let target = cluster.listener_address(THIRD, PROXIED)?;
     proxy.connect_to(target.context("node 3 has no such listener")?);
-    Ok(Broker::Kafka(Box::new(cluster)))
+    Ok((Broker::Kafka(Box::new(cluster)), Some(proxy)))
 }
 
 /// The consumers' bootstrap servers.

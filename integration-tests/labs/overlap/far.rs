@@ -34,13 +34,13 @@ const RECORDS: u64 = 50_000;
 const SKIP: u64 = 10_000;
 
 pub(crate) fn run(repeats: u32) -> Result<Vec<Target>> {
-    let (kafka, servers) = start_with_latency(DELAY)?;
+    let (kafka, proxy) = start_with_latency(DELAY)?;
     let mut runs = Vec::new();
     let mut working = Vec::new();
     for (topic, partitions) in TOPICS {
         let each = partitions as u64;
         let workload = Workload {
-            servers: servers.clone(),
+            servers: proxy.address().to_string(),
             topic,
             partitions,
             properties: &[("enable.auto.commit", "false")],

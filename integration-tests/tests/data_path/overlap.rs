@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use consumer_app::{Consumer, OffsetReset, TopicPartition};
 use integration_tests::kafka::{Cluster, Codec, ProduceSpec, Value};
-use integration_tests::{Proxy, Tally};
+use integration_tests::{Line, Tally};
 
 /// The one-way delay. A round trip takes four times as long as a poll lasts before it is cancelled.
 const DELAY: Duration = Duration::from_millis(20);
@@ -13,7 +13,7 @@ const TICK: Duration = Duration::from_millis(10);
 
 #[tokio::test]
 async fn b023_f060_cancelled_polls_neither_stall_nor_repeat_fetches() -> Result<()> {
-    let proxy = Proxy::open(DELAY)?;
+    let proxy = Line::with_delay(DELAY)?;
     let kafka = Cluster::builder()
         .listener("FAR", "PLAINTEXT")
         .advertised(1, "FAR", &proxy.address().to_string())

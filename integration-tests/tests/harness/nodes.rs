@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use integration_tests::Proxy;
+use integration_tests::Line;
 use integration_tests::kafka::{Cluster, ConsumeSpec, Error, ProduceSpec, Result, Value};
 
 /// The time that a broker gets to respond, on any machine.
@@ -10,7 +10,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[test]
 fn two_nodes_can_be_proxied_frozen_killed_and_stopped() -> Result<()> {
-    let proxy = Proxy::open(Duration::ZERO).unwrap();
+    let proxy = Line::with_delay(Duration::ZERO).unwrap();
     let kafka = Cluster::builder()
         .nodes(2)
         // Short sessions let a killed node rejoin quickly.
@@ -32,7 +32,7 @@ fn two_nodes_can_be_proxied_frozen_killed_and_stopped() -> Result<()> {
     Ok(())
 }
 
-fn clients_use_the_advertised_address(kafka: &Cluster, proxy: &Proxy) -> Result<()> {
+fn clients_use_the_advertised_address(kafka: &Cluster, proxy: &Line) -> Result<()> {
     let listener = |node| {
         kafka
             .listener_address(node, "PROXIED")
