@@ -4,6 +4,18 @@
 //! processor, and an exactly-once pipeline. Brokers restart, leaders and coordinators move, and guests join each group
 //! and then leave or are killed. The lasting members are sampled at intervals. At the end, the groups' results are
 //! compared with the topic as the Java consumer reads it.
+//!
+//! The groups read about 250 records/s. The processor uses the other group protocol than `--protocol`. A broker is
+//! stopped or killed every three minutes, and a leader or a coordinator moves every 10 s. Every 8 s a guest joins one
+//! of the groups, leaves it or is killed. The controller keeps running.
+//!
+//! | check | rule |
+//! |---|---|
+//! | records | the consumers and the processor handle every record that Java reads, each for the first time in the order of its key |
+//! | outputs | Java reads each output and dead letter of the pipeline once, in key order |
+//! | stops | no member stops by itself or fails to close, and each group commits the whole topic at the end |
+//! | growth | after the first third, a lasting member's memory grows by at most 16 MiB per hour. Its live allocations, lag, descriptors, threads, tasks and actor response time stay flat |
+//! | limit | its heap never exceeds `buffer.memory` by more than 2 MiB |
 
 use std::time::Duration;
 

@@ -1,4 +1,10 @@
 //! An exactly-once pipeline and a job, each through a kill, a join, a broker restart and an offset retention of one minute.
+//!
+//! The tests run an exactly-once pipeline, and the same as an `until_end` job, under each group protocol on one broker
+//! with `offsets.retention.minutes=1`. One of three members is killed in a transaction, another joins, and the broker
+//! restarts. One partition stays quiet until another group's younger offset has expired. The members then restart, and
+//! one is killed and replaced shortly before the end. The outputs are checked by `check_outputs`, and all inputs must
+//! be committed when the job's members have returned `Ok`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

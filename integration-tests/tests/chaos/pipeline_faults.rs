@@ -1,4 +1,10 @@
 //! An exactly-once pipeline whose members are killed and frozen while brokers are killed and responses are lost.
+//!
+//! The tests run three exactly-once members under each group protocol, for at least 200,000 inputs and 30 kills.
+//! Members also join, leave and freeze beyond their timeouts, coordinators and leaders are killed, and responses are
+//! lost. Java's `read_committed` consumer must then read each output and dead letter once, and the outputs in key order
+//! and in the partition that Java's producer chooses. No transaction may stay open, and some outputs must have been
+//! aborted.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, sleep};

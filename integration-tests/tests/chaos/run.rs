@@ -1,4 +1,8 @@
 //! A chaos run: starts the producers and consumers, injects faults, and checks the result.
+//!
+//! A Java producer writes with `acks=all` while up to two brokers are killed, frozen or cut off and leaders move. A
+//! consumer with manual assignment must receive exactly the acknowledged records, in order. A group of each protocol
+//! must leave no gap and commit everything.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,14 @@
 //! The README's processor loses no record when it restarts after a change to its offsets or topics. Java takes the same steps beside it.
+//!
+//! Each test runs under both group protocols, and prints the records that either client lost. The processor must also
+//! stop without an error. Java runs a poll loop with automatic commits.
+//!
+//! | change | Java |
+//! |---|---|
+//! | the committed offset falls below the log start, with `auto.offset.reset=latest` | must lose none |
+//! | the service idles for longer than `offsets.retention.minutes`, and is killed | must lose none |
+//! | the topic is recreated behind a backlog of 100 MB | is only reported, because it keeps its position |
+//! | one of two subscribed topics is deleted | must lose none |
 
 use std::sync::LazyLock;
 use std::thread;

@@ -1,5 +1,8 @@
 //! The members of one group join, leave, crash and are cut off while records are produced. No record may be lost, and
 //! no committed record may be redelivered. See [`GroupChecker`].
+//!
+//! The group has up to six members. Commits never go back. With only joins and closes, there is also no duplicate, and
+//! each partition has one owner.
 
 mod churn;
 mod member;

@@ -1,4 +1,7 @@
 //! The assignments, positions and commits that the events of consumers imply, and the rules that every event must keep.
+//!
+//! A consumer must read only its own partitions, without a gap or a repeat and never before the committed offset, and
+//! must not commit past its position.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,5 +1,19 @@
 //! The nine scenarios of `consumer_test.py`, under their original names. Each runs on two brokers, and the
 //! [ledger](crate::consumer_ledger) checks every event.
+//!
+//! The scenarios have three members and run under both group protocols, except the one for eager assignors.
+//!
+//! | scenario | variants | must also hold | broken client |
+//! |---|---|---|---|
+//! | `broker_rolling_bounce` | | no rebalance, no duplicate | rejoins after a failover |
+//! | `consumer_bounce` | rolling or all; all killed | no loss; no duplicate unless killed | does not commit; skips records |
+//! | `static_consumer_bounce_with_eager_assignment` | static or dynamic; rolling or all | only dynamic members cause revocations | drops its instance id |
+//! | `static_consumer_persisted_after_rejoin` | rolling or all | restarted members survive broker restarts | stops after a failover |
+//! | `fencing_static_consumer` | one or two duplicates; early or late | one member per instance id survives | drops its instance id |
+//! | `consumer_failure` | manual or automatic commits; stopped or killed | as `consumer_bounce`; the last commit is the position | commits ahead; does not commit |
+//! | `broker_failure` | as `consumer_failure` | no rebalance, no duplicate; the last commit is the position | rejoins or replays after a failover |
+//! | `group_consumption` | | no duplicate while members join and leave; the last commit is the position | skips records; does not commit |
+//! | `valid_assignment` | four client assignors, two of the broker | each partition has one owner | keeps revoked partitions |
 
 use anyhow::{Context, Result, ensure};
 

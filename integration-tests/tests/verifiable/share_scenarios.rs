@@ -1,4 +1,10 @@
 //! The six scenarios of `share_consumer_test.py`, under their original names. Each runs on three brokers.
+//!
+//! | scenario | variants | must also hold | broken client |
+//! |---|---|---|---|
+//! | `share_single_topic_partition`, `share_multiple_partitions` | | each record is acknowledged once, and each member takes part | does not acknowledge; skips records |
+//! | `share_broker_rolling_bounce`, `share_broker_failure` | stopped or killed; one or two failures | no loss | skips records after a failover |
+//! | `share_consumer_bounce`, `share_consumer_failure` | stopped or killed; rolling or all; one or two failures | no loss | accepts before it processes |
 
 use anyhow::{Result, ensure};
 use integration_tests::kafka::Production;

@@ -2,6 +2,27 @@
 //! `VerifiableShareConsumer`, which Kafka's system tests drive.
 //!
 //! It prints one event per line on stdout. SIGTERM or SIGINT closes the consumer. `RUST_LOG` controls the log on stderr.
+//!
+//! To use the program in Apache's system tests, build it with `cargo build --release -p integration-tests --features
+//! real-kafka --bin verifiable`, copy it to each worker, and pass this file to ducktape's `--globals`. **This has not
+//! been run.** Those tests need ssh and kill processes by name, so give them machines of their own.
+//!
+//! ```json
+//! {
+//!   "VerifiableConsumer": {
+//!     "class": "kafkatest.services.verifiable_client.VerifiableClientApp",
+//!     "exec_cmd": "/opt/verifiable consumer"
+//!   },
+//!   "VerifiableShareConsumer": {
+//!     "class": "kafkatest.services.verifiable_client.VerifiableClientApp",
+//!     "exec_cmd": "/opt/verifiable share-consumer"
+//!   }
+//! }
+//! ```
+//!
+//! Unlike the Java tools, the program ignores the JAAS file in `KAFKA_OPTS`, rejects unknown keys in its configuration
+//! file, and supports `--offset-reset-strategy` only on a `PLAINTEXT` listener. It does not print a renewed record a
+//! second time.
 
 mod consumer;
 mod events;
