@@ -12,6 +12,7 @@ mod check;
 mod cluster;
 mod config;
 mod dialects;
+mod getting_started;
 mod group;
 mod kcat;
 mod output;
