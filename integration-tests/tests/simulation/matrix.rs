@@ -8,10 +8,12 @@
 //! | [`observer`], [`history`] | what is seen from outside |
 //! | [`promises`] | a checker for each promise |
 //! | [`limits`], [`expected`] | the exceptions, and the known faults |
+//! | [`combinations`] | the table of the features that combine, in `docs/README.md` |
 //! | [`mutations`] | the proof that each checker finds a fault |
 
 mod application;
 mod axes;
+mod combinations;
 mod director;
 mod expected;
 mod generator;
