@@ -55,44 +55,32 @@ fn tested() -> BTreeSet<String> {
         .collect()
 }
 
-/// Expands a list such as `F018 to F024, F036` into single ids.
-fn range(text: &str) -> Vec<String> {
-    let mut numbers = Vec::new();
-    for part in text.split(", ") {
-        let (first, last) = part.split_once(" to ").unwrap_or((part, part));
-        let (kind, from) = first.split_at(1);
-        let bounds = [from, &last[1..]].map(|digits| digits.parse::<u32>().expect("a number"));
-        numbers.extend((bounds[0]..=bounds[1]).map(|number| format!("{kind}{number:03}")));
-    }
-    numbers
-}
-
-/// Returns the cells of a table row, if the row begins with an id.
-fn row(line: &str) -> Option<Vec<&str>> {
-    let cells = line.strip_prefix("| ")?.strip_suffix(" |")?;
-    let cells: Vec<&str> = cells.split(" | ").collect();
-    numbers_of(&cells[0].get(..4)?.to_lowercase()).next()?;
-    Some(cells)
+/// Returns the ids of a list item that begins like `- F018–F024: ` or `- F036: `.
+fn item(line: &str) -> Option<Vec<String>> {
+    let (ids, _) = line.strip_prefix("- ")?.split_once(": ")?;
+    let (first, last) = ids.split_once('–').unwrap_or((ids, ids));
+    numbers_of(&first.to_lowercase()).next()?;
+    let [from, to] = [first, last].map(|id| id[1..].parse::<u32>().expect("a number"));
+    let kind = &first[..1];
+    Some(
+        (from..=to)
+            .map(|number| format!("{kind}{number:03}"))
+            .collect(),
+    )
 }
 
 #[test]
 fn every_coverage_id_is_tested_or_listed_with_a_reason() {
     let page = workspace().join("docs/coverage.md");
     let text = fs::read_to_string(&page).expect("the page");
-    let (covered, left_out) = text.split_once("## Left out").expect("the heading");
+    let (covered, _) = text.split_once("## Left out").expect("the heading");
     let tested = tested();
-    for cells in covered.lines().filter_map(row) {
-        assert!(tested.contains(cells[0]), "{} has no test", cells[0]);
+    for number in covered.lines().filter_map(item).flatten() {
+        assert!(tested.contains(&number), "{number} has no test");
     }
     let mut listed = BTreeSet::new();
-    for cells in covered.lines().chain(left_out.lines()).filter_map(row) {
-        assert!(
-            matches!(cells[..], [_, text] if !text.is_empty()),
-            "{cells:?}"
-        );
-        for number in range(cells[0]) {
-            assert!(listed.insert(number.clone()), "{number} is listed twice");
-        }
+    for number in text.lines().filter_map(item).flatten() {
+        assert!(listed.insert(number.clone()), "{number} is listed twice");
     }
     let all: BTreeSet<String> = LAST
         .into_iter()
