@@ -1,4 +1,6 @@
 //! The state of the consumer as a whole, which each poll checks.
+//!
+//! It holds the failure that the next poll returns, and rejects a mix of `assign` and `subscribe`.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};

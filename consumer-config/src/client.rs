@@ -1,4 +1,6 @@
 //! Keys of the client as a whole: brokers, connections, retries, metadata.
+//!
+//! This module also generates a missing `client.id`.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;

@@ -1,4 +1,6 @@
 //! The description of a key, and the lookup of keys by name.
+//!
+//! For a misspelt key, it finds the nearest name.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;

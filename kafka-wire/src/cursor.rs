@@ -1,3 +1,5 @@
+//! Bounds-checked reading of untrusted messages.
+
 use super::malformed::{Malformed, Problem};
 
 /// Reads an untrusted message. Every declared count and length is checked against the remaining bytes, so no read

@@ -2,6 +2,8 @@
 //!
 //! All futures here are cancel safe. The reader and the writer keep their progress in their own fields, so a future can
 //! be dropped at any await and the method called again without losing or repeating a byte.
+//!
+//! The reader also limits the size of a response, and recognizes a port that speaks another protocol.
 
 #[cfg(test)]
 mod tests;

@@ -1,3 +1,5 @@
+//! The error for a malformed message, and its text.
+
 use std::fmt;
 
 /// Describes what is wrong with a broker's message, and where.

@@ -1,4 +1,6 @@
 //! A decoded Metadata response, the merging of its topics with cached ones, and the mapping of its errors for the application.
+//!
+//! The merge ignores a stale leader from a lagging broker.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,3 +1,5 @@
+//! The header of an entry, in each message format.
+
 use std::fmt;
 
 use bytes::Buf;

@@ -1,3 +1,5 @@
+//! A decoded batch, and the iteration over its records.
+
 use std::iter::FusedIterator;
 
 use bytes::Bytes;

@@ -1,3 +1,5 @@
+//! Decodes batches one at a time, and applies `check.crcs` and the limit on decompressed bytes.
+
 mod run;
 
 use std::fmt;

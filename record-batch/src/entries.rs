@@ -1,3 +1,5 @@
+//! Splits a response's `records` field into entries.
+
 use std::ops::Range;
 
 use crate::batch_header::{LOG_OVERHEAD, length_field};

@@ -1,3 +1,5 @@
+//! The sparse index with which a seek finds a record within a batch.
+
 use crate::RecordCursor;
 
 /// The number of marks per batch.

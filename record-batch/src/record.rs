@@ -1,3 +1,5 @@
+//! A record that borrows from its batch.
+
 use bytes::Bytes;
 
 use crate::{Headers, TimestampType};

@@ -1,3 +1,5 @@
+//! The headers of a record (KIP-82).
+
 use std::fmt;
 use std::str::Utf8Error;
 

@@ -1,3 +1,5 @@
+//! Finds the next offset to fetch, from the headers of the entries alone.
+
 use crate::{BatchError, BatchHeader, Tail, entries};
 
 /// A summary of the entry headers in a `records` field; see [`scan`].

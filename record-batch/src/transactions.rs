@@ -1,3 +1,5 @@
+//! Decides which batches `read_committed` skips.
+
 use std::collections::HashSet;
 
 use crate::{BatchHeader, ControlType};

@@ -1,4 +1,6 @@
 //! One start function per actor.
+//!
+//! They also pass on the keys that the settings do not map, such as `client.rack`.
 
 use std::sync::Arc;
 

@@ -1,4 +1,6 @@
 //! The rules that turn reports into problems. No clock, no I/O.
+//!
+//! A problem's severity decides liveness and readiness.
 
 use std::time::Duration;
 

@@ -1,4 +1,6 @@
 //! The standalone HTTP server.
+//!
+//! It also checks the `Host` header of each request.
 
 use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};

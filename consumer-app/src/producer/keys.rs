@@ -1,4 +1,6 @@
 //! Turns the producer's keys into its settings.
+//!
+//! It also applies their defaults, and forms the transactional id.
 
 use std::time::Duration;
 

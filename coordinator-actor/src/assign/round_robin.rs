@@ -1,3 +1,5 @@
+//! The `roundrobin` assignor.
+
 use kafka_types::TopicPartition;
 
 use super::subscribers::Subscribers;

@@ -1,3 +1,5 @@
+//! The topics, partitions and racks that an assignor sees.
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -1,3 +1,5 @@
+//! Adds SASL to a connector.
+
 use std::sync::Arc;
 
 use super::{Connect, ConnectFuture, SetupHistory};

@@ -1,3 +1,5 @@
+//! Opens TCP connections: DNS, socket options, keepalive and the timeout of the connect.
+
 use super::rotation::Rotation;
 use super::{Connect, ConnectFuture, Stream};
 use std::collections::HashMap;

@@ -1,3 +1,5 @@
+//! The task that owns a control connection. It decides when to re-authenticate, and which error a close or a timeout causes.
+
 use crate::connection::{Connection, Reader, Writer};
 use crate::error::WireError;
 use crate::frame::FrameReader;

@@ -1,3 +1,5 @@
+//! Encodes Fetch requests.
+
 use super::{
     FLEXIBLE_SINCE, LOG_START_SINCE, RACKS_SINCE, SESSIONS_SINCE, TOPIC_IDS_SINCE, VERSIONS,
 };

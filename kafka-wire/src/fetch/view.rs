@@ -1,3 +1,5 @@
+//! A decoded Fetch response, as views that copy no records.
+
 use super::FLEXIBLE_SINCE;
 use super::response::{NAME, PartitionData, Span};
 use crate::cursor::Cursor;

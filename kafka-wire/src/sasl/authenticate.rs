@@ -1,5 +1,7 @@
 //! Runs a SASL exchange on a connection: SaslHandshake selects the mechanism, and SaslAuthenticate carries its messages
 //! (KIP-152).
+//!
+//! This module also interprets the error codes of the exchange, and computes when re-authentication is due.
 
 use std::pin::pin;
 use std::sync::Arc;

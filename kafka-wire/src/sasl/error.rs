@@ -1,3 +1,5 @@
+//! SASL failures, and their texts.
+
 use std::fmt::Write as _;
 
 /// Why SASL authentication failed. Contains no password or token.

@@ -1,3 +1,5 @@
+//! Decompresses Snappy, as a xerial stream or as a bare block.
+
 use super::{CodecError, extend, take, take_slice};
 
 /// The start of every xerial stream. No valid bare block starts this way: its first element would be a copy, with no

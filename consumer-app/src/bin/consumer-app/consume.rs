@@ -1,4 +1,6 @@
 //! `consume`: prints the records of topics.
+//!
+//! Its poll loop decides which errors the command survives, such as a `--from` offset that is out of range.
 
 mod arguments;
 mod begin;

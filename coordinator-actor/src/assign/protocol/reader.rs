@@ -1,3 +1,5 @@
+//! Decodes the subscription and assignment bytes of other members, which are untrusted.
+
 use std::sync::Arc;
 
 use bytes::Bytes;

@@ -4,6 +4,8 @@
 //! generation until all members have joined, then nothing until the leader has sent the assignment, and then only the new
 //! generation. The member therefore finishes the rebalance if it must. Committing afterwards is safe, because its
 //! JoinGroup request lists the partitions as owned, so they are not reassigned before it leaves.
+//!
+//! This module also decides whether a static member sends LeaveGroup.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -1,4 +1,6 @@
 //! Applies the coordinator's target assignment to the member's partitions.
+//!
+//! It also applies `exclude.internal.topics`, which the coordinator does not know.
 
 use super::super::context::Context;
 use super::{Consumer, Reconciliation};
