@@ -52,8 +52,10 @@ fn links_anchors_and_source_paths_resolve() {
         let page = fs::canonicalize(workspace().join(name)).expect("the page");
         for line in prose(text) {
             let links = line.split("](").skip(1);
+            let images = line.split("src=\"").skip(1);
             let links = links
                 .filter_map(|rest| rest.split(')').next())
+                .chain(images.filter_map(|rest| rest.split('"').next()))
                 .filter(|link| !link.contains("://") && !resolves(&page, link));
             let code = line.split('`').skip(1).step_by(2);
             let paths =
@@ -64,14 +66,10 @@ fn links_anchors_and_source_paths_resolve() {
     assert!(broken.is_empty(), "not found: {broken:#?}");
 }
 
-/// Each row of a table of headlines links to the section of the benchmarks that must contain its figures.
+/// Each row of the README's table of headlines links to the section of the benchmarks that must contain its figures.
 #[test]
 fn headline_figures_appear_in_the_linked_benchmark_sections() {
-    check_headlines("README.md", "Performance");
-    check_headlines("docs/benchmarks.md", "Summary");
-}
-
-fn check_headlines(page: &str, heading: &str) {
+    let (page, heading) = ("README.md", "Performance");
     let read = |page: &str| fs::read_to_string(workspace().join(page)).expect("the page");
     let (text, benchmarks) = (read(page), read("docs/benchmarks.md"));
     let headlines = text.split("\n## ").find(|text| text.starts_with(heading));

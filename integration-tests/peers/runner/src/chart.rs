@@ -2,22 +2,26 @@
 
 use std::fmt::Write as _;
 
-use crate::figures::Results;
-use crate::peer::{FLOOR, OURS, Peer, Program};
+use crate::figures::{Results, rounded};
+use crate::peer::{FLOOR, OURS, Peer};
 use crate::topic::{Topic, Workload};
 use crate::verdict::Standing;
 
 const PANEL: f64 = 440.0;
-/// The width reserved for the names, left of the bars.
-const NAMES: f64 = 120.0;
+/// The width reserved for the names, left of a panel's bars.
+const NAMES: f64 = 150.0;
+/// The same in the overview, and the width for a figure and a client's name, right of its longest bar.
+const OVERVIEW_MARGINS: (f64, f64) = (230.0, 120.0);
 /// The width reserved for the numbers, right of the longest bar.
 const NUMBERS: f64 = 60.0;
 const LINE: f64 = 20.0;
 const TITLE: f64 = 34.0;
 const COLUMNS: usize = 2;
 /// In the overview, the length of a bar that equals the best other client.
-const PARITY: f64 = 360.0;
-const OUR_COLOUR: &str = "#d9480f";
+const PARITY: f64 = 240.0;
+/// Blue and orange remain distinct for readers who confuse red and green.
+const OUR_COLOUR: &str = "#1c6fc4";
+const LOSS_COLOUR: &str = "#e8710a";
 
 /// Starts a chart with an opaque background, so that it is legible on light and dark pages.
 fn begin(width: f64, height: f64, title: &str) -> String {
@@ -33,34 +37,58 @@ fn begin(width: f64, height: f64, title: &str) -> String {
 pub(crate) fn overview(suites: &[Results<'_>]) -> String {
     const HEADING: &str =
         "CPU time per record, relative to the best other client (lower is better)";
-    let mut ratios = Vec::new();
+    let mut rows = Vec::new();
     for results in suites {
-        let ratio = |topic: &Topic| Some((topic.name, Standing::of(results, topic)?.of_best));
-        ratios.extend(results.topics().into_iter().filter_map(ratio));
+        let row = |topic: &Topic| Some((topic.label(), Standing::of(results, topic)?));
+        rows.extend(results.topics().into_iter().filter_map(row));
     }
-    ratios.sort_by(|(_, one), (_, other)| one.total_cmp(other));
-    let longest = ratios.iter().map(|(_, ratio)| *ratio).fold(1.3, f64::max);
-    let bottom = TITLE + LINE * ratios.len() as f64;
-    let width = (NAMES + PARITY * longest + NUMBERS).ceil();
+    rows.sort_by(|(_, one), (_, other)| one.of_best.total_cmp(&other.of_best));
+    let longest = rows.iter().map(|(_, row)| row.of_best).fold(1.0, f64::max);
+    let (left, right) = OVERVIEW_MARGINS;
+    let top = TITLE + LINE + 8.0;
+    let bottom = top + LINE * rows.len() as f64;
+    let width = (left + PARITY * longest + right).ceil();
     let mut svg = begin(width, bottom + TITLE, HEADING);
-    text(&mut svg, (NAMES, 24.0), "start", HEADING, true);
-    let x = NAMES + PARITY;
-    let _ = writeln!(
-        svg,
-        "<path d=\"M{x} {TITLE}V{bottom}\" stroke=\"#202124\" stroke-dasharray=\"3\"/>"
+    text(&mut svg, (width / 2.0, 24.0), "middle", HEADING, true);
+    let legend = format!(
+        "<tspan fill=\"{OUR_COLOUR}\">■</tspan> this client needs less \
+         <tspan fill=\"{LOSS_COLOUR}\" dx=\"16\">■</tspan> this client needs more"
     );
-    let legend = "1.0: the best other client";
-    text(&mut svg, (x, bottom + 16.0), "middle", legend, false);
-    for (line, (name, ratio)) in ratios.iter().enumerate() {
+    text(
+        &mut svg,
+        (width / 2.0, 24.0 + LINE),
+        "middle",
+        &legend,
+        false,
+    );
+    // The figures form a column beyond the longest bar, so that the reference line crosses none of them.
+    let figures = left + PARITY * longest;
+    for (line, (name, row)) in rows.iter().enumerate() {
+        let is_lost = row.of_best > 1.0;
         let bar = Bar {
             name,
-            is_bold: false,
-            width: PARITY * ratio,
-            fill: OUR_COLOUR,
-            figure: format!("{ratio:.2}"),
+            is_bold: is_lost,
+            width: PARITY * row.of_best,
+            fill: if is_lost { LOSS_COLOUR } else { OUR_COLOUR },
+            figure: format!("{:.2} × {}", row.of_best, row.best.label()),
         };
-        bar.draw(&mut svg, 0.0, TITLE + LINE * line as f64);
+        bar.draw(&mut svg, (left, top + LINE * line as f64), figures);
     }
+    // The line comes after the bars, or those that exceed it would cover it.
+    let x = left + PARITY;
+    let _ = writeln!(
+        svg,
+        "<path d=\"M{x} {}V{}\" stroke=\"#202124\" stroke-width=\"2\"/>",
+        top - 2.0,
+        bottom + 4.0
+    );
+    text(
+        &mut svg,
+        (x, bottom + 18.0),
+        "middle",
+        "the best other client",
+        false,
+    );
     svg + "</svg>\n"
 }
 
@@ -73,7 +101,7 @@ pub(crate) fn svg(results: &Results<'_>) -> String {
     let bars = |topic: &Topic| {
         results
             .peers(topic.name)
-            .filter(|(peer, _)| is_shown(peer))
+            .filter(|(peer, _)| !peer.is_our_variant())
             .count()
     };
     let rows: Vec<f64> = topics
@@ -85,46 +113,42 @@ pub(crate) fn svg(results: &Results<'_>) -> String {
     let mut top = 0.0;
     for (row, height) in topics.chunks(COLUMNS).zip(&rows) {
         for (column, topic) in row.iter().enumerate() {
-            panel(&mut svg, results, topic.name, PANEL * column as f64, top);
+            panel(&mut svg, results, topic, PANEL * column as f64, top);
         }
         top += height;
     }
     svg + "</svg>\n"
 }
 
-/// The chart shows every peer except the non-default variants of our consumer.
-fn is_shown(peer: &Peer) -> bool {
-    peer.program != Program::Ours || peer.name == OURS
-}
-
-fn panel(svg: &mut String, results: &Results<'_>, topic: &str, left: f64, top: f64) {
+fn panel(svg: &mut String, results: &Results<'_>, topic: &Topic, left: f64, top: f64) {
     let shown: Vec<(&Peer, f64)> = results
-        .peers(topic)
-        .filter(|(peer, _)| is_shown(peer))
+        .peers(topic.name)
+        .filter(|(peer, _)| !peer.is_our_variant())
         .map(|(peer, figures)| (peer, figures.cpu_ns.median))
         .collect();
     let longest = shown.iter().map(|(_, ns)| *ns).fold(1.0, f64::max);
     let room = PANEL - NAMES - NUMBERS;
     text(
         svg,
-        (left + NAMES, top + 24.0),
-        "start",
-        &format!("{topic}: CPU ns per record"),
+        (left + PANEL / 2.0, top + 24.0),
+        "middle",
+        &format!("{}: CPU ns per record", topic.label()),
         true,
     );
     for (line, (peer, ns)) in shown.iter().enumerate() {
         let bar = Bar {
-            name: peer.name,
+            name: peer.label,
             is_bold: peer.name == OURS,
             width: room * ns / longest,
             fill: match peer.name {
-                FLOOR => "#9aa0a6",
+                FLOOR => "#d0d4d9",
                 OURS => OUR_COLOUR,
-                _ => "#4c78a8",
+                _ => "#80868b",
             },
-            figure: format!("{ns:.0}"),
+            figure: rounded(*ns),
         };
-        bar.draw(svg, left, top + TITLE + LINE * line as f64);
+        let corner = (left + NAMES, top + TITLE + LINE * line as f64);
+        bar.draw(svg, corner, corner.0 + bar.width);
     }
 }
 
@@ -138,8 +162,9 @@ struct Bar<'a> {
 }
 
 impl Bar<'_> {
-    fn draw(&self, svg: &mut String, left: f64, top: f64) {
-        let (x, width, baseline) = (left + NAMES, self.width.max(1.0), top + 13.0);
+    /// Draws the bar from its top left corner, and its figure to the right of `figure_x`.
+    fn draw(&self, svg: &mut String, (x, top): (f64, f64), figure_x: f64) {
+        let (width, baseline) = (self.width.max(1.0), top + 13.0);
         text(svg, (x - 6.0, baseline), "end", self.name, self.is_bold);
         let _ = writeln!(
             svg,
@@ -150,7 +175,7 @@ impl Bar<'_> {
         );
         text(
             svg,
-            (x + width + 4.0, baseline),
+            (figure_x + 6.0, baseline),
             "start",
             &self.figure,
             false,
@@ -198,7 +223,22 @@ mod tests {
         let (lost, won) = (suite("single", 150.0), suite("100B-none", 25.0));
         let svg = overview(&[Results::of(&lost), Results::of(&won)]);
         assert_eq!(widths(&svg), [PARITY / 4.0, PARITY * 1.5]);
-        assert!(svg.find("100B-none") < svg.find("single"), "{svg}");
+        let bars: Vec<&str> = svg
+            .lines()
+            .filter(|line| line.contains("<rect x="))
+            .collect();
+        assert!(
+            bars[0].contains(OUR_COLOUR) && bars[1].contains(LOSS_COLOUR),
+            "{svg}"
+        );
+        let parts = [
+            "100 B records",
+            "one record per fetch",
+            "1.50 × Java",
+            "<path",
+        ];
+        let positions = parts.map(|part| svg.find(part).expect(part));
+        assert!(positions.is_sorted(), "{svg}");
     }
 
     #[test]
@@ -211,7 +251,7 @@ mod tests {
             sample::run(1, "single", "ours", 999.0, 1.0),
         ];
         let svg = svg(&Results::of(&runs));
-        assert_eq!(widths(&svg), [65.0, 130.0, 260.0]);
+        assert_eq!(widths(&svg), [57.5, 115.0, 230.0]);
         assert_eq!(svg.matches("CPU ns per record</text>").count(), 1);
         assert!(!svg.contains("999"), "{svg}");
     }

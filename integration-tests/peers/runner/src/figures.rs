@@ -19,6 +19,21 @@ pub(crate) fn median(values: impl Iterator<Item = f64>) -> f64 {
     }
 }
 
+/// Formats a figure with three significant digits, because further digits differ between any two runs.
+pub(crate) fn rounded(value: f64) -> String {
+    let scientific = format!("{value:.2e}");
+    let exponent = (scientific.split_once('e')).and_then(|(_, text)| text.parse::<i32>().ok());
+    let (Some(exponent), Ok(value)) = (exponent, scientific.parse::<f64>()) else {
+        return "-".to_owned();
+    };
+    let decimals = usize::try_from(2 - exponent).unwrap_or(0);
+    let mut text = format!("{value:.decimals$}");
+    for group in 1..=usize::try_from(exponent / 3).unwrap_or(0) {
+        text.insert(text.len() + 1 - 4 * group, ',');
+    }
+    text
+}
+
 /// The median and range of a metric over all runs.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Spread {
@@ -43,13 +58,11 @@ impl Spread {
     }
 }
 
-/// Prints whole numbers unless the format specifies a precision.
 impl fmt::Display for Spread {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let digits = f.precision().unwrap_or(0);
-        write!(f, "{:.digits$}", self.median)?;
+        f.write_str(&rounded(self.median))?;
         if self.least < self.most {
-            write!(f, " ({:.digits$}-{:.digits$})", self.least, self.most)?;
+            write!(f, " ({}-{})", rounded(self.least), rounded(self.most))?;
         }
         Ok(())
     }
@@ -172,6 +185,22 @@ impl<'a> Results<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn figures_have_three_significant_digits() {
+        let values = [0.0354, 0.258, 9.996, 88.0, 999.6, 99_967.0, 1_283_211.0];
+        let texts = [
+            "0.0354",
+            "0.258",
+            "10.0",
+            "88.0",
+            "1,000",
+            "100,000",
+            "1,280,000",
+        ];
+        assert_eq!(values.map(rounded), texts);
+        assert_eq!(rounded(f64::NAN), "-");
+    }
 
     #[test]
     fn median_handles_odd_even_and_empty_input() {

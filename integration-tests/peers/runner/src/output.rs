@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::figures::Results;
 use crate::run::Run;
 use crate::setup::Setup;
+use crate::table::Detail;
 use crate::verdict::{Verdict, verdicts};
 use crate::{chart, table};
 
@@ -76,9 +77,8 @@ impl Measured {
     pub(crate) fn report(&self, folder: &Path) -> Result<bool> {
         let results = Results::of(&self.runs);
         let verdicts = verdicts(&results);
-        let all = table::all(&self.setup, &results, &verdicts, &self.failures);
-        print!("{all}");
-        fs::write(folder.join("results.md"), all)?;
+        print!("{}", self.tables(Detail::Full));
+        fs::write(folder.join("results.md"), self.tables(Detail::Page))?;
         if results.topics().iter().any(|topic| !topic.is_production()) {
             fs::write(folder.join("cpu.svg"), chart::svg(&results))?;
         }
@@ -86,20 +86,26 @@ impl Measured {
         Ok((reached || self.setup.short) && self.failures.is_empty())
     }
 
+    fn tables(&self, detail: Detail) -> String {
+        let results = Results::of(&self.runs);
+        let outcomes = (&verdicts(&results)[..], &self.failures[..]);
+        table::report(&self.setup, &results, outcomes, detail)
+    }
+
     fn summary(&self, suite: Suite) -> String {
         let results = Results::of(&self.runs);
         let folder = "../integration-tests/peers/results";
-        let more = "Ranges, memory, client versions and all targets: [full results]";
-        match suite {
-            Suite::Bulk => format!(
-                "{}\n![CPU time per record, by topic and client]({folder}/cpu.svg)\n\n{more}({folder}/results.md).\n",
-                table::summary(&self.setup, &results)
+        let (figures, page) = match suite {
+            Suite::Bulk => (
+                format!("![CPU time per record, by topic and client]({folder}/cpu.svg)\n"),
+                "results.md",
             ),
-            Suite::Production => format!(
-                "{}\n{more}({folder}/production/results.md).\n",
-                table::production(&self.setup, &results)
-            ),
-        }
+            Suite::Production => (table::cpu_time(&results), "production/results.md"),
+        };
+        format!(
+            "{figures}\n{}\nThe [full results]({folder}/{page}) add throughput, memory and missed targets.\n",
+            table::conditions(&self.setup, &results)
+        )
     }
 
     /// Writes the summary into the benchmarks page, unless a client failed: the best other client might be missing.
@@ -159,9 +165,11 @@ mod tests {
     fn the_benchmarks_page_shows_the_recorded_runs() -> Result<()> {
         let page = fs::read_to_string(Path::new(PEERS).join(PAGE))?;
         for suite in [Suite::Bulk, Suite::Production] {
-            let summary = Measured::load(&suite.folder())?.summary(suite);
+            let measured = Measured::load(&suite.folder())?;
+            let tables = fs::read_to_string(suite.folder().join("results.md"))?;
             assert!(
-                between(&page, suite, &summary)? == page,
+                between(&page, suite, &measured.summary(suite))? == page
+                    && tables == measured.tables(Detail::Page),
                 "{suite:?}: run with --render"
             );
         }

@@ -22,6 +22,17 @@ pub(crate) struct Passes {
 }
 
 impl Program {
+    pub(crate) fn label(self) -> &'static str {
+        match self {
+            Self::Floor => "baseline",
+            Self::Ours => "this client",
+            Self::Java => "Java",
+            Self::Librdkafka => "librdkafka",
+            Self::Franz => "franz-go",
+            Self::Krafka => "krafka",
+        }
+    }
+
     /// Java's JIT compiler needs about four passes to reach a steady state. The other clients need one pass to allocate
     /// their buffers.
     pub(crate) fn passes(self, short: bool) -> Passes {
@@ -41,6 +52,8 @@ type Properties = &'static [(&'static str, &'static str)];
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Peer {
     pub(crate) name: &'static str,
+    /// The name in charts, which are read without a legend.
+    pub(crate) label: &'static str,
     pub(crate) what: &'static str,
     pub(crate) program: Program,
     pub(crate) mode: &'static str,
@@ -69,6 +82,7 @@ const CRC: (&str, &str) = ("check.crcs", "true");
 pub(crate) static PEERS: [Peer; 14] = [
     Peer {
         name: FLOOR,
+        label: "bare reader (baseline)",
         what: "a bare reader: no groups, errors, sessions or API",
         program: Program::Floor,
         mode: "",
@@ -77,6 +91,7 @@ pub(crate) static PEERS: [Peer; 14] = [
     },
     Peer {
         name: OURS,
+        label: "this client",
         what: "`poll`, borrowed views",
         program: Program::Ours,
         mode: "poll",
@@ -85,6 +100,7 @@ pub(crate) static PEERS: [Peer; 14] = [
     },
     Peer {
         name: LOCAL,
+        label: "this client, spawn_local",
         what: "`poll` with the actors on the application's own thread",
         program: Program::Ours,
         mode: "local",
@@ -93,6 +109,7 @@ pub(crate) static PEERS: [Peer; 14] = [
     },
     Peer {
         name: PROCESSOR,
+        label: "this client, processor",
         what: "the processor with an empty handler, in a group",
         program: Program::Ours,
         mode: "processor",
@@ -101,6 +118,7 @@ pub(crate) static PEERS: [Peer; 14] = [
     },
     Peer {
         name: "ours-batches",
+        label: "this client, poll_batches",
         what: "`poll_batches`, decoded on the same thread",
         program: Program::Ours,
         mode: "batches",
@@ -109,6 +127,7 @@ pub(crate) static PEERS: [Peer; 14] = [
     },
     Peer {
         name: OURS_8_MIB,
+        label: "this client, 8 MiB fetches",
         what: "`poll`, `max.partition.fetch.bytes` 8 MiB",
         program: Program::Ours,
         mode: "poll",
@@ -117,6 +136,7 @@ pub(crate) static PEERS: [Peer; 14] = [
     },
     Peer {
         name: BACKLOG,
+        label: "this client, rare polls",
         what: "`poll` every 10 ms of all that is there, `fetch.max.bytes` 1",
         program: Program::Ours,
         mode: "backlog",
@@ -125,6 +145,7 @@ pub(crate) static PEERS: [Peer; 14] = [
     },
     Peer {
         name: JAVA,
+        label: "Java, classic protocol",
         what: "`group.protocol=classic`; `-Xmx1g`, serial collector",
         program: Program::Java,
         mode: "classic",
@@ -133,6 +154,7 @@ pub(crate) static PEERS: [Peer; 14] = [
     },
     Peer {
         name: "java-async",
+        label: "Java, KIP-848",
         what: "`group.protocol=consumer`; `-Xmx1g`, serial collector",
         program: Program::Java,
         mode: "async",
@@ -141,6 +163,7 @@ pub(crate) static PEERS: [Peer; 14] = [
     },
     Peer {
         name: LIBRDKAFKA,
+        label: "librdkafka, poll",
         what: "crate `rdkafka`, `BaseConsumer::poll`; its defaults, CRC off",
         program: Program::Librdkafka,
         mode: "poll",
@@ -149,6 +172,7 @@ pub(crate) static PEERS: [Peer; 14] = [
     },
     Peer {
         name: LIBRDKAFKA_BATCH,
+        label: "librdkafka, batches",
         what: "`rd_kafka_consume_batch_queue`, CRC on",
         program: Program::Librdkafka,
         mode: "batch",
@@ -157,6 +181,7 @@ pub(crate) static PEERS: [Peer; 14] = [
     },
     Peer {
         name: "franz-default",
+        label: "franz-go",
         what: "`PollFetches`",
         program: Program::Franz,
         mode: "default",
@@ -165,6 +190,7 @@ pub(crate) static PEERS: [Peer; 14] = [
     },
     Peer {
         name: FRANZ_POOLS,
+        label: "franz-go with pools",
         what: "`PollFetches`, pools for bytes and records, recycled",
         program: Program::Franz,
         mode: "pools",
@@ -173,6 +199,7 @@ pub(crate) static PEERS: [Peer; 14] = [
     },
     Peer {
         name: KRAFKA,
+        label: "krafka",
         what: "`poll`, no limit on buffered records",
         program: Program::Krafka,
         mode: "",
@@ -195,6 +222,11 @@ impl Peer {
             _ => false,
         };
         takes_part.then(|| self.large.unwrap_or_default())
+    }
+
+    /// Whether this is our consumer with another API or other settings than its defaults.
+    pub(crate) fn is_our_variant(&self) -> bool {
+        self.program == Program::Ours && self.name != OURS
     }
 
     /// Whether this is a competing client, as opposed to our consumer or the baseline.

@@ -72,7 +72,7 @@ pub(crate) fn check(arguments: &Arguments, checkout: &Path) -> Result<bool> {
             }
             let is_met = ratio(&pairs).median <= LIMIT;
             println!(
-                "| {} | {} | {:.0} | {:.0} | {:.2} | {} |",
+                "| {} | {} | {:.0} | {:.0} | {} | {} |",
                 topic.name,
                 peer.name,
                 median(pairs.iter().map(|pair| pair.current)),
@@ -103,6 +103,6 @@ mod tests {
         // The ratio of the two medians would be 2.
         let pairs = [(100.0, 100.0), (200.0, 100.0), (204.0, 200.0)]
             .map(|(current, earlier)| Pair { current, earlier });
-        assert_eq!(format!("{:.2}", ratio(&pairs)), "1.02 (1.00-2.00)");
+        assert_eq!(ratio(&pairs).to_string(), "1.02 (1.00-2.00)");
     }
 }

@@ -2,43 +2,82 @@
 
 use std::fmt::Write as _;
 
-use crate::figures::Results;
-use crate::peer::{FLOOR, PEERS, Program};
+use crate::figures::{Figures, Results, rounded};
+use crate::peer::{PEERS, Program};
 use crate::setup::Setup;
-use crate::topic::Workload;
-use crate::verdict::{Standing, Verdict};
+use crate::topic::Topic;
+use crate::verdict::Verdict;
 
-/// The full report: the clients, a table per topic, and the targets.
-pub(crate) fn all(
+/// How much a report contains.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Detail {
+    /// For `results.md`: CPU time, throughput, memory and the missed targets.
+    Page,
+    /// For the terminal: also the broker's counters and the targets that are met.
+    Full,
+}
+
+/// A column's heading, and its cell for one peer on one topic.
+type Column = (&'static str, fn(&Figures) -> String);
+
+const PAGE_COLUMNS: [Column; 3] = [
+    ("CPU ns/record", |of| of.cpu_ns.to_string()),
+    ("MB/s", |of| of.mb_per_s.to_string()),
+    ("peak RSS, MB", |of| rounded(of.max_rss)),
+];
+
+/// The bytes per log byte have a fourth digit, because their limit is 1.005.
+const FURTHER_COLUMNS: [Column; 6] = [
+    ("CPU µs/fetch", |of| of.cpu_us_per_fetch.to_string()),
+    ("fetches/pass", |of| format!("{:.0}", of.fetches)),
+    ("fetches/MiB", |of| rounded(of.fetches_per_mib)),
+    ("records/fetch", |of| rounded(of.records_per_fetch)),
+    ("bytes out/log", |of| format!("{:.3}", of.amplification)),
+    ("broker CPU ns/record", |of| rounded(of.broker_ns)),
+];
+
+/// The report of a run: the clients, a table per topic, and the targets.
+pub(crate) fn report(
     setup: &Setup,
     results: &Results<'_>,
-    verdicts: &[Verdict],
-    failures: &[String],
+    (verdicts, failures): (&[Verdict], &[String]),
+    detail: Detail,
 ) -> String {
     let mut text = format!(
-        "# Results\n\nParentheses hold the range over the rounds. {}\n\n",
-        heading(setup, results)
+        "# Results\n\n{}\nParentheses hold the range over the rounds. `--render` prints further columns and all targets from `runs.json`.\n\n",
+        conditions(setup, results)
     );
-    text += "| peer | client | how it reads |\n|---|---|---|\n";
+    text += "| name | client | how it reads |\n|---|---|---|\n";
     for peer in &PEERS {
         if let Some(client) = results.client(peer.name) {
+            // The crate's version does not identify a build between two releases.
+            let is_ours = peer.program == Program::Ours;
+            let client = if is_ours {
+                peer.program.label()
+            } else {
+                client
+            };
             let _ = writeln!(text, "| {} | {client} | {} |", peer.name, peer.what);
         }
     }
     for topic in results.topics() {
-        let _ = write!(text, "\n## {}\n\n", topic.name);
-        text += &match topic.workload {
-            Workload::Single | Workload::LogEnd => single(results, topic.name),
-            _ => large(results, topic.name),
-        };
+        let table = of_topic(results, topic.name, detail);
+        let _ = write!(text, "\n## `{}`: {}\n\n{table}", topic.name, topic.label());
     }
-    text += "\n## Targets\n\n";
+    let met = verdicts.iter().filter(|verdict| verdict.reached).count();
+    let _ = write!(
+        text,
+        "\n## Targets\n\nThis client meets {met} of {} targets.\n\n",
+        verdicts.len()
+    );
     for Verdict { reached, what } in verdicts {
-        let _ = writeln!(
-            text,
-            "- {}: {what}",
-            if *reached { "reached" } else { "MISSED" }
-        );
+        if !reached || detail == Detail::Full {
+            let _ = writeln!(
+                text,
+                "- {}: {what}",
+                if *reached { "met" } else { "MISSED" }
+            );
+        }
     }
     for failure in failures {
         let _ = writeln!(text, "- FAILED: {failure}");
@@ -46,145 +85,59 @@ pub(crate) fn all(
     text
 }
 
-fn heading(setup: &Setup, results: &Results<'_>) -> String {
+/// Two lines on the machine and the rounds.
+pub(crate) fn conditions(setup: &Setup, results: &Results<'_>) -> String {
     let (load, most) = results.other_load();
+    let rounds = match results.rounds() {
+        _ if setup.short => "The run is a smoke test, not a measurement".to_owned(),
+        1 => "The figures come from one round".to_owned(),
+        rounds => format!("The figures are medians of {rounds} rounds"),
+    };
     format!(
-        "{}, {}, broker and client on this machine. Rounds: {}{}. Medians. Other load, in cores: {load:.2}, at most {most:.2}.",
-        setup.date,
-        setup.machine,
-        results.rounds(),
-        if setup.short {
-            ", short: a proof that it runs, not a measurement"
-        } else {
-            ""
-        }
+        "Measured on {} with {}.\n{rounds}. Other processes used {load:.2} cores, and at most {most:.2}.",
+        setup.date, setup.machine
     )
 }
 
-fn large(results: &Results<'_>, topic: &str) -> String {
-    let mut text = "| peer | CPU ns/record | of floor | MB/s | max RSS MB | fetches/pass | fetches/MiB | bytes out/log | broker CPU ns/record |\n\
-         |---|--:|--:|--:|--:|--:|--:|--:|--:|\n"
-        .to_owned();
-    let floor = results.get(topic, FLOOR).map(|floor| floor.cpu_ns.median);
+fn of_topic(results: &Results<'_>, topic: &str, detail: Detail) -> String {
+    let further = FURTHER_COLUMNS.iter().filter(|_| detail == Detail::Full);
+    let columns: Vec<&Column> = PAGE_COLUMNS.iter().chain(further).collect();
+    let mut text = head("name", columns.iter().map(|(heading, _)| *heading));
     for (peer, figures) in results.peers(topic) {
-        let of_floor = floor.map_or("-".to_owned(), |floor| {
-            format!("{:.2}", figures.cpu_ns.median / floor)
-        });
-        let _ = writeln!(
-            text,
-            "| {} | {} | {of_floor} | {} | {:.0} | {:.0} | {:.3} | {:.3} | {:.0} |",
-            peer.name,
-            figures.cpu_ns,
-            figures.mb_per_s,
-            figures.max_rss,
-            figures.fetches,
-            figures.fetches_per_mib,
-            figures.amplification,
-            figures.broker_ns,
-        );
+        text += &row(peer.name, columns.iter().map(|(_, cell)| cell(figures)));
     }
     text
 }
 
-fn single(results: &Results<'_>, topic: &str) -> String {
-    let mut text = "| peer | CPU µs/fetch | records/fetch | fetches/pass | CPU µs/record | max RSS MB | broker CPU µs/record |\n\
-         |---|--:|--:|--:|--:|--:|--:|\n"
-        .to_owned();
-    for (peer, figures) in results.peers(topic) {
-        let _ = writeln!(
-            text,
-            "| {} | {:.1} | {:.2} | {:.0} | {:.1} | {:.0} | {:.1} |",
-            peer.name,
-            figures.cpu_us_per_fetch,
-            figures.records_per_fetch,
-            figures.fetches,
-            figures.cpu_ns.median / 1e3,
-            figures.max_rss,
-            figures.broker_ns / 1e3,
-        );
-    }
-    text
-}
-
-/// The summary table: CPU time per record and throughput, by peer and topic.
-pub(crate) fn summary(setup: &Setup, results: &Results<'_>) -> String {
-    let topics: Vec<&str> = results
-        .topics()
-        .iter()
-        .filter(|topic| topic.workload == Workload::Bulk)
-        .map(|topic| topic.name)
-        .collect();
-    let mut text = format!(
-        "CPU ns per record of the client's process, and MB/s of keys and values. {}\n\n| | {} |\n|---|{}\n",
-        heading(setup, results),
-        topics.join(" | "),
-        "--:|".repeat(topics.len())
-    );
-    for peer in &PEERS {
-        if peer.large.is_none() || results.client(peer.name).is_none() {
-            continue;
-        }
-        let _ = write!(text, "| {} |", peer.name);
-        for topic in &topics {
-            match results.get(topic, peer.name) {
-                Some(figures) => {
-                    let _ = write!(
-                        text,
-                        " {:.0} · {:.0} |",
-                        figures.cpu_ns.median, figures.mb_per_s.median
-                    );
-                }
-                None => text += " - |",
-            }
-        }
-        text += "\n";
-    }
-    text
-}
-
-/// The production suite: a row per topic, with the cheapest variant of each other client.
-pub(crate) fn production(setup: &Setup, results: &Results<'_>) -> String {
-    let mut text = format!(
-        "CPU ns per record of the client's process. {}\n\n\
-         | workload | ours | floor | Java | librdkafka | franz-go | krafka | ours / best other | target | ours / floor | result |\n\
-         |---|{}---|\n",
-        heading(setup, results),
-        "--:|".repeat(9)
-    );
+/// CPU ns per record: a row per topic, with the cheapest variant of each other client.
+pub(crate) fn cpu_time(results: &Results<'_>) -> String {
+    use Program::{Floor, Franz, Java, Krafka, Librdkafka, Ours};
+    let programs = [Ours, Java, Librdkafka, Franz, Krafka, Floor];
+    let mut text = head("CPU ns per record", programs.map(Program::label));
     for topic in results.topics() {
-        let Some(standing) = Standing::of(results, topic) else {
-            continue;
-        };
-        let _ = write!(text, "| `{}` | {:.0} |", topic.name, standing.ns);
-        for program in [
-            Program::Floor,
-            Program::Java,
-            Program::Librdkafka,
-            Program::Franz,
-            Program::Krafka,
-        ] {
-            let variants = results
-                .peers(topic.name)
-                .filter(|(peer, _)| peer.program == program);
-            let least = variants
-                .map(|(_, figures)| figures.cpu_ns.median)
-                .reduce(f64::min);
-            text += &least.map_or(" - |".to_owned(), |ns| format!(" {ns:.0} |"));
-        }
-        let result = match topic.target {
-            None => "-",
-            Some(target) if standing.of_best <= target => "met",
-            Some(_) if standing.is_near_floor() => "near floor",
-            Some(_) => "**missed**",
-        };
-        let target = topic.target.map_or("-".to_owned(), |most| most.to_string());
-        let _ = writeln!(
-            text,
-            " {:.2} | {target} | {:.2} | {result} |",
-            standing.of_best, standing.of_floor
-        );
+        let cell = |program| cpu_ns(results, topic, program).map_or("-".to_owned(), rounded);
+        text += &row(&topic.label(), programs.map(cell));
     }
     text
+}
+
+/// This client counts with its defaults, and every other client with its cheapest variant.
+fn cpu_ns(results: &Results<'_>, topic: &Topic, program: Program) -> Option<f64> {
+    (results.peers(topic.name))
+        .filter(|(peer, _)| peer.program == program && !peer.is_our_variant())
+        .map(|(_, figures)| figures.cpu_ns.median)
+        .reduce(f64::min)
+}
+
+fn head<'a>(first: &str, others: impl IntoIterator<Item = &'a str>) -> String {
+    let others: Vec<String> = others.into_iter().map(str::to_owned).collect();
+    let rule = "--:|".repeat(others.len());
+    format!("{}|---|{rule}\n", row(first, others))
+}
+
+fn row(first: &str, others: impl IntoIterator<Item = String>) -> String {
+    let others: Vec<String> = others.into_iter().collect();
+    format!("| {first} | {} |\n", others.join(" | "))
 }
 
 #[cfg(test)]
@@ -195,32 +148,38 @@ mod tests {
     #[test]
     fn rows_show_the_median_and_range_of_the_runs() {
         let runs = [
-            sample::run(1, "100B-none", "floor", 50.0, 1600.0),
             sample::run(1, "100B-none", "ours", 80.0, 1000.0),
             sample::run(2, "100B-none", "ours", 82.0, 900.0),
             sample::run(3, "100B-none", "ours", 75.0, 1100.0),
         ];
         let results = Results::of(&runs);
-        let table = large(&results, "100B-none");
-        assert!(
-            table.contains(
-                "| ours | 80 (75-82) | 1.60 | 1000 (900-1100) | 20 | 100 | 1.000 | 1.000 | 100 |\n"
-            ),
-            "{table}"
-        );
+        let table = of_topic(&results, "100B-none", Detail::Page);
+        let row = "| ours | 80.0 (75.0-82.0) | 1,000 (900-1,100) | 20.0 |\n";
+        assert!(table.ends_with(row), "{table}");
         let setup = Setup {
             date: "2026-01-02".to_owned(),
             machine: "a machine".to_owned(),
             short: false,
         };
-        let summary = summary(&setup, &results);
+        let conditions = conditions(&setup, &results);
         assert!(
-            summary.contains(
-                "| | 100B-none |\n|---|--:|\n| floor | 50 · 1600 |\n| ours | 80 · 1000 |\n"
-            ),
-            "{summary}"
+            conditions.contains("2026-01-02 with a machine"),
+            "{conditions}"
         );
-        assert!(summary.contains("2026-01-02, a machine"), "{summary}");
-        assert!(summary.contains("Rounds: 3."), "{summary}");
+        assert!(conditions.contains("medians of 3 rounds"), "{conditions}");
+    }
+
+    #[test]
+    fn our_defaults_are_compared_with_the_cheapest_variant_of_each_other_client() {
+        let runs = [
+            ("ours", 500.0),
+            ("ours-local", 100.0),
+            ("java-classic", 4321.0),
+            ("java-async", 9000.0),
+        ]
+        .map(|(peer, ns)| sample::run(1, "single", peer, ns, 1.0));
+        let table = cpu_time(&Results::of(&runs));
+        let row = "| one record per fetch | 500 | 4,320 | - | - | - | - |\n";
+        assert!(table.ends_with(row), "{table}");
     }
 }

@@ -67,6 +67,28 @@ impl Topic {
         }
     }
 
+    /// Describes the topic for charts and tables, which are read without a legend.
+    pub(crate) fn label(&self) -> String {
+        let size = match self.value {
+            1024 => "1 KiB".to_owned(),
+            bytes @ 1000.. => format!("{} KB", bytes / 1000),
+            bytes => format!("{bytes} B"),
+        };
+        let codec = match self.codec {
+            Codec::None => "uncompressed".to_owned(),
+            codec => format!("{codec:?}").to_lowercase(),
+        };
+        match self.workload {
+            Workload::Backlog if self.batch_size == 0 => format!("one record per batch, {codec}"),
+            Workload::Backlog if self.partitions > 100 => format!("{} partitions", self.partitions),
+            Workload::Bulk | Workload::Backlog => format!("{size} records, {codec}"),
+            Workload::Tls => format!("{size} records over TLS"),
+            Workload::Commits => "a commit after every poll".to_owned(),
+            Workload::LogEnd => "reading at the log end".to_owned(),
+            Workload::Single => "one record per fetch".to_owned(),
+        }
+    }
+
     pub(crate) fn is_production(&self) -> bool {
         self.workload != Workload::Bulk
     }

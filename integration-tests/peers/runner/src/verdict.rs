@@ -1,7 +1,9 @@
 //! Checks our consumer's targets, which are relative to the other clients in the same run.
 
-use crate::figures::{Figures, Results};
-use crate::peer::{BACKLOG, FLOOR, JAVA, LIBRDKAFKA, LOCAL, OURS, OURS_8_MIB, PROCESSOR, Program};
+use crate::figures::{Figures, Results, rounded};
+use crate::peer::{
+    self, BACKLOG, FLOOR, JAVA, LIBRDKAFKA, LOCAL, OURS, OURS_8_MIB, PROCESSOR, Program,
+};
 use crate::topic::{LOG_END, SINGLE, TLS, Topic, Workload};
 
 /// Per topic, the maximum CPU time per record, relative to the baseline and to the best other client.
@@ -42,14 +44,15 @@ impl Verdict {
     fn at_most(what: impl Into<String>, value: f64, most: f64) -> Self {
         Self {
             reached: value <= most,
-            what: format!("{}: {value:.3}, at most {most}", what.into()),
+            what: format!("{}: {}, at most {most}", what.into(), rounded(value)),
         }
     }
 }
 
-/// Our CPU time per record on a topic.
+/// Our CPU time per record on a topic, relative to the others.
 pub(crate) struct Standing {
-    pub(crate) ns: f64,
+    /// The other client that needs the least CPU time.
+    pub(crate) best: Program,
     pub(crate) of_best: f64,
     pub(crate) of_floor: f64,
 }
@@ -59,14 +62,15 @@ impl Standing {
     pub(crate) fn of(results: &Results<'_>, topic: &Topic) -> Option<Self> {
         let cpu = |figures: &Figures| figures.cpu_ns.median;
         let ns = cpu(results.get(topic.name, OURS)?);
+        let (best, best_ns) = results.best_other(topic.name, cpu)?;
         Some(Self {
-            ns,
-            of_best: ns / results.best_other(topic.name, cpu)?.1,
+            best: peer::named(best)?.program,
+            of_best: ns / best_ns,
             of_floor: ns / cpu(results.get(topic.name, FLOOR)?),
         })
     }
 
-    pub(crate) fn is_near_floor(&self) -> bool {
+    fn is_near_floor(&self) -> bool {
         self.of_floor <= NEAR_FLOOR
     }
 }
@@ -82,8 +86,8 @@ pub(crate) fn verdicts(results: &Results<'_>) -> Vec<Verdict> {
             verdicts.push(Verdict {
                 reached: standing.of_best <= target || standing.is_near_floor(),
                 what: format!(
-                    "{}, CPU per record: {:.3} of the best other, at most {target}; or {:.3} of floor, at most {NEAR_FLOOR}",
-                    topic.name, standing.of_best, standing.of_floor
+                    "{}, CPU per record: {} of the best other, at most {target}; or {} of floor, at most {NEAR_FLOOR}",
+                    topic.name, rounded(standing.of_best), rounded(standing.of_floor)
                 ),
             });
         }
@@ -106,7 +110,8 @@ fn first_tls_pass(results: &Results<'_>) -> Option<Verdict> {
     let java = results.get(TLS, JAVA)?.cpu_ns.median;
     Some(Verdict::at_most(
         format!(
-            "{TLS}, CPU per record, our first pass ({ns:.0} ns) of {JAVA} after its warm-up ({java:.0} ns)"
+            "{TLS}, CPU per record, our first pass ({} ns) of {JAVA} after its warm-up",
+            rounded(ns)
         ),
         ns / java,
         FIRST_TLS_PASS,
@@ -118,9 +123,7 @@ fn local_at_log_end(results: &Results<'_>) -> Option<Verdict> {
     let ns = cpu(results.get(LOG_END, LOCAL)?);
     let (name, best) = results.best_other(LOG_END, cpu)?;
     Some(Verdict::at_most(
-        format!(
-            "{LOG_END}, CPU per record, {LOCAL} ({ns:.0} ns) of the best other, {name} ({best:.0} ns)"
-        ),
+        format!("{LOG_END}, CPU per record, {LOCAL} of the best other, {name}"),
         ns / best,
         LOCAL_AT_LOG_END,
     ))
@@ -130,7 +133,7 @@ fn processor_at_log_end(results: &Results<'_>) -> Option<Verdict> {
     let cpu = |peer| Some(results.get(LOG_END, peer)?.cpu_ns.median);
     let (ns, polling) = (cpu(PROCESSOR)?, cpu(OURS)?);
     Some(Verdict::at_most(
-        format!("{LOG_END}, CPU per record, {PROCESSOR} ({ns:.0} ns) of {OURS} ({polling:.0} ns)"),
+        format!("{LOG_END}, CPU per record, {PROCESSOR} of {OURS}"),
         ns / polling,
         PROCESSOR_AT_LOG_END,
     ))
@@ -144,7 +147,7 @@ fn cpu(results: &Results<'_>, topic: &str, ours: &Figures, verdicts: &mut Vec<Ve
     if let Some(floor) = results.get(topic, FLOOR) {
         let floor = floor.cpu_ns.median;
         verdicts.push(Verdict::at_most(
-            format!("{topic}, CPU per record, ours ({ns:.0} ns) of floor ({floor:.0} ns)"),
+            format!("{topic}, CPU per record, ours of floor"),
             ns / floor,
             of_floor,
         ));
@@ -152,7 +155,7 @@ fn cpu(results: &Results<'_>, topic: &str, ours: &Figures, verdicts: &mut Vec<Ve
     let best = results.best_other(topic, |figures| figures.cpu_ns.median);
     if let (Some((name, best)), Some(most)) = (best, of_best) {
         verdicts.push(Verdict::at_most(
-            format!("{topic}, CPU per record, ours ({ns:.0} ns) of the best other, {name} ({best:.0} ns)"),
+            format!("{topic}, CPU per record, ours of the best other, {name}"),
             ns / best,
             most,
         ));
@@ -168,8 +171,8 @@ fn speed(results: &Results<'_>, topic: &str, ours: &Figures, verdicts: &mut Vec<
     verdicts.push(Verdict {
         reached: ours >= least * best,
         what: format!(
-            "{topic}, MB/s, ours ({ours:.0}) of the best other, {name} ({best:.0}): {:.2}, at least {least}",
-            ours / best
+            "{topic}, MB/s, ours of the best other, {name}: {}, at least {least}",
+            rounded(ours / best)
         ),
     });
 }
@@ -189,10 +192,7 @@ fn requests(results: &Results<'_>, topic: &str, ours: &Figures, verdicts: &mut V
     }
     if let Some(java) = results.get(topic, JAVA) {
         verdicts.push(Verdict::at_most(
-            format!(
-                "{topic}, fetch requests, ours ({:.0}) of {JAVA} ({:.0})",
-                ours.fetches, java.fetches
-            ),
+            format!("{topic}, fetch requests, ours of {JAVA}"),
             ours.fetches / java.fetches,
             FETCHES,
         ));
@@ -208,8 +208,10 @@ fn memory(results: &Results<'_>, topic: &str, ours: &Figures, verdicts: &mut Vec
         verdicts.push(Verdict {
             reached: ours.max_rss < bound.max_rss,
             what: format!(
-                "{topic}, resident memory, ours: {:.0} MB, less than {} ({:.0} MB)",
-                ours.max_rss, peer.name, bound.max_rss
+                "{topic}, resident memory, ours: {} MB, must be below {} ({} MB)",
+                rounded(ours.max_rss),
+                peer.name,
+                rounded(bound.max_rss)
             ),
         });
     }
@@ -260,7 +262,9 @@ mod tests {
             .collect();
         assert_eq!(
             missed,
-            ["MISSED: 100B-none, resident memory, ours: 20 MB, less than java-classic (20 MB)"]
+            [
+                "MISSED: 100B-none, resident memory, ours: 20.0 MB, must be below java-classic (20.0 MB)"
+            ]
         );
         assert_eq!(good.len(), 7, "{good:#?}");
 
@@ -277,7 +281,9 @@ mod tests {
             .collect();
         assert_eq!(
             reached,
-            ["reached: 100B-none, resident memory, ours: 20 MB, less than java-classic (40 MB)"]
+            [
+                "reached: 100B-none, resident memory, ours: 20.0 MB, must be below java-classic (40.0 MB)"
+            ]
         );
         assert_eq!(bad.len(), 7, "{bad:#?}");
     }
@@ -352,7 +358,7 @@ mod tests {
         assert_eq!(
             verdict_lines(&[run, floor]),
             [
-                "MISSED: single, CPU per fetch of one record, ours-backlog of floor: 2.000, at most 1.8",
+                "MISSED: single, CPU per fetch of one record, ours-backlog of floor: 2.00, at most 1.8",
             ]
         );
     }
