@@ -1,4 +1,4 @@
-//! Every relative link, anchor and source path in the repository's Markdown resolves.
+//! Every relative link, anchor and source path in the repository's Markdown resolves, and the manual stays short.
 
 use std::fs;
 use std::path::Path;
@@ -64,6 +64,33 @@ fn links_anchors_and_source_paths_resolve() {
         }
     }
     assert!(broken.is_empty(), "not found: {broken:#?}");
+}
+
+/// Words are counted as `wc -w` counts them.
+#[test]
+fn the_manual_stays_within_its_word_limits() {
+    let mut pages = Vec::new();
+    files(&workspace(), ".md", &mut pages);
+    let words = |prefix: &str| -> usize {
+        let selected = pages
+            .iter()
+            .filter(|(name, _)| Path::new(name).starts_with(prefix));
+        selected
+            .map(|(_, text)| text.split_whitespace().count())
+            .sum()
+    };
+    for (page, limit) in [("ARCHITECTURE.md", 3_000), ("docs/benchmarks.md", 2_800)] {
+        let count = words(page);
+        assert!(
+            (1..limit).contains(&count),
+            "{page} has {count} words; keep it under {limit}"
+        );
+    }
+    let (count, limit) = (words(""), 64_000);
+    assert!(
+        count < limit,
+        "the Markdown has {count} words; keep it under {limit}"
+    );
 }
 
 /// Each row of the README's table of headlines links to the section of the benchmarks that must contain its figures.
