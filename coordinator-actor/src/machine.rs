@@ -4,7 +4,7 @@
 //! # Inputs
 //!
 //! Each input is a method of [`CoordinatorMachine`]. All but `polled`, `assigned` and `renew` take the current time and append
-//! to a list of effects.
+//! to a list of effects. `group_inputs` has those that concern the membership, and `offset_inputs` those for offsets.
 //!
 //! - From the application: `subscribe`, `unsubscribe`, `enforce_rebalance`, `commit`, `fetch_committed`, `close`,
 //!   `confirmed` and `polled`.
@@ -40,9 +40,11 @@ mod commits;
 mod consumer;
 mod context;
 mod finder;
+mod group_inputs;
 mod health;
 mod known_identity;
 mod membership;
+mod offset_inputs;
 mod offsets;
 mod ownership;
 mod parts;
@@ -52,13 +54,12 @@ mod requests;
 mod tests;
 mod write_back;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use actor_kit::Jitter;
-use buffer_actor::{FetchEpoch, PartitionId};
-use kafka_types::{Address, ClusterSnapshot, ErrorCode, Peer, TopicPartition};
+use kafka_types::{Address, ClusterSnapshot, ErrorCode, Peer};
 use kafka_wire::WireError;
 use metadata_actor::messages::WatchTopics;
 
@@ -76,13 +77,8 @@ use self::parts::Parts;
 use self::requests::Requests;
 use self::write_back::WriteBack;
 use crate::assign::AssignError;
-use crate::commit::{BoundOffsets, Lookups};
 use crate::config::{GroupConfig, GroupProtocol};
-use crate::error::GroupError;
-use crate::model::{
-    CallId, Effect, EventId, GroupMetadata, LastPoll, LeaveOption, Request, RequestId, Response,
-    Subscription,
-};
+use crate::model::{Effect, GroupMetadata, LastPoll, LeaveOption, Request, RequestId, Response};
 use crate::stats::{GroupCounts, GroupStats};
 
 /// The state of one consumer in its group. The [module's documentation](self) has the calling contract.
@@ -335,238 +331,6 @@ impl CoordinatorMachine {
     /// The current group metrics.
     pub(crate) fn counts(&self, now: Instant) -> GroupCounts {
         self.stats.read(now)
-    }
-
-    /// Applies a new metadata snapshot.
-    pub(crate) fn cluster_changed(
-        &mut self,
-        now: Instant,
-        cluster: Arc<ClusterSnapshot>,
-        effects: &mut Vec<Effect>,
-    ) {
-        let brokers = cluster.brokers.iter();
-        let peers = brokers.map(|(node, address)| Peer {
-            node: Some(node.0),
-            address: address.clone(),
-        });
-        // The bootstrap servers are appended to the brokers that FindCoordinator tries, as a fallback in case all
-        // brokers from the metadata have been replaced.
-        let bootstrap = self.config.bootstrap.iter().cloned().map(bootstrap_peer);
-        self.finder.set_seeds(peers.chain(bootstrap).collect());
-        let before = std::mem::replace(&mut self.cluster, cluster);
-        self.handle(now, effects, |parts, context| {
-            parts.commits.drop_deleted(&before, parts.ended, context);
-            parts.member.cluster_changed(context);
-        });
-        self.report_rejected_topics(effects);
-    }
-
-    /// Reports an error, once per topic, for each subscribed topic with a non-retriable Metadata error, such as a
-    /// missing ACL or an invalid name. The application would otherwise wait for that topic's partitions indefinitely.
-    fn report_rejected_topics(&mut self, effects: &mut Vec<Effect>) {
-        let named = self.member.named().into_iter();
-        let missing = named.filter_map(|topic| {
-            let error = *self.cluster.missing.get(&topic)?;
-            Some((topic, error))
-        });
-        // As in Java, a topic that does not exist yet is not an error.
-        let rejected_topics: BTreeMap<_, _> =
-            missing.filter(|(_, error)| !error.is_retriable()).collect();
-        for (topic, error) in &rejected_topics {
-            if self.rejected_topics.get(topic) != Some(error) {
-                effects.push(Effect::ReportOnce(GroupError::TopicRefused {
-                    group: Arc::clone(&self.config.group_id),
-                    topic: Arc::clone(topic),
-                    error: *error,
-                }));
-            }
-        }
-        self.rejected_topics = rejected_topics;
-    }
-
-    /// Replaces the subscription, and joins the group if necessary.
-    pub(crate) fn subscribe(
-        &mut self,
-        now: Instant,
-        subscription: Subscription,
-        effects: &mut Vec<Effect>,
-    ) -> Result<(), GroupError> {
-        let named = subscription.named();
-        self.subscribe_named(now, subscription, named, effects)
-    }
-
-    /// Like [`subscribe`](Self::subscribe), with the topics that the application has named. A pattern may cover them.
-    pub(crate) fn subscribe_named(
-        &mut self,
-        now: Instant,
-        subscription: Subscription,
-        named: BTreeSet<Arc<str>>,
-        effects: &mut Vec<Effect>,
-    ) -> Result<(), GroupError> {
-        self.note_alive(now);
-        self.handle(now, effects, |parts, context| {
-            parts.member.subscribe(subscription, named, context)?;
-            parts.recover(context);
-            Ok(())
-        })?;
-        // Each call of `subscribe` reports unauthorized or invalid topics again, even if they were reported before.
-        self.rejected_topics.clear();
-        self.report_rejected_topics(effects);
-        Ok(())
-    }
-
-    /// Revokes all partitions and ends the subscription. `option` decides whether the member leaves the group at once
-    /// or stays until its session expires.
-    pub(crate) fn unsubscribe(
-        &mut self,
-        now: Instant,
-        option: LeaveOption,
-        effects: &mut Vec<Effect>,
-    ) {
-        self.stats.discard_rebalance();
-        self.handle(now, effects, |parts, context| {
-            parts.recover(context);
-            parts.member.unsubscribe(option, context);
-        });
-    }
-
-    /// Requests a rebalance. It has no effect under KIP-848.
-    pub(crate) fn enforce_rebalance(
-        &mut self,
-        now: Instant,
-        reason: &str,
-        effects: &mut Vec<Effect>,
-    ) {
-        self.handle(now, effects, |parts, _| {
-            parts.member.enforce_rebalance(reason)
-        });
-    }
-
-    /// Records that the application has handled the rebalance event `event` and all earlier events, so that a rebalance
-    /// that waited for the event can proceed.
-    pub(crate) fn confirmed(&mut self, now: Instant, event: EventId, effects: &mut Vec<Effect>) {
-        self.handle(now, effects, |parts, context| {
-            parts.member.ownership_mut().confirmed(event, context);
-        });
-    }
-
-    /// Starts a commit for the application. It ends with an [`Effect::Committed`].
-    pub(crate) fn commit(
-        &mut self,
-        now: Instant,
-        call: CallId,
-        offsets: BoundOffsets,
-        timeout: Option<Duration>,
-        effects: &mut Vec<Effect>,
-    ) {
-        let deadline = now
-            + timeout
-                .unwrap_or(Duration::MAX)
-                .min(self.config.api_timeout);
-        self.write_back.cancel(offsets.keys());
-        self.commits
-            .insert(Requester::Call(call), offsets, deadline);
-        self.commits.also_await(self.member.ownership().draining());
-        self.handle(now, effects, |_, _| ());
-    }
-
-    /// Queues an automatic commit of `offsets`, which the shell has read in response to an [`Effect::Collect`].
-    /// `partitions` lists the partitions being revoked if the commit precedes a revocation, and is `None` for the
-    /// periodic commit and the commit on close.
-    pub(crate) fn collected(
-        &mut self,
-        now: Instant,
-        partitions: Option<&[TopicPartition]>,
-        offsets: BoundOffsets,
-        effects: &mut Vec<Effect>,
-    ) {
-        self.write_back.cancel(offsets.keys());
-        match (partitions, &mut self.closing) {
-            (Some(_), closing) => {
-                let until = self.member.ownership().deadline().unwrap_or(now);
-                let deadline = closing.map_or(until, |closing| closing.until.min(until));
-                self.write_back.hurry(now, deadline);
-                self.commits.insert(Requester::Handover, offsets, deadline);
-            }
-            (None, Some(closing)) => {
-                closing.collects = false;
-                self.write_back.hurry(now, closing.until);
-                self.commits
-                    .insert(Requester::Close, offsets, closing.until);
-            }
-            (None, None) => {
-                let deadline = now + self.config.api_timeout;
-                self.commits.insert(Requester::Interval, offsets, deadline);
-            }
-        }
-        self.handle(now, effects, |_, _| ());
-    }
-
-    /// Queues the renewals that need a lookup. The `commit` of this `call`, or else `collected`, must follow.
-    pub(crate) fn renew(&mut self, now: Instant, call: Option<CallId>, lookups: Lookups) {
-        (self.write_back).insert(lookups, call, now, self.config.api_timeout);
-    }
-
-    /// Receives the result of an [`Effect::LookedUp`].
-    pub(crate) fn write_back(
-        &mut self,
-        now: Instant,
-        offsets: BoundOffsets,
-        effects: &mut Vec<Effect>,
-    ) {
-        self.handle(now, effects, |parts, context| {
-            parts.write_back(offsets, context)
-        });
-    }
-
-    /// Receives the result of an [`Effect::Inspect`]: whether these revoked partitions have delivered records that are
-    /// not committed yet.
-    pub(crate) fn inspected(
-        &mut self,
-        now: Instant,
-        partitions: &[TopicPartition],
-        has_uncommitted: bool,
-        effects: &mut Vec<Effect>,
-    ) {
-        self.handle(now, effects, |parts, context| {
-            parts
-                .member
-                .ownership_mut()
-                .inspected(partitions, has_uncommitted, context);
-        });
-    }
-
-    /// Fetches the committed offsets of these newly assigned partitions, which the buffer uses as their starting
-    /// positions.
-    pub(crate) fn look_up(
-        &mut self,
-        now: Instant,
-        lookups: Vec<(PartitionId, FetchEpoch, TopicPartition)>,
-        effects: &mut Vec<Effect>,
-    ) {
-        for (partition, epoch, name) in lookups {
-            self.committed.look_up(partition, epoch, name);
-        }
-        self.handle(now, effects, |_, _| ());
-    }
-
-    /// Cancels the pending committed-offset lookups of partitions that are no longer assigned, whether the assignment
-    /// comes from the group or is manual.
-    pub(crate) fn assigned(&mut self, is_assigned: impl Fn(&TopicPartition) -> bool) {
-        self.committed.retain(is_assigned);
-    }
-
-    /// Fetches committed offsets for the application. The call ends with an [`Effect::Fetched`].
-    pub(crate) fn fetch_committed(
-        &mut self,
-        now: Instant,
-        call: CallId,
-        partitions: Option<Vec<TopicPartition>>,
-        effects: &mut Vec<Effect>,
-    ) {
-        let deadline = now + self.config.api_timeout;
-        self.committed.call(call, partitions, deadline);
-        self.handle(now, effects, |_, _| ());
     }
 
     /// Makes the final automatic commit, waits for the listener and leaves the group. [`Effect::Closed`] follows by

@@ -1,0 +1,115 @@
+//! The machine's inputs that commit, renew and fetch offsets.
+
+use std::time::{Duration, Instant};
+
+use buffer_actor::{FetchEpoch, PartitionId};
+use kafka_types::TopicPartition;
+
+use super::CoordinatorMachine;
+use super::commits::Requester;
+use crate::commit::{BoundOffsets, Lookups};
+use crate::model::{CallId, Effect};
+
+impl CoordinatorMachine {
+    /// Starts a commit for the application. It ends with an [`Effect::Committed`].
+    pub(crate) fn commit(
+        &mut self,
+        now: Instant,
+        call: CallId,
+        offsets: BoundOffsets,
+        timeout: Option<Duration>,
+        effects: &mut Vec<Effect>,
+    ) {
+        let deadline = now
+            + timeout
+                .unwrap_or(Duration::MAX)
+                .min(self.config.api_timeout);
+        self.write_back.cancel(offsets.keys());
+        self.commits
+            .insert(Requester::Call(call), offsets, deadline);
+        self.commits.also_await(self.member.ownership().draining());
+        self.handle(now, effects, |_, _| ());
+    }
+
+    /// Queues an automatic commit of `offsets`, which the shell has read in response to an [`Effect::Collect`].
+    /// `partitions` lists the partitions being revoked if the commit precedes a revocation, and is `None` for the
+    /// periodic commit and the commit on close.
+    pub(crate) fn collected(
+        &mut self,
+        now: Instant,
+        partitions: Option<&[TopicPartition]>,
+        offsets: BoundOffsets,
+        effects: &mut Vec<Effect>,
+    ) {
+        self.write_back.cancel(offsets.keys());
+        match (partitions, &mut self.closing) {
+            (Some(_), closing) => {
+                let until = self.member.ownership().deadline().unwrap_or(now);
+                let deadline = closing.map_or(until, |closing| closing.until.min(until));
+                self.write_back.hurry(now, deadline);
+                self.commits.insert(Requester::Handover, offsets, deadline);
+            }
+            (None, Some(closing)) => {
+                closing.collects = false;
+                self.write_back.hurry(now, closing.until);
+                self.commits
+                    .insert(Requester::Close, offsets, closing.until);
+            }
+            (None, None) => {
+                let deadline = now + self.config.api_timeout;
+                self.commits.insert(Requester::Interval, offsets, deadline);
+            }
+        }
+        self.handle(now, effects, |_, _| ());
+    }
+
+    /// Queues the renewals that need a lookup. The `commit` of this `call`, or else `collected`, must follow.
+    pub(crate) fn renew(&mut self, now: Instant, call: Option<CallId>, lookups: Lookups) {
+        (self.write_back).insert(lookups, call, now, self.config.api_timeout);
+    }
+
+    /// Receives the result of an [`Effect::LookedUp`].
+    pub(crate) fn write_back(
+        &mut self,
+        now: Instant,
+        offsets: BoundOffsets,
+        effects: &mut Vec<Effect>,
+    ) {
+        self.handle(now, effects, |parts, context| {
+            parts.write_back(offsets, context)
+        });
+    }
+
+    /// Fetches the committed offsets of these newly assigned partitions, which the buffer uses as their starting
+    /// positions.
+    pub(crate) fn look_up(
+        &mut self,
+        now: Instant,
+        lookups: Vec<(PartitionId, FetchEpoch, TopicPartition)>,
+        effects: &mut Vec<Effect>,
+    ) {
+        for (partition, epoch, name) in lookups {
+            self.committed.look_up(partition, epoch, name);
+        }
+        self.handle(now, effects, |_, _| ());
+    }
+
+    /// Cancels the pending committed-offset lookups of partitions that are no longer assigned, whether the assignment
+    /// comes from the group or is manual.
+    pub(crate) fn assigned(&mut self, is_assigned: impl Fn(&TopicPartition) -> bool) {
+        self.committed.retain(is_assigned);
+    }
+
+    /// Fetches committed offsets for the application. The call ends with an [`Effect::Fetched`].
+    pub(crate) fn fetch_committed(
+        &mut self,
+        now: Instant,
+        call: CallId,
+        partitions: Option<Vec<TopicPartition>>,
+        effects: &mut Vec<Effect>,
+    ) {
+        let deadline = now + self.config.api_timeout;
+        self.committed.call(call, partitions, deadline);
+        self.handle(now, effects, |_, _| ());
+    }
+}
