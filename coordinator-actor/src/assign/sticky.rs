@@ -14,8 +14,10 @@ use super::{Assignor, Member, TopicsMetadata};
 /// `sticky`: optimizes first for balance, then for members whose `client.rack` holds a replica (KIP-881), then for the fewest
 /// moved partitions (KIP-54).
 ///
-/// The result is optimal even if subscriptions differ, whereas Java uses a heuristic in that case. The optimization
-/// needs 16 bytes of memory per pair of members.
+/// The result is optimal even if subscriptions differ, whereas Java uses a heuristic in that case. Time and memory grow
+/// about linearly with the partitions and the subscriptions. The search is limited to a fixed number of steps, which only
+/// a huge group with hundreds of different subscriptions reaches. That group's assignment is as balanced, but less
+/// local, and at worst less sticky.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Sticky;
 

@@ -1,5 +1,7 @@
 //! Compares the sticky assignment algorithm's result with an exhaustive search, on small groups.
 
+mod large;
+
 use fastrand::Rng;
 use kafka_types::TopicPartition;
 
