@@ -1,6 +1,7 @@
 //! The actor around the state machine. It passes messages and broker responses to the machine, and performs the
 //! machine's effects on a dedicated connection to the group coordinator.
 
+mod assignor;
 mod commits;
 mod report;
 mod subscription;
@@ -227,6 +228,7 @@ impl CoordinatorActor {
                     self.machine.handle_response(now, id, gone, more);
                 }
             }
+            Effect::Compute(id, job) => Self::compute(id, job, ctx),
             Effect::Assign(partitions) => self.assign(partitions),
             Effect::Event(id, event) => {
                 debug!(?event, "rebalance");

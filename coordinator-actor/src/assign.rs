@@ -18,6 +18,7 @@
 mod balance;
 mod cooperative_sticky;
 mod error;
+mod job;
 mod owners;
 mod protocol;
 mod racks;
@@ -31,6 +32,7 @@ pub(crate) mod verified;
 #[cfg(test)]
 mod tests;
 
+use std::any::Any;
 use std::fmt;
 use std::sync::Arc;
 
@@ -39,6 +41,7 @@ use kafka_types::TopicPartition;
 
 pub use cooperative_sticky::CooperativeSticky;
 pub use error::AssignError;
+pub(crate) use job::{Assignments, Job};
 pub use protocol::{Assignment, Subscription};
 pub use range::Range;
 pub use round_robin::RoundRobin;
@@ -87,7 +90,7 @@ impl Member {
 /// A partition assignment strategy; Java's `ConsumerPartitionAssignor`. All members must configure an assignor of the same name.
 ///
 /// Assignors are stateless: the subscriptions carry previous ownership.
-pub trait Assignor: fmt::Debug + Send + Sync + 'static {
+pub trait Assignor: Any + fmt::Debug + Send + Sync + 'static {
     /// The protocol name, as in `partition.assignment.strategy`.
     fn name(&self) -> &str;
 
@@ -113,6 +116,9 @@ pub trait Assignor: fmt::Debug + Send + Sync + 'static {
 
     /// Computes the assignment. Returns one list of partitions per member, in the order of the members in `group`. A
     /// topic that is missing from `cluster` has no partitions to assign.
+    ///
+    /// The consumer calls a custom assignor on one of Tokio's blocking threads, and keeps sending heartbeats meanwhile.
+    /// The group waits for the result for up to `max.poll.interval.ms`.
     fn assign(&self, cluster: &TopicsMetadata, group: &[Member]) -> Vec<Vec<TopicPartition>>;
 }
 

@@ -9,7 +9,8 @@
 //! - From the application: `subscribe`, `unsubscribe`, `enforce_rebalance`, `commit`, `fetch_committed`, `close`,
 //!   `confirmed` and `polled`.
 //! - From other actors: `cluster_changed` and `look_up`.
-//! - From the shell: `handle_response`, `collected`, `inspected`, `renew`, `write_back`, `assigned` and `timeout`.
+//! - From the shell: `handle_response`, `computed`, `collected`, `inspected`, `renew`, `write_back`, `assigned` and
+//!   `timeout`.
 //!
 //! # Effects
 //!
@@ -24,6 +25,7 @@
 //! - Report the result of every `SendRequest` once to `handle_response`, including failures and timeouts. The machine
 //!   does not time requests out. On `Disconnect`, fail the requests in flight, except FindCoordinator, with
 //!   `WireError::ShutDown`.
+//! - Call `computed` when the job of a `Compute` has ended, and keep passing other inputs while it runs.
 //! - Call `collected` after `Collect`, `inspected` after `Inspect`, `write_back` after `LookedUp`, `assigned` when the
 //!   assignment changes, and `confirmed` when the application has handled an `Event`.
 //! - Read [`CoordinatorMachine::poll_timeout`] after each input, and call [`CoordinatorMachine::timeout`] at that time.

@@ -14,6 +14,7 @@ use metadata_actor::messages::WatchTopics;
 use regex::Regex;
 use uuid::Uuid;
 
+use crate::assign::Job;
 use crate::commit::{BoundOffsets, CommitOutcome, GroupOffset};
 use crate::error::GroupError;
 
@@ -145,6 +146,10 @@ pub struct EventId(pub u64);
 /// Identifies a request to a broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct RequestId(pub(crate) u64);
+
+/// Identifies the computation of an assignment.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct JobId(pub(crate) u64);
 
 /// Identifies a pending call of the application.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -329,6 +334,13 @@ pub(crate) struct Joined {
     pub(crate) members: Vec<(Arc<str>, Option<Arc<str>>, Bytes)>,
 }
 
+impl Joined {
+    /// Whether this member computes the group's assignment.
+    pub(crate) const fn computes(&self) -> bool {
+        self.is_leader && !self.skip_assignment
+    }
+}
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ConsumerHeartbeatResponse {
     pub(crate) member_id: Option<Arc<str>>,
@@ -352,6 +364,8 @@ pub(crate) enum Effect {
     },
     /// The shell must close the connections to the former coordinator, and fail the requests in flight on them.
     Disconnect,
+    /// The shell must run this job off the actors' thread, and pass its result to the machine's `computed`.
+    Compute(JobId, Job),
     /// The shell sends the buffer this complete new assignment. New partitions start at their committed offsets.
     Assign(Vec<TopicPartition>),
     /// The shell sends the reader this rebalance event, which the reader must confirm after handling it.

@@ -17,6 +17,7 @@ mod partition_streams;
 mod recreated_topics;
 mod renewal;
 mod sessions;
+mod slow_assignor;
 pub(crate) mod slow_close;
 mod static_restarts;
 mod store;

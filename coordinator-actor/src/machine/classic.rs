@@ -33,11 +33,11 @@ use super::context::{Context, Retry};
 use super::finder::{is_transient, rejection_error};
 use super::membership::{Membership, poll_deadline};
 use super::ownership::Ownership;
-use crate::assign::{AssignError, Assignor, RebalanceProtocol, common_protocol};
+use crate::assign::{AssignError, Assignments, Assignor, RebalanceProtocol, common_protocol};
 use crate::config::GroupConfig;
 use crate::error::GroupError;
 use crate::model::{
-    Connection, Identity, Joined, LeaveOption, Note, Request, RequestId, Response,
+    Connection, Identity, JobId, Joined, LeaveOption, Note, Request, RequestId, Response,
     Subscription as Wanted,
 };
 
@@ -71,6 +71,7 @@ pub(super) struct Classic {
     retry: Retry,
     heartbeat: Heartbeat,
     leader: Leader,
+    last_job: JobId,
     leaving: Option<Leaving>,
     /// The application exceeded `max.poll.interval.ms` and has not polled since.
     is_late: bool,
@@ -82,7 +83,7 @@ enum State {
     Unjoined,
     Joining(RequestId),
     /// JoinGroup has succeeded and SyncGroup is not sent yet. The leader waits, until this time, for the metadata of
-    /// all members' topics.
+    /// all members' topics, and then for the assignor.
     Assigning(Joined, Instant),
     Syncing(RequestId),
     Stable,
@@ -134,6 +135,7 @@ impl Classic {
             retry: Retry::default(),
             heartbeat: Heartbeat::new(heartbeat_interval, session_timeout),
             leader: Leader::default(),
+            last_job: JobId::default(),
             leaving: None,
             is_late: false,
         })
@@ -400,6 +402,10 @@ impl Membership for Classic {
         }
     }
 
+    fn computed(&mut self, id: JobId, result: Result<Assignments, AssignError>) {
+        self.leader.computed(id, result);
+    }
+
     fn abandon_membership(&mut self, context: &mut Context<'_>) {
         if self.topics.is_none() {
             self.finish_leaving(context);
@@ -441,7 +447,9 @@ impl Membership for Classic {
         let has_coordinator = context.coordinator.is_some();
         let retry = self.rejoin.as_ref().and(self.retry.at(context.now));
         let assigning = match self.state {
-            State::Assigning(_, until) if has_coordinator => Some(until),
+            State::Assigning(_, until) if has_coordinator && !self.leader.is_computing() => {
+                Some(until)
+            }
             _ => None,
         };
         let beats = self.heartbeat_connection().is_some();

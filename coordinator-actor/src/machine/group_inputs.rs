@@ -8,8 +8,9 @@ use std::time::Instant;
 use kafka_types::{ClusterSnapshot, Peer, TopicPartition};
 
 use super::{CoordinatorMachine, bootstrap_peer};
+use crate::assign::{AssignError, Assignments};
 use crate::error::GroupError;
-use crate::model::{Effect, EventId, LeaveOption, Subscription};
+use crate::model::{Effect, EventId, JobId, LeaveOption, Subscription};
 
 impl CoordinatorMachine {
     /// Applies a new metadata snapshot.
@@ -115,6 +116,17 @@ impl CoordinatorMachine {
         self.handle(now, effects, |parts, _| {
             parts.member.enforce_rebalance(reason)
         });
+    }
+
+    /// Receives the result of an [`Effect::Compute`].
+    pub(crate) fn computed(
+        &mut self,
+        now: Instant,
+        id: JobId,
+        result: Result<Assignments, AssignError>,
+        effects: &mut Vec<Effect>,
+    ) {
+        self.handle(now, effects, |parts, _| parts.member.computed(id, result));
     }
 
     /// Records that the application has handled the rebalance event `event` and all earlier events, so that a rebalance

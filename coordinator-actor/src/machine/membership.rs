@@ -15,9 +15,12 @@ use metadata_actor::messages::WatchTopics;
 
 use super::context::Context;
 use super::ownership::Ownership;
+use crate::assign::{AssignError, Assignments};
 use crate::config::GroupConfig;
 use crate::error::GroupError;
-use crate::model::{Identity, LastPoll, LeaveOption, Request, RequestId, Response, Subscription};
+use crate::model::{
+    Identity, JobId, LastPoll, LeaveOption, Request, RequestId, Response, Subscription,
+};
 
 /// The reason that the member sends in LeaveGroup (KIP-800) when it leaves after a fatal error or a panic.
 pub(super) const FAILED: &str = "the consumer failed";
@@ -90,6 +93,9 @@ pub(super) trait Membership: fmt::Debug {
 
     /// Reacts to a new metadata snapshot.
     fn cluster_changed(&mut self, context: &mut Context<'_>);
+
+    /// Receives the result of the assignment that this member computes as the leader of a classic group.
+    fn computed(&mut self, _id: JobId, _result: Result<Assignments, AssignError>) {}
 
     /// Ends the membership after a fatal error, and reports all partitions as lost.
     fn abandon_membership(&mut self, context: &mut Context<'_>);

@@ -9,6 +9,7 @@ mod consumer;
 mod errors;
 mod finder;
 mod handover;
+mod slow_assignor;
 mod walk;
 mod world;
 
@@ -31,15 +32,16 @@ use uuid::Uuid;
 use self::world::World;
 use super::CoordinatorMachine;
 use crate::assign::{
-    Assignment, Assignor, CooperativeSticky, Member, Range, Subscription as JoinMetadata,
+    Assignment, Assignor, CooperativeSticky, Job, Member, Range, Subscription as JoinMetadata,
     TopicsMetadata,
 };
 use crate::commit::{BoundOffset, BoundOffsets};
 use crate::config::{GroupConfig, GroupProtocol};
 use crate::error::GroupError;
 use crate::model::{
-    CallId, ConsumerHeartbeatResponse, Effect, EventId, JoinGroup, Joined, LastPoll, LeaveOption,
-    OffsetAndMetadata, Offsets, RebalanceEvent, Request, RequestId, Response, Subscription,
+    CallId, ConsumerHeartbeatResponse, Effect, EventId, JobId, JoinGroup, Joined, LastPoll,
+    LeaveOption, OffsetAndMetadata, Offsets, RebalanceEvent, Request, RequestId, Response,
+    Subscription,
 };
 
 const SESSION: Duration = Duration::from_secs(45);

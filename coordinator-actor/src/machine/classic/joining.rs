@@ -10,12 +10,12 @@ use kafka_types::{ErrorCode, TopicPartition};
 use super::super::context::Context;
 use super::super::finder::rejection_error;
 use super::super::membership::Membership;
-use super::leader::Leader;
+use super::leader::{Computation, Leader};
 use super::topics::Topics;
 use super::{Classic, Protocols, Restart, State};
 use crate::assign::{AssignError, Assignment, Assignor, RebalanceProtocol, Subscription, verified};
 use crate::error::GroupError;
-use crate::model::{JoinGroup, Joined, Note, Request, SyncGroup};
+use crate::model::{Effect, JoinGroup, Joined, Note, Request, SyncGroup};
 
 /// The JoinGroup timeout exceeds `max.poll.interval.ms` by this margin, because the response waits until all members
 /// have joined.
@@ -183,45 +183,57 @@ impl Classic {
         context.reject(error);
     }
 
-    /// Sends SyncGroup. The leader first waits for the metadata of the group's topics, and computes the assignment.
-    pub(super) fn assign(&mut self, context: &mut Context<'_>) {
-        let State::Assigning(joined, until) = &self.state else {
+    /// Starts to compute the assignment once the leader has the metadata of the group's topics. For any other member,
+    /// the computation ends at once with no assignments.
+    fn compute(&mut self, context: &mut Context<'_>) {
+        let (State::Assigning(joined, until), Computation::NotStarted) =
+            (&self.state, &self.leader.computation)
+        else {
             return;
         };
-        if context.coordinator.is_none() {
-            return;
-        }
-        let computes = joined.is_leader && !joined.skip_assignment;
         // A static group leader that restarts skips computing the assignment (KIP-814), but still waits for the
         // metadata of the group's topics. If that metadata arrived after SyncGroup, the leader would mistake it for a
         // change of partitions and start a needless rebalance.
-        let is_ready = !joined.is_leader || self.leader.knows_enough(context.cluster);
-        if !is_ready && context.now < *until {
+        if joined.is_leader {
+            if !self.leader.knows_enough(context.cluster) && context.now < *until {
+                return;
+            }
+            // Partitions that are added while the job runs thus cause another rebalance.
+            self.leader.remember(context.cluster);
+        }
+        let job = (self.assignors.iter())
+            .find(|used| joined.computes() && *used.name() == *joined.protocol)
+            .map(|assignor| self.leader.job(assignor, self.rebalances, context.cluster));
+        self.leader.computation = match job {
+            None => Computation::Ended(Ok(Vec::new())),
+            Some(job) if job.is_brief() => Computation::Ended(job.run()),
+            Some(job) => {
+                self.last_job.0 += 1;
+                context.push(Effect::Compute(self.last_job, job));
+                Computation::Running(self.last_job)
+            }
+        };
+    }
+
+    /// Sends SyncGroup. The leader first computes the assignment.
+    pub(super) fn assign(&mut self, context: &mut Context<'_>) {
+        if context.coordinator.is_none() {
             return;
         }
-        let assignor = self
-            .assignors
-            .iter()
-            .find(|used| *used.name() == *joined.protocol);
-        let assignments = match assignor {
-            Some(assignor) if computes => {
-                self.leader
-                    .assign(assignor.as_ref(), self.rebalances, context.cluster)
-            }
-            _ => Ok(Vec::new()),
+        self.compute(context);
+        let State::Assigning(joined, _) = &self.state else {
+            return;
         };
-        let assignments = match assignments {
-            Ok(assignments) => assignments,
-            Err(error) => {
+        let assignments = match self.leader.take_result() {
+            None => return,
+            Some(Ok(assignments)) => assignments,
+            Some(Err(error)) => {
                 self.state = State::Unjoined;
                 context.fail(unwritable(context, &error));
                 return;
             }
         };
-        if joined.is_leader {
-            self.leader.remember(context.cluster);
-        }
-        if computes {
+        if joined.computes() {
             // The assignment is new, because this member has computed it.
             self.restart = Restart::Settled;
         }

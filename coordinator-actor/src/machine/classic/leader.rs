@@ -1,21 +1,30 @@
 //! The duties of a classic group's leader: it computes the assignment, and watches the topics of all members for
 //! changes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 
-use bytes::Bytes;
 use kafka_types::{ClusterSnapshot, NodeId};
 
 use crate::assign::{
-    AssignError, Assignment, Assignor, Member, PartitionMetadata, RebalanceProtocol, Subscription,
-    TopicsMetadata, verified,
+    AssignError, Assignments, Assignor, Job, Member, PartitionMetadata, RebalanceProtocol,
+    Subscription, TopicsMetadata,
 };
-use crate::model::Joined;
+use crate::model::{JobId, Joined};
+
+/// How far a member has come with the assignments for its SyncGroup request.
+#[derive(Debug, Default)]
+pub(super) enum Computation {
+    #[default]
+    NotStarted,
+    Running(JobId),
+    Ended(Result<Assignments, AssignError>),
+}
 
 #[derive(Debug, Default)]
 pub(super) struct Leader {
-    members: Vec<Member>,
+    pub(super) computation: Computation,
+    members: Arc<[Member]>,
     topics: BTreeSet<Arc<str>>,
     /// The metadata on which the last assignment was based; `None` if this member is not the leader.
     last_inputs: Option<BTreeMap<Arc<str>, Vec<PartitionMetadata>>>,
@@ -42,7 +51,9 @@ impl Leader {
             .members
             .iter()
             .map(|member| &member.subscription.topics);
-        self.topics = subscribed.flatten().cloned().collect();
+        // Most members subscribe to the same topics, so the names are deduplicated before they are sorted.
+        let distinct: HashSet<_> = subscribed.flatten().collect();
+        self.topics = distinct.into_iter().cloned().collect();
     }
 
     /// Whether the snapshot has metadata or an error for each of the group's topics.
@@ -53,25 +64,45 @@ impl Leader {
         self.topics.iter().all(is_known)
     }
 
-    /// Runs the assignor, and returns each member's id and encoded assignment for the SyncGroup request.
-    pub(super) fn assign(
+    /// Returns the job that computes the assignment from this metadata.
+    pub(super) fn job(
         &self,
-        assignor: &dyn Assignor,
+        assignor: &Arc<dyn Assignor>,
         rebalances: RebalanceProtocol,
         cluster: &ClusterSnapshot,
-    ) -> Result<Vec<(Arc<str>, Bytes)>, AssignError> {
+    ) -> Job {
         let mut topics = TopicsMetadata::default();
         for (name, partitions) in self.shape(cluster, &cluster.racks) {
             topics.insert(name, partitions);
         }
-        let assigned = verified::assign(assignor, rebalances, &topics, &self.members)?;
-        let members = self.members.iter().zip(assigned);
-        members
-            .map(|(member, partitions)| {
-                let assignment = Assignment::new(partitions).encode(Assignment::VERSION)?;
-                Ok((member.id.as_str().into(), assignment))
-            })
-            .collect()
+        Job {
+            assignor: Arc::clone(assignor),
+            rebalances,
+            cluster: topics,
+            members: Arc::clone(&self.members),
+        }
+    }
+
+    pub(super) const fn is_computing(&self) -> bool {
+        matches!(self.computation, Computation::Running(_))
+    }
+
+    /// Stores a job's result, unless the job was for an earlier join, whose members may have been others.
+    pub(super) fn computed(&mut self, id: JobId, result: Result<Assignments, AssignError>) {
+        if matches!(self.computation, Computation::Running(running) if running == id) {
+            self.computation = Computation::Ended(result);
+        }
+    }
+
+    /// Takes the result of a computation that has ended.
+    pub(super) fn take_result(&mut self) -> Option<Result<Assignments, AssignError>> {
+        match std::mem::take(&mut self.computation) {
+            Computation::Ended(result) => Some(result),
+            unfinished => {
+                self.computation = unfinished;
+                None
+            }
+        }
     }
 
     /// Records the metadata on which the current assignment is based.

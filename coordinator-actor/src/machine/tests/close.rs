@@ -86,7 +86,10 @@ fn b199_close_with_a_zero_timeout_does_not_wait() {
         .machine
         .close(until, LeaveOption::Default, until, &mut effects);
     assert_eq!(world.machine.poll_timeout(until), Some(until));
-    world.run(CoordinatorMachine::timeout);
+    world.run(|machine, now, later| {
+        later.append(&mut effects);
+        machine.timeout(now, later);
+    });
     assert_eq!(world.closed, 1);
 }
 

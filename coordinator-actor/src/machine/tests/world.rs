@@ -28,6 +28,8 @@ pub(super) struct World {
     pub(super) reported_errors: Vec<GroupError>,
     pub(super) failures: Vec<GroupError>,
     pub(super) watched: WatchTopics,
+    /// The assignments that the machine has handed out for computing, and that the test has not run yet.
+    pub(super) jobs: Vec<(JobId, Job)>,
     pub(super) collects: usize,
     pub(super) refreshes: usize,
     pub(super) disconnects: usize,
@@ -89,6 +91,7 @@ impl World {
             reported_errors: Vec::new(),
             failures: Vec::new(),
             watched: WatchTopics::default(),
+            jobs: Vec::new(),
             collects: 0,
             refreshes: 0,
             disconnects: 0,
@@ -176,6 +179,7 @@ impl World {
                     self.machine.handle_response(self.now, id, Err(error), more);
                 }
             }
+            Effect::Compute(id, job) => self.jobs.push((id, job)),
             Effect::Assign(names) => {
                 let assigned: BTreeSet<_> = names.into_iter().collect();
                 self.machine.assigned(|name| assigned.contains(name));
@@ -298,6 +302,12 @@ impl World {
         }
         self.unconfirmed.push(id);
         self.events.push((id, event));
+    }
+
+    /// Runs the oldest job, and passes its result to the machine.
+    pub(super) fn compute(&mut self) {
+        let (id, job) = self.jobs.remove(0);
+        self.run(|machine, now, effects| machine.computed(now, id, job.run(), effects));
     }
 
     pub(super) fn cluster(&mut self, names: &[&str]) {
