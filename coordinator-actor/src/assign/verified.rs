@@ -1,6 +1,6 @@
 //! Calls an assignor, which may be the application's own code, and validates its result before the group uses it.
 
-use std::collections::BTreeSet;
+use std::collections::HashSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
@@ -68,8 +68,14 @@ fn verify(
             group.len()
         ));
     }
-    let mut taken = BTreeSet::new();
+    let mut taken = HashSet::new();
     for (partitions, member) in assigned.iter().zip(group) {
+        let topics: HashSet<&str> = member
+            .subscription
+            .topics
+            .iter()
+            .map(|topic| &**topic)
+            .collect();
         for partition in partitions {
             let count = cluster.partitions(partition.topic()).len();
             let index = usize::try_from(partition.partition());
@@ -78,8 +84,7 @@ fn verify(
                     "it assigns {partition}, and the topic has {count} partitions"
                 ));
             }
-            let topics = &member.subscription.topics;
-            if !topics.iter().any(|topic| **topic == *partition.topic()) {
+            if !topics.contains(partition.topic()) {
                 return Err(format!(
                     "it assigns {partition} to {}, which does not subscribe to the topic",
                     member.id

@@ -272,6 +272,7 @@ impl Commits {
                 last: last.cloned(),
             },
         };
+        let partitions: BTreeSet<_> = partitions.iter().collect();
         self.cancel_in_flight(|name, _| partitions.contains(name).then(|| error.clone()));
         let is_affected = |waiter: &mut Waiter| {
             waiter

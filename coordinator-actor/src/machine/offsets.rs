@@ -22,7 +22,7 @@ use crate::model::{
 #[derive(Debug, Default)]
 pub(super) struct CommittedOffsets {
     in_flight: Option<InFlight>,
-    positions: Vec<Wanted>,
+    positions: BTreeMap<PartitionId, Wanted>,
     calls: Vec<Call>,
     retry: Retry,
     /// Whether the last OffsetFetch request was for all of the group's partitions. Such requests alternate with
@@ -38,7 +38,6 @@ struct InFlight {
 
 #[derive(Debug)]
 struct Wanted {
-    partition: PartitionId,
     epoch: FetchEpoch,
     name: TopicPartition,
     /// Whether the OffsetFetch request in flight was sent for this lookup. If the lookup was queued only after the
@@ -60,11 +59,11 @@ struct Call {
 }
 
 impl CommittedOffsets {
-    pub(super) const fn wants_coordinator(&self) -> bool {
+    pub(super) fn wants_coordinator(&self) -> bool {
         !self.positions.is_empty() || !self.calls.is_empty()
     }
 
-    pub(super) const fn has_positions(&self) -> bool {
+    pub(super) fn has_positions(&self) -> bool {
         !self.positions.is_empty()
     }
 
@@ -76,19 +75,17 @@ impl CommittedOffsets {
         epoch: FetchEpoch,
         name: TopicPartition,
     ) {
-        self.positions
-            .retain(|wanted| wanted.partition != partition);
-        self.positions.push(Wanted {
-            partition,
+        let wanted = Wanted {
             epoch,
             name,
             is_requested: false,
-        });
+        };
+        self.positions.insert(partition, wanted);
     }
 
     /// Cancels the pending committed-offset lookups of partitions that are no longer assigned.
     pub(super) fn retain(&mut self, is_owned: impl Fn(&TopicPartition) -> bool) {
-        self.positions.retain(|wanted| is_owned(&wanted.name));
+        self.positions.retain(|_, wanted| is_owned(&wanted.name));
     }
 
     /// Queues the application's call for the offsets of these partitions, or of all if `None`.
@@ -117,10 +114,13 @@ impl CommittedOffsets {
             }
             waits
         });
-        if self.in_flight.is_some() || !self.retry.is_due(context.now) {
+        if self.in_flight.is_some()
+            || context.coordinator.is_none()
+            || !self.retry.is_due(context.now)
+        {
             return;
         }
-        let positions = self.positions.iter().map(|wanted| &wanted.name);
+        let positions = self.positions.values().map(|wanted| &wanted.name);
         let calls = self.calls.iter().flat_map(|call| &call.missing);
         let partitions: BTreeSet<TopicPartition> = positions.chain(calls).cloned().collect();
         let any_wants_all = self.calls.iter().any(|call| call.wants_all);
@@ -135,7 +135,7 @@ impl CommittedOffsets {
         if let Some(id) = context.send(request) {
             self.in_flight = Some(InFlight { id, identity });
             self.was_for_all = all;
-            for wanted in &mut self.positions {
+            for wanted in self.positions.values_mut() {
                 wanted.is_requested = !all;
             }
             for call in &mut self.calls {
@@ -227,7 +227,7 @@ impl CommittedOffsets {
         let mut again = false;
         let mut positions = Vec::new();
         self.positions
-            .retain(|wanted| match fetched.get(&wanted.name) {
+            .retain(|partition, wanted| match fetched.get(&wanted.name) {
                 _ if !wanted.is_requested => true,
                 // The OffsetFetch response omits this partition, so it is requested again.
                 None => {
@@ -239,7 +239,7 @@ impl CommittedOffsets {
                         offset: offset.offset,
                         leader_epoch: offset.leader_epoch,
                     });
-                    positions.push((wanted.partition, wanted.epoch, committed));
+                    positions.push((*partition, wanted.epoch, committed));
                     false
                 }
                 Some(Err(error)) if error.is_retriable() => {
@@ -275,10 +275,12 @@ impl CommittedOffsets {
                 context.push(Effect::Fetched(call.id, found));
                 return false;
             }
-            for (name, result) in fetched {
-                if !call.missing.contains(name) {
-                    continue;
-                }
+            // The response is for all calls, so each looks only at its own partitions.
+            let own = call
+                .missing
+                .iter()
+                .filter_map(|name| fetched.get_key_value(name));
+            for (name, result) in own.collect::<Vec<_>>() {
                 match result {
                     Ok(offset) => {
                         call.missing.remove(name);
