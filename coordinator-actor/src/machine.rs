@@ -267,10 +267,12 @@ impl CoordinatorMachine {
     /// a new member id or generation for the application's transactional producer. During a close, it emits
     /// `Effect::Closed` once the member has left and no commit is pending.
     fn publish_changes(&mut self, now: Instant, effects: &mut Vec<Effect>) {
-        let watched = self.member.watched();
-        if self.watched != watched {
-            self.watched = watched.clone();
-            effects.push(Effect::Watch(watched));
+        if self.member.take_watch_change() {
+            let watched = self.member.watched();
+            if self.watched != watched {
+                self.watched = watched.clone();
+                effects.push(Effect::Watch(watched));
+            }
         }
         let (member_id, generation_id) = self.member.id_and_generation();
         if (

@@ -72,6 +72,8 @@ pub(super) struct Classic {
     heartbeat: Heartbeat,
     leader: Leader,
     last_job: JobId,
+    /// Whether `topics` or `leader` has changed since the machine read the watched topics.
+    is_watch_stale: bool,
     leaving: Option<Leaving>,
     /// The application exceeded `max.poll.interval.ms` and has not polled since.
     is_late: bool,
@@ -136,6 +138,7 @@ impl Classic {
             heartbeat: Heartbeat::new(heartbeat_interval, session_timeout),
             leader: Leader::default(),
             last_job: JobId::default(),
+            is_watch_stale: false,
             leaving: None,
             is_late: false,
         })
@@ -198,8 +201,14 @@ impl Classic {
         self.unfinished_join = None;
         self.state = State::Unjoined;
         self.heartbeat.end();
-        self.leader = Leader::default();
+        self.resign();
         self.ownership.revoke_all(true, context);
+    }
+
+    /// Forgets what this member knew as the group's leader.
+    fn resign(&mut self) {
+        self.leader = Leader::default();
+        self.is_watch_stale = true;
     }
 
     fn handle_no_response(&mut self, id: RequestId, context: &mut Context<'_>) {
@@ -229,6 +238,10 @@ impl Membership for Classic {
             ids: BTreeSet::new(),
             all: self.topics.as_ref().is_some_and(Topics::is_pattern),
         }
+    }
+
+    fn take_watch_change(&mut self) -> bool {
+        std::mem::take(&mut self.is_watch_stale)
     }
 
     fn subscribe(
@@ -265,6 +278,7 @@ impl Membership for Classic {
         self.ownership.resubscribed();
         self.lists_since = topics.is_pattern().then_some(context.now);
         self.topics = Some(topics);
+        self.is_watch_stale = true;
         if let Some(reason) = reason {
             self.want_rejoin(reason);
         }
@@ -273,6 +287,7 @@ impl Membership for Classic {
 
     fn unsubscribe(&mut self, option: LeaveOption, context: &mut Context<'_>) {
         if self.topics.take().is_some() {
+            self.is_watch_stale = true;
             self.rejoin = None;
             self.ownership.revoke_for_unsubscribe(context);
         }
@@ -395,6 +410,7 @@ impl Membership for Classic {
             return;
         };
         if topics.match_pattern(context.cluster, exclude_internal) {
+            self.is_watch_stale = true;
             self.want_rejoin("the topics matching the pattern changed");
         }
         if self.leader.sees_change(context.cluster) {

@@ -63,6 +63,8 @@ pub(super) struct Consumer {
     ownership: Ownership,
     /// The target assignment; `None` until the coordinator sends one.
     target: Option<Vec<(Uuid, Vec<i32>)>>,
+    /// Whether the subscription or `target` has changed since the machine read the watched topics.
+    is_watch_stale: bool,
     names: TopicNames,
     id_check: IdCheck,
     /// Whether the target assignment or the topic metadata has changed since the last reconciliation.
@@ -120,6 +122,7 @@ impl Consumer {
             epoch: JOIN,
             ownership: Ownership::default(),
             target: None,
+            is_watch_stale: false,
             names: TopicNames::default(),
             id_check: IdCheck::Done,
             is_unsettled: false,
@@ -172,6 +175,7 @@ impl Consumer {
     fn fenced(&mut self, context: &mut Context<'_>) {
         self.epoch = JOIN;
         self.target = None;
+        self.is_watch_stale = true;
         self.is_unacknowledged = false;
         if self.reconciliation != Reconciliation::None {
             self.reconciliation = Reconciliation::None;
@@ -282,6 +286,7 @@ impl Consumer {
                 self.id_check = IdCheck::Due;
             }
             self.target = target;
+            self.is_watch_stale = true;
             self.is_unsettled = true;
         }
     }
@@ -305,6 +310,10 @@ impl Membership for Consumer {
         }
     }
 
+    fn take_watch_change(&mut self) -> bool {
+        std::mem::take(&mut self.is_watch_stale)
+    }
+
     fn subscribe(
         &mut self,
         subscription: Subscription,
@@ -320,6 +329,7 @@ impl Membership for Consumer {
         self.ownership.resubscribed();
         self.subscription = Some(subscription);
         self.named = named;
+        self.is_watch_stale = true;
         self.needs_heartbeat = true;
         // If the application unsubscribes and subscribes again before the member has left, the coordinator does not
         // resend the target assignment. The member therefore applies the last target that it received, to regain the
@@ -330,6 +340,7 @@ impl Membership for Consumer {
 
     fn unsubscribe(&mut self, option: LeaveOption, context: &mut Context<'_>) {
         if self.subscription.take().is_some() {
+            self.is_watch_stale = true;
             self.reconciliation = Reconciliation::None;
             self.ownership.revoke_for_unsubscribe(context);
         }

@@ -29,7 +29,12 @@ pub(super) trait Membership: fmt::Debug {
     fn ownership(&self) -> &Ownership;
     fn ownership_mut(&mut self) -> &mut Ownership;
 
+    /// The topics whose metadata the member needs.
     fn watched(&self) -> WatchTopics;
+
+    /// Whether [`watched`](Self::watched) may have changed since the last call. Listing 20,000 topics after each
+    /// heartbeat and commit would cost far more than those requests.
+    fn take_watch_change(&mut self) -> bool;
 
     /// Replaces the subscription, which covers the topics in `named`.
     fn subscribe(

@@ -10,7 +10,7 @@ use kafka_types::{ErrorCode, TopicPartition};
 use super::super::context::Context;
 use super::super::finder::rejection_error;
 use super::super::membership::Membership;
-use super::leader::{Computation, Leader};
+use super::leader::Computation;
 use super::topics::Topics;
 use super::{Classic, Protocols, Restart, State};
 use crate::assign::{AssignError, Assignment, Assignor, RebalanceProtocol, Subscription, verified};
@@ -82,7 +82,7 @@ impl Classic {
         } else {
             self.heartbeat.abandon();
         }
-        self.leader = Leader::default();
+        self.resign();
         self.state = State::Joining(id);
         true
     }
@@ -165,9 +165,10 @@ impl Classic {
         self.member_id = Arc::clone(&joined.member_id);
         self.generation = joined.generation;
         self.heartbeat.begin(context.now);
-        self.leader = Leader::default();
+        self.resign();
         if joined.is_leader {
             self.leader.set_members(&joined);
+            self.is_watch_stale = true;
         }
         let max_wait = self.session_timeout.min(context.config.max_poll_interval) / 2;
         self.state = State::Assigning(joined, context.now + max_wait);
@@ -310,7 +311,8 @@ impl Classic {
     /// them would change its subscription, and so cause a rebalance at each restart. A member with named topics beside
     /// the pattern would begin on those, only to drain them for a second rebalance.
     pub(super) fn listing_due(&self, context: &Context<'_>) -> Option<Instant> {
-        let began = self.lists_since?;
+        let is_first = self.assigned.generation.is_none();
+        let began = self.lists_since.filter(|_| is_first)?;
         let topics = self.topics.as_ref()?;
         let mut known = context.cluster.topics.keys();
         // The metadata of the topics that are named beside the pattern arrives before the list.
@@ -325,8 +327,7 @@ impl Classic {
         } else {
             return None;
         };
-        let is_first = self.assigned.generation.is_none();
-        Some(began + limit).filter(|until| is_first && *until > context.now)
+        Some(began + limit).filter(|until| *until > context.now)
     }
 }
 

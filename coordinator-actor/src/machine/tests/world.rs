@@ -128,6 +128,7 @@ impl World {
                 self.perform(effect, &mut effects);
             }
         }
+        assert_eq!(self.watched, self.machine.member.watched());
         // The next timeout must be in the future, or the actor's timer would fire in a busy loop.
         let due = self.machine.poll_timeout(self.now);
         assert!(
