@@ -211,9 +211,9 @@ impl<T> Scheduler<T> {
                 Some(id) => *id,
                 None => self.insert(name, route),
             };
-            self.partitions[id].tracker = Some(tracker);
-            self.partitions[id].is_open = !self.is_halted();
-            self.partitions[id].is_draining = false;
+            self.partitions[id].assigned.tracker = Some(tracker);
+            self.partitions[id].assigned.is_open = !self.is_halted();
+            self.partitions[id].assigned.is_draining = false;
             self.reset_end(id);
             self.apply_outage(id);
         }
@@ -253,7 +253,7 @@ impl<T> Scheduler<T> {
         let partitions = &self.partitions;
         let backoffs = self
             .backoffs
-            .extract(|id, _| partitions[id].tracker.is_none());
+            .extract(|id, _| partitions[id].assigned.tracker.is_none());
         for (id, batch) in backoffs {
             discarded.extend(batch.into_jobs().map(|job| (id, job)));
         }
@@ -262,12 +262,12 @@ impl<T> Scheduler<T> {
             self.remove(id, &mut job);
         }
         self.partitions.retain(|_, partition| {
-            partition.tracker.is_some() || partition.running + partition.selections > 0
+            partition.assigned.tracker.is_some() || partition.running + partition.selections > 0
         });
         self.by_name.retain(|_, id| self.partitions.contains(*id));
         self.pauses.retain(|(name, _)| {
             let id = self.by_name.get(name);
-            id.is_some_and(|id| self.partitions[*id].tracker.is_some())
+            id.is_some_and(|id| self.partitions[*id].assigned.tracker.is_some())
         });
         self.prune_topics();
         self.budget = self.divide_budget();
@@ -284,7 +284,10 @@ impl<T> Scheduler<T> {
 
     /// The tracker of an assigned partition.
     pub fn tracker(&mut self, name: &TopicPartition) -> Option<&mut Tracker> {
-        self.partitions[*self.by_name.get(name)?].tracker.as_mut()
+        self.partitions[*self.by_name.get(name)?]
+            .assigned
+            .tracker
+            .as_mut()
     }
 
     /// The part of the budget that no record takes.

@@ -79,8 +79,9 @@ pub enum Oversized {
 }
 
 /// Whether the consumer has leased records of a partition.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Backlog {
+    #[default]
     None,
     /// The consumer had records of this partition at the end of the previous intake round.
     Known,
@@ -167,27 +168,28 @@ impl<T> Scheduler<T> {
         let partition = &self.partitions[id];
         if self.holds_overdraft(id)
             || partition
+                .assigned
                 .deferred
                 .is_some_and(|record| record.retry_at.is_some())
         {
             return true;
         }
-        partition
-            .needed
-            .is_some_and(|needed| match partition.jobs + partition.stage.count() {
+        partition.assigned.needed.is_some_and(|needed| {
+            match partition.jobs + partition.stage.count() {
                 0 => {
                     !self.fits(id, needed)
                         && (self.route_of(id).is_stopped() || !self.can_overdraw())
                 }
                 _ => !self.fits(id, needed.max(self.budget.share() / 4)),
-            })
+            }
+        })
     }
 
     /// A partition that an outage has stopped reads ahead, so that probes can reach keys behind the failing ones.
     pub(super) fn wants_records(&self, id: usize) -> bool {
         let partition = &self.partitions[id];
-        partition.is_open
-            && !partition.is_draining
+        partition.assigned.is_open
+            && !partition.assigned.is_draining
             && partition.may_read()
             && (partition.queue.fresh() < self.low_water(id) || partition.is_braked())
             && !self.is_full(id)
@@ -196,10 +198,12 @@ impl<T> Scheduler<T> {
     /// Wakes the intake if the partition needs a round or a resume. Returns whether it has run out of records that the next round brings.
     pub(super) fn request_records(&mut self, id: usize) -> bool {
         let partition = &self.partitions[id];
-        if (partition.backlog == Backlog::None && !partition.is_paused) || !self.wants_records(id) {
+        if (partition.assigned.backlog == Backlog::None && !partition.assigned.is_paused)
+            || !self.wants_records(id)
+        {
             return false;
         }
-        if partition.is_paused {
+        if partition.assigned.is_paused {
             if self.is_running_low(id) {
                 self.set_paused(id, false);
             }
@@ -228,13 +232,13 @@ impl<T> Scheduler<T> {
     /// Begins the turn of a partition that has leased records, and has begun a batch of `batch_bytes`.
     pub fn quota(&mut self, name: &TopicPartition, batch_bytes: u64) -> Option<Quota> {
         let id = *self.by_name.get(name)?;
-        self.partitions[id].backlog = Backlog::Offered;
+        self.partitions[id].assigned.backlog = Backlog::Offered;
         self.partitions[id].batch_bytes = batch_bytes;
         if !self.wants_records(id) {
             self.refresh(id);
             return None;
         }
-        self.partitions[id].needed = None;
+        self.partitions[id].assigned.needed = None;
         let (reserved, pool) = self.room(id);
         Some(Quota {
             records: self.limits.poll_records.max(self.limits.batch_size),
@@ -245,7 +249,7 @@ impl<T> Scheduler<T> {
     /// The consumer has no more leased records of the partition.
     pub fn exhausted(&mut self, name: &TopicPartition) {
         if let Some(&id) = self.by_name.get(name) {
-            self.partitions[id].backlog = Backlog::None;
+            self.partitions[id].assigned.backlog = Backlog::None;
             self.refresh(id);
         }
     }
@@ -255,7 +259,7 @@ impl<T> Scheduler<T> {
     pub fn end_round(&mut self) {
         let mut ended = Vec::new();
         for (id, partition) in &mut self.partitions {
-            partition.backlog = match partition.backlog {
+            partition.assigned.backlog = match partition.assigned.backlog {
                 Backlog::Offered => Backlog::Known,
                 Backlog::None => continue,
                 Backlog::Known => {
@@ -274,7 +278,7 @@ impl<T> Scheduler<T> {
         };
         let partition = &mut self.partitions[id];
         let bound = partition.bound();
-        let Some(tracker) = &mut partition.tracker else {
+        let Some(tracker) = &mut partition.assigned.tracker else {
             return;
         };
         // The consumer may have delivered records after the end, which were dropped. Following it would commit them.
@@ -294,13 +298,13 @@ impl<T> Scheduler<T> {
             || matches!(cause, JumpCause::NewTopic | JumpCause::TopicIdChange);
         tracker.follow(to, cause);
         // The consumer never delivered this record. It has now skipped it, or will offer it as a new one.
-        if let Some(deferred) = partition.deferred.take() {
+        if let Some(deferred) = partition.assigned.deferred.take() {
             tracker.finish(deferred.receipt);
         }
-        partition.needed = None;
-        partition.claim = None;
-        partition.last_finish = None;
-        partition.last_error = None;
+        partition.assigned.needed = None;
+        partition.assigned.claim = None;
+        partition.assigned.last_finish = None;
+        partition.assigned.last_error = None;
         self.revision += 1;
         self.prune_stage(id);
         if is_rewind {
@@ -321,12 +325,13 @@ impl<T> Scheduler<T> {
         if let Some(&id) = self.by_name.get(name)
             && let partition = &mut self.partitions[id]
             && let offset = to.offset.min(partition.bound())
-            && let Some(tracker) = &mut partition.tracker
+            && let Some(tracker) = &mut partition.assigned.tracker
         {
             let to = Position { offset, ..to };
             tracker.advance(to);
             // Compaction has removed it.
             if let Some(gone) = partition
+                .assigned
                 .deferred
                 .take_if(|record| record.receipt.offset < to.offset)
             {
@@ -350,23 +355,27 @@ impl<T> Scheduler<T> {
         };
         let partition = &self.partitions[id];
         let is_deferred = partition
+            .assigned
             .deferred
             .is_some_and(|record| record.receipt.offset == offset);
-        let is_known = (partition.tracker.as_ref())
+        let is_known = (partition.assigned.tracker.as_ref())
             .is_some_and(|tracker| tracker.is_known(offset, leader_epoch, key));
         if (is_known && !is_deferred) || offset >= partition.bound() || self.fits(id, bytes) {
             return Oversized::Deliver;
         }
         if partition.jobs + partition.stage.count() == 0 && !self.route_of(id).is_stopped() {
             self.sequence += 1;
-            let claim = *self.partitions[id].claim.get_or_insert(self.sequence);
+            let claim = *self.partitions[id]
+                .assigned
+                .claim
+                .get_or_insert(self.sequence);
             if self.can_overdraw() && !self.has_claim_before(claim) {
                 self.defer_overdraft();
                 return Oversized::Overdraw;
             }
         }
         let partition = &mut self.partitions[id];
-        partition.needed = Some(bytes);
+        partition.assigned.needed = Some(bytes);
         partition.advanced_at.get_or_insert(now);
         self.refresh(id);
         Oversized::Wait
@@ -375,9 +384,9 @@ impl<T> Scheduler<T> {
     /// Partitions get the overdraft in the order of their claims, or those that keep failing could keep it from a healthy one.
     fn has_claim_before(&self, claim: u64) -> bool {
         self.partitions.iter().any(|(id, other)| {
-            other.claim.is_some_and(|earlier| earlier < claim)
-                && other.backlog != Backlog::None
-                && !other.is_paused
+            other.assigned.claim.is_some_and(|earlier| earlier < claim)
+                && other.assigned.backlog != Backlog::None
+                && !other.assigned.is_paused
                 && self.wants_records(id)
         })
     }
@@ -398,13 +407,13 @@ impl<T> Scheduler<T> {
         };
         self.remove(id, &mut job);
         let partition = &mut self.partitions[id];
-        match &mut partition.tracker {
+        match &mut partition.assigned.tracker {
             Some(tracker) if overdraft.is_passed => tracker.finish(job.receipt),
             tracker => {
                 if let Some(tracker) = tracker {
                     tracker.drop_record(job.receipt);
                 }
-                partition.deferred = Some(Deferred {
+                partition.assigned.deferred = Some(Deferred {
                     receipt: job.receipt,
                     failures: job.failures,
                     retries: job.retries,
@@ -461,11 +470,12 @@ impl<T> Scheduler<T> {
     fn enqueue(&mut self, id: usize, arrival: Arrival<T>, now: Instant) -> bool {
         let partition = &mut self.partitions[id];
         let is_wanted = arrival.offset < partition.bound();
-        let Some(tracker) = partition.tracker.as_mut().filter(|_| is_wanted) else {
+        let Some(tracker) = partition.assigned.tracker.as_mut().filter(|_| is_wanted) else {
             return false;
         };
-        partition.claim = None;
+        partition.assigned.claim = None;
         let deferred = partition
+            .assigned
             .deferred
             .take_if(|record| record.receipt.offset <= arrival.offset);
         // An operator may be waiting to withdraw that record.

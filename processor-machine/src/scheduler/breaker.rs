@@ -193,7 +193,10 @@ impl<T> Scheduler<T> {
             return blame;
         }
         // A commit keeps the deadline but not the breaker, so after a restart the other partitions' records must get time to arrive.
-        let tracker = self.partitions[work.owner.partition].tracker.as_ref();
+        let tracker = self.partitions[work.owner.partition]
+            .assigned
+            .tracker
+            .as_ref();
         let received = tracker.and_then(|tracker| tracker.received_at(work.first.receipt.offset));
         let grace = route.retry_for.unwrap_or_default().min(GRACE);
         match last {
@@ -246,7 +249,8 @@ impl<T> Scheduler<T> {
     fn has_records(&self, route: RouteId) -> bool {
         let mut partitions = self.partitions.iter().map(|(_, partition)| partition);
         partitions.any(|partition| {
-            partition.route == route && (partition.jobs > 0 || partition.deferred.is_some())
+            partition.route == route
+                && (partition.jobs > 0 || partition.assigned.deferred.is_some())
         })
     }
 

@@ -96,7 +96,7 @@ impl<T> Scheduler<T> {
 
     fn shut(&mut self, id: usize) {
         self.revision += 1;
-        self.partitions[id].is_open = false;
+        self.partitions[id].assigned.is_open = false;
         self.refresh(id);
     }
 
@@ -131,13 +131,13 @@ impl<T> Scheduler<T> {
         let last_start = closing.and_then(|closing| self.last_start(closing, id));
         let last_start = last_start.filter(|last| now <= *last && !self.is_halted());
         let partition = &mut self.partitions[id];
-        partition.is_draining = true;
+        partition.assigned.is_draining = true;
         if let Some(old) = std::mem::replace(&mut partition.closing, closing) {
             self.closing.remove(&(old, id));
         }
         self.closing.extend(closing.map(|closing| (closing, id)));
         // This is no revision, or two drains that disagree would keep waking each other.
-        self.partitions[id].is_open = last_start.is_some();
+        self.partitions[id].assigned.is_open = last_start.is_some();
         self.refresh(id);
         let will_start = last_start.is_some_and(|last| match self.wait_of(id) {
             Some(Wait::Backoff | Wait::Outage | Wait::StoreDown(_)) if drain == Drain::All => true,

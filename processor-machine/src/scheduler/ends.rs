@@ -11,8 +11,9 @@ use crate::tracker::Tracker;
 #[non_exhaustive]
 pub struct Lookup(u64);
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum End {
+    #[default]
     Unbounded,
     /// The partition takes no records yet.
     Unknown(Lookup),
@@ -45,24 +46,27 @@ pub enum Progress {
 
 impl<T> Partition<T> {
     fn position(&self) -> Option<i64> {
-        self.tracker.as_ref().and_then(Tracker::next_offset)
+        self.assigned
+            .tracker
+            .as_ref()
+            .and_then(Tracker::next_offset)
     }
 
     pub(super) fn has_ended(&self) -> bool {
-        matches!(self.end, End::At(end, ..) if self.position() >= Some(end) && self.deferred.is_none())
+        matches!(self.assigned.end, End::At(end, ..) if self.position() >= Some(end) && self.assigned.deferred.is_none())
     }
 
     fn is_beyond_end(&self) -> bool {
-        matches!(self.end, End::At(end, ..) if self.position() > Some(end))
+        matches!(self.assigned.end, End::At(end, ..) if self.position() > Some(end))
     }
 
     pub(super) fn may_read(&self) -> bool {
-        !matches!(self.end, End::Unknown(_)) && !self.has_ended()
+        !matches!(self.assigned.end, End::Unknown(_)) && !self.has_ended()
     }
 
     /// The offset at which it takes no more records.
     pub(super) const fn bound(&self) -> i64 {
-        match self.end {
+        match self.assigned.end {
             End::At(end, _, Cut::Final) => end,
             End::Unbounded | End::Unknown(_) | End::At(_, _, Cut::Provisional) => i64::MAX,
         }
@@ -74,14 +78,17 @@ impl<T> Scheduler<T> {
     pub(super) fn reset_end(&mut self, id: usize) {
         if self.limits.is_bounded {
             self.calls += 1;
-            self.partitions[id].end = End::Unknown(Lookup(self.calls));
+            self.partitions[id].assigned.end = End::Unknown(Lookup(self.calls));
         }
     }
 
     /// Forgets the provisional ends, so that they are looked up again.
     pub fn reset_provisional_ends(&mut self) {
         for id in Vec::from_iter(self.partitions.iter().map(|(id, _)| id)) {
-            if matches!(self.partitions[id].end, End::At(_, _, Cut::Provisional)) {
+            if matches!(
+                self.partitions[id].assigned.end,
+                End::At(_, _, Cut::Provisional)
+            ) {
                 self.reset_end(id);
             }
         }
@@ -93,7 +100,7 @@ impl<T> Scheduler<T> {
         is_at_log_end: impl Fn(&TopicPartition) -> bool,
     ) -> Vec<(TopicPartition, Lookup)> {
         let wanted = self.partitions.iter().filter_map(|(_, partition)| {
-            let lookup = match partition.end {
+            let lookup = match partition.assigned.end {
                 End::Unknown(lookup) => lookup,
                 End::At(_, lookup, _) if partition.may_read() && is_at_log_end(&partition.name) => {
                     lookup
@@ -110,7 +117,7 @@ impl<T> Scheduler<T> {
         let Some(&id) = self.by_name.get(name) else {
             return;
         };
-        self.partitions[id].end = match self.partitions[id].end {
+        self.partitions[id].assigned.end = match self.partitions[id].assigned.end {
             End::Unknown(own) if own == lookup => End::At(end, lookup, cut),
             End::At(known, own, cut) if own == lookup => End::At(end.min(known), lookup, cut),
             _ => return,

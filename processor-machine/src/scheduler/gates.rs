@@ -72,14 +72,15 @@ impl Gates {
 impl<T> Partition<T> {
     /// A record that a rewind has made stale counts too, because it may hold the needed record's key. Its outputs are not staged.
     fn is_needed(&self, receipt: Receipt) -> bool {
-        self.tracker.as_ref().is_some_and(|tracker| {
+        self.assigned.tracker.as_ref().is_some_and(|tracker| {
             !tracker.is_unfinished(receipt) || self.stage.needed(tracker) == Some(receipt.offset)
         })
     }
 
     fn can_commit(&self) -> bool {
         self.stage.count() > 0
-            && (self.tracker.as_ref()).is_some_and(|tracker| self.stage.can_commit(tracker))
+            && (self.assigned.tracker.as_ref())
+                .is_some_and(|tracker| self.stage.can_commit(tracker))
     }
 }
 
@@ -110,7 +111,7 @@ impl<T> Scheduler<T> {
     /// The record that may start without room to lengthen a transaction.
     fn next_in_line(&self, id: usize) -> Option<i64> {
         let partition = &self.partitions[id];
-        let tracker = (partition.tracker.as_ref()).filter(|_| self.may_overdraw(id))?;
+        let tracker = (partition.assigned.tracker.as_ref()).filter(|_| self.may_overdraw(id))?;
         let reach = (self.route_of(id).concurrency / 2).min(MAX_REACH);
         partition.stage.next_in_line(tracker, reach)
     }

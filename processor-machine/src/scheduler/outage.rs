@@ -178,7 +178,7 @@ impl<T> Scheduler<T> {
     pub(super) fn apply_outage(&mut self, id: usize) {
         let partition = &mut self.partitions[id];
         let topic = &self.topics[partition.topic];
-        if topic.outage.is_some() && partition.tracker.is_some() {
+        if topic.outage.is_some() && partition.assigned.tracker.is_some() {
             let credit = (INITIAL_CREDIT.0 / topic.partitions.len()).clamp(1, INITIAL_CREDIT.1);
             partition.brake.get_or_insert(Brake {
                 credit: (self.limits.source == Source::Log).then_some(credit),
@@ -324,7 +324,11 @@ impl<T> Scheduler<T> {
             });
             let found = with_arrivals.into_iter().chain(rotation).find(|at| {
                 let partition = &mut self.partitions[topic.partitions[*at]];
-                let Some(brake) = partition.brake.as_mut().filter(|_| partition.is_open) else {
+                let Some(brake) = partition
+                    .brake
+                    .as_mut()
+                    .filter(|_| partition.assigned.is_open)
+                else {
                     return false;
                 };
                 match kind {

@@ -27,8 +27,7 @@ pub(super) struct Partition<T> {
     pub(super) name: TopicPartition,
     pub(super) topic: usize,
     pub(super) route: RouteId,
-    /// `None` while it is not assigned.
-    pub(super) tracker: Option<Tracker>,
+    pub(super) assigned: Assigned,
     pub(super) revocations: u64,
     pub(super) queue: Queue<T>,
     /// Set while its topic is in an outage.
@@ -44,31 +43,15 @@ pub(super) struct Partition<T> {
     pub(super) stage: Stage<T>,
     /// The open transactions that include it.
     pub(super) selections: usize,
-    /// Whether its records may start. A drain or a shutdown closes it.
-    pub(super) is_open: bool,
-    pub(super) is_paused: bool,
-    /// It is being handed back, so it takes no more records, and a sink writes those that it has without waiting.
-    pub(super) is_draining: bool,
     pub(super) closing: Option<Closing>,
-    pub(super) end: End,
-    /// The offset and the error of its lowest failing record.
-    pub(super) last_error: Option<(i64, String)>,
-    pub(super) backlog: Backlog,
     /// The fetched size of the batch that the consumer has partly delivered.
     pub(super) batch_bytes: u64,
-    /// The memory for its next record, if that did not fit.
-    pub(super) needed: Option<u64>,
-    /// Its place in the queue for the overdraft.
-    pub(super) claim: Option<u64>,
-    pub(super) deferred: Option<Deferred>,
     /// For how long it has used slots. Simultaneous calls count once.
     pub(super) slot_time: Duration,
     /// The moving average of its calls' durations.
     pub(super) call_time: Option<Duration>,
     /// When a record last finished or had its first attempt, other than as a probe.
     pub(super) advanced_at: Option<Instant>,
-    /// The highest finished offset, and the time of the latest finish.
-    pub(super) last_finish: Option<(i64, Instant)>,
     /// Retries and first attempts alternate, so that neither starves the other.
     prefers_retry: bool,
     // The rest is derived by `Scheduler::refresh`.
@@ -85,13 +68,36 @@ pub(super) struct Partition<T> {
     pub(super) writer: Writer,
 }
 
+/// What a revocation forgets.
+#[derive(Debug, Default)]
+pub(super) struct Assigned {
+    /// `None` while it is not assigned.
+    pub(super) tracker: Option<Tracker>,
+    /// Whether its records may start. A drain or a shutdown closes it.
+    pub(super) is_open: bool,
+    pub(super) is_paused: bool,
+    /// It is being handed back, so it takes no more records, and a sink writes those that it has without waiting.
+    pub(super) is_draining: bool,
+    pub(super) end: End,
+    /// The offset and the error of its lowest failing record.
+    pub(super) last_error: Option<(i64, String)>,
+    pub(super) backlog: Backlog,
+    /// The memory for its next record, if that did not fit.
+    pub(super) needed: Option<u64>,
+    /// Its place in the queue for the overdraft.
+    pub(super) claim: Option<u64>,
+    pub(super) deferred: Option<Deferred>,
+    /// The highest finished offset, and the time of the latest finish.
+    pub(super) last_finish: Option<(i64, Instant)>,
+}
+
 impl<T> Partition<T> {
     pub(super) fn new(name: TopicPartition, topic: usize, route: RouteId, queue: Queue<T>) -> Self {
         Self {
             name,
             topic,
             route,
-            tracker: None,
+            assigned: Assigned::default(),
             revocations: 0,
             queue,
             brake: None,
@@ -102,20 +108,10 @@ impl<T> Partition<T> {
             detached_bytes: 0,
             stage: Stage::default(),
             selections: 0,
-            is_open: false,
-            is_paused: false,
-            is_draining: false,
-            end: End::Unbounded,
-            last_error: None,
-            backlog: Backlog::None,
             batch_bytes: 0,
-            needed: None,
-            claim: None,
-            deferred: None,
             slot_time: Duration::ZERO,
             call_time: None,
             advanced_at: None,
-            last_finish: None,
             prefers_retry: false,
             turn: None,
             wait: Some(Wait::Closed),
@@ -130,18 +126,8 @@ impl<T> Partition<T> {
 
     /// Ends the assignment, and returns the jobs that it keeps itself.
     pub(super) fn revoke(&mut self) -> impl Iterator<Item = Job<T>> + use<T> {
-        self.tracker = None;
+        self.assigned = Assigned::default();
         self.revocations += 1;
-        self.is_open = false;
-        self.is_paused = false;
-        self.is_draining = false;
-        self.end = End::Unbounded;
-        self.last_error = None;
-        self.backlog = Backlog::None;
-        self.needed = None;
-        self.claim = None;
-        self.deferred = None;
-        self.last_finish = None;
         self.writer.clear();
         self.release_brake();
         self.queue.take_all()
@@ -221,7 +207,7 @@ impl<T> Partition<T> {
     }
 
     pub(super) fn finish(&mut self, receipt: Receipt, now: Instant) {
-        if let Some(tracker) = &mut self.tracker {
+        if let Some(tracker) = &mut self.assigned.tracker {
             tracker.finish(receipt);
         }
         self.advance(receipt.offset, now);
@@ -229,9 +215,14 @@ impl<T> Partition<T> {
 
     /// Notes that the record needs no further call.
     pub(super) fn advance(&mut self, offset: i64, now: Instant) {
-        self.last_error.take_if(|(failed, _)| *failed == offset);
-        let highest = self.last_finish.map_or(offset, |(highest, _)| highest);
-        self.last_finish = Some((highest.max(offset), now));
+        self.assigned
+            .last_error
+            .take_if(|(failed, _)| *failed == offset);
+        let highest = self
+            .assigned
+            .last_finish
+            .map_or(offset, |(highest, _)| highest);
+        self.assigned.last_finish = Some((highest.max(offset), now));
         self.advanced_at = Some(now);
     }
 

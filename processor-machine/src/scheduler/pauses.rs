@@ -80,7 +80,7 @@ impl<T> Scheduler<T> {
 
     pub(super) fn set_paused(&mut self, id: usize, is_paused: bool) {
         let partition = &mut self.partitions[id];
-        if std::mem::replace(&mut partition.is_paused, is_paused) != is_paused {
+        if std::mem::replace(&mut partition.assigned.is_paused, is_paused) != is_paused {
             self.pauses.push((partition.name.clone(), is_paused));
             self.is_intake_due = true;
         }
@@ -91,9 +91,9 @@ impl<T> Scheduler<T> {
         let mut partitions = self.partitions.iter().map(|(_, partition)| partition);
         self.overdraft.is_some()
             || partitions.any(|partition| {
-                partition.backlog != Backlog::None
-                    || partition.is_paused
-                    || partition.deferred.is_some()
+                partition.assigned.backlog != Backlog::None
+                    || partition.assigned.is_paused
+                    || partition.assigned.deferred.is_some()
             })
     }
 
@@ -121,16 +121,17 @@ impl<T> Scheduler<T> {
         });
         for id in Vec::from_iter(self.partitions.iter().map(|(id, _)| id)) {
             let partition = &mut self.partitions[id];
-            if let Some(deferred) = &mut partition.deferred {
+            if let Some(deferred) = &mut partition.assigned.deferred {
                 deferred.retry_at.take_if(|due| *due <= now);
             }
             let partition = &self.partitions[id];
             let is_in_backoff = partition
+                .assigned
                 .deferred
                 .is_some_and(|record| record.retry_at.is_some());
             if partition.has_ended() {
                 // The records after its end would occupy the buffer for good.
-                if partition.backlog != Backlog::None {
+                if partition.assigned.backlog != Backlog::None {
                     self.set_paused(id, true);
                 }
             } else if partition.jobs + partition.stage.count() == 0
@@ -140,8 +141,8 @@ impl<T> Scheduler<T> {
             {
                 // The overdraft goes round the partitions that have a lease, so one that waits for it must keep its own.
                 self.set_paused(id, false);
-            } else if partition.is_open
-                && partition.backlog != Backlog::None
+            } else if partition.assigned.is_open
+                && partition.assigned.backlog != Backlog::None
                 && !self.wants_records(id)
             {
                 let has_stalled = (self.is_full(id) && partition.silence(now) >= STALL)
@@ -159,6 +160,7 @@ impl<T> Scheduler<T> {
     /// the partition is never silent.
     fn is_searched(&self, id: usize, now: Instant) -> bool {
         let oldest = self.partitions[id]
+            .assigned
             .tracker
             .as_ref()
             .and_then(Tracker::oldest);
@@ -198,8 +200,8 @@ impl<T> Scheduler<T> {
             let topic_call_time = sum.checked_div(count);
             for &id in &topic.partitions {
                 let partition = &self.partitions[id];
-                let lacks_records = partition.backlog == Backlog::None
-                    && !partition.is_paused
+                let lacks_records = partition.assigned.backlog == Backlog::None
+                    && !partition.assigned.is_paused
                     && partition.queue.len() < self.limits.batch_size.max(2)
                     && !partition.is_braked()
                     && self.wants_records(id);

@@ -73,16 +73,16 @@ impl<T> Scheduler<T> {
         for (owner, job) in std::iter::once((&work.owner, &work.first)).chain(others) {
             let (partition, offset) = (&mut self.partitions[owner.partition], job.receipt.offset);
             let is_lowest =
-                (partition.last_error.as_ref()).is_none_or(|(other, _)| offset <= *other);
+                (partition.assigned.last_error.as_ref()).is_none_or(|(other, _)| offset <= *other);
             if is_lowest && partition.revocations == owner.revocations {
-                partition.last_error = Some((offset, error.to_owned()));
+                partition.assigned.last_error = Some((offset, error.to_owned()));
             }
         }
     }
 
     /// The latest error of this record, if it is its partition's lowest failing one.
     pub fn last_error(&self, name: &TopicPartition, offset: i64) -> Option<&str> {
-        let (failed, error) = self.get(name)?.last_error.as_ref()?;
+        let (failed, error) = self.get(name)?.assigned.last_error.as_ref()?;
         (*failed == offset).then_some(error)
     }
 
@@ -94,9 +94,13 @@ impl<T> Scheduler<T> {
     pub fn is_overtaken(&self, name: &TopicPartition, since: Instant) -> bool {
         self.by_name.get(name).is_some_and(|&id| {
             let partition = &self.partitions[id];
-            let oldest = partition.tracker.as_ref().and_then(Tracker::oldest);
+            let oldest = partition
+                .assigned
+                .tracker
+                .as_ref()
+                .and_then(Tracker::oldest);
             let is_stopped = self.is_full(id) || partition.is_braked();
-            partition.last_finish.is_some_and(|(offset, at)| {
+            partition.assigned.last_finish.is_some_and(|(offset, at)| {
                 oldest.is_some_and(|(oldest, _)| oldest < offset) && (!is_stopped || at >= since)
             })
         })
@@ -107,15 +111,17 @@ impl<T> Scheduler<T> {
         let partitions = || self.by_name.values().map(|id| (*id, &self.partitions[*id]));
         let waiting = partitions().map(|(_, found)| found.queue.len()).sum();
         let unfinished: usize = partitions()
-            .map(|(_, found)| found.jobs + usize::from(found.deferred.is_some()))
+            .map(|(_, found)| found.jobs + usize::from(found.assigned.deferred.is_some()))
             .sum();
         let oldest = partitions().filter_map(|(id, partition)| {
-            let (offset, since) = partition.tracker.as_ref()?.oldest()?;
+            let (offset, since) = partition.assigned.tracker.as_ref()?.oldest()?;
             Some(OldestRecord {
                 partition: partition.name.clone(),
                 offset,
                 age: now.saturating_duration_since(since),
-                is_partition_full: self.is_full(id) || partition.is_paused || self.is_held_back(id),
+                is_partition_full: self.is_full(id)
+                    || partition.assigned.is_paused
+                    || self.is_held_back(id),
                 last_error: self.last_error(&partition.name, offset).map(str::to_owned),
             })
         });

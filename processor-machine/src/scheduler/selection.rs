@@ -109,7 +109,7 @@ impl<T> Scheduler<T> {
     ) -> Option<(Selection<T>, C)> {
         let id = *self.by_name.get(name)?;
         let partition = &mut self.partitions[id];
-        let (tracker, stage) = (partition.tracker.as_ref()?, &mut partition.stage);
+        let (tracker, stage) = (partition.assigned.tracker.as_ref()?, &mut partition.stage);
         let is_in_order = is_in_order || tracker.omits_ranges();
         let mut chosen = choose(stage, is_in_order, planner);
         let staged = chosen.offsets.iter().copied();

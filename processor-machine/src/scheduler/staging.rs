@@ -204,7 +204,7 @@ impl<T> Scheduler<T> {
         let id = work.owner.partition;
         let partition = &self.partitions[id];
         let is_current = partition.revocations == work.owner.revocations
-            && (partition.tracker.as_ref())
+            && (partition.assigned.tracker.as_ref())
                 .is_some_and(|tracker| tracker.is_unfinished(work.first.receipt));
         if !is_current {
             return self.settle(work, how.outcome(), now);
@@ -272,7 +272,7 @@ impl<T> Scheduler<T> {
     pub fn committed(&mut self, selection: Selection<T>) -> Vec<Staged<T>> {
         let (is_owned, id) = (self.is_owned(&selection), selection.owner.partition);
         for record in &selection.records {
-            if is_owned && let Some(tracker) = &mut self.partitions[id].tracker {
+            if is_owned && let Some(tracker) = &mut self.partitions[id].assigned.tracker {
                 tracker.finish_for_good(record.job.receipt);
             }
             self.unstage(id, record, is_owned);
@@ -288,7 +288,13 @@ impl<T> Scheduler<T> {
         for record in selection.records {
             let partition = &mut self.partitions[id];
             let is_unfinished = |tracker: &Tracker| tracker.is_unfinished(record.job.receipt);
-            if is_owned && partition.tracker.as_ref().is_some_and(is_unfinished) {
+            if is_owned
+                && partition
+                    .assigned
+                    .tracker
+                    .as_ref()
+                    .is_some_and(is_unfinished)
+            {
                 partition
                     .stage
                     .records
@@ -346,7 +352,7 @@ impl<T> Scheduler<T> {
         let mut records = std::mem::take(&mut self.partitions[id].stage.records);
         while let Some(record) = records.pop_first() {
             let partition = &mut self.partitions[id];
-            match &partition.tracker {
+            match &partition.assigned.tracker {
                 Some(tracker) if tracker.is_unfinished(record.job.receipt) => {
                     partition
                         .stage
@@ -356,9 +362,11 @@ impl<T> Scheduler<T> {
                 _ => self.unstage(id, &record, true),
             }
         }
-        let Partition { tracker, stage, .. } = &mut self.partitions[id];
+        let Partition {
+            assigned, stage, ..
+        } = &mut self.partitions[id];
         (stage.awaited, stage.held) = (None, None);
-        match tracker {
+        match &assigned.tracker {
             Some(tracker) => {
                 (stage.rejected).retain(|offset| tracker.received_at(*offset).is_some())
             }

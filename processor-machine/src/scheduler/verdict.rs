@@ -100,7 +100,7 @@ impl<T> Scheduler<T> {
         if let (Blame::Record, Some(_), Some(tracker)) = (
             blame,
             time_left,
-            &mut self.partitions[work.owner.partition].tracker,
+            &mut self.partitions[work.owner.partition].assigned.tracker,
         ) {
             tracker.failed(work.first.receipt, fault.at);
         }
@@ -145,7 +145,10 @@ impl<T> Scheduler<T> {
         let limit = self.routes[work.call.route.0]
             .retry_for
             .filter(|_| work.len() == 1)?;
-        let tracker = self.partitions[work.owner.partition].tracker.as_ref();
+        let tracker = self.partitions[work.owner.partition]
+            .assigned
+            .tracker
+            .as_ref();
         let since = tracker.and_then(|tracker| tracker.failing_since(work.first.receipt));
         Some(limit.saturating_sub(now.since(since.unwrap_or(now))))
     }

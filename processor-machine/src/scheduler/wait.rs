@@ -186,7 +186,7 @@ impl<T> Scheduler<T> {
         startable_fresh: usize,
         share: u64,
     ) -> Option<Wait> {
-        if !partition.is_open {
+        if !partition.assigned.is_open {
             Some(Wait::Closed)
         } else if partition.detached_bytes > share {
             Some(Wait::SideWrites)
@@ -263,7 +263,7 @@ impl<T> Scheduler<T> {
         }
         .intent(is_paced);
         let is_untried =
-            has_outlived_error || partition.running == 0 && partition.last_error.is_none();
+            has_outlived_error || partition.running == 0 && partition.assigned.last_error.is_none();
         intent.filter(|intent| is_untried || *intent == Intent::Pause)
     }
 }

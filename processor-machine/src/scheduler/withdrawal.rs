@@ -26,7 +26,7 @@ impl<T> Scheduler<T> {
     /// Takes time in proportion to the number of unfinished records. A staged record loses its outputs.
     pub fn withdraw(&mut self, name: &TopicPartition, offset: i64, now: Instant) -> Withdrawal<T> {
         let is_unfinished = |id: &usize| {
-            let tracker = self.partitions[*id].tracker.as_ref();
+            let tracker = self.partitions[*id].assigned.tracker.as_ref();
             tracker.is_some_and(|tracker| tracker.received_at(offset).is_some())
         };
         let Some(id) = self.by_name.get(name).copied().filter(is_unfinished) else {
@@ -55,7 +55,7 @@ impl<T> Scheduler<T> {
             .or_else(|| partition.brake.as_mut()?.take_retry_if(has_record))
             .or_else(|| partition.queue.take_containing(offset));
         let Some((job, rest)) = found.and_then(|batch| batch.without(offset)) else {
-            if let Some(deferred) = &mut partition.deferred {
+            if let Some(deferred) = &mut partition.assigned.deferred {
                 deferred.retry_at = None;
             }
             self.refresh(id);

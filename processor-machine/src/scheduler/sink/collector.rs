@@ -344,6 +344,7 @@ impl<T> Scheduler<T> {
         let due = || {
             let oldest = partition.queue.first_fresh()?;
             let received = partition
+                .assigned
                 .tracker
                 .as_ref()?
                 .received_at(oldest.receipt.offset)?;
@@ -357,7 +358,7 @@ impl<T> Scheduler<T> {
         };
         let due = match partition.writer.standing {
             Standing::Doubted(partitions) if partition.writer.is_split => Due::Split(partitions),
-            _ if partition.is_draining => Due::Flushed,
+            _ if partition.assigned.is_draining => Due::Flushed,
             _ => due().map_or(Due::Flushed, Due::At),
         };
         (track as usize, due, served.unwrap_or(0))
