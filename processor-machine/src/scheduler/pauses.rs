@@ -146,7 +146,7 @@ impl<T> Scheduler<T> {
                 && !self.wants_records(id)
             {
                 let has_stalled = (self.is_full(id) && partition.silence(now) >= STALL)
-                    || (shortage.is_some() && self.is_searched(id, now));
+                    || (shortage.is_some() && self.is_held_by_failures(id, now));
                 let holds_up = |starved| self.holds_up(id, starved, now);
                 if has_stalled || starved.as_ref().is_some_and(holds_up) {
                     self.set_paused(id, true);
@@ -156,15 +156,13 @@ impl<T> Scheduler<T> {
         }
     }
 
-    /// Whether a sink's trouble has kept the partition's oldest record for long. A search finishes a few records with each write, so
-    /// the partition is never silent.
-    fn is_searched(&self, id: usize, now: Instant) -> bool {
-        let oldest = self.partitions[id]
-            .assigned
-            .tracker
-            .as_ref()
-            .and_then(Tracker::oldest);
-        self.has_failed_writes(id) && oldest.is_some_and(|(_, since)| now >= since + STALL)
+    /// Whether failures have kept the partition's oldest record for long. Such a partition need not be silent: a sink's search
+    /// finishes a few records with each write, and a full partition starts another record whenever its share grows.
+    fn is_held_by_failures(&self, id: usize, now: Instant) -> bool {
+        let assigned = &self.partitions[id].assigned;
+        let oldest = assigned.tracker.as_ref().and_then(Tracker::oldest);
+        (self.has_failed_writes(id) || assigned.last_error.is_some() && self.is_full(id))
+            && oldest.is_some_and(|(_, since)| now >= since + STALL)
     }
 
     /// The shares were reduced if partitions were assigned while the others held too much.
