@@ -256,7 +256,7 @@ impl<T> Scheduler<T> {
             || self.limiter.is_some()
             || self.dispatch.makes_partitions_queue();
         let is_paced = is_limited && route.calls_are_ending(now);
-        let has_outlived_error = self.collector.has_outlived_error(&partition.writer);
+        let has_outlived_error = self.collector.has_outlived_error(partition);
         let intent = match self.wait_of(id) {
             Some(Wait::NoRecord) if has_outlived_error => Wait::Turn,
             wait => wait.unwrap_or(Wait::Turn),

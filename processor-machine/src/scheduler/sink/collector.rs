@@ -90,6 +90,8 @@ enum Due {
 pub(in crate::scheduler) struct Writer {
     pub(super) standing: Standing,
     pub(super) failures: Failures,
+    /// The circuit breaker has closed since its latest failure.
+    pub(super) is_acquitted: bool,
     /// Its records have waited for their batch already, and that has failed.
     pub(super) is_split: bool,
     /// The start and the number of its latest batch. It queues behind the others after each, however old its backlog is.
@@ -179,8 +181,10 @@ impl Collector {
     }
 
     /// Whether the partition's latest error came from an outage that is over, so that it only awaits its turn.
-    pub(in crate::scheduler) fn has_outlived_error(&self, writer: &Writer) -> bool {
-        !self.is_down() && matches!(writer.failures, Failures::OneOutage(_))
+    pub(in crate::scheduler) fn has_outlived_error<T>(&self, partition: &Partition<T>) -> bool {
+        let writer = &partition.writer;
+        let is_acquitted = writer.is_acquitted && partition.assigned.last_error.is_some();
+        !self.is_down() && (is_acquitted || matches!(writer.failures, Failures::OneOutage(_)))
     }
 
     pub(super) fn advance_to(&mut self, now: Instant) {

@@ -162,10 +162,13 @@ impl<T> Scheduler<T> {
         }
     }
 
-    /// Ends all searches after a long outage. The parts of the failed writes would otherwise be written one by one.
+    /// Ends all searches after a long outage. The parts of the failed writes would otherwise be written one by one. The outage
+    /// explains the failures so far, so a partition that awaits its turn is not stuck.
     pub(super) fn acquit_all(&mut self) {
         for id in Vec::from_iter(self.by_name.values().copied()) {
-            self.partitions[id].writer.clear();
+            let writer = &mut self.partitions[id].writer;
+            writer.clear();
+            writer.is_acquitted = true;
             self.partitions[id].queue.acquit();
             self.refresh(id);
         }
@@ -181,6 +184,7 @@ impl<T> Scheduler<T> {
         now: Instant,
     ) {
         let outage = Failures::OneOutage(self.collector.recoveries);
+        self.partitions[id].writer.is_acquitted = false;
         let failures = &mut self.partitions[id].writer.failures;
         *failures = match outcome {
             Outcome::Outage if [Failures::None, outage].contains(failures) => outage,
