@@ -5,7 +5,7 @@
 //! | cause | what waits | what follows |
 //! |---|---|---|
 //! | an unavailable output partition | the records that need it, and later ones with their keys | a [retry](outages) with backoff |
-//! | rejected outputs | nothing | their records fail, and the accepted ones commit in a transaction of their own |
+//! | rejected outputs | nothing | their records fail, and the accepted ones commit without [the untried ones](culprits) |
 //! | a timeout | what exceeds the [size limit](size) | a record that times out alone several times fails |
 //! | an input topic that the coordinator does not know | its partitions | a retry after 5 s |
 //! | a membership that the coordinator rejects | everything | a retry after the next heartbeat |
@@ -13,6 +13,7 @@
 //! For each transaction, the caller checks [`Planner::may_begin`], calls [`Planner::begin`], passes the planner to [`Scheduler::select`]
 //! for each of the returned partitions, and reports the outcome to [`Planner::end`], also if nothing was selected.
 
+mod culprits;
 mod outages;
 mod outcome;
 mod size;
@@ -27,6 +28,7 @@ use actor_kit::Jitter;
 use kafka_types::TopicPartition;
 use producer_actor::{Member, Unavailable};
 
+use self::culprits::Culprits;
 use self::outages::Outages;
 pub use self::outcome::{Conclusion, Ending, NextTransaction, Rejection, RejectionCause};
 use self::size::SizeLimit;
@@ -42,6 +44,8 @@ struct Draft {
     /// A record that has timed out alone must wait.
     is_resting: bool,
     scope: Scope,
+    /// Whether the current partition may add outputs that no broker has accepted yet.
+    takes_untried: bool,
     /// What is left of the size limit.
     room: u64,
     /// The partitions with staged records that have yet to take their share of `room`.
@@ -56,7 +60,8 @@ struct Draft {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Scope {
     All,
-    /// Only outputs that a broker has accepted before. Otherwise each further rejection would make the producer write them again.
+    /// Only outputs that a broker has accepted before, and those of trusted partitions. Otherwise each further rejection would make
+    /// the producer write them again.
     Accepted,
 }
 
@@ -87,6 +92,7 @@ pub struct Planner {
     draft: Draft,
     /// The records whose outputs were accepted before the latest rejection's abort, and that have yet to commit.
     accepted: usize,
+    culprits: Culprits,
     size: SizeLimit,
     outages: Outages,
     /// The partitions that the size limit has left out entirely. They go first, in this order.
@@ -110,6 +116,7 @@ impl Planner {
         Self {
             draft: Draft::new(false, Scope::All, 0),
             accepted: 0,
+            culprits: Culprits::default(),
             size: SizeLimit::new(),
             outages: Outages::default(),
             starved: VecDeque::new(),
@@ -159,6 +166,7 @@ impl Planner {
     ) -> Vec<TopicPartition> {
         scheduler.begin_transaction();
         self.outages.begin(now);
+        self.culprits.advance_to(now);
         self.omitted_until.retain(|_, until| *until > now);
         partitions.retain(|partition| !self.omitted_until.contains_key(partition));
         let scope = match self.accepted {
@@ -179,8 +187,9 @@ impl Planner {
         partitions
     }
 
-    /// The most bytes for the next partition with staged records.
-    pub(crate) fn next_share(&mut self) -> u64 {
+    /// Turns to the next partition with staged records, and returns the most bytes for it.
+    pub(crate) fn next_share(&mut self, partition: usize) -> u64 {
+        self.draft.takes_untried = self.draft.scope == Scope::All || self.culprits.trust(partition);
         let claimants = self.draft.claimants.max(1);
         self.draft.claimants = claimants - 1;
         self.draft.room / claimants
@@ -194,7 +203,7 @@ impl Planner {
         }
         let is_risky =
             !record.is_accepted && record.how == Finish::Succeeded && !record.outputs.is_empty();
-        if draft.scope == Scope::Accepted && is_risky {
+        if is_risky && !draft.takes_untried {
             return Choice::Skip;
         }
         let fits = match taken {
@@ -256,6 +265,7 @@ impl Draft {
         Self {
             is_resting,
             scope,
+            takes_untried: true,
             room,
             claimants: 0,
             records: 0,

@@ -165,6 +165,10 @@ impl Planner {
         match ending {
             _ if !rejections.is_empty() => {
                 (self.accepted, is_corrected) = (count_accepted(selections), true);
+                for rejection in &rejections {
+                    let partition = selections[rejection.selection].partition();
+                    self.culprits.add(partition, accepted_before > 0, now);
+                }
                 // What lies beyond the search's reach would be written needlessly, again and again.
                 if !report.unwritten.is_empty() && report.requests > 0 {
                     self.size

@@ -164,9 +164,11 @@ fn accepted_outputs_commit_before_a_new_rejection_can_abort_them_again() {
     };
     let (work, _) = test.scheduler.reject(&input(0), receipt, test.now).unwrap();
     test.scheduler.stage(work, &[], Finish::Skipped, test.now);
+    test.stage(0, 3..4, &[output("out", 1)]);
+    // Nothing speaks against the other partition, so its untried record does not wait.
     test.stage(1, 0..1, &[output("out", 1)]);
-    assert_eq!(test.commit(), [(0, 0), (0, 1), (0, 2)]);
-    assert_eq!(test.commit(), [(1, 0)]);
+    assert_eq!(test.commit(), [(1, 0), (0, 0), (0, 1), (0, 2)]);
+    assert_eq!(test.commit(), [(0, 3)]);
 }
 
 #[test]

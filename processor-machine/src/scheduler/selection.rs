@@ -27,6 +27,10 @@ pub struct Selection<T> {
 }
 
 impl<T> Selection<T> {
+    pub(crate) const fn partition(&self) -> usize {
+        self.owner.partition
+    }
+
     /// The memory of the records and their outputs.
     pub(crate) fn bytes(&self) -> u64 {
         self.records.iter().map(Staged::bytes).sum()
@@ -45,12 +49,12 @@ struct Chosen {
     stopped: Option<(i64, Cutoff)>,
 }
 
-fn choose<T>(stage: &Stage<T>, is_in_order: bool, planner: &mut Planner) -> Chosen {
+fn choose<T>(id: usize, stage: &Stage<T>, is_in_order: bool, planner: &mut Planner) -> Chosen {
     let mut chosen = Chosen::default();
     if stage.count() == 0 {
         return chosen;
     }
-    let (share, mut taken, mut waiting_keys) = (planner.next_share(), 0_u64, BTreeSet::new());
+    let (share, mut taken, mut waiting_keys) = (planner.next_share(id), 0_u64, BTreeSet::new());
     let mut has_outputs = false;
     for (&offset, record) in stage.candidates() {
         if stage.is_resumed && has_outputs {
@@ -111,7 +115,7 @@ impl<T> Scheduler<T> {
         let partition = &mut self.partitions[id];
         let (tracker, stage) = (partition.assigned.tracker.as_ref()?, &mut partition.stage);
         let is_in_order = is_in_order || tracker.omits_ranges();
-        let mut chosen = choose(stage, is_in_order, planner);
+        let mut chosen = choose(id, stage, is_in_order, planner);
         let staged = chosen.offsets.iter().copied();
         // The record at which the choice has stopped counts too, to find out whether a larger transaction could have taken it.
         let wanted = staged

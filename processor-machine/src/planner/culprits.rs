@@ -1,0 +1,37 @@
+//! Remembers the input partitions whose outputs were rejected.
+//!
+//! After a rejection, the accepted outputs commit without the untried ones, of which one might abort them again. The untried outputs
+//! of the other partitions do not wait for that, unless rejections have turned up there too.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+/// All partitions are trusted again after this long without a rejection.
+const MEMORY: Duration = Duration::from_secs(60);
+
+#[derive(Debug, Default)]
+pub(super) struct Culprits {
+    /// The scheduler's ids of the partitions.
+    partitions: BTreeSet<usize>,
+    /// A trusted partition has aborted accepted outputs.
+    is_widespread: bool,
+    latest: Option<Instant>,
+}
+
+impl Culprits {
+    pub(super) fn advance_to(&mut self, now: Instant) {
+        if self.latest.is_some_and(|at| at + MEMORY <= now) {
+            *self = Self::default();
+        }
+    }
+
+    /// Notes a rejection. `was_rewrite` says that its transaction had outputs that were accepted before.
+    pub(super) fn add(&mut self, partition: usize, was_rewrite: bool, now: Instant) {
+        self.is_widespread |= self.partitions.insert(partition) && was_rewrite;
+        self.latest = Some(now);
+    }
+
+    pub(super) fn trust(&self, partition: usize) -> bool {
+        !self.is_widespread && !self.partitions.contains(&partition)
+    }
+}
