@@ -9,13 +9,14 @@ use actor_kit::Streak;
 use crate::ShareError;
 
 /// A session that has worked for this long has recovered.
-const RECOVERY: Duration = Duration::from_secs(30);
+pub(super) const RECOVERY: Duration = Duration::from_secs(30);
 
 /// Fewer failures, or those of a shorter time, occur whenever a broker restarts.
 const FAILURES: u32 = 3;
 const LASTING: Duration = Duration::from_secs(20);
 
-/// For how long after the latest failure they are reported.
+/// For how long after the latest failure they are reported. That includes one outage that has lasted as long as [`RECOVERY`], because
+/// its partitions are stalled until each has had a response and a call.
 const RECENT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -68,8 +69,13 @@ impl Relapses {
             count,
             phase,
         } = self.0.as_ref()?;
+        let lasting = match phase {
+            Phase::Outage => return None,
+            Phase::Recovered => RECOVERY,
+            Phase::Relapsed => LASTING,
+        };
         let is_recent = worked_until < streak.last_failure() + RECENT;
-        (*phase == Phase::Relapsed && is_recent && *count >= FAILURES && streak.lasted() >= LASTING)
+        (is_recent && *count >= FAILURES && streak.lasted() >= lasting)
             .then(|| (streak.cause().clone(), streak.lasted()))
     }
 }

@@ -23,7 +23,7 @@ const SHORT_WAIT: Duration = Duration::from_millis(100);
 #[derive(Debug, Default)]
 pub(super) struct Pace {
     pub(super) has_records: bool,
-    fetched_at: Option<Instant>,
+    pub(super) fetched_at: Option<Instant>,
     /// The lowest number has waited longest for a round.
     turn: u64,
     backoff: Duration,

@@ -14,7 +14,7 @@ use kafka_wire::share::{
 use super::context::{Context, Effect, count};
 use super::ledger::Ledger;
 use super::quota::Quota;
-use super::relapses::Relapses;
+use super::relapses::{RECOVERY, Relapses};
 use super::retry::Retry;
 use super::round::{GRACE, Pace};
 use super::routes::{Partitions, Routes};
@@ -445,8 +445,14 @@ impl Session {
             throttle: self.unthrottled_at().saturating_duration_since(now),
             rate_limit: self.quota.rate(now),
             failure: self.retry.failure(),
-            recurring_failure: (self.relapses)
-                .report(self.overdue_at().map_or(now, |at| at.min(now))),
+            recurring_failure: self.relapses.report(self.worked_until(now)),
         }
+    }
+
+    /// A session that does not fetch, for example beside a last delivery, shows nothing. It is assumed to work after a while.
+    fn worked_until(&self, now: Instant) -> Instant {
+        let assumed = now.checked_sub(RECOVERY);
+        let shown = self.pace.fetched_at.max(assumed).unwrap_or(now);
+        self.overdue_at().map_or(shown, |at| at.min(shown))
     }
 }
