@@ -170,6 +170,11 @@ fn diagnose(reports: &Reports, partition: &PartitionReport) -> Diagnosis {
     (status, None)
 }
 
+pub(super) fn can_fetch(reports: &Reports, partition: &PartitionReport) -> bool {
+    let session = partition.leader.and_then(|node| session(reports, node));
+    partition.failure.is_none() && session.is_some_and(|session| session.epoch > 0)
+}
+
 fn session(reports: &Reports, node: NodeId) -> Option<&SessionReport> {
     reports.share.as_ref()?.sessions.get(&node)
 }

@@ -9,6 +9,7 @@ use std::time::Instant;
 use kafka_types::TopicPartition;
 
 use super::reports::{GRACE, Reports, STALL};
+use super::share;
 
 /// For each partition with work left: its first unfinished offset, if known, and the first check that saw it.
 #[derive(Default)]
@@ -37,6 +38,20 @@ impl Standstills {
                 let earlier = previous.get(state.name()).filter(|(old, _)| *old == offset);
                 let since = earlier.map_or(reports.now, |(_, since)| *since);
                 self.0.insert(state.name().clone(), (offset, since));
+            }
+        }
+        for partition in reports.share.iter().flat_map(|share| &share.partitions) {
+            let record = reports.handlers.unfinished.get(&partition.name);
+            // A share member knows no lag. It may have work while it holds a record, or cannot fetch.
+            if record.map_or_else(
+                || !share::can_fetch(reports, partition),
+                |record| record.intent.is_none(),
+            ) {
+                let offset = record.map(|record| record.offset);
+                let earlier = (previous.get(&partition.name))
+                    .filter(|(old, _)| old.is_none() || *old == offset);
+                let since = earlier.map_or(reports.now, |(_, since)| *since);
+                self.0.insert(partition.name.clone(), (offset, since));
             }
         }
         let still = (self.0.iter()).filter(|(_, (_, since))| *since + STALL <= reports.now);
