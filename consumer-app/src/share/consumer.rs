@@ -242,6 +242,17 @@ impl ShareConsumer {
         self.has_backlog() || report.sessions.values().any(|session| session.is_fetching)
     }
 
+    /// The number of ShareFetch requests so far, unless no partition outside `excluded` has a session that could send one soon.
+    pub(crate) async fn fetch_count(&mut self, excluded: &BTreeSet<TopicPartition>) -> Option<u64> {
+        let report = self.base.ports.share_report().await.ok()??;
+        let mut sessions = (report.partitions.iter())
+            .filter(|found| found.failure.is_none() && !excluded.contains(&found.name))
+            .filter_map(|found| report.sessions.get(&found.leader?));
+        sessions
+            .any(|session| session.failure.is_none() && session.throttle.is_zero())
+            .then_some(report.traffic.fetch_requests)
+    }
+
     /// Whether acquired records are undelivered.
     pub(crate) fn has_backlog(&mut self) -> bool {
         self.receive();

@@ -15,6 +15,9 @@ const LAST_DELIVERY: u16 = 5;
 /// The longest time for which one last delivery restricts other acquisitions.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
+/// The longest time for which the suspects keep their turn while a slow broker responds to earlier requests.
+const LONGEST_TURN: Duration = Duration::from_secs(3);
+
 pub(super) type RecordId = (i64, TopicPartition);
 
 /// What the next poll may acquire.
@@ -47,6 +50,8 @@ pub(super) struct LastDeliveries {
     single_polls: usize,
     /// The latest poll that could acquire, and whether it had records.
     previous: (Allowed, bool),
+    /// The end of the suspects' turn, if its first poll has sent no ShareFetch.
+    turn_ends: Option<Instant>,
 }
 
 impl LastDeliveries {
@@ -56,6 +61,7 @@ impl LastDeliveries {
             suspects: BTreeMap::new(),
             single_polls,
             previous: (Allowed::All, false),
+            turn_ends: None,
         }
     }
 
@@ -83,8 +89,18 @@ impl LastDeliveries {
     pub(super) fn polled(&mut self, allowed: Allowed, has_records: bool) {
         self.single_polls = self.single_polls.saturating_sub(has_records.into());
         if allowed != Allowed::Nothing {
-            self.previous = (allowed, has_records);
+            (self.previous, self.turn_ends) = ((allowed, has_records), None);
         }
+    }
+
+    /// Notes a poll of the suspects that has sent no ShareFetch, and returns whether they get another. On a slow broker, all their
+    /// polls could otherwise fall into the wait for the others' responses.
+    pub(super) fn prolong_turn(&mut self, now: Instant) -> bool {
+        now < *self.turn_ends.get_or_insert(now + LONGEST_TURN)
+    }
+
+    pub(super) fn is_prolonged(&self, allowed: Allowed) -> bool {
+        allowed == Allowed::OneOfSuspects && self.turn_ends.is_some()
     }
 
     /// A last delivery whose call has returned does not kill the process, so it stops only its own partition. A second one stops

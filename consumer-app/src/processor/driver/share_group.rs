@@ -46,6 +46,7 @@ pub(crate) async fn run(shared: &Arc<Shared>, consumer: &mut ShareConsumer) -> R
         record_bytes: RECORD_OVERHEAD,
         excluded: BTreeSet::new(),
         is_slow_turn: false,
+        is_flushing: false,
         // The feed begins with one record. Batch handlers forgo that, for a full first batch.
         last_deliveries: LastDeliveries::new(usize::from(shared.settings.batch_size == 1)),
     };
@@ -85,6 +86,7 @@ struct Feed<'a> {
     excluded: BTreeSet<TopicPartition>,
     /// The previous poll has left out the slow partitions, and the others had too few records.
     is_slow_turn: bool,
+    is_flushing: bool,
 }
 
 impl Feed<'_> {
@@ -100,6 +102,7 @@ impl Feed<'_> {
                 |id| self.receipts.contains_key(id),
                 |name| shared.with(|state| state.scheduler.is_only_retrying(name)),
             );
+            self.set_flushing(allowed == Allowed::Nothing);
             let allowed = if count == 0 {
                 Allowed::Nothing
             } else {
@@ -115,22 +118,45 @@ impl Feed<'_> {
                     continue;
                 }
                 0 => Duration::ZERO,
+                _ if self.last_deliveries.is_prolonged(allowed) => BUSY_POLL,
                 _ if is_without_slow || self.last_deliveries.is_hurried(allowed) => Duration::ZERO,
                 _ if self.receipts.is_empty() => IDLE_POLL,
                 _ => BUSY_POLL,
             };
+            let fetches = self.suspects_fetches(allowed).await;
             match self.consumer.poll_at_most(count, timeout).await {
                 Ok(records) => {
                     if allowed != Allowed::OneOfSuspects {
                         self.is_slow_turn = is_without_slow && records.len() < count;
                     }
                     self.admit(&records);
-                    self.last_deliveries.polled(allowed, !records.is_empty());
+                    let has_records = !records.is_empty();
+                    drop(records);
+                    let is_unsent =
+                        fetches.is_some() && fetches == self.suspects_fetches(allowed).await;
+                    if !(is_unsent && self.last_deliveries.prolong_turn(actor_kit::now())) {
+                        self.last_deliveries.polled(allowed, has_records);
+                    }
                 }
                 Err(error) if !error.needs_operator() => shared.tolerate(error),
                 Err(error) => shared.fail(error.into()),
             }
             polled_at = Instant::now();
+        }
+    }
+
+    /// During the suspects' turn, the number of ShareFetch requests so far.
+    async fn suspects_fetches(&mut self, allowed: Allowed) -> Option<u64> {
+        match allowed {
+            Allowed::OneOfSuspects => self.consumer.fetch_count(&self.excluded).await,
+            _ => None,
+        }
+    }
+
+    /// Nothing is acquired beside a last delivery, so a sink must not wait for a batch to fill.
+    fn set_flushing(&mut self, is_flushing: bool) {
+        if std::mem::replace(&mut self.is_flushing, is_flushing) != is_flushing {
+            (self.shared).with(|state| state.scheduler.set_flushing(is_flushing));
         }
     }
 
