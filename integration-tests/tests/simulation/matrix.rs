@@ -7,7 +7,8 @@
 //! | [`director`] | the phases of a run: it starts [`members`], which run the [`application`], and adds [`traffic`] and [`trouble`] |
 //! | [`observer`], [`history`] | what is seen from outside |
 //! | [`promises`] | a checker for each promise |
-//! | [`limits`], [`expected`] | the exceptions, and the known faults |
+//! | [`limits`] | the exceptions |
+//! | `regressions.txt` | scenarios that have found a fault, one per line |
 //! | [`combinations`] | the table of the features that combine, in `docs/README.md` |
 //! | [`mutations`] | the proof that each checker finds a fault |
 
@@ -15,7 +16,6 @@ mod application;
 mod axes;
 mod combinations;
 mod director;
-mod expected;
 mod generator;
 mod handler;
 mod history;
@@ -37,8 +37,8 @@ use std::thread;
 use std::time::Duration;
 
 use self::axes::Scenario;
-use self::expected::EXPECTED;
 use self::history::{End, History};
+use self::limits::Limit;
 use self::promises::{Breach, Finding};
 use crate::seeds;
 
@@ -85,22 +85,9 @@ fn refused_combinations_fail_at_the_start_with_their_reason() {
 }
 
 #[test]
-fn every_expected_failure_still_occurs() {
-    let gone = Mutex::new(Vec::new());
-    seeds::in_parallel(EXPECTED.len() as u64, |index| {
-        let expected = &EXPECTED[index as usize];
-        let scenario = expected.example.parse().unwrap();
-        let is_own =
-            |finding: &Finding| !is_excused(finding) && expected.breaches[0] == finding.breach;
-        if !((expected.within)(&scenario) && findings(scenario).iter().any(is_own)) {
-            gone.lock().unwrap().push(expected.id);
-        }
-    });
-    let gone = gone.into_inner().unwrap();
-    assert!(
-        gone.is_empty(),
-        "{gone:?} no longer occur in their examples; remove them from expected.rs"
-    );
+fn scenarios_that_have_found_a_fault_keep_the_promises() {
+    let lines = include_str!("matrix/regressions.txt").lines();
+    check_all(&Vec::from_iter(lines.map(|line| line.parse().unwrap())));
 }
 
 #[test]
@@ -132,19 +119,10 @@ fn findings(scenario: Scenario) -> Vec<Finding> {
     findings.into_iter().flatten().chain(panic).collect()
 }
 
-fn is_excused(finding: &Finding) -> bool {
-    (finding.limit.zip(finding.breach.promise()))
-        .is_some_and(|(limit, promise)| limit.excuses(promise))
-}
-
-/// The id of the exception or the known fault that covers the finding.
-fn tolerance(scenario: &Scenario, finding: &Finding) -> Option<&'static str> {
-    let excuse = finding.limit.filter(|_| is_excused(finding));
-    let mut known = EXPECTED
-        .iter()
-        .filter(|known| known.breaches.contains(&finding.breach));
-    (excuse.map(limits::Limit::id))
-        .or_else(|| Some(known.find(|known| (known.within)(scenario))?.id))
+/// The exception that covers the finding.
+fn excuse(finding: &Finding) -> Option<Limit> {
+    let promise = finding.breach.promise()?;
+    finding.limit.filter(|limit| limit.excuses(promise))
 }
 
 /// Returns to the default of each axis on which the finding does not depend.
@@ -156,9 +134,7 @@ fn shrink(mut scenario: Scenario, mut finding: Finding) -> (Scenario, Finding) {
             continue;
         }
         let simpler = Scenario::from_row(&row, scenario.seed);
-        let is_same = |other: &Finding| {
-            other.breach == finding.breach && tolerance(&simpler, other).is_none()
-        };
+        let is_same = |other: &Finding| other.breach == finding.breach && excuse(other).is_none();
         if let Some(same) = findings(simpler).into_iter().find(is_same) {
             (scenario, finding) = (simpler, same);
         }
@@ -166,7 +142,7 @@ fn shrink(mut scenario: Scenario, mut finding: Finding) -> (Scenario, Finding) {
     (scenario, finding)
 }
 
-/// Prints the simplest scenario of each unexpected finding, and how often each exception and known fault has occurred.
+/// Prints the simplest scenario of each unexpected finding, and how often each exception has occurred.
 /// `WITHIN=line` selects the scenarios that have those values.
 fn check_all(scenarios: &[Scenario]) {
     let within: Option<Scenario> = (std::env::var("WITHIN").ok()).map(|line| {
@@ -181,8 +157,8 @@ fn check_all(scenarios: &[Scenario]) {
     seeds::in_parallel(scenarios.len() as u64, |index| {
         let scenario = scenarios[index as usize];
         for finding in findings(scenario) {
-            if let Some(id) = tolerance(&scenario, &finding) {
-                *tolerated.lock().unwrap().entry(id).or_default() += 1;
+            if let Some(limit) = excuse(&finding) {
+                *tolerated.lock().unwrap().entry(limit.id()).or_default() += 1;
                 continue;
             }
             let is_reported = |(breach, simple): &(Breach, Scenario)| {

@@ -17,7 +17,7 @@ use tokio::task::{LocalSet, spawn_local};
 use tokio::time::sleep;
 
 use super::axes::{Broker, Handler, Onset, Scenario};
-use super::history::{History, Input, Trouble};
+use super::history::{History, Input, Record, Trouble};
 use super::members::{Members, SLOTS};
 use super::observer::Observer;
 use super::promises::{BURST_TIME, is_owed};
@@ -221,6 +221,17 @@ impl Stage {
             }) && (history.processes.iter())
                 .all(|process| process.signalled.is_none() || process.end.is_some())
         };
+        // So is an input that no transaction can commit, however late the backlog lets the product reach it.
+        let is_past_uncommittable = || {
+            let history = world.history();
+            let is_open = |record: &Record| record.finish.is_none() && record.deleted.is_none();
+            self.members.are_gone()
+                || !(history.records.iter())
+                    .any(|record| is_open(record) && world.scenario.cannot_commit(record.outputs))
+        };
+        world
+            .until(2 * TROUBLE, SECOND, is_past_uncommittable)
+            .await;
         sleep(SECOND).await;
         world
             .until(

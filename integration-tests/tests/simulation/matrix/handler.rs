@@ -8,14 +8,12 @@ use consumer_app::processor::{
 };
 use tokio::time::sleep;
 
-use super::axes::{Broker, Controls, Handler, Load, Topic};
+use super::axes::{Controls, Handler, Load, Topic};
 use super::director::TROUBLE;
 use super::history::{Call, Effect, Finish, History, Input, Record, RecordId};
 use super::members::Process;
 use super::traffic::id_of;
-use super::world::{
-    MAX_OUTPUT_BYTES, MAX_REQUEST_BYTES, OUTPUTS, SECOND, SLOW_WRITE, TROUBLED_OUTPUTS,
-};
+use super::world::{MAX_OUTPUT_BYTES, OUTPUTS, SECOND, TROUBLED_OUTPUTS};
 
 const CALL_TIME: Duration = Duration::from_millis(50);
 const WRITE_TIME: Duration = Duration::from_millis(900);
@@ -211,12 +209,7 @@ impl Running {
             (bytes, record.outputs, record.is_bad) = (MAX_OUTPUT_BYTES + 1, 1, true);
             record.failures += 1;
         }
-        // No transaction can commit outputs whose requests alone take longer than its timeout.
-        let requests = (record.outputs * bytes).div_ceil(MAX_REQUEST_BYTES) as u32;
-        if world.scenario.api.is_exactly_once()
-            && world.scenario.broker == Broker::Slow
-            && SLOW_WRITE * requests > world.scenario.transaction_timeout()
-        {
+        if world.scenario.cannot_commit(record.outputs) {
             record.is_bad = true;
             record.failures += 1;
         }

@@ -222,6 +222,8 @@ pub(super) struct PartitionSample {
     pub(super) committed: Option<i64>,
     /// An open transaction hides the outputs or letters that were committed after it began.
     pub(super) has_hidden_results: bool,
+    /// A share group has an unfinished record whose current or next delivery is its last.
+    pub(super) has_last_delivery: bool,
     /// The working process to which the broker has assigned it; the first of them in a share group.
     pub(super) owner: Option<ProcessId>,
 }
@@ -270,6 +272,8 @@ pub(super) struct Pause {
     /// The topic of the paused route, or `None` for the processor.
     pub(super) topic: Option<&'static str>,
     pub(super) during: Range<Duration>,
+    /// The processes that have refused it, because an error was stopping them.
+    pub(super) refused_by: Vec<usize>,
 }
 
 /// An operator's `skip` or `dead_letter`.

@@ -55,7 +55,7 @@ const MUTATIONS: [Mutation; 8] = [
         promise: 5,
         file: "processor-machine/src/scheduler/wait.rs",
         original: "self.route_wait(route).is_none() &&",
-        replacement: "self.route_wait(route).is_none() && !(MUTATED && self.backoffs.calls() > 0) &&",
+        replacement: "self.route_wait(route).is_none() && !(MUTATED && self.next_retry().is_some()) &&",
         within: "handler=RetryAfter",
     },
     // The processor takes a hundred times its budget.

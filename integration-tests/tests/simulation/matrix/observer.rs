@@ -83,7 +83,15 @@ impl Observer {
             };
             let mut results = ([outputs, (LETTERS, 0)].into_iter())
                 .filter_map(|(topic, index)| world.broker.offsets(topic, index).ok());
+            let share = (world.scenario.api.is_share())
+                .then(|| world.broker.share_progress(GROUP, topic, index).ok());
             PartitionSample {
+                has_last_delivery: share.flatten().is_some_and(|share| {
+                    share.records.values().any(|record| match record.state {
+                        ShareRecordState::Available => record.delivery_count == 4,
+                        state => !state.is_finished() && record.delivery_count == 5,
+                    })
+                }),
                 has_hidden_results: results
                     .any(|offsets| offsets.last_stable_offset < offsets.high_watermark),
                 end: world

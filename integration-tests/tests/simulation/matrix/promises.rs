@@ -15,7 +15,7 @@ use std::fmt::Display;
 
 pub(super) use self::explained::STALL;
 pub(super) use self::recovery::BURST_TIME;
-use super::axes::{Cluster, Start, Topic};
+use super::axes::{Api, Cluster, Start, Topic};
 use super::history::{History, Input, Record};
 use super::limits::Limit;
 
@@ -147,8 +147,18 @@ fn may_be_passed_over(history: &History, record: &Record) -> Option<Limit> {
         .burst
         .is_none_or(|burst| record.committed < Some(burst));
     // A member that has received a record of the new log has its position, and commits it unless it fails.
-    let is_unseen =
-        record.calls == 0 || !scenario.member.is_graceful() || scenario.broker.loses_requests();
+    // One whose application stores offsets commits nothing before the first of those.
+    let has_stored_nothing = || {
+        let mut own = history.records_of(record.input);
+        scenario.api == Api::StoringStreams
+            && !own.any(|other| {
+                other.deleted.is_none() && other.offset < record.offset && other.finish.is_some()
+            })
+    };
+    let is_unseen = record.calls == 0
+        || !scenario.member.is_graceful()
+        || scenario.broker.loses_requests()
+        || has_stored_nothing();
     // Under `latest` a member keeps its position in a recreated topic, and may commit it before a Fetch shows it to be out of range.
     let is_handled = record.finish.is_some();
     if is_early

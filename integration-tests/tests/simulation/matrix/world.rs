@@ -8,6 +8,7 @@ use test_broker::{Clock, ShareGroupConfig, ShareOffsetReset, TestBroker};
 use tokio::time::{Instant, sleep};
 
 use super::axes::{Broker, Cluster, LastResort, Load, Member, Scenario, Start};
+use super::handler::FAN_OUT_BYTES;
 use super::history::{EXTRA, History, Input, LATE, MAIN, SIDE};
 
 pub(super) const GROUP: &str = "g";
@@ -157,6 +158,14 @@ impl Scenario {
             Load::FanOut | Load::SmallBudget => 1 << 20,
             _ => 8 << 20,
         }
+    }
+
+    /// Whether the requests for this many outputs of one input alone take longer than a transaction may.
+    pub(super) fn cannot_commit(&self, outputs: usize) -> bool {
+        let requests = (outputs * FAN_OUT_BYTES).div_ceil(MAX_REQUEST_BYTES) as u32;
+        self.api.is_exactly_once()
+            && self.broker == Broker::Slow
+            && SLOW_WRITE * requests > self.transaction_timeout()
     }
 
     pub(super) const fn transaction_timeout(&self) -> Duration {

@@ -202,6 +202,13 @@ fn remedies_work(history: &History, findings: &mut Findings) {
             {
                 continue;
             }
+            // The record was in a transaction whose outcome was unknown, and which has committed.
+            Some(Err(ControlError::NotUnfinished { .. }))
+                if scenario.api.is_exactly_once()
+                    && !history.records[dismissal.record].effects.is_empty() =>
+            {
+                continue;
+            }
             Some(Err(ControlError::StillRunning { .. })) if scenario.api == Api::Stream => {
                 Some(Limit::OwnLoop)
             }

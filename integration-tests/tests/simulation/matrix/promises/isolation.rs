@@ -5,14 +5,18 @@ use std::ops::Range;
 use std::time::Duration;
 
 use super::{Breach, Findings};
-use crate::matrix::axes::{Api, Broker, Group, Member, Topic};
-use crate::matrix::history::{Finish, History, Input, Record, Trouble};
+use crate::matrix::axes::{Api, Broker, Group, Identity, Member, Scenario, Topic};
+use crate::matrix::history::{Call, Finish, History, Input, Record, Sample, Trouble};
 use crate::matrix::limits::Limit;
 use crate::matrix::traffic::INTERVAL;
 use crate::matrix::world::MAX_BACKOFF;
 
-/// The time over which a rate is measured.
-const WINDOW: Duration = Duration::from_secs(12);
+/// The time over which a rate is measured. A broker fills each ShareFetch response from the next partition in turn, and a sink that
+/// takes whole batches from a slow one needs 15 s to visit all partitions.
+fn window_length(scenario: Scenario) -> Duration {
+    let has_slow_turns = scenario.api == Api::ShareSink && scenario.broker == Broker::Slow;
+    Duration::from_secs(if has_slow_turns { 24 } else { 12 })
+}
 
 pub(super) fn check(history: &History, findings: &mut Findings) {
     for input in Input::BYSTANDERS {
@@ -61,13 +65,14 @@ fn keeps_half_its_rate(history: &History, findings: &mut Findings, input: Input)
     let records = (history.records_of(input))
         .filter(|record| !is_job || record.committed == Some(Duration::ZERO));
     let records: Vec<_> = records.collect();
-    let undisturbed = (WINDOW.as_secs() / INTERVAL.as_secs()) as usize;
-    for sample in history.samples_in(Duration::ZERO..history.settled.saturating_sub(WINDOW)) {
-        let window = sample.at..sample.at + WINDOW;
+    let length = window_length(history.scenario);
+    let undisturbed = (length.as_secs() / INTERVAL.as_secs()) as usize;
+    for sample in history.samples_in(Duration::ZERO..history.settled.saturating_sub(length)) {
+        let window = sample.at..sample.at + length;
         let is_offered = |record: &&&Record| {
             record
                 .committed
-                .is_some_and(|at| at < window.start + WINDOW / 2)
+                .is_some_and(|at| at < window.start + length / 2)
                 && !record.is_finished_by(window.start)
                 && record.passed.is_none()
         };
@@ -118,13 +123,32 @@ fn exception(history: &History, input: Input, window: &Range<Duration>) -> Optio
     let (scenario, samples) = (history.scenario, history.samples_in(window.clone()));
     let is_classic = scenario.group != Group::Kip848 && !scenario.api.is_share();
     let is_rebalancing = samples.iter().any(|sample| !sample.is_group_stable);
+    // The broker counts a restarted static member as the owner before the rebalance lets it begin.
+    let is_taking_over = scenario.identity == Identity::Static
+        && samples.iter().any(|sample| {
+            let owner = sample.of(input).owner.and_then(|owner| sample.view(owner));
+            !sample.is_group_stable && owner.is_some_and(|view| view.of(input).is_none())
+        });
+    let has_last_delivery = |sample: &&Sample| sample.of(input).has_last_delivery;
+    let is_timing_out = |record: &Record| {
+        let is_tried = |call: &Call| call.records == [record.id] && call.started < window.end;
+        scenario.cannot_commit(record.outputs)
+            && record.is_open_at(window.start)
+            && history.calls.iter().any(is_tried)
+    };
     if scenario.api.is_share() && scenario.broker == Broker::Quota {
         Some(Limit::ShareQuota)
     } else if is_classic
         && is_rebalancing
-        && (scenario.group == Group::Range || scenario.api.is_exactly_once())
+        && (scenario.group == Group::Range || scenario.api.is_exactly_once() || is_taking_over)
     {
         Some(Limit::ClassicRebalance)
+    } else if scenario.api == Api::ShareSink
+        && 2 * samples.iter().filter(has_last_delivery).count() > samples.len()
+    {
+        Some(Limit::ShareLastDeliveries)
+    } else if history.records.iter().any(is_timing_out) {
+        Some(Limit::TransactionTimesOut)
     } else if scenario.topic == Topic::InputDenied
         && overlaps(history.topic_trouble, window, Duration::ZERO)
     {

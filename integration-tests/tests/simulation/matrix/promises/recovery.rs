@@ -231,7 +231,7 @@ fn has_recovered(history: &History, findings: &mut Findings, burst: Duration) {
             .records
             .iter()
             .any(|record| record.committed < Some(burst) && record.is_open_at(sample.at));
-        // A record that is still bad after an outage can be told from it only then, and a sink needs several writes to find it.
+        // A record that is still bad after an outage can be distinguished from it only then, and a sink needs several writes to find it.
         let is_searching = history.scenario.api.is_sink()
             && history.scenario.handler.is_full_outage()
             && history.records.iter().any(|record| {

@@ -64,6 +64,7 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
         // A process that is stopping accepts no control.
         if history.pauses.iter().any(|pause| {
             is_within(pause)
+                && !pause.refused_by.contains(&process)
                 && history.processes[process]
                     .is_working_at(pause.during.start.max(history.processes[process].started))
         }) {

@@ -51,7 +51,7 @@ pub(in crate::matrix) async fn run(stage: &Stage) {
     if in_transaction.is_none() {
         stage.triggered().await;
         world
-            .until(TROUBLE, SECOND / 10, || !members.working().is_empty())
+            .until(2 * TROUBLE, SECOND / 10, || !members.working().is_empty())
             .await;
     }
     let Some(victim) = in_transaction.unwrap_or_else(|| victim(stage)) else {

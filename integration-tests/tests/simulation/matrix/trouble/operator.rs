@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use consumer_app::processor::ControlError;
 use tokio::time::{sleep, timeout};
 
 use crate::matrix::application::route_name;
 use crate::matrix::axes::{Controls, Remedy};
 use crate::matrix::director::{Stage, TROUBLE};
-use crate::matrix::history::{Dismissal, Finish, Input, MAIN, Pause};
+use crate::matrix::history::{Dismissal, Finish, Input, MAIN, Pause, Record};
 use crate::matrix::promises::STALL;
 use crate::matrix::world::SECOND;
 
@@ -35,24 +36,29 @@ async fn pause_for(stage: &Stage, topic: Option<&'static str>, time: Duration) {
     let (world, now) = (&stage.world, stage.world.now());
     let handles = || {
         let processes = stage.members.processes().into_iter();
-        let handles = processes.filter_map(|process| process.processor.get().cloned());
-        handles.map(|handle| match topic {
-            Some(topic) => handle.route(&route_name(world.scenario.subscription, topic)),
-            None => handle,
+        let handles =
+            processes.filter_map(|process| Some((process.id, process.processor.get()?.clone())));
+        handles.map(|(id, handle)| match topic {
+            Some(topic) => (
+                id,
+                handle.route(&route_name(world.scenario.subscription, topic)),
+            ),
+            None => (id, handle),
         })
     };
     world.note(format_args!(
         "{} is paused for {time:?}",
         topic.unwrap_or("the processor")
     ));
+    let refusing = handles().filter(|(_, handle)| handle.pause() == Err(ControlError::Stopped));
+    let refused_by = refusing.map(|(id, _)| id).collect();
     world.history().pauses.push(Pause {
         topic,
         during: now..now + time,
+        refused_by,
     });
-    // The controls fail only in a processor that is stopping.
-    handles().for_each(|handle| drop(handle.pause()));
     sleep(time).await;
-    handles().for_each(|handle| drop(handle.resume()));
+    handles().for_each(|(_, handle)| drop(handle.resume()));
 }
 
 pub(in crate::matrix) async fn remedy(stage: &Stage) {
@@ -78,14 +84,16 @@ pub(in crate::matrix) async fn remedy(stage: &Stage) {
             .filter(|record| record.age >= STALL)
             .filter_map(|stuck| {
                 let input = Input::named(stuck.partition.topic(), stuck.partition.partition())?;
-                // A recreated topic has each offset again.
+                // A recreated topic has each offset again. Only a share group keeps working on the deleted topic's records.
                 let history = world.history();
                 let same = history
                     .records_of(input)
                     .filter(|record| record.offset == stuck.offset);
-                let id = same
-                    .max_by_key(|record| record.calls > 0 && record.finish.is_none())?
-                    .id;
+                let rank = |record: &&Record| {
+                    let is_kept = world.scenario.api.is_share() && record.deleted.is_some();
+                    (record.calls > 0 && record.finish.is_none(), is_kept)
+                };
+                let id = same.max_by_key(rank)?.id;
                 Some((id, stuck))
             });
         let Some((record, stuck)) = stuck.next() else {
