@@ -45,7 +45,7 @@ pub use policy::{Policy, UnknownPolicy};
 pub use records::{FetchedRecords, LeasedError, LeasedItem};
 pub use shared::{EndWatch, Lags, Offsets, PartitionEof, PartitionState, ReadLimit, SharedState};
 #[doc(hidden)]
-pub use shared::{Jump, JumpCause, SharedLease};
+pub use shared::{Jump, JumpCause, SharedLease, Stamp};
 #[doc(hidden)]
 pub use take_slot::TakeSlot;
 pub use ticket::Ticket;

@@ -5,6 +5,7 @@ mod end;
 mod jump;
 mod lease;
 mod progress;
+mod settled;
 mod topic_id;
 mod unbuffered;
 mod unstored;
@@ -26,6 +27,7 @@ use kafka_types::NodeId;
 pub use self::jump::{Jump, JumpCause};
 pub use self::lease::SharedLease;
 use self::progress::Progress;
+pub use self::settled::Stamp;
 use self::unstored::Unstored;
 use crate::consumed::{Consumed, ConsumedByTopic, Portion};
 use crate::ids::FetchEpoch;
@@ -256,6 +258,7 @@ struct Inner {
     partitions: DashMap<TopicPartition, Arc<PartitionState>>,
     /// Revoked partitions whose offsets the member may still commit.
     revoked: DashMap<TopicPartition, Arc<PartitionState>>,
+    index: Arc<Mutex<settled::Index>>,
     stores_manually: AtomicBool,
     /// Offsets that this consumer committed before their topic was deleted and recreated. If a later lookup returns
     /// such an offset, it is ignored.
@@ -310,6 +313,7 @@ impl SharedState {
             None => JumpCause::NewTopic,
         };
         progress.report_jump(cause);
+        progress.entry.change();
         if cause == JumpCause::NewTopic {
             progress.inherited = None;
             progress.unstored = Unstored::NONE;
@@ -430,7 +434,10 @@ impl SharedState {
         if self.0.stores_manually.load(Ordering::Relaxed) {
             state.store_manually();
         }
-        self.0.partitions.insert(state.name.clone(), state);
+        self.list(&state);
+        if let Some(replaced) = self.0.partitions.insert(state.name.clone(), state) {
+            replaced.lock().entry.unlist();
+        }
     }
 
     pub(crate) fn remove(&self, state: &Arc<PartitionState>) {
@@ -439,6 +446,7 @@ impl SharedState {
         self.0
             .partitions
             .remove_if(&state.name, |_, current| Arc::ptr_eq(current, state));
+        state.lock().entry.unlist();
         state.retire();
     }
 }

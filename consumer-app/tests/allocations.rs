@@ -14,6 +14,7 @@ use record_batch::Compression;
 use test_broker::{ApiKey, ProducerRecord};
 
 mod allocations {
+    mod commits;
     mod seeks;
 }
 

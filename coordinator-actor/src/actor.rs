@@ -33,7 +33,7 @@ use crate::assign::AssignError;
 use crate::codec::{self, Turnstile};
 use crate::config::GroupConfig;
 use crate::error::GroupError;
-use crate::holdings::Holdings;
+use crate::holdings::{Holdings, Settlement};
 use crate::lasting_failure::LastingFailure;
 use crate::machine::CoordinatorMachine;
 use crate::messages::{
@@ -92,6 +92,8 @@ pub struct CoordinatorActor {
     holdings: Holdings,
     calls: u64,
     commits: HashMap<CallId, commits::Call>,
+    /// What the periodic automatic commit in progress settles.
+    automatic: Settlement,
     fetches: HashMap<CallId, oneshot::Sender<Result<Committed, GroupError>>>,
     closing: Option<oneshot::Sender<()>>,
     alarm: Alarm,
@@ -132,6 +134,7 @@ impl CoordinatorActor {
             in_flight: BTreeMap::new(),
             calls: 0,
             commits: HashMap::new(),
+            automatic: Settlement::default(),
             fetches: HashMap::new(),
             closing: None,
             alarm: Alarm::default(),
@@ -244,12 +247,8 @@ impl CoordinatorActor {
                 }
             }
             Effect::Watch(watched) => self.neighbours.watch.do_send(watched),
-            Effect::Collect(partitions) => {
-                let (offsets, lookups) = self.holdings.processed(partitions.as_deref(), now);
-                self.machine.renew(now, None, lookups);
-                self.machine
-                    .collected(now, partitions.as_deref(), offsets, more);
-            }
+            Effect::Collect(partitions) => self.collect(partitions.as_deref(), now, more),
+            Effect::AutoCommitted(outcome) => std::mem::take(&mut self.automatic).apply(&outcome),
             Effect::Inspect(partitions) => {
                 let has_uncommitted = self.holdings.has_uncommitted(&partitions);
                 self.machine
@@ -570,6 +569,7 @@ impl Handler<Close> for CoordinatorActor {
     type Result = ();
 
     fn handle(&mut self, message: Close, ctx: &mut Context<Self>) {
+        self.renew_before_leaving(message.timeout, ctx);
         self.closing = Some(message.done);
         self.run(ctx, |machine, now, effects| {
             let until = now + message.timeout.min(LONGEST_CLOSE);

@@ -42,12 +42,14 @@ impl BoundOffset {
     }
 
     /// Adds to each offset that the application passed explicitly the id of the topic that the offset belongs to, if it
-    /// is known.
+    /// is known. The next commit of all partitions does not omit these.
     pub fn chosen(shared: &SharedState, offsets: Offsets) -> BoundOffsets {
         let offsets = offsets.into_iter().map(|(name, next)| {
-            let topic_id = shared
-                .owned(&name)
-                .and_then(|state| state.topic_id_of(next.offset));
+            let topic_id = shared.owned(&name).and_then(|state| {
+                // The next `commit()` may read its offsets before the actor has seen this one, which it must still replace.
+                state.unsettle();
+                state.topic_id_of(next.offset)
+            });
             (name, Self { next, topic_id })
         });
         offsets.collect()

@@ -1,5 +1,6 @@
 //! Tracks the member's assigned and revoked partitions, to decide which offsets may be committed.
 
+mod commits;
 mod renewals;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -9,11 +10,11 @@ use std::time::Instant;
 use buffer_actor::{CommittedOffset, PartitionState, SharedState};
 use kafka_types::{ErrorCode, TopicPartition};
 
+pub(crate) use self::commits::{Prepared, Settlement};
 use self::renewals::{Renewals, Tenure};
 use crate::commit::{BoundOffset, BoundOffsets, GroupOffset, Lookups};
 use crate::config::{GroupConfig, GroupProtocol};
 use crate::error::GroupError;
-use crate::messages::Selection;
 use crate::model::{CallId, Fetched, Offsets, RebalanceEvent};
 
 /// The longest commit metadata, in bytes, that fits a Kafka protocol string. Longer metadata is rejected locally,
@@ -36,6 +37,8 @@ pub(crate) struct Holdings {
     /// `PartitionsRevoked`.
     accounts: HashMap<CallId, Vec<Arc<PartitionState>>>,
     renewals: Renewals,
+    /// When the application last committed all delivered records.
+    last_call: Option<Instant>,
     /// The offsets of a classic group do not expire while it has members.
     is_classic: bool,
     /// A commit carries only stored offsets, rather than the position of every partition.
@@ -53,6 +56,7 @@ impl Holdings {
             released: BTreeMap::new(),
             accounts: HashMap::new(),
             renewals: Renewals::default(),
+            last_call: None,
             is_classic,
             stores_manually: false,
         }
@@ -75,6 +79,7 @@ impl Holdings {
             }
         }
         self.assigned = assigned;
+        self.unsettle_all();
     }
 
     /// Forgets the uncommitted records of these revoked partitions.
@@ -198,41 +203,15 @@ impl Holdings {
         }
     }
 
-    /// The offsets for an automatic commit of these partitions, or of all assigned ones if `None`, and the lookups of its renewals.
-    pub(crate) fn processed(
-        &mut self,
-        partitions: Option<&[TopicPartition]>,
-        now: Instant,
-    ) -> (BoundOffsets, Lookups) {
-        let states = match partitions {
-            None => {
-                // Revoked partitions are left out of the automatic commit. They can still appear in the state shared
-                // with the buffer, which removes them asynchronously.
-                let mut states = self.shared.all();
-                states.retain(|state| !state.is_revoked());
-                states
-            }
-            Some(partitions) => {
-                let states = partitions.iter();
-                let states = states.filter_map(|name| {
-                    let leaving = self.leaving.get(name).map(Arc::clone);
-                    leaving.or_else(|| self.shared.get(name))
-                });
-                states.collect()
-            }
-        };
-        let mut offsets = BoundOffset::read(&states, PartitionState::auto_commit_offset);
-        let lookups = self.renew(&mut offsets, &states, now);
-        (offsets, lookups)
-    }
-
     pub(crate) const fn store_offsets_manually(&mut self) {
         self.stores_manually = true;
     }
 
     /// Notes that the application may commit through a transactional producer from now on.
-    pub(crate) const fn share_identity(&mut self) {
-        self.renewals.is_identity_shared = true;
+    pub(crate) fn share_identity(&mut self) {
+        if !std::mem::replace(&mut self.renewals.is_identity_shared, true) {
+            self.unsettle_all();
+        }
     }
 
     /// How the consumer owns a partition; `None` if it does not, or if the partition needs no [renewals].
@@ -248,7 +227,14 @@ impl Holdings {
     pub(crate) fn found(&mut self, fetched: &Fetched, now: Instant) {
         for (name, result) in fetched {
             if let (Some(_), Ok(next)) = (self.tenure(name), result) {
-                let topic_id = self.shared.owned(name).and_then(|state| state.topic_id());
+                let state = self.shared.owned(name);
+                // A partition that had no offset to renew may have one now.
+                if let Some(state) = &state
+                    && self.renewals.recent_until(name).is_none()
+                {
+                    state.unsettle();
+                }
+                let topic_id = state.and_then(|state| state.topic_id());
                 let next = next.clone();
                 (self.renewals).found(name, GroupOffset { topic_id, next }, now);
             }
@@ -294,57 +280,6 @@ impl Holdings {
             (!self.shared.is_stale_commit(&name, offset.next.offset)).then_some((name, offset))
         });
         offsets.collect()
-    }
-
-    /// Turns a commit call (explicit offsets, or all delivered records) into the offsets to send, and the lookups of its renewals.
-    ///
-    /// # Errors
-    /// The application chose a partition that this member does not own, or metadata that is too long for a request.
-    pub(crate) fn commit(
-        &mut self,
-        wanted: Selection,
-        is_subscribed: bool,
-        now: Instant,
-    ) -> Result<(BoundOffsets, Lookups), GroupError> {
-        let mut states = Vec::new();
-        if self.stores_manually && !matches!(wanted, Selection::Chosen(_)) {
-            states = self.shared.all();
-            states.retain(|state| !state.is_revoked());
-        }
-        let mut offsets = self.to_commit(wanted, is_subscribed)?;
-        let lookups = self.renew(&mut offsets, &states, now);
-        Ok((offsets, lookups))
-    }
-
-    fn to_commit(
-        &self,
-        wanted: Selection,
-        is_subscribed: bool,
-    ) -> Result<BoundOffsets, GroupError> {
-        let is_own = |name: &TopicPartition| {
-            !is_subscribed || self.assigned.contains(name) || self.leaving.contains_key(name)
-        };
-        let mut offsets = match wanted {
-            Selection::Chosen(offsets) => return self.check(offsets, is_own),
-            Selection::Delivered(offsets) => offsets,
-            Selection::DeliveredByNow => BoundOffset::delivered(&self.shared.all()),
-        };
-        // Partitions that are being revoked are added to the commit. They deliver no more records, so their delivered
-        // offsets are final and safe to read now.
-        for (name, offset) in BoundOffset::delivered(self.leaving.values()) {
-            offsets.entry(name).or_insert(offset);
-        }
-        // Partitions whose revocation has ended must not be committed, because another member may own them. They can
-        // still appear in the state shared with the buffer, which removes them asynchronously.
-        let is_released = |name: &TopicPartition| {
-            !self.leaving.contains_key(name)
-                && self
-                    .shared
-                    .get(name)
-                    .is_some_and(|state| state.is_revoked())
-        };
-        offsets.retain(|name, _| is_own(name) && !is_released(name));
-        Ok(offsets)
     }
 
     fn check(

@@ -4,6 +4,7 @@
 
 mod actor;
 pub mod assign;
+mod changes;
 mod codec;
 mod commit;
 mod config;
@@ -19,6 +20,8 @@ mod report;
 mod stats;
 
 pub use actor::{CoordinatorActor, LinkOptions, Neighbours};
+#[doc(hidden)]
+pub use changes::Changes;
 #[doc(hidden)]
 pub use commit::{BoundOffset, BoundOffsets, CommitOutcome};
 pub use config::{GroupConfig, GroupProtocol};

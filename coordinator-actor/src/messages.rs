@@ -12,6 +12,7 @@ use buffer_actor::PartitionState;
 use kafka_types::TopicPartition;
 use tokio::sync::oneshot;
 
+use crate::changes::Changes;
 use crate::commit::{BoundOffsets, CommitOutcome};
 use crate::error::GroupError;
 use crate::model::{
@@ -133,6 +134,9 @@ pub enum Selection {
     /// Commits the offsets after the records that have been delivered by the time that the actor handles the message,
     /// rather than by the time of the application's call.
     DeliveredByNow,
+    /// Like `Delivered`, without the offsets that the group already has from this member.
+    #[doc(hidden)]
+    Changed(Changes),
 }
 
 /// Handle -> Coordinator: returns whether commits are currently held back because the member is joining or leaving the

@@ -392,6 +392,8 @@ pub(crate) enum Effect {
     Release(Vec<TopicPartition>),
     /// The shell returns this outcome to the application call that started the commit.
     Committed(CallId, CommitOutcome),
+    /// The periodic automatic commit has ended, so the shell lets later commits omit the offsets that it has stored.
+    AutoCommitted(CommitOutcome),
     /// The shell returns these committed offsets, or the error, to the application call that requested them.
     Fetched(
         CallId,

@@ -2,8 +2,9 @@
 //!
 //! Under KIP-848, and in a group without members, the broker counts an offset's retention, which can be one minute, from its last
 //! commit. It deletes an older offset as soon as the group is empty or has dropped the topic. No timer of a process can guard that
-//! alone, because the process may end first. An offset that is not recent is therefore due with each commit of all partitions. The
-//! processor commits only what has changed, so it has rounds of renewal: at each assignment, periodically, and on request.
+//! alone, because the process may end first. An offset that is not recent is therefore due with each commit of all partitions. A
+//! member with many partitions postpones that for the [`omission_period`], or until it leaves. The processor commits only what has
+//! changed, so it has rounds of renewal: at each assignment, periodically, and on request.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -14,7 +15,24 @@ use kafka_types::TopicPartition;
 /// carry all partitions.
 const RECENT: Duration = Duration::from_secs(1);
 
+/// The longest time for which a renewal delays a commit's result or a close, and after which a lookup's response is too old to write
+/// back.
+pub(crate) const RENEWAL_TIMEOUT: Duration = Duration::from_secs(5);
+
 const RETRY_BACKOFF: Duration = Duration::from_secs(1);
+
+/// Each partition lengthens the omission period by this much, so that a member renews 100 offsets per second until the period
+/// reaches its limit.
+const OMISSION_PER_PARTITION: Duration = Duration::from_millis(10);
+
+/// A third of the shortest retention, so that an offset outlasts one failed renewal.
+const LONGEST_OMISSION: Duration = Duration::from_secs(20);
+
+/// How long the commits of a member with this many partitions omit an unchanged offset after its commit began.
+pub(crate) fn omission_period(partitions: usize) -> Duration {
+    let partitions = u32::try_from(partitions).unwrap_or(u32::MAX);
+    (OMISSION_PER_PARTITION * partitions).clamp(RECENT, LONGEST_OMISSION)
+}
 
 /// How the offsets of a round are committed, which decides the time until the next one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -72,7 +90,11 @@ impl RenewalSchedule {
 
     /// Whether the partition's offset has been committed since shortly before `time`, so that it needs no renewal.
     pub fn is_recent(&self, partition: &TopicPartition, time: impl Into<Instant>) -> bool {
-        (self.committed_at.get(partition)).is_some_and(|at| *at + RECENT > time.into())
+        self.recent_until(partition) > Some(time.into())
+    }
+
+    pub(crate) fn recent_until(&self, partition: &TopicPartition) -> Option<Instant> {
+        self.committed_at.get(partition).map(|at| *at + RECENT)
     }
 
     /// Makes a round due at once.

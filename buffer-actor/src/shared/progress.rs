@@ -6,6 +6,7 @@
 
 use std::ops::Range;
 
+use super::settled::Entry;
 use super::topic_id::TopicIds;
 use super::unstored::Unstored;
 use super::{JumpCause, Offsets, PartitionState};
@@ -41,6 +42,8 @@ pub(super) struct Progress {
     /// Why the position last jumped, for example by a seek or a reset. It is `None` once [`PartitionState::take_jump`]
     /// has reported the jump with its new position.
     pub(super) unreported_jump: Option<JumpCause>,
+    /// Each change of the offset that a manual commit would send must be reported here, or commits omit it.
+    pub(super) entry: Entry,
 }
 
 /// Whether offsets become ready for a commit automatically or only when the application stores them
@@ -74,6 +77,7 @@ impl Progress {
             inherited: None,
             topic_ids: TopicIds::UNKNOWN,
             unreported_jump: None,
+            entry: Entry::UNLISTED,
         }
     }
 
@@ -117,6 +121,7 @@ impl Progress {
     /// delivered but uncommitted range, is beyond the position, it is lowered to the position. The records from there
     /// on will be delivered again, so no commit may cover them.
     fn rewind(&mut self) {
+        self.entry.change();
         let position = self.position();
         let limit = position.map_or(0, |position| position.offset);
         self.uncommitted.end = self.uncommitted.end.min(limit);
@@ -185,6 +190,7 @@ impl PartitionState {
         }
         progress.offsets.given = Some(next);
         progress.offsets.leader_epoch = leader_epoch;
+        progress.entry.change();
         progress.store_markers();
         true
     }
@@ -242,7 +248,9 @@ impl PartitionState {
     /// Makes commits carry only stored offsets, beginning with the one that an automatic commit would carry now.
     pub(super) fn store_manually(&self) {
         let processed = self.auto_commit_offset().filter(|_| self.has_delivered());
-        self.lock().store = Store::Manual(processed);
+        let mut progress = self.lock();
+        progress.store = Store::Manual(processed);
+        progress.entry.change();
     }
 
     /// Stores `next` as the offset to commit, because the application has processed the records before it. Returns
@@ -254,7 +262,9 @@ impl PartitionState {
         }
         progress.offsets.processed = progress.offsets.processed.max(Some(next.offset));
         if let Store::Manual(stored) = &mut progress.store {
-            *stored = Some(next);
+            let is_known =
+                stored.replace(next) == Some(next) || progress.committed == Some(next.offset);
+            progress.entry.store(next, is_known);
         }
         progress.unstored.store(next.offset);
         progress.store_markers();

@@ -46,7 +46,10 @@ impl PartitionState {
     pub(crate) fn identify(&self, cluster: &ClusterSnapshot) {
         let known = cluster.topics.get(self.name.topic());
         if let Some(id) = known.map(|known| known.topic.id).filter(|id| !id.is_nil()) {
-            self.lock().topic_ids.current = Some(id);
+            let mut progress = self.lock();
+            if progress.topic_ids.current.replace(id) != Some(id) {
+                progress.entry.change();
+            }
         }
     }
 

@@ -11,8 +11,8 @@ use coordinator_actor::messages::{
     GetGroupMetadata, Selection, SubscribeNamed, Unsubscribe,
 };
 use coordinator_actor::{
-    BoundOffset, BoundOffsets, CommitOutcome, CoordinatorActor, EventId, GroupError, GroupMetadata,
-    OffsetAndMetadata, Offsets, Subscription,
+    BoundOffset, BoundOffsets, Changes, CommitOutcome, CoordinatorActor, EventId, GroupError,
+    GroupMetadata, OffsetAndMetadata, Offsets, Subscription,
 };
 use futures_util::future::Either;
 use kafka_types::TopicPartition;
@@ -162,6 +162,11 @@ impl ConsumerHandle {
     /// In a rebalance the member keeps partitions with uncommitted records until they are committed or the next poll begins, and the
     /// commit is retried. So a loop that commits before each poll processes no record twice.
     ///
+    /// A group member omits the offsets that it has already committed successfully under its current assignment, except to renew them,
+    /// so the cost follows the partitions that have changed. A commit without changes still fails if the member has been removed.
+    /// No offset is omitted after [`assign`](Self::assign) or [`group_metadata`](Self::group_metadata), since another client may then
+    /// commit.
+    ///
     /// A position in a topic that has been deleted and recreated is left out. One partition's error does not keep the others from
     /// being committed.
     ///
@@ -234,7 +239,7 @@ impl ConsumerHandle {
         let is_idle = shared.commands().is_idle();
         let offsets = match offsets {
             Some(offsets) => Selection::Chosen(offsets),
-            None if is_idle => Selection::Delivered(BoundOffset::delivered(&shared.all())),
+            None if is_idle => Selection::Changed(Changes::delivered(shared, actor_kit::now())),
             None => Selection::DeliveredByNow,
         };
         let commit = CommitBound::new(offsets, timeout, reply);

@@ -23,3 +23,4 @@ mod static_restarts;
 mod store;
 mod subscription;
 pub(crate) mod support;
+mod unchanged;

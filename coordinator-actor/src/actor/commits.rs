@@ -1,16 +1,19 @@
 //! Passes the application's commits to the state machine, and returns their outcomes to the callers.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use actix::{Context, Handler};
+use kafka_types::TopicPartition;
 use tokio::sync::oneshot;
-use tracing::warn;
+use tracing::{info, warn};
 
 use super::CoordinatorActor;
 use crate::commit::{BoundOffset, CommitOutcome};
 use crate::error::{GroupError, list};
+use crate::holdings::{Prepared, Settlement};
 use crate::messages::{AreCommitsHeld, Commit, CommitBound, Selection, ToCommit};
-use crate::model::CallId;
+use crate::model::{CallId, Effect};
+use crate::renewal::RENEWAL_TIMEOUT;
 
 /// A commit call of the application that has not finished yet, with the channel for its result.
 pub(super) struct Call {
@@ -19,6 +22,7 @@ pub(super) struct Call {
     /// offset of a topic that was deleted and recreated fails the commit. Otherwise such an offset is skipped with a
     /// warning.
     is_chosen: bool,
+    settlement: Settlement,
 }
 
 enum Reply {
@@ -52,16 +56,26 @@ impl CoordinatorActor {
         ctx: &mut Context<Self>,
     ) {
         let is_chosen = matches!(selection, Selection::Chosen(_));
-        let (offsets, lookups) =
-            match self
-                .holdings
-                .commit(selection, self.machine.is_subscribed(), actor_kit::now())
-            {
-                Ok(commit) => commit,
-                Err(error) => return reply.send(CommitOutcome::default().abort([], error)),
-            };
+        let Prepared {
+            offsets,
+            lookups,
+            settlement,
+        } = match self
+            .holdings
+            .commit(selection, self.machine.is_subscribed(), actor_kit::now())
+        {
+            Ok(commit) => commit,
+            Err(error) => return reply.send(CommitOutcome::default().abort([], error)),
+        };
         let call = self.next_call();
-        self.commits.insert(call, Call { reply, is_chosen });
+        self.commits.insert(
+            call,
+            Call {
+                reply,
+                is_chosen,
+                settlement,
+            },
+        );
         if !is_chosen {
             self.holdings.begin_commit(call);
         }
@@ -71,11 +85,54 @@ impl CoordinatorActor {
         });
     }
 
+    /// Reads the offsets of an automatic commit: of these revoked partitions, or else of the assigned ones.
+    pub(super) fn collect(
+        &mut self,
+        partitions: Option<&[TopicPartition]>,
+        now: Instant,
+        effects: &mut Vec<Effect>,
+    ) {
+        let prepared = match partitions {
+            Some(partitions) => self.holdings.handed_over(partitions, now),
+            None => self.holdings.processed(&self.machine.called(), now),
+        };
+        if partitions.is_none() {
+            self.automatic = prepared.settlement;
+        }
+        self.machine.renew(now, None, prepared.lookups);
+        (self.machine).collected(now, partitions, prepared.offsets, effects);
+    }
+
+    /// Renews the offsets that the last `commit()` has omitted, because their retention would otherwise count from an earlier one. It
+    /// leaves half of the `timeout` for leaving. An automatic commit covers them itself.
+    pub(super) fn renew_before_leaving(&mut self, timeout: Duration, ctx: &mut Context<Self>) {
+        if self.config.auto_commit.is_some() {
+            return;
+        }
+        let offsets = self.holdings.postponed(actor_kit::now());
+        if !offsets.is_empty() {
+            let (call, timeout) = (self.next_call(), RENEWAL_TIMEOUT.min(timeout / 2));
+            self.run(ctx, |machine, now, effects| {
+                machine.commit(now, call, offsets, Some(timeout), effects);
+            });
+        }
+    }
+
     pub(super) fn end_commit(&mut self, call: CallId, mut outcome: CommitOutcome) {
-        let Some(Call { reply, is_chosen }) = self.commits.remove(&call) else {
+        let group = &*self.config.group_id;
+        let Some(Call {
+            reply,
+            is_chosen,
+            settlement,
+        }) = self.commits.remove(&call)
+        else {
+            // Only the renewal before leaving has no caller.
+            if let Some(error) = outcome.error() {
+                info!(group, %error, "cannot renew the offsets of quiet partitions before leaving the group");
+            }
             return;
         };
-        let group = &*self.config.group_id;
+        settlement.apply(&outcome);
         if !is_chosen {
             // When the application commits all delivered records, offsets of a topic that was deleted and recreated are
             // skipped with a warning and do not fail the commit. Committing them just before the deletion would have

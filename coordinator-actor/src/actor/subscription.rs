@@ -1,5 +1,7 @@
 //! Passes the application's subscriptions and its requests for a rebalance to the state machine.
 
+use std::time::Duration;
+
 use actix::{Context, Handler};
 
 use super::CoordinatorActor;
@@ -31,6 +33,7 @@ impl Handler<Unsubscribe> for CoordinatorActor {
     type Result = ();
 
     fn handle(&mut self, _: Unsubscribe, ctx: &mut Context<Self>) {
+        self.renew_before_leaving(Duration::MAX, ctx);
         self.run(ctx, |machine, now, effects| {
             machine.unsubscribe(now, LeaveOption::Default, effects);
         });

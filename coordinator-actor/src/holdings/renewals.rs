@@ -87,6 +87,11 @@ impl Renewals {
         self.schedule.retain(is_owned);
     }
 
+    /// The time from which the partition's offset is due; `None` if it was never committed or renewed.
+    pub(super) fn recent_until(&self, name: &TopicPartition) -> Option<Instant> {
+        self.schedule.recent_until(name)
+    }
+
     /// Whether an acknowledgement is that of a renewal, which must not cover records that a seek has delivered again.
     pub(super) fn is_renewal(&self, name: &TopicPartition, offset: &BoundOffset) -> bool {
         self.last.get(name).is_some_and(|last| {

@@ -1,5 +1,6 @@
 //! The machine's inputs that commit, renew and fetch offsets.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use buffer_actor::{FetchEpoch, PartitionId};
@@ -61,6 +62,11 @@ impl CoordinatorMachine {
             }
         }
         self.handle(now, effects, |_, _| ());
+    }
+
+    /// The partitions that a periodic automatic commit skips, because a commit of the application has them pending.
+    pub(crate) fn called(&self) -> BTreeSet<&TopicPartition> {
+        self.commits.called().collect()
     }
 
     /// Queues the renewals that need a lookup. The `commit` of this `call`, or else `collected`, must follow.

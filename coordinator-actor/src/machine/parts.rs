@@ -273,6 +273,7 @@ impl Parts<'_> {
                 if ended.requester == Requester::Interval
                     && let Some(auto_commit) = self.auto_commit
                 {
+                    context.push(Effect::AutoCommitted(ended.outcome.clone()));
                     if ended.outcome.error().is_none() && self.commits.is_idle() {
                         // A periodic automatic commit that ends without an error shows that commits are no longer
                         // failing, even if it had no offsets to send. An earlier commit failure is then no longer

@@ -17,9 +17,7 @@ use super::commits::{Commits, Ended, Requester};
 use super::context::Context;
 use crate::commit::{BoundOffsets, GroupOffset, Lookups};
 use crate::model::{CallId, Effect, Identity, Note, Request, RequestId, Response};
-
-/// The longest time for which an attempt delays a commit's result, and after which a lookup's response is too old to write back.
-const TIMEOUT: Duration = Duration::from_secs(5);
+use crate::renewal::RENEWAL_TIMEOUT;
 
 /// With 4 KiB of metadata each, this many offsets fit into the default `message.max.bytes` of the offsets topic.
 const OFFSETS_PER_REQUEST: usize = 200;
@@ -67,7 +65,8 @@ impl WriteBack {
         if !lookups.is_empty() {
             self.queued.extend(lookups);
             self.callers.extend(caller);
-            self.deadline.get_or_insert(now + TIMEOUT.min(api_timeout));
+            self.deadline
+                .get_or_insert(now + RENEWAL_TIMEOUT.min(api_timeout));
         }
     }
 

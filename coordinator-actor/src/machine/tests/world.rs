@@ -210,6 +210,7 @@ impl World {
                     self.uncommitted.remove(&name);
                 }
             }
+            Effect::AutoCommitted(_) => {}
             Effect::LookedUp(_) => panic!("no renewal was requested"),
             Effect::RefreshMetadata(_) => self.refreshes += 1,
             Effect::Committed(call, outcome) => {

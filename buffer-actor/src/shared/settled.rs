@@ -1,0 +1,250 @@
+//! The partitions that a commit must read, so that its cost follows their number and not that of all assigned partitions.
+//!
+//! A partition is *settled* while the group has the offset that a commit would send for it. Only the coordinator settles one, with a
+//! [`Stamp`] that it took before it read the offset. Any change of that offset unsettles the partition, and makes its stamps stale.
+//!
+//! A partition's lock is taken before that of the index. A delivery takes the latter only if it is the first since a commit.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Instant;
+
+use super::{PartitionState, SharedState};
+use crate::model::CommittedOffset;
+
+/// The assigned partitions, each with an id that no other assignment has.
+#[derive(Debug, Default)]
+pub(super) struct Index {
+    last_id: u64,
+    states: BTreeMap<u64, Arc<PartitionState>>,
+    unsettled: BTreeSet<u64>,
+    /// The settled partitions that a commit must read again at some time, the earliest first.
+    due: BTreeSet<(Instant, u64)>,
+    /// A partition whose unchanged offset has been stored again since the last commit.
+    stored_again: Option<u64>,
+}
+
+fn lock(index: &Mutex<Index>) -> MutexGuard<'_, Index> {
+    index.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Standing {
+    Unsettled,
+    SettledUntil(Instant),
+    /// The partition has no offset to renew.
+    SettledUntilChange,
+}
+
+/// A partition's entry in the index.
+#[derive(Debug)]
+pub(super) struct Entry {
+    index: Weak<Mutex<Index>>,
+    id: u64,
+    /// The number of changes of the offset to commit.
+    version: u64,
+    standing: Standing,
+    /// The offset whose store was the latest change, if any.
+    stored: Option<CommittedOffset>,
+}
+
+impl Entry {
+    pub(super) const UNLISTED: Self = Self {
+        index: Weak::new(),
+        id: 0,
+        version: 0,
+        standing: Standing::Unsettled,
+        stored: None,
+    };
+
+    #[inline]
+    pub(super) fn change(&mut self) {
+        self.version += 1;
+        self.stored = None;
+        if self.standing != Standing::Unsettled {
+            self.set(Standing::Unsettled);
+        }
+    }
+
+    /// Notes a stored offset, which `is_known` if it is already stored or committed. An idle partition stream stores its position
+    /// periodically, which must not count as a change.
+    pub(super) fn store(&mut self, next: CommittedOffset, is_known: bool) {
+        let is_repeated = is_known && self.stored == Some(next);
+        if !is_repeated || self.standing == Standing::SettledUntilChange {
+            self.change();
+            self.stored = Some(next);
+        } else if let Some(index) = self.index.upgrade() {
+            lock(&index).stored_again = Some(self.id);
+        }
+    }
+
+    fn set(&mut self, mut standing: Standing) {
+        let Some(index) = self.index.upgrade() else {
+            return;
+        };
+        let mut index = lock(&index);
+        if let Standing::SettledUntil(earlier) = self.standing
+            && index.due.remove(&(earlier, self.id))
+        {
+            // Of two overlapping commits, the one that has renewed the offset decides.
+            standing = match standing {
+                Standing::Unsettled => Standing::Unsettled,
+                Standing::SettledUntil(until) => Standing::SettledUntil(until.max(earlier)),
+                Standing::SettledUntilChange => self.standing,
+            };
+        }
+        self.standing = standing;
+        if standing == Standing::Unsettled {
+            index.unsettled.insert(self.id);
+        } else {
+            index.unsettled.remove(&self.id);
+        }
+        if let Standing::SettledUntil(until) = standing {
+            index.due.insert((until, self.id));
+        }
+    }
+
+    pub(super) fn unlist(&mut self) {
+        self.change();
+        if let Some(index) = std::mem::take(&mut self.index).upgrade() {
+            let mut index = lock(&index);
+            index.unsettled.remove(&self.id);
+            index.states.remove(&self.id);
+        }
+    }
+}
+
+/// A partition as it was before a commit read its offset.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Stamp {
+    state: Arc<PartitionState>,
+    version: u64,
+}
+
+impl Stamp {
+    fn new(state: Arc<PartitionState>) -> Self {
+        let version = state.lock().entry.version;
+        Self { state, version }
+    }
+
+    /// The partition.
+    pub const fn state(&self) -> &Arc<PartitionState> {
+        &self.state
+    }
+
+    /// Notes that a commit of the offset begins. If the offset is outdated, it may overwrite a newer one, whose commit must then not
+    /// settle the partition.
+    pub fn begin_commit(&self) {
+        let entry = &mut self.state.lock().entry;
+        if entry.version != self.version {
+            entry.change();
+        } else if entry.standing != Standing::Unsettled {
+            entry.set(Standing::Unsettled);
+        }
+    }
+
+    /// Lets commits omit the partition until it changes, and at most `until` that time. Has no effect if it has changed already.
+    pub fn settle(&self, until: Option<Instant>) {
+        let entry = &mut self.state.lock().entry;
+        if entry.version == self.version {
+            entry.set(until.map_or(Standing::SettledUntilChange, Standing::SettledUntil));
+        }
+    }
+}
+
+impl PartitionState {
+    /// Makes the next commit read this partition, whatever the result of the commits in progress.
+    #[doc(hidden)]
+    pub fn unsettle(&self) {
+        self.lock().entry.change();
+    }
+}
+
+impl SharedState {
+    pub(super) fn list(&self, state: &Arc<PartitionState>) {
+        let entry = &mut state.lock().entry;
+        let mut index = lock(&self.0.index);
+        index.last_id += 1;
+        (entry.index, entry.id) = (Arc::downgrade(&self.0.index), index.last_id);
+        index.states.insert(entry.id, Arc::clone(state));
+        index.unsettled.insert(entry.id);
+    }
+
+    /// Returns the assigned partitions that are not settled at `now`, and up to two others for a commit that has no offset without
+    /// them: the one that is due next, and one whose offset was stored again.
+    #[doc(hidden)]
+    pub fn unsettled(&self, now: Instant) -> (Vec<Stamp>, Vec<Stamp>) {
+        let mut index = lock(&self.0.index);
+        while let Some(&(until, id)) = index.due.first()
+            && until <= now
+        {
+            index.due.pop_first();
+            index.unsettled.insert(id);
+        }
+        let next = index.due.first().map(|(_, id)| *id);
+        let stored_again = index.stored_again.take().filter(|id| Some(*id) != next);
+        let state = |id: &u64| index.states.get(id).map(Arc::clone);
+        let unsettled: Vec<_> = index.unsettled.iter().filter_map(state).collect();
+        let others: Vec<_> = next.iter().chain(&stored_again).filter_map(state).collect();
+        drop(index);
+        let stamp = |states: Vec<_>| states.into_iter().map(Stamp::new).collect();
+        (stamp(unsettled), stamp(others))
+    }
+
+    /// The partitions whose revocation has begun and not ended, in no order.
+    #[doc(hidden)]
+    pub fn revoked(&self) -> Vec<Arc<PartitionState>> {
+        // An iteration allocates for each shard of the map.
+        if self.0.revoked.is_empty() {
+            return Vec::new();
+        }
+        let revoked = self.0.revoked.iter();
+        revoked.map(|state| Arc::clone(&state)).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use kafka_types::TopicPartition;
+
+    use super::*;
+    use crate::FetchEpoch;
+
+    fn assigned(count: i32) -> SharedState {
+        let shared = SharedState::default();
+        for index in 0..count {
+            shared.insert(Arc::new(shared.partition(TopicPartition::new("t", index))));
+        }
+        shared
+    }
+
+    #[test]
+    fn a_commit_reads_only_the_partitions_that_have_changed_or_are_due() {
+        for count in [100, 1000] {
+            let (shared, now) = (assigned(count), actor_kit::now());
+            let until = now + Duration::from_secs(1);
+            let (all, _) = shared.unsettled(now);
+            all.iter().for_each(|stamp| stamp.settle(Some(until)));
+            all[7].state().give(FetchEpoch(0), 1, None);
+            shared.remove(all[8].state());
+            assert_eq!(shared.unsettled(now).0.len(), 1);
+            assert_eq!(shared.unsettled(until).0.len(), all.len() - 1);
+        }
+    }
+
+    #[test]
+    fn an_outdated_offset_that_is_committed_last_keeps_the_partition_unsettled() {
+        let (shared, now) = (assigned(1), actor_kit::now());
+        let outdated = shared.unsettled(now).0.remove(0);
+        outdated.state().give(FetchEpoch(0), 1, None);
+        let current = shared.unsettled(now).0.remove(0);
+        current.begin_commit();
+        outdated.begin_commit();
+        current.settle(None);
+        outdated.settle(None);
+        assert_eq!(shared.unsettled(now).0.len(), 1);
+    }
+}
