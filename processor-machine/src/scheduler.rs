@@ -10,6 +10,7 @@
 
 mod admission;
 mod breaker;
+mod census;
 mod dispatch;
 mod drain;
 mod ends;
@@ -42,6 +43,7 @@ use slab::Slab;
 
 use self::admission::Overdraft;
 pub use self::admission::{Arrival, Oversized, Quota};
+use self::census::Census;
 use self::dispatch::{Dispatch, PerPartition};
 use self::drain::{Closing, Life};
 pub use self::drain::{Drain, Stop};
@@ -148,6 +150,7 @@ pub struct Scheduler<T: 'static> {
     calls: u64,
     running_records: usize,
     trials: Option<Trials>,
+    census: Census,
     handler_time: HandlerTime,
     /// The bytes that were staged since the latest transaction began.
     staged_bytes: u64,
@@ -193,6 +196,7 @@ impl<T> Scheduler<T> {
             calls: 0,
             running_records: 0,
             trials: Trials::of(limits.source),
+            census: Census::default(),
             handler_time: HandlerTime::default(),
             staged_bytes: 0,
             is_waiting_for_commit: false,
@@ -265,6 +269,7 @@ impl<T> Scheduler<T> {
             partition.assigned.tracker.is_some() || partition.running + partition.selections > 0
         });
         self.by_name.retain(|_, id| self.partitions.contains(*id));
+        self.census.retain(|id| self.partitions.contains(id));
         self.pauses.retain(|(name, _)| {
             let id = self.by_name.get(name);
             id.is_some_and(|id| self.partitions[*id].assigned.tracker.is_some())
@@ -469,6 +474,7 @@ impl<T> Scheduler<T> {
     fn refresh(&mut self, id: usize) {
         let is_exempt = self.holds_overdraft(id);
         self.refresh_gate(id);
+        self.refresh_census(id);
         let partition = &self.partitions[id];
         let is_short =
             partition.gate != Gate::Open || (partition.stage.count() > 0 && self.is_full(id));

@@ -33,6 +33,7 @@ mod relapses;
 mod retry;
 mod round;
 mod routes;
+mod selection;
 mod session;
 #[cfg(test)]
 mod tests;
@@ -52,7 +53,7 @@ pub(crate) use self::context::Effect;
 use self::membership::Membership;
 pub(crate) use self::membership::{GroupResponse, Heartbeat};
 use self::retry::Retry;
-use self::routes::Routes;
+use self::routes::{Change, Routes};
 use self::session::{Application, Session};
 use crate::{
     AcknowledgeError, Acknowledgements, Demand, Event, PartitionReport, ShareConfig, ShareError,
@@ -100,8 +101,6 @@ pub(crate) struct ShareMachine {
     watched: WatchTopics,
     member: Membership,
     routes: Routes,
-    /// The partitions of which the application wants no records for now.
-    excluded: BTreeSet<TopicPartition>,
     sessions: BTreeMap<NodeId, Session>,
     poll: Option<Poll>,
     /// When the application last subscribed, polled or acknowledged; `None` after `max.poll.interval.ms`.
@@ -119,7 +118,6 @@ impl ShareMachine {
             watched: WatchTopics::default(),
             member: Membership::default(),
             routes: Routes::default(),
-            excluded: BTreeSet::new(),
             sessions: BTreeMap::new(),
             poll: None,
             active_at: None,
@@ -151,18 +149,14 @@ impl ShareMachine {
     pub(crate) fn handle(&mut self, now: Instant, input: Input) -> Vec<Effect> {
         (self.cx.now, self.cx.wake_at) = (now, None);
         self.cx.traffic.messages += 1;
-        let reroutes = matches!(
-            input,
-            Input::Subscribe(_) | Input::Metadata(_) | Input::Group(_)
-        );
+        let reroutes = matches!(input, Input::Subscribe(_) | Input::Metadata(_));
         self.apply(input);
-        let assigned = self.member.assignment.len();
         if !self.defers_leaving() {
             let should_be_member = self.should_be_member();
             self.member
                 .advance(should_be_member, &self.cluster, &mut self.cx);
         }
-        if reroutes || assigned != self.member.assignment.len() {
+        if std::mem::take(&mut self.member.is_reassigned) || reroutes {
             self.reroute();
         }
         self.advance_sessions();
@@ -194,7 +188,7 @@ impl ShareMachine {
                 });
             }
             Input::Acknowledge(acknowledgements) => self.acknowledge(acknowledgements),
-            Input::Exclude(partitions) => self.excluded = partitions,
+            Input::Exclude(partitions) => self.routes.exclude(partitions),
             Input::Interrupt => self
                 .poll
                 .iter_mut()
@@ -285,22 +279,24 @@ impl ShareMachine {
     fn advance_sessions(&mut self) {
         let (cx, is_closing) = (&mut self.cx, self.closes_at.is_some());
         let is_overdue = self.closes_at.is_some_and(|at| cx.is_due(at));
-        let mut leaders = if is_closing {
-            BTreeMap::new()
-        } else {
-            self.routes.by_leader(&self.cluster, &self.excluded, cx)
-        };
-        for (node, address) in self
-            .cluster
-            .brokers
-            .iter()
-            .filter(|(node, _)| leaders.contains_key(node))
-        {
-            let session = self
-                .sessions
-                .entry(*node)
-                .or_insert_with(|| Session::new(*node, address.clone(), cx.now));
-            session.address.clone_from(address);
+        if !is_closing {
+            let changes = self.routes.advance(&self.cluster, cx);
+            for node in self.routes.leaders() {
+                if let Some(address) = self.cluster.brokers.get(&node) {
+                    let session = self
+                        .sessions
+                        .entry(node)
+                        .or_insert_with(|| Session::new(node, address.clone(), cx.now));
+                    session.address.clone_from(address);
+                }
+            }
+            for (node, change) in changes {
+                match (self.sessions.get_mut(&node), change) {
+                    (Some(session), Change::Add(key, name)) => session.selection.add(key, name),
+                    (Some(session), Change::Remove(key)) => session.selection.remove(key),
+                    (None, _) => {}
+                }
+            }
         }
         let application = match self.active_at {
             _ if is_closing => Application::Closing,
@@ -308,7 +304,7 @@ impl ShareMachine {
             None => Application::Absent,
         };
         self.sessions.retain(|node, session| {
-            session.want(leaders.remove(node), cx.now);
+            session.is_needed = !is_closing && self.routes.is_leader(*node);
             session.advance(application, cx);
             let ends = is_overdue || session.has_ended();
             if ends {
@@ -329,14 +325,11 @@ impl ShareMachine {
             poll.has_fetched |= round::start(&mut self.sessions, &poll.demand, cx);
         }
         // One error stands for all that are due. They follow the round's start, so that they cannot starve the healthy partitions.
-        let partitions = self.routes.0.values_mut().map(|route| &mut route.retry);
         let sessions = self.sessions.values_mut().map(|session| &mut session.retry);
-        let retries = [&mut self.member.retry]
-            .into_iter()
-            .chain(sessions)
-            .chain(partitions);
+        let retries = [&mut self.member.retry].into_iter().chain(sessions);
         if let Some(error) = retries
             .filter_map(Retry::take_report)
+            .chain(self.routes.take_reports())
             .min_by_key(|error| error.is_retriable())
         {
             poll.is_interrupted = true;
@@ -363,7 +356,7 @@ impl ShareMachine {
             .sessions
             .values()
             .flat_map(|session| session.ledgers.values());
-        let partitions = self.routes.0.iter().map(|(key, route)| PartitionReport {
+        let partitions = self.routes.iter().map(|(key, route)| PartitionReport {
             name: route.name.clone(),
             leader: route.leader,
             has_locks: self

@@ -6,6 +6,7 @@ use actor_kit::Jitter;
 use kafka_types::TopicPartition;
 
 use super::admission::{Backlog, Deferred};
+use super::census::Counted;
 use super::drain::Closing;
 use super::ends::End;
 use super::gates::{Debt, Gate};
@@ -55,6 +56,7 @@ pub(super) struct Partition<T> {
     /// Retries and first attempts alternate, so that neither starves the other.
     prefers_retry: bool,
     // The rest is derived by `Scheduler::refresh`.
+    pub(super) counted: Counted,
     /// Its place in its route's [`Turns`](super::turns::Turns).
     pub(super) turn: Option<usize>,
     /// Why none of its records is ready.
@@ -111,6 +113,7 @@ impl<T> Partition<T> {
             batch_bytes: 0,
             slot_time: Duration::ZERO,
             call_time: None,
+            counted: Counted::default(),
             advanced_at: None,
             prefers_retry: false,
             turn: None,

@@ -93,7 +93,7 @@ impl<T> Scheduler<T> {
     pub fn vacancies(&self) -> usize {
         let (route, batch_size) = (&self.routes[RouteId::ONLY.0], self.limits.batch_size);
         let (mut on_trial, mut waiting, mut apart, mut due_retries) = (0, 0, 0, 0);
-        for (id, partition) in &self.partitions {
+        for (id, partition) in self.occupied() {
             on_trial += partition.acquired.on_trial;
             due_retries += partition.queue.len().saturating_sub(partition.untried());
             match self.waits_apart(id) {
@@ -144,7 +144,7 @@ impl<T> Scheduler<T> {
 
     /// The partitions of which a share group must acquire no records for now.
     pub fn held_back(&self) -> impl Iterator<Item = &TopicPartition> {
-        let partitions = self.partitions.iter();
+        let partitions = self.occupied();
         partitions.filter_map(|(id, partition)| self.is_held_back(id).then_some(&partition.name))
     }
 
@@ -154,10 +154,13 @@ impl<T> Scheduler<T> {
     }
 
     pub(super) fn compare_call_times(&self) -> Option<SlowPartitions> {
-        let partitions = || self.partitions.iter().map(|(_, partition)| partition);
-        let fastest = partitions().filter_map(|found| found.call_time).min()?;
+        let fastest = self.census.shortest_call_time()?;
         let limit = SLOW_CALL.max(fastest.saturating_mul(SLOW_FACTOR));
-        let slow = || partitions().filter(|found| found.call_time >= Some(limit));
+        let slow = || {
+            self.census
+                .slower_than(limit)
+                .map(|id| &self.partitions[id])
+        };
         let names = Vec::from_iter(slow().map(|found| found.name.clone()));
         let half = self.routes[RouteId::ONLY.0].concurrency.div_ceil(2);
         let slots = half.saturating_sub(slow().map(|found| found.running).sum());

@@ -40,6 +40,8 @@ pub(crate) enum GroupResponse {
 pub(super) struct Membership {
     pub(super) topics: BTreeSet<Arc<str>>,
     pub(super) assignment: BTreeSet<PartitionKey>,
+    /// The routes have not followed the latest change of `assignment` yet.
+    pub(super) is_reassigned: bool,
     pub(super) coordinator: Option<Peer>,
     pub(super) epoch: i32,
     pub(super) retry: Retry,
@@ -126,7 +128,12 @@ impl Membership {
     fn reset(&mut self) {
         self.epoch = JOIN;
         self.interval = Duration::ZERO;
-        self.assignment.clear();
+        self.assign(BTreeSet::new());
+    }
+
+    fn assign(&mut self, assignment: BTreeSet<PartitionKey>) {
+        self.is_reassigned |= assignment != self.assignment;
+        self.assignment = assignment;
     }
 
     pub(super) fn responded(
@@ -147,7 +154,7 @@ impl Membership {
                 self.last_heartbeat = Some(cx.now);
                 self.interval = (self.interval * 3 / 2).min(interval).max(FIRST_INTERVAL);
                 if let Some(assignment) = assignment {
-                    self.assignment = assignment;
+                    self.assign(assignment);
                 }
             }
             Err(error) => self.failed(error, sent_at, cx),

@@ -71,6 +71,15 @@ impl Retry {
         self.not_before.is_none_or(|at| cx.is_due(at))
     }
 
+    pub(super) const fn not_before(&self) -> Option<Instant> {
+        self.not_before
+    }
+
+    /// Whether the last attempt has failed.
+    pub(super) const fn is_failing(&self) -> bool {
+        self.failures > 0
+    }
+
     pub(super) fn take_report(&mut self) -> Option<ShareError> {
         let outage = self.outage.as_mut()?;
         std::mem::take(&mut outage.is_reportable).then(|| outage.streak.cause().clone())

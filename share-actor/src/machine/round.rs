@@ -103,7 +103,7 @@ pub(super) fn start(
         limits.max_records = total / count + usize::from(index < total % count);
         session.fetch(limits, cx);
         session.pace.turn = cx.traffic.fetch_requests;
-        has_turn |= session.turns.is_taken();
+        has_turn |= session.selection.is_turn();
     }
     !has_turn
 }

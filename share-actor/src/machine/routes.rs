@@ -1,7 +1,8 @@
-//! The leader and the backoff of each assigned partition.
+//! The leader and the backoff of each assigned partition. A step examines only the partitions that have changed.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use actor_kit::Backoff;
 use kafka_types::{ClusterSnapshot, ErrorCode, NodeId, TopicPartition};
@@ -26,6 +27,78 @@ pub(super) struct Route {
     pub(super) leader: Option<NodeId>,
     leader_epoch: i32,
     pub(super) retry: Retry,
+    placement: Placement,
+}
+
+/// What the indexes and the sessions know of a route.
+#[derive(Debug, Clone, Copy, Default)]
+struct Placement {
+    /// The leader, if its address is known.
+    leader: Option<NodeId>,
+    /// The partition is neither excluded nor in backoff.
+    is_fetchable: bool,
+    backoff: Option<Instant>,
+}
+
+impl Placement {
+    fn session(self) -> Option<NodeId> {
+        self.leader.filter(|_| self.is_fetchable)
+    }
+}
+
+/// A change of the partitions that a leader's session may fetch.
+#[derive(Debug)]
+pub(super) enum Change {
+    Add(PartitionKey, TopicPartition),
+    Remove(PartitionKey),
+}
+
+#[derive(Debug, Default)]
+struct Leader {
+    partitions: usize,
+    /// The partitions whose last attempt has failed.
+    failing: BTreeSet<PartitionKey>,
+}
+
+/// The placements of all routes, by leader and by deadline.
+#[derive(Debug, Default)]
+struct Index {
+    leaders: BTreeMap<NodeId, Leader>,
+    backoffs: BTreeSet<(Instant, PartitionKey)>,
+    changes: Vec<(NodeId, Change)>,
+}
+
+impl Index {
+    fn place(&mut self, key: PartitionKey, route: &mut Route, next: Placement) {
+        #[cfg(test)]
+        super::tests::count_visit();
+        let former = std::mem::replace(&mut route.placement, next);
+        if let Some(at) = former.backoff {
+            self.backoffs.remove(&(at, key));
+        }
+        self.backoffs.extend(next.backoff.map(|at| (at, key)));
+        if let Some(Entry::Occupied(mut leader)) =
+            former.leader.map(|node| self.leaders.entry(node))
+        {
+            leader.get_mut().partitions -= 1;
+            leader.get_mut().failing.remove(&key);
+            if leader.get().partitions == 0 {
+                leader.remove();
+            }
+        }
+        if let Some(node) = next.leader {
+            let leader = self.leaders.entry(node).or_default();
+            leader.partitions += 1;
+            leader
+                .failing
+                .extend(route.retry.is_failing().then_some(key));
+        }
+        if former.session() != next.session() {
+            let add = |node| (node, Change::Add(key, route.name.clone()));
+            (self.changes).extend(former.session().map(|node| (node, Change::Remove(key))));
+            self.changes.extend(next.session().map(add));
+        }
+    }
 }
 
 impl Route {
@@ -40,6 +113,11 @@ impl Route {
         cx.refresh_metadata(None);
     }
 
+    fn reachable_leader(&self, cluster: &ClusterSnapshot) -> Option<NodeId> {
+        self.leader
+            .filter(|node| cluster.brokers.contains_key(node))
+    }
+
     fn set_leader(&mut self, leader: Option<NodeId>, epoch: i32) {
         if leader != self.leader {
             self.retry.skip_backoff();
@@ -49,9 +127,23 @@ impl Route {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Routes(pub(super) BTreeMap<PartitionKey, Route>);
+pub(super) struct Routes {
+    all: BTreeMap<PartitionKey, Route>,
+    keys: BTreeMap<TopicPartition, PartitionKey>,
+    /// The partitions of which the application wants no records for now.
+    excluded: BTreeSet<TopicPartition>,
+    /// The routes whose placement may be outdated.
+    changed: BTreeSet<PartitionKey>,
+    /// The routes that have failed since a poll last looked for errors.
+    failed: BTreeSet<PartitionKey>,
+    index: Index,
+}
 
 impl Routes {
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&PartitionKey, &Route)> {
+        self.all.iter()
+    }
+
     /// Follows the assignment, without the topics that metadata lacks or the application has unsubscribed from.
     pub(super) fn update(
         &mut self,
@@ -66,7 +158,7 @@ impl Routes {
         let topics: BTreeMap<_, _> = subscribed
             .map(|known| (known.topic.id, &known.topic.name))
             .collect();
-        let mut previous = std::mem::take(&mut self.0);
+        let mut previous = std::mem::take(&mut self.all);
         let previous_count = previous.len();
         for key in &member.assignment {
             let Some(&topic) = topics.get(&key.topic_id) else {
@@ -77,6 +169,7 @@ impl Routes {
                 leader: None,
                 leader_epoch: -1,
                 retry: Retry::default(),
+                placement: Placement::default(),
             });
             match cluster.leader(topic, key.index) {
                 // A response has named a newer leader.
@@ -84,68 +177,141 @@ impl Routes {
                 Some((node, epoch)) => route.set_leader(Some(node), epoch),
                 None => route.set_leader(None, -1),
             }
-            self.0.insert(*key, route);
+            if route.placement.leader.is_none()
+                || route.placement.leader != route.reachable_leader(cluster)
+            {
+                self.changed.insert(*key);
+            }
+            self.all.insert(*key, route);
         }
-        if !previous.is_empty() || self.0.len() != previous_count {
-            cx.effects.push(Effect::Assigned(
-                self.0.values().map(|route| route.name.clone()).collect(),
-            ));
+        if !previous.is_empty() || self.all.len() != previous_count {
+            let keys = self
+                .all
+                .iter()
+                .map(|(key, route)| (route.name.clone(), *key));
+            self.keys = keys.collect();
+            cx.effects
+                .push(Effect::Assigned(self.keys.keys().cloned().collect()));
+        }
+        for (key, mut route) in previous {
+            self.index.place(key, &mut route, Placement::default());
         }
     }
 
-    /// Every leader, with its partitions that are neither excluded nor in backoff.
-    pub(super) fn by_leader(
+    pub(super) fn exclude(&mut self, partitions: BTreeSet<TopicPartition>) {
+        let names = self.excluded.symmetric_difference(&partitions);
+        self.changed
+            .extend(names.filter_map(|name| self.keys.get(name)));
+        self.excluded = partitions;
+    }
+
+    /// Returns how the fetchable partitions of each leader have changed since the previous call.
+    pub(super) fn advance(
         &mut self,
         cluster: &ClusterSnapshot,
-        excluded: &BTreeSet<TopicPartition>,
         cx: &mut Context,
-    ) -> BTreeMap<NodeId, Partitions> {
-        let mut leaders = BTreeMap::<_, Partitions>::new();
-        for (key, route) in &mut self.0 {
-            let leader = route
-                .leader
-                .filter(|node| cluster.brokers.contains_key(node));
+    ) -> Vec<(NodeId, Change)> {
+        let ended = self
+            .index
+            .backoffs
+            .iter()
+            .take_while(|(at, _)| *at <= cx.now);
+        self.changed.extend(ended.map(|(_, key)| key));
+        for key in std::mem::take(&mut self.changed) {
+            let Some(route) = self.all.get_mut(&key) else {
+                continue;
+            };
+            let leader = route.reachable_leader(cluster);
             if leader.is_none() && route.retry.is_due(cx) {
                 route.fail(ErrorCode::LEADER_NOT_AVAILABLE, cx);
+                self.failed.insert(key);
             }
-            let is_fetchable = route.retry.is_due(cx) && !excluded.contains(&route.name);
-            let fetchable = is_fetchable.then(|| (*key, route.name.clone()));
-            if let Some(node) = leader {
-                leaders.entry(node).or_default().extend(fetchable);
-            }
+            let backoff = route.retry.not_before().filter(|at| cx.now < *at);
+            let placement = Placement {
+                leader,
+                is_fetchable: backoff.is_none() && !self.excluded.contains(&route.name),
+                backoff,
+            };
+            self.index.place(key, route, placement);
         }
-        leaders
+        // This sets the timer for the backoff that ends first.
+        if let Some(&(at, _)) = self.index.backoffs.first() {
+            cx.is_due(at);
+        }
+        std::mem::take(&mut self.index.changes)
+    }
+
+    /// The brokers that lead an assigned partition, even an excluded one.
+    pub(super) fn leaders(&self) -> impl Iterator<Item = NodeId> {
+        self.index.leaders.keys().copied()
+    }
+
+    pub(super) fn is_leader(&self, node: NodeId) -> bool {
+        self.index.leaders.contains_key(&node)
+    }
+
+    /// The errors that are due for a poll.
+    pub(super) fn take_reports(&mut self) -> impl Iterator<Item = ShareError> {
+        let failed = std::mem::take(&mut self.failed).into_iter();
+        failed.filter_map(|key| self.all.get_mut(&key)?.retry.take_report())
     }
 
     pub(super) fn unreadable(&mut self, error: ShareError, cx: &mut Context) {
         if let ShareError::CorruptBatch { partition, .. } = &error
-            && let Some(route) = self.0.values_mut().find(|route| route.name == *partition)
+            && let Some(key) = self.keys.get(partition)
+            && let Some(route) = self.all.get_mut(key)
         {
             route.retry.fail(error, cx.now, UNREADABLE_BACKOFF, cx);
             // The reader has reported it.
             route.retry.take_report();
+            self.changed.insert(*key);
         }
     }
 
-    /// `node` has served a ShareFetch for the partition. An incremental response omits partitions with nothing to report.
+    /// `node` has served a ShareFetch. An incremental response omits partitions with nothing to report, which matters only for
+    /// those that were failing.
     pub(super) fn fetched(
         &mut self,
         node: NodeId,
-        key: &PartitionKey,
+        is_requested: impl Fn(&PartitionKey) -> bool,
+        responses: &BTreeMap<PartitionKey, PartitionResponse>,
+        cx: &mut Context,
+    ) {
+        let errors = responses
+            .values()
+            .filter(|found| !found.fetch_error.is_ok());
+        let failing = self
+            .index
+            .leaders
+            .get(&node)
+            .into_iter()
+            .flat_map(|leader| &leader.failing);
+        let keys = errors.map(|found| found.key).chain(failing.copied());
+        for key in BTreeSet::from_iter(keys.filter(is_requested)) {
+            self.partition_fetched(node, key, responses.get(&key), cx);
+        }
+    }
+
+    fn partition_fetched(
+        &mut self,
+        node: NodeId,
+        key: PartitionKey,
         response: Option<&PartitionResponse>,
         cx: &mut Context,
     ) {
         let Some(route) = self
-            .0
-            .get_mut(key)
+            .all
+            .get_mut(&key)
             .filter(|route| route.leader == Some(node))
         else {
             return;
         };
+        self.changed.insert(key);
         let Some(failed) = response.filter(|response| !response.fetch_error.is_ok()) else {
             return route.retry.succeed();
         };
         route.fail(failed.fetch_error, cx);
+        self.failed.insert(key);
         if matches!(
             failed.fetch_error,
             ErrorCode::NOT_LEADER_OR_FOLLOWER | ErrorCode::FENCED_LEADER_EPOCH

@@ -17,8 +17,8 @@ use super::quota::Quota;
 use super::relapses::{RECOVERY, Relapses};
 use super::retry::Retry;
 use super::round::{GRACE, Pace};
-use super::routes::{Partitions, Routes};
-use super::turns::Turns;
+use super::routes::Routes;
+use super::selection::Selection;
 use crate::{AcknowledgeError, Acquisition, Event, Fetched, SessionReport, ShareError};
 
 const OPEN: i32 = 0;
@@ -53,16 +53,16 @@ pub(super) struct Session {
     started: Instant,
     version: i16,
     epoch: i32,
-    /// The partitions that the broker has in the session.
-    partitions: Partitions,
-    /// The partitions to fetch; `None` if the broker leads no assigned partition.
-    wanted: Option<Partitions>,
+    pub(super) selection: Selection,
+    /// Whether the broker leads an assigned partition, and the member is not closing.
+    pub(super) is_needed: bool,
+    /// The record limit of the latest ShareFetch.
+    max_records: usize,
     pub(super) ledgers: BTreeMap<PartitionKey, Ledger>,
     lock_timeout: Duration,
     throttled_until: Instant,
     quota: Quota,
     pub(super) pace: Pace,
-    pub(super) turns: Turns,
     pub(super) retry: Retry,
     relapses: Relapses,
     /// The last failure was a request's, so a new connection does not prove a recovery.
@@ -78,14 +78,14 @@ impl Session {
             started: now,
             version: 0,
             epoch: OPEN,
-            partitions: Partitions::new(),
-            wanted: None,
+            selection: Selection::default(),
+            is_needed: false,
+            max_records: 0,
             ledgers: BTreeMap::new(),
             lock_timeout: DEFAULT_LOCK_TIMEOUT,
             throttled_until: now,
             quota: Quota::default(),
             pace: Pace::default(),
-            turns: Turns::default(),
             retry: Retry::default(),
             relapses: Relapses::default(),
             has_request_failed: false,
@@ -96,14 +96,6 @@ impl Session {
         Peer {
             node: Some(self.node.0),
             address: self.address.clone(),
-        }
-    }
-
-    /// Sets the partitions that the next ShareFetch may read.
-    pub(super) fn want(&mut self, partitions: Option<Partitions>, now: Instant) {
-        self.wanted = partitions;
-        if let Some(wanted) = &mut self.wanted {
-            self.turns.narrow(wanted, now);
         }
     }
 
@@ -134,10 +126,8 @@ impl Session {
 
     pub(super) fn can_fetch(&self, cx: &mut Context) -> bool {
         self.state == State::Idle
-            && self
-                .wanted
-                .as_ref()
-                .is_some_and(|wanted| !wanted.is_empty())
+            && self.is_needed
+            && self.selection.wants_any()
             && self.retry.is_due(cx)
             && cx.is_due(self.unthrottled_at())
             && self.pace.is_due(cx)
@@ -150,10 +140,7 @@ impl Session {
 
     /// Whether the session is closed and no longer needed.
     pub(super) fn has_ended(&self) -> bool {
-        self.wanted.is_none()
-            && self.ledgers.is_empty()
-            && self.epoch == OPEN
-            && !self.is_fetching()
+        !self.is_needed && self.ledgers.is_empty() && self.epoch == OPEN && !self.is_fetching()
     }
 
     /// Does everything that takes priority over fetching.
@@ -164,7 +151,7 @@ impl Session {
         self.ledgers.retain(|key, ledger| {
             ledger.expire(cx);
             ledger.remind(self.lock_timeout, cx);
-            match (is_closing, self.partitions.contains_key(key)) {
+            match (is_closing, self.selection.requested(key).is_some()) {
                 (true, true) => ledger.abandon_locks(),
                 // Closing a session releases only the partitions in it.
                 (true, false) => ledger.release_all(),
@@ -174,13 +161,11 @@ impl Session {
             !ledger.is_empty()
         });
         match self.state {
-            State::Disconnected if self.wanted.is_some() && self.retry.is_due(cx) => {
+            State::Disconnected if self.is_needed && self.retry.is_due(cx) => {
                 (self.state, self.started) = (State::Connecting, cx.now);
                 cx.effects.push(Effect::Connect(self.node, self.peer()));
             }
-            State::Idle
-                if self.wanted.is_none() && self.ledgers.is_empty() && self.epoch != OPEN =>
-            {
+            State::Idle if !self.is_needed && self.ledgers.is_empty() && self.epoch != OPEN => {
                 self.epoch = CLOSE;
                 self.send(ShareRequest::default(), cx);
             }
@@ -192,15 +177,11 @@ impl Session {
     /// A ShareFetch that acquires cannot renew, and would add an unwanted partition to the session by acknowledging it. Its long
     /// poll would not notice the records that it releases.
     fn can_piggyback(&self, cx: &mut Context) -> bool {
-        let is_wanted = |key| {
-            self.wanted
-                .as_ref()
-                .is_some_and(|wanted| wanted.contains_key(key))
-        };
         self.ledgers.iter().all(|(key, ledger)| {
             !ledger.can_send(cx)
                 || (self.epoch != OPEN
-                    && is_wanted(key)
+                    && self.is_needed
+                    && self.selection.will_request(key, cx.now)
                     && !ledger.has_renewals()
                     && !ledger.has_releases())
         })
@@ -217,32 +198,19 @@ impl Session {
     }
 
     pub(super) fn fetch(&mut self, mut limits: FetchLimits, cx: &mut Context) {
-        let previous = std::mem::replace(
-            &mut self.partitions,
-            self.wanted.clone().unwrap_or_default(),
-        );
+        let mut request = self.selection.next_request(cx.now);
         let partition_bytes = cx
             .config
             .max_partition_bytes
-            .saturating_mul(self.partitions.len() as u64);
+            .saturating_mul(self.selection.requested_count() as u64);
         limits.max_bytes = limits.max_bytes.min(partition_bytes).max(1);
         self.quota.restrict(&mut limits, cx.now);
         limits.min_bytes = limits.min_bytes.min(limits.max_bytes);
-        self.turns.sent(limits.max_records);
-        if self.turns.is_taken() {
+        self.max_records = limits.max_records;
+        if self.selection.is_turn() {
             limits.max_wait = Duration::ZERO;
         }
-        let added = self
-            .partitions
-            .keys()
-            .filter(|key| !previous.contains_key(key));
-        let mut request = ShareRequest::default();
         request.fetch = Some(limits);
-        request.partitions = added.map(|key| (*key, Vec::new())).collect();
-        request.forgotten = previous
-            .into_keys()
-            .filter(|key| !self.partitions.contains_key(key))
-            .collect();
         self.send(request, cx);
     }
 
@@ -303,7 +271,7 @@ impl Session {
     fn reset(&mut self, cx: &mut Context) {
         cx.traffic.sessions_lost += u64::from(self.epoch > OPEN);
         self.epoch = OPEN;
-        self.partitions.clear();
+        self.selection.reset();
     }
 
     pub(super) fn responded(
@@ -351,11 +319,14 @@ impl Session {
             ledger.responded(code, self.lock_timeout, cx);
         }
         if let State::Fetching { max_wait } = state {
-            for key in self.partitions.keys() {
-                routes.fetched(self.node, key, partitions.get(key), cx);
-            }
+            let is_requested = |key: &_| self.selection.requested(key).is_some();
+            routes.fetched(self.node, is_requested, &partitions, cx);
             if !is_throttled {
-                self.turns.responded(&self.partitions, &partitions, cx.now);
+                let served = (partitions.values()).filter(|found| !found.acquired.is_empty());
+                let ranges = served.clone().flat_map(|found| &found.acquired);
+                let sizes = ranges.map(|range| range.offsets.end.abs_diff(range.offsets.start));
+                let is_full = sizes.fold(0, u64::saturating_add) >= self.max_records as u64;
+                (self.selection).responded(served.map(|found| found.key), is_full, cx.now);
             }
             let bytes: u64 = partitions
                 .into_values()
@@ -364,7 +335,7 @@ impl Session {
             if !is_throttled {
                 self.quota.passed(bytes, cx.now);
             }
-            if bytes > 0 || !self.turns.is_taken() {
+            if bytes > 0 || !self.selection.is_turn() {
                 self.pace.fetched(bytes > 0, self.started, max_wait, cx.now);
             }
             cx.traffic.fetched(bytes, self.started, cx.now);
@@ -401,8 +372,8 @@ impl Session {
             ..
         } = response;
         let Some(name) = self
-            .partitions
-            .get(&key)
+            .selection
+            .requested(&key)
             .filter(|_| fetch_error.is_ok() && !ranges.is_empty())
         else {
             return 0;
@@ -439,7 +410,7 @@ impl Session {
         SessionReport {
             is_connected: !matches!(self.state, State::Disconnected | State::Connecting),
             epoch: self.epoch.max(OPEN),
-            partitions: self.partitions.len(),
+            partitions: self.selection.requested_count(),
             has_records: self.pace.has_records,
             is_fetching: self.is_fetching(),
             throttle: self.unthrottled_at().saturating_duration_since(now),

@@ -1,5 +1,8 @@
 //! The ledger against a model of the broker's locks. Whole scenarios run in `consumer-app`, on the test broker.
 
+mod growth;
+mod selection;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,6 +11,7 @@ use kafka_types::{ErrorCode, NodeId, TopicPartition};
 use kafka_wire::share::AcknowledgeType::{Accept, Reject, Release, Renew};
 use kafka_wire::share::PartitionKey;
 
+pub(super) use self::growth::count_visit;
 use super::context::{Context, Effect};
 use super::ledger::Ledger;
 use crate::model::Acknowledgement;

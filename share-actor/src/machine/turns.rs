@@ -4,10 +4,10 @@
 //! a ShareAcknowledge advances the epoch too, so the rotation can fall in step with the polls, and a new session begins it again.
 //! A *turn* is a ShareFetch whose session has only the partitions that have waited longest.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use kafka_wire::share::{PartitionKey, PartitionResponse};
+use kafka_wire::share::PartitionKey;
 
 use super::routes::Partitions;
 
@@ -20,76 +20,148 @@ const SPACING: Duration = Duration::from_millis(100);
 /// For how long a partition that is not wanted keeps its place. It may be excluded from every other poll.
 const MEMORY: Duration = Duration::from_secs(60);
 
+/// When each partition was first passed over, since it last had records or was found empty.
+///
+/// A response passes over all the partitions that it omits, or none. They therefore share one time, and only the exceptions are
+/// listed. Each offered partition is in `waiting`, in `served`, or in *the rest*.
 #[derive(Debug, Default)]
 pub(super) struct Turns {
-    /// When each partition was first passed over, since it last had records or was found empty.
+    rest_since: Option<Instant>,
     waiting: BTreeMap<PartitionKey, Instant>,
+    longest_waiting: BTreeSet<(Instant, PartitionKey)>,
+    /// The partitions that do not wait although the rest does.
+    served: BTreeSet<PartitionKey>,
+    /// The waiting partitions that are not offered now.
+    absent: BTreeMap<PartitionKey, Instant>,
+    next_sweep: Option<Instant>,
     not_before: Option<Instant>,
-    /// The partitions that the next ShareFetch omits, if it is a turn.
-    left_out: Vec<PartitionKey>,
-    /// The same for the latest ShareFetch.
-    was_left_out: Vec<PartitionKey>,
-    /// The record limit of the latest ShareFetch.
-    max_records: usize,
 }
 
 impl Turns {
-    /// Reduces the partitions of the next ShareFetch to those whose turn is due, if there are any.
-    pub(super) fn narrow(&mut self, wanted: &mut Partitions, now: Instant) {
-        (self.waiting).retain(|key, since| wanted.contains_key(key) || now < *since + MEMORY);
-        self.left_out.clear();
-        let waiting = self
-            .waiting
-            .iter()
-            .filter(|(key, _)| wanted.contains_key(key));
-        if let Some(first) = waiting.map(|(_, since)| since).min()
-            && let due_at = *first + PATIENCE
-            && due_at <= now
-            && self.not_before.is_none_or(|at| at <= now)
-        {
-            let has_waited = |key| self.waiting.get(&key).is_some_and(|since| *since < due_at);
-            let others = wanted.extract_if(.., |key, _| !has_waited(*key));
-            self.left_out.extend(others.map(|(key, _)| key));
+    fn since(&self, key: &PartitionKey) -> Option<Instant> {
+        let of_rest = || self.rest_since.filter(|_| !self.served.contains(key));
+        self.waiting.get(key).copied().or_else(of_rest)
+    }
+
+    fn wait(&mut self, key: PartitionKey, since: Instant) {
+        self.waiting.insert(key, since);
+        self.longest_waiting.insert((since, key));
+    }
+
+    fn end_wait(&mut self, key: PartitionKey) {
+        if let Some(since) = self.waiting.remove(&key) {
+            self.longest_waiting.remove(&(since, key));
         }
     }
 
-    pub(super) fn sent(&mut self, max_records: usize) {
-        self.max_records = max_records;
-        self.was_left_out.clone_from(&self.left_out);
+    /// The partition is offered from now on.
+    pub(super) fn enter(&mut self, key: PartitionKey, now: Instant) {
+        match self.absent.remove(&key) {
+            Some(since) if now < since + MEMORY => self.wait(key, since),
+            _ if self.rest_since.is_some() => _ = self.served.insert(key),
+            _ => {}
+        }
     }
 
-    /// Whether the latest ShareFetch is a turn, whose empty response says nothing about the other partitions.
-    pub(super) const fn is_taken(&self) -> bool {
-        !self.was_left_out.is_empty()
+    /// The partition is no longer offered.
+    pub(super) fn leave(&mut self, key: PartitionKey, now: Instant) {
+        if self.next_sweep.is_none_or(|at| at <= now) {
+            self.sweep(now);
+        }
+        if let Some(since) = self.since(&key) {
+            self.absent.insert(key, since);
+        }
+        self.end_wait(key);
+        self.served.remove(&key);
     }
 
-    pub(super) fn responded(
-        &mut self,
-        requested: &Partitions,
-        responses: &BTreeMap<PartitionKey, PartitionResponse>,
+    fn sweep(&mut self, now: Instant) {
+        self.absent.retain(|_, since| now < *since + MEMORY);
+        self.next_sweep = Some(now + MEMORY);
+    }
+
+    /// Since when the rest has waited, unless it is empty.
+    fn rest_of(&self, offered: &Partitions) -> Option<Instant> {
+        let exceptions = self.waiting.len() + self.served.len();
+        self.rest_since.filter(|_| exceptions < offered.len())
+    }
+
+    /// When the next turn became due, if it has. `entering` are the times of partitions that are about to be offered.
+    fn due_at(
+        &self,
+        offered: &Partitions,
+        entering: impl Iterator<Item = Instant>,
         now: Instant,
-    ) {
-        let ranges = responses.values().flat_map(|response| &response.acquired);
-        let sizes = ranges.map(|range| range.offsets.end.abs_diff(range.offsets.start));
-        let is_full = sizes.fold(0, u64::saturating_add) >= self.max_records as u64;
-        for key in requested.keys() {
-            if is_full && (responses.get(key)).is_none_or(|found| found.acquired.is_empty()) {
-                self.waiting.entry(*key).or_insert(now);
-            } else {
-                self.waiting.remove(key);
-            }
+    ) -> Option<Instant> {
+        let longest = self.longest_waiting.first().map(|(since, _)| *since);
+        let first = entering.chain(longest).chain(self.rest_of(offered)).min()?;
+        let is_spaced = self.not_before.is_none_or(|at| at <= now);
+        Some(first + PATIENCE).filter(|due_at| *due_at <= now && is_spaced)
+    }
+
+    /// Whether a ShareFetch could be a turn now, if it also offered `added`.
+    pub(super) fn may_be_due(
+        &self,
+        offered: &Partitions,
+        added: &Partitions,
+        now: Instant,
+    ) -> bool {
+        let entering = added.keys().filter_map(|key| self.absent.get(key).copied());
+        self.due_at(offered, entering, now).is_some()
+    }
+
+    /// The partitions that the next ShareFetch omits, because the turn of the others is due.
+    pub(super) fn left_out(&self, offered: &Partitions, now: Instant) -> BTreeSet<PartitionKey> {
+        let Some(due_at) = self.due_at(offered, std::iter::empty(), now) else {
+            return BTreeSet::new();
+        };
+        if self.rest_since.is_some_and(|since| since < due_at) {
+            let latest = self.longest_waiting.iter().rev();
+            let latest = latest.take_while(|(since, _)| *since >= due_at);
+            let latest = latest.map(|(_, key)| key);
+            return latest.chain(&self.served).copied().collect();
         }
-        if !self.is_taken() {
+        let has_waited = |key| self.waiting.get(&key).is_some_and(|since| *since < due_at);
+        let all = offered.keys().copied();
+        all.filter(|key| !has_waited(*key)).collect()
+    }
+
+    /// A full response had records only for `served`.
+    pub(super) fn passed_over_all_but(&mut self, served: Vec<PartitionKey>, now: Instant) {
+        self.rest_since.get_or_insert(now);
+        for key in std::mem::take(&mut self.served) {
+            self.wait(key, now);
+        }
+        for key in served {
+            self.end_wait(key);
+            self.served.insert(key);
+        }
+    }
+
+    /// A response had room left, so it has passed over none of its request's partitions.
+    pub(super) fn served_all_but(&mut self, left_out: &BTreeSet<PartitionKey>, now: Instant) {
+        let others = (left_out.iter()).filter_map(|key| Some((*key, self.since(key)?)));
+        let others = Vec::from_iter(others);
+        self.rest_since = None;
+        self.waiting.clear();
+        self.longest_waiting.clear();
+        self.served.clear();
+        if left_out.is_empty() {
             return;
         }
-        self.not_before = Some(now + SPACING);
-        if is_full {
-            for key in &self.was_left_out {
-                self.waiting.entry(*key).or_insert(now);
+        // The turn had room left, so the others share the next one. Each quiet partition could otherwise use up a turn.
+        self.sweep(now);
+        let times = others.iter().map(|(_, since)| since);
+        if let Some(&first) = times.chain(self.absent.values()).min() {
+            self.absent.values_mut().for_each(|since| *since = first);
+            for (key, _) in others {
+                self.wait(key, first);
             }
-        } else if let Some(first) = self.waiting.values().min().copied() {
-            // The turn had room left, so the others share the next one. Each quiet partition could otherwise use up a turn.
-            self.waiting.values_mut().for_each(|since| *since = first);
         }
+    }
+
+    /// A turn has its response.
+    pub(super) fn ended(&mut self, now: Instant) {
+        self.not_before = Some(now + SPACING);
     }
 }

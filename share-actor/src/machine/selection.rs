@@ -1,0 +1,125 @@
+//! The partitions of one share session. A session is incremental, so a request costs only what has changed since the previous one.
+
+use std::collections::BTreeSet;
+use std::time::Instant;
+
+use kafka_types::TopicPartition;
+use kafka_wire::share::{PartitionKey, ShareRequest};
+
+use super::routes::Partitions;
+use super::turns::Turns;
+
+#[derive(Debug, Default)]
+pub(super) struct Selection {
+    /// The partitions that were wanted at the latest ShareFetch.
+    offered: Partitions,
+    /// Those that it omitted, because it was a turn of the others.
+    left_out: BTreeSet<PartitionKey>,
+    /// How the wanted partitions differ from `offered`.
+    added: Partitions,
+    removed: BTreeSet<PartitionKey>,
+    /// Whether the broker has the partitions of the latest ShareFetch.
+    is_established: bool,
+    turns: Turns,
+}
+
+impl Selection {
+    /// Lets the next ShareFetch read a partition.
+    pub(super) fn add(&mut self, key: PartitionKey, name: TopicPartition) {
+        if !self.removed.remove(&key) {
+            self.added.insert(key, name);
+        }
+    }
+
+    pub(super) fn remove(&mut self, key: PartitionKey) {
+        if self.added.remove(&key).is_none() {
+            self.removed.insert(key);
+        }
+    }
+
+    pub(super) fn wants_any(&self) -> bool {
+        self.offered.len() + self.added.len() > self.removed.len()
+    }
+
+    /// Whether the next ShareFetch is certain to read the partition.
+    pub(super) fn will_request(&self, key: &PartitionKey, now: Instant) -> bool {
+        let is_kept = self.offered.contains_key(key) && !self.removed.contains(key);
+        (is_kept || self.added.contains_key(key))
+            && !self.turns.may_be_due(&self.offered, &self.added, now)
+    }
+
+    /// The name of a partition that the broker has in the session.
+    pub(super) fn requested(&self, key: &PartitionKey) -> Option<&TopicPartition> {
+        let is_known = self.is_established && !self.left_out.contains(key);
+        self.offered.get(key).filter(|_| is_known)
+    }
+
+    /// The number of partitions that the broker has in the session.
+    pub(super) fn requested_count(&self) -> usize {
+        match self.is_established {
+            true => self.offered.len() - self.left_out.len(),
+            false => 0,
+        }
+    }
+
+    /// Whether the latest ShareFetch is a turn, whose empty response says nothing about the other partitions.
+    pub(super) fn is_turn(&self) -> bool {
+        !self.left_out.is_empty()
+    }
+
+    /// The broker has dropped the session.
+    pub(super) const fn reset(&mut self) {
+        self.is_established = false;
+    }
+
+    /// Returns a request with the partitions that the next ShareFetch adds to the session and removes from it.
+    pub(super) fn next_request(&mut self, now: Instant) -> ShareRequest {
+        let added = std::mem::take(&mut self.added);
+        let removed = std::mem::take(&mut self.removed);
+        let mut absent = std::mem::take(&mut self.left_out);
+        let mut request = ShareRequest::default();
+        for key in removed {
+            self.offered.remove(&key);
+            self.turns.leave(key, now);
+            if !absent.remove(&key) {
+                request.forgotten.insert(key);
+            }
+        }
+        for (key, name) in added {
+            self.offered.insert(key, name);
+            self.turns.enter(key, now);
+            absent.insert(key);
+        }
+        self.left_out = self.turns.left_out(&self.offered, now);
+        if std::mem::replace(&mut self.is_established, true) {
+            request.forgotten.extend(self.left_out.difference(&absent));
+        } else {
+            request.forgotten.clear();
+            absent = self.offered.keys().copied().collect();
+        }
+        let named = absent.difference(&self.left_out);
+        request.partitions = named.map(|key| (*key, Vec::new())).collect();
+        request
+    }
+
+    /// The latest ShareFetch has acquired records of the partitions `served`. It `is_full` if it has reached its record limit.
+    pub(super) fn responded(
+        &mut self,
+        served: impl Iterator<Item = PartitionKey>,
+        is_full: bool,
+        now: Instant,
+    ) {
+        if !self.is_established {
+            return;
+        }
+        if is_full {
+            let served = Vec::from_iter(served.filter(|key| self.requested(key).is_some()));
+            self.turns.passed_over_all_but(served, now);
+        } else {
+            self.turns.served_all_but(&self.left_out, now);
+        }
+        if self.is_turn() {
+            self.turns.ended(now);
+        }
+    }
+}

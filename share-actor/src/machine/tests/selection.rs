@@ -1,0 +1,86 @@
+//! The incremental selection against a model that keeps a time for each partition.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use kafka_types::TopicPartition;
+use kafka_wire::share::PartitionKey;
+
+use super::growth::key;
+use crate::machine::selection::Selection;
+
+type Keys = BTreeSet<PartitionKey>;
+
+#[derive(Default)]
+struct Model {
+    wanted: Keys,
+    waiting: BTreeMap<PartitionKey, Instant>,
+    not_before: Option<Instant>,
+}
+
+impl Model {
+    fn request(&self, now: Instant) -> Keys {
+        let waiting = || (self.waiting.iter()).filter(|(key, _)| self.wanted.contains(key));
+        let due_at = waiting().map(|(_, since)| *since + Duration::from_secs(1));
+        match due_at.min() {
+            Some(at) if at <= now && self.not_before.is_none_or(|at| at <= now) => waiting()
+                .filter_map(|(key, since)| (*since < at).then_some(*key))
+                .collect(),
+            _ => self.wanted.clone(),
+        }
+    }
+
+    fn respond(&mut self, requested: &Keys, served: &Keys, is_full: bool, now: Instant) {
+        if is_full {
+            for key in &self.wanted {
+                self.waiting.entry(*key).or_insert(now);
+            }
+        }
+        let cleared = if is_full { served } else { requested };
+        self.waiting.retain(|key, _| !cleared.contains(key));
+        if *requested != self.wanted {
+            self.not_before = Some(now + Duration::from_millis(100));
+            if !is_full && let Some(first) = self.waiting.values().min().copied() {
+                self.waiting.values_mut().for_each(|since| *since = first);
+            }
+        }
+    }
+}
+
+#[test]
+fn the_brokers_session_has_the_wanted_partitions_or_those_whose_turn_is_due() {
+    for seed in 0..300 {
+        let mut random = fastrand::Rng::with_seed(seed);
+        let (mut selection, mut model) = (Selection::default(), Model::default());
+        let (mut session, mut now) = (Keys::new(), actor_kit::now());
+        for _ in 0..100 {
+            now += Duration::from_millis(random.u64(..500));
+            for _ in 0..random.u8(..3) {
+                let key = key(random.i32(0..6));
+                if model.wanted.insert(key) {
+                    selection.add(key, TopicPartition::new("jobs", key.index));
+                } else if random.bool() {
+                    model.wanted.remove(&key);
+                    selection.remove(key);
+                }
+            }
+            if random.u8(..20) == 0 {
+                selection.reset();
+                session.clear();
+            }
+            assert_eq!(selection.wants_any(), !model.wanted.is_empty());
+            let all = (0..6).map(key);
+            let promised = Keys::from_iter(all.filter(|key| selection.will_request(key, now)));
+            let request = selection.next_request(now);
+            assert!((request.forgotten.iter()).all(|key| session.remove(key)));
+            assert!((request.partitions.keys()).all(|key| session.insert(*key)));
+            assert_eq!(session, model.request(now), "seed {seed}");
+            assert_eq!(session.len(), selection.requested_count(), "seed {seed}");
+            assert!(promised.is_subset(&session), "seed {seed}");
+            let served = Keys::from_iter(session.iter().copied().filter(|_| random.u8(..4) == 0));
+            let is_full = random.u8(..8) > 0;
+            selection.responded(served.iter().copied(), is_full, now);
+            model.respond(&session, &served, is_full, now);
+        }
+    }
+}
