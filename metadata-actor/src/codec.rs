@@ -213,7 +213,14 @@ pub(super) fn offsets_request(
         if version < first_version(requested.wanted) {
             continue;
         }
-        topics.entry(requested.name.topic()).or_default().push(
+        let partitions = topics.entry(requested.name.topic()).or_default();
+        // Lookups of the same offset are adjacent, and a broker would reject the second entry.
+        if (partitions.last())
+            .is_some_and(|last| last.partition_index == requested.name.partition())
+        {
+            continue;
+        }
+        partitions.push(
             ListOffsetsPartition::default()
                 .with_partition_index(requested.name.partition())
                 .with_current_leader_epoch(requested.leader_epoch)

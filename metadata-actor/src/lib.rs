@@ -8,6 +8,7 @@ mod buffer;
 mod codec;
 mod failure;
 mod listing;
+mod lookup_queue;
 mod lookups;
 mod machine;
 pub mod messages;

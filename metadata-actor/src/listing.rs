@@ -68,11 +68,9 @@ impl Listings {
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
-        self.due
-            .values()
-            .chain(self.in_flight.values())
-            .min()
-            .copied()
+        // All calls have the same timeout, so the oldest one ends first.
+        let oldest = [&self.due, &self.in_flight].map(|calls| calls.values().next());
+        oldest.into_iter().flatten().min().copied()
     }
 }
 

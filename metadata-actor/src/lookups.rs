@@ -1,8 +1,11 @@
 //! The pending ListOffsets and OffsetForLeaderEpoch lookups. A lookup is requested either by the buffer, to reset or
 //! validate a fetch position, or by an application's `list_offsets` call. A new lookup replaces a pending one of the
 //! same requester for the same partition.
+//!
+//! Thousands of concurrent calls are as many events, so each phase and each deadline has an index, and no event visits the
+//! lookups that it leaves unchanged.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
 use actor_kit::Streak;
@@ -13,6 +16,7 @@ use kafka_types::{ClusterSnapshot, NodeId, Peer, TopicPartition};
 use kafka_wire::WireError;
 
 use super::failure::{Failure, report_interval};
+use super::lookup_queue::LookupQueue;
 use super::queries::QueryId;
 use crate::model::OffsetSpec;
 
@@ -30,7 +34,17 @@ pub(super) struct Lookups {
     api_timeout: Duration,
     jitter: Jitter,
     pending: BTreeMap<Key, Pending>,
+    due: BTreeSet<Key>,
+    leaderless: BTreeSet<Key>,
+    /// A queue may still list lookups that were cancelled or replaced. Their phase shows that.
+    queues: BTreeMap<Destination, LookupQueue<Key>>,
+    backoffs: BTreeSet<(Instant, Key)>,
+    /// The next report of each [`Pending::stall`].
+    stalls: BTreeSet<(Instant, Key)>,
 }
+
+/// What the lookups of one request have in common.
+pub(super) type Destination = (NodeId, Api);
 
 #[derive(Debug)]
 struct Pending {
@@ -45,8 +59,11 @@ struct Pending {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Phase {
-    /// The lookup is sent as soon as the partition's leader is known.
+    /// The next dispatch looks for the partition's leader.
     Due,
+    /// The lookup waits for a snapshot that names the partition's leader.
+    Leaderless,
+    Queued(Destination),
     InFlight,
     BackingOff(Instant),
 }
@@ -65,6 +82,8 @@ pub(crate) struct PartitionLookup {
     pub(crate) requester: Requester,
     pub(crate) name: TopicPartition,
     pub(crate) wanted: Wanted,
+    /// The broker that the lookup was last queued for.
+    pub(crate) leader: Option<NodeId>,
     pub(crate) leader_epoch: i32,
 }
 
@@ -136,6 +155,7 @@ impl From<Lookup> for PartitionLookup {
                 Sought::End(ResetTo::Since(age)) => Wanted::Since(age),
                 Sought::EpochEnd(leader_epoch) => Wanted::EpochEnd(leader_epoch),
             },
+            leader: None,
             leader_epoch: -1,
         }
     }
@@ -148,6 +168,11 @@ impl Lookups {
             api_timeout,
             jitter: Jitter::new(seed),
             pending: BTreeMap::new(),
+            due: BTreeSet::new(),
+            leaderless: BTreeSet::new(),
+            queues: BTreeMap::new(),
+            backoffs: BTreeSet::new(),
+            stalls: BTreeSet::new(),
         }
     }
 
@@ -155,15 +180,14 @@ impl Lookups {
     pub(super) fn insert(&mut self, now: Instant, requested: PartitionLookup) {
         // If this lookup replaces a pending one, as after a leader change, it inherits the timer for reporting that
         // there is still no result. Otherwise repeated leader changes could postpone that error indefinitely.
-        let (stall, last_failure) =
-            match (self.pending.remove(&requested.key()), requested.requester) {
-                (Some(former), _) => (former.stall, former.last_failure),
-                (None, Requester::Position(..)) => (
-                    Some(Streak::new((), now, report_interval(self.api_timeout))),
-                    None,
-                ),
-                (None, Requester::Query(_)) => (None, None),
-            };
+        let (stall, last_failure) = match (self.remove(&requested.key()), requested.requester) {
+            (Some(former), _) => (former.stall, former.last_failure),
+            (None, Requester::Position(..)) => (
+                Some(Streak::new((), now, report_interval(self.api_timeout))),
+                None,
+            ),
+            (None, Requester::Query(_)) => (None, None),
+        };
         let pending = Pending {
             stall,
             last_failure,
@@ -171,64 +195,126 @@ impl Lookups {
             phase: Phase::Due,
             requested,
         };
-        self.pending.insert(pending.requested.key(), pending);
+        self.add(pending);
+    }
+
+    fn add(&mut self, pending: Pending) {
+        let key = pending.requested.key();
+        match pending.phase {
+            Phase::Due => _ = self.due.insert(key.clone()),
+            Phase::Leaderless => _ = self.leaderless.insert(key.clone()),
+            Phase::BackingOff(until) => _ = self.backoffs.insert((until, key.clone())),
+            Phase::Queued(_) | Phase::InFlight => {}
+        }
+        if let Some(stall) = &pending.stall {
+            self.stalls.insert((stall.next_report(), key.clone()));
+        }
+        self.pending.insert(key, pending);
+    }
+
+    fn remove(&mut self, key: &Key) -> Option<Pending> {
+        let pending = self.pending.remove(key)?;
+        match pending.phase {
+            Phase::Due => _ = self.due.remove(key),
+            Phase::Leaderless => _ = self.leaderless.remove(key),
+            Phase::BackingOff(until) => _ = self.backoffs.remove(&(until, key.clone())),
+            Phase::Queued(_) | Phase::InFlight => {}
+        }
+        if let Some(stall) = &pending.stall {
+            self.stalls.remove(&(stall.next_report(), key.clone()));
+        }
+        Some(pending)
     }
 
     /// Cancels the lookup that resets or validates the fetch position of a partition.
     pub(super) fn remove_position(&mut self, partition: PartitionId) {
-        self.pending.remove(&Key::Position(partition));
+        self.remove(&Key::Position(partition));
     }
 
     /// Cancels the remaining offset lookups of a `list_offsets` call that has ended.
     pub(super) fn remove_query(&mut self, query: QueryId) {
-        self.pending
-            .retain(|_, pending| pending.requested.requester != Requester::Query(query));
+        let first = Key::Query(query, TopicPartition::new("", i32::MIN));
+        while let Some((key, pending)) = self.pending.range(&first..).next()
+            && pending.requested.requester == Requester::Query(query)
+        {
+            self.remove(&key.clone());
+        }
     }
 
-    /// Returns the offset lookups that are ready to be sent, grouped by leader and API, and marks them as in flight.
-    /// The returned `bool` is true if some lookup could not be sent because its partition has no known leader.
+    /// Makes the next dispatch look again for the leader of each unsent lookup, because the snapshot has changed.
+    pub(super) fn reroute(&mut self) {
+        let queued = self.queues.values_mut().flat_map(LookupQueue::drain);
+        for key in queued.chain(std::mem::take(&mut self.leaderless)) {
+            if let Some(pending) = self.pending.get_mut(&key)
+                && matches!(pending.phase, Phase::Queued(_) | Phase::Leaderless)
+            {
+                pending.phase = Phase::Due;
+                self.due.insert(key);
+            }
+        }
+    }
+
+    /// Returns the requests that are ready to be sent, and marks their lookups as in flight. The returned `bool` is true
+    /// if some lookup could not be sent because its partition has no known leader.
     pub(super) fn dispatch(
         &mut self,
         now: Instant,
         snapshot: &ClusterSnapshot,
-    ) -> (BTreeMap<(NodeId, Api), Vec<PartitionLookup>>, bool) {
-        let mut by_leader: BTreeMap<(NodeId, Api), Vec<PartitionLookup>> = BTreeMap::new();
-        let mut leaderless = false;
-        let mut named = BTreeSet::new();
-        for pending in self.pending.values_mut() {
-            match pending.phase {
-                Phase::InFlight => continue,
-                Phase::BackingOff(until) if until > now => continue,
-                Phase::BackingOff(_) | Phase::Due => {}
-            }
-            let (api, name) = (pending.requested.wanted.api(), &pending.requested.name);
-            if let Some((node, leader_epoch)) = leader(snapshot, name) {
-                // A broker rejects a partition that appears twice in a request, so the second lookup waits for a later request.
-                if !named.insert((api, name.clone())) {
-                    pending.phase = Phase::Due;
-                    continue;
-                }
-                pending.phase = Phase::InFlight;
-                pending.requested.leader_epoch = leader_epoch;
-                by_leader
-                    .entry((node, api))
-                    .or_default()
-                    .push(pending.requested.clone());
-            } else {
-                pending.phase = Phase::Due;
-                leaderless = true;
-            }
+    ) -> (Vec<(Destination, Vec<PartitionLookup>)>, bool) {
+        while let Some(key) = self
+            .due
+            .pop_first()
+            .or_else(|| pop_due(&mut self.backoffs, now))
+        {
+            self.route(now, key, snapshot);
         }
-        (by_leader, leaderless)
+        let mut requests = Vec::new();
+        self.queues.retain(|&to, queue| {
+            while let Some(requested) = queue.next_request(now, |keys, request| {
+                take_alike(&mut self.pending, to, keys, request);
+            }) {
+                requests.push((to, requested));
+            }
+            !queue.is_idle()
+        });
+        (requests, !self.leaderless.is_empty())
+    }
+
+    fn route(&mut self, now: Instant, key: Key, snapshot: &ClusterSnapshot) {
+        let Some(Pending {
+            requested, phase, ..
+        }) = self.pending.get_mut(&key)
+        else {
+            return;
+        };
+        let Some((node, leader_epoch)) = leader(snapshot, &requested.name) else {
+            *phase = Phase::Leaderless;
+            self.leaderless.insert(key);
+            return;
+        };
+        let to = (node, requested.wanted.api());
+        *phase = Phase::Queued(to);
+        (requested.leader, requested.leader_epoch) = (Some(node), leader_epoch);
+        let queue = self.queues.entry(to);
+        let queue = queue.or_insert_with(|| LookupQueue::new(now));
+        queue.push(requested.name.clone(), key);
+    }
+
+    /// Records that a request has its result, which makes room for the broker's next one.
+    pub(super) fn request_ended(&mut self, requested: &[PartitionLookup]) {
+        if let Some(first) = requested.first()
+            && let Some(node) = first.leader
+            && let Some(queue) = self.queues.get_mut(&(node, first.wanted.api()))
+        {
+            queue.request_ended();
+        }
     }
 
     /// Whether an offset lookup is ready to be sent, but its partition has no known leader.
     pub(super) fn is_leaderless(&self, snapshot: &ClusterSnapshot) -> bool {
-        let mut due = self
-            .pending
-            .values()
-            .filter(|pending| pending.phase == Phase::Due);
-        due.any(|pending| leader(snapshot, &pending.requested.name).is_none())
+        let mut due = self.due.iter().filter_map(|key| self.pending.get(key));
+        !self.leaderless.is_empty()
+            || due.any(|pending| leader(snapshot, &pending.requested.name).is_none())
     }
 
     /// Removes a lookup that succeeded. Returns false, and removes nothing, if the lookup was cancelled or replaced by
@@ -237,7 +323,7 @@ impl Lookups {
         let key = requested.key();
         let is_current = self.is_current(&key, requested);
         if is_current {
-            self.pending.remove(&key);
+            self.remove(&key);
         }
         is_current
     }
@@ -254,11 +340,12 @@ impl Lookups {
         if !self.is_current(&key, requested) {
             return false;
         }
-        if let Some(pending) = self.pending.get_mut(&key) {
+        if let Some(mut pending) = self.remove(&key) {
             let delay = self.retry.delay(pending.failures, random);
             pending.failures = pending.failures.saturating_add(1);
             pending.last_failure = Some(failure);
             pending.phase = Phase::BackingOff(now + delay);
+            self.add(pending);
         }
         true
     }
@@ -288,11 +375,12 @@ impl Lookups {
         now: Instant,
         snapshot: &ClusterSnapshot,
     ) -> Vec<(PartitionLookup, Failure)> {
-        let stalled = self.pending.values_mut().filter_map(|pending| {
+        let due = Vec::from_iter(std::iter::from_fn(|| pop_due(&mut self.stalls, now)));
+        let stalled = due.into_iter().filter_map(|key| {
+            let pending = self.pending.get_mut(&key)?;
             let stall = pending.stall.as_mut()?;
-            if !stall.take_due(now) {
-                return None;
-            }
+            stall.reported(now);
+            self.stalls.insert((stall.next_report(), key));
             let no_response = WireError::NoResponse {
                 peer: leader_peer(snapshot, &pending.requested.name)?,
                 api: pending.requested.wanted.api().key(),
@@ -334,24 +422,45 @@ impl Lookups {
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
-        let stalls = self
-            .pending
-            .values()
-            .filter_map(|pending| pending.stall.as_ref());
-        self.pending
-            .values()
-            .filter_map(|pending| match pending.phase {
-                Phase::BackingOff(until) => Some(until),
-                Phase::Due | Phase::InFlight => None,
-            })
-            .chain(stalls.map(Streak::next_report))
-            .min()
+        let firsts = self.backoffs.first().into_iter().chain(self.stalls.first());
+        let queues = self.queues.values().filter_map(LookupQueue::poll_timeout);
+        firsts.map(|(at, _)| *at).chain(queues).min()
     }
 
     pub(super) fn topics(&self) -> impl Iterator<Item = &str> {
         self.pending
             .values()
             .map(|pending| pending.requested.name.topic())
+    }
+}
+
+fn pop_due(deadlines: &mut BTreeSet<(Instant, Key)>, now: Instant) -> Option<Key> {
+    deadlines.first().filter(|(at, _)| *at <= now)?;
+    deadlines.pop_first().map(|(_, key)| key)
+}
+
+/// Moves the first of one partition's queued lookups into `request`, with the following ones that search for the same offset. A
+/// broker rejects a partition that appears twice in a request, so these share an entry, and the others wait for a later request.
+fn take_alike(
+    all: &mut BTreeMap<Key, Pending>,
+    to: Destination,
+    keys: &mut VecDeque<Key>,
+    request: &mut Vec<PartitionLookup>,
+) {
+    let mut taken = None;
+    while let Some(key) = keys.front() {
+        if let Some(pending) = all.get_mut(key)
+            && pending.phase == Phase::Queued(to)
+        {
+            let wanted = pending.requested.wanted;
+            if taken.is_some_and(|taken| taken != wanted || to.1 == Api::OffsetForLeaderEpoch) {
+                return;
+            }
+            taken = Some(wanted);
+            pending.phase = Phase::InFlight;
+            request.push(pending.requested.clone());
+        }
+        keys.pop_front();
     }
 }
 

@@ -139,6 +139,8 @@ pub(super) struct MetadataMachine {
     config: MetadataConfig,
     snapshot: Arc<ClusterSnapshot>,
     assigned: BTreeMap<PartitionId, TopicPartition>,
+    /// The same partitions by topic.
+    assigned_topics: BTreeMap<Arc<str>, BTreeSet<PartitionId>>,
     partition_counts: PartitionCounts,
     /// The assigned partitions that are missing from metadata or have no leader.
     unavailable: UnavailablePartitions,
@@ -177,6 +179,7 @@ impl MetadataMachine {
             config,
             snapshot: Arc::default(),
             assigned: BTreeMap::new(),
+            assigned_topics: BTreeMap::new(),
             partition_counts: PartitionCounts::default(),
             subscription_stalls: BTreeMap::new(),
             unavailable: UnavailablePartitions::default(),
@@ -214,6 +217,12 @@ impl MetadataMachine {
         for id in removed {
             self.lookups.remove_position(*id);
             if let Some(name) = self.assigned.remove(id) {
+                if let Some(partitions) = self.assigned_topics.get_mut(name.topic())
+                    && partitions.remove(id)
+                    && partitions.is_empty()
+                {
+                    self.assigned_topics.remove(name.topic());
+                }
                 self.unavailable.remove(&name);
                 self.topic_ids.release(now, name.topic());
             }
@@ -237,6 +246,8 @@ impl MetadataMachine {
             {
                 self.requests.want(Kind::Names);
             }
+            let topic = self.assigned_topics.entry(name.topic().into());
+            topic.or_default().insert(id);
             self.assigned.insert(id, name);
         }
         for topic in changed {
@@ -452,11 +463,11 @@ impl MetadataMachine {
 
     /// Sends the offset lookups and the Metadata request that are ready to be sent.
     fn send_requests(&mut self, now: Instant, effects: &mut Vec<Effect>) {
-        let (by_leader, leaderless) = self.lookups.dispatch(now, &self.snapshot);
+        let (requests, leaderless) = self.lookups.dispatch(now, &self.snapshot);
         if leaderless {
             self.requests.want(Kind::Names);
         }
-        for ((node, api), requested) in by_leader {
+        for ((node, api), requested) in requests {
             if let Some(address) = self.snapshot.brokers.get(&node) {
                 let peer = Peer {
                     node: Some(node.0),
@@ -527,12 +538,9 @@ impl MetadataMachine {
         let watched = self.watch.topics();
         let with_id = self.snapshot.topics.iter();
         let with_id = with_id.filter(|(_, known)| watched.ids.contains(&known.topic.id));
-        let mut names: Vec<Arc<str>> = self
-            .assigned
-            .values()
-            .map(TopicPartition::topic)
-            .chain(self.lookups.topics())
-            .map(Arc::from)
+        let looked_up = BTreeSet::from_iter(self.lookups.topics());
+        let mut names: Vec<Arc<str>> = (looked_up.into_iter().map(Arc::from))
+            .chain(self.assigned_topics.keys().cloned())
             .chain(self.partition_counts.topics().cloned())
             .chain(watched.names.iter().cloned())
             .chain(with_id.map(|(name, _)| Arc::clone(name)))

@@ -20,7 +20,11 @@ pub enum PartitionsUnknown {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct PartitionCounts(BTreeMap<QueryId, Call>);
+pub(super) struct PartitionCounts {
+    calls: BTreeMap<QueryId, Call>,
+    /// The earliest deadline, which is read after every event.
+    next_deadline: Option<Instant>,
+}
 
 #[derive(Debug)]
 struct Call {
@@ -48,15 +52,16 @@ impl PartitionCounts {
             rejected_until: None,
             error: ErrorCode::REQUEST_TIMED_OUT,
         };
-        self.0.insert(id, call);
+        self.calls.insert(id, call);
+        self.next_deadline = Some(self.next_deadline.map_or(until, |at| at.min(until)));
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.calls.is_empty()
     }
 
     pub(super) fn topics(&self) -> impl Iterator<Item = &Arc<str>> {
-        self.0.values().map(|call| &call.topic)
+        self.calls.values().map(|call| &call.topic)
     }
 
     /// Handles a Metadata response: completes the `partitions_for` calls whose topic is in the snapshot, and records
@@ -68,7 +73,7 @@ impl PartitionCounts {
         rejected_until: Instant,
         effects: &mut Vec<Effect>,
     ) {
-        self.0.retain(|id, call| {
+        self.calls.retain(|id, call| {
             if let Some(known) = snapshot.topics.get(&call.topic) {
                 effects.push(Effect::Partitions(*id, Ok(known.partitions.len())));
                 return false;
@@ -82,6 +87,7 @@ impl PartitionCounts {
             }
             true
         });
+        self.find_next_deadline();
     }
 
     /// Fails the `partitions_for` calls whose deadline has passed. Each fails with its topic's last Metadata error or,
@@ -92,7 +98,7 @@ impl PartitionCounts {
         outage: Option<&WireError>,
         effects: &mut Vec<Effect>,
     ) {
-        for (id, call) in self.0.extract_if(.., |_, call| call.deadline() <= now) {
+        for (id, call) in self.calls.extract_if(.., |_, call| call.deadline() <= now) {
             let why = match outage {
                 Some(error) if call.error == ErrorCode::REQUEST_TIMED_OUT => {
                     PartitionsUnknown::Unreachable(error.clone())
@@ -101,16 +107,21 @@ impl PartitionCounts {
             };
             effects.push(Effect::Partitions(id, Err(why)));
         }
+        self.find_next_deadline();
     }
 
     pub(super) fn fail_all(&mut self, error: &WireError, effects: &mut Vec<Effect>) {
-        for id in std::mem::take(&mut self.0).into_keys() {
+        for id in std::mem::take(self).calls.into_keys() {
             let why = PartitionsUnknown::Unreachable(error.clone());
             effects.push(Effect::Partitions(id, Err(why)));
         }
     }
 
-    pub(super) fn poll_timeout(&self) -> Option<Instant> {
-        self.0.values().map(Call::deadline).min()
+    fn find_next_deadline(&mut self) {
+        self.next_deadline = self.calls.values().map(Call::deadline).min();
+    }
+
+    pub(super) const fn poll_timeout(&self) -> Option<Instant> {
+        self.next_deadline
     }
 }

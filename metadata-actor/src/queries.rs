@@ -1,7 +1,7 @@
 //! The application's pending `list_offsets` calls. A call either returns the offsets of all its partitions, or fails
 //! with an error that names the partitions whose lookup failed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use kafka_types::{ErrorCode, TopicPartition};
@@ -30,12 +30,18 @@ pub enum OffsetsUnknown {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Queries(BTreeMap<QueryId, Query>);
+pub(super) struct Queries {
+    open: BTreeMap<QueryId, Query>,
+    /// The [`Query::deadline`] of each open call.
+    deadlines: BTreeSet<(Instant, QueryId)>,
+}
 
 #[derive(Debug)]
 struct Query {
     until: Instant,
     missing: BTreeMap<TopicPartition, Missing>,
+    /// The [`Missing::unknown_until`] of each partition that has one.
+    unknown: BTreeSet<(Instant, TopicPartition)>,
     found: Listed,
     /// From this time on, the call ends as soon as any partition has its offset.
     partial_from: Option<Instant>,
@@ -68,10 +74,19 @@ impl Missing {
     /// Evaluates the partition's latest error, and returns its code if it is not retriable.
     /// `UNKNOWN_TOPIC_OR_PARTITION` gives the `list_offsets` call the early deadline `unknown_until`, unless it already
     /// has one. Any other error removes that early deadline.
-    fn review(&mut self, unknown_until: Instant) -> Option<ErrorCode> {
+    fn review(
+        &mut self,
+        name: &TopicPartition,
+        unknown_until: Instant,
+        unknown: &mut BTreeSet<(Instant, TopicPartition)>,
+    ) -> Option<ErrorCode> {
         let code = self.code();
-        let is_unknown = code == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
-        self.unknown_until = is_unknown.then(|| self.unknown_until.unwrap_or(unknown_until));
+        if code == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) {
+            let until = self.unknown_until.get_or_insert(unknown_until);
+            unknown.insert((*until, name.clone()));
+        } else if let Some(until) = self.unknown_until.take() {
+            unknown.remove(&(until, name.clone()));
+        }
         code.filter(|code| !code.is_retriable())
     }
 }
@@ -89,20 +104,39 @@ impl Queries {
         let query = Query {
             until,
             missing: partitions.map(|name| (name, Missing::default())).collect(),
+            unknown: BTreeSet::new(),
             found: Listed::new(),
             partial_from: None,
         };
-        self.0.insert(id, query);
+        self.deadlines.insert((until, id));
+        self.open.insert(id, query);
+    }
+
+    /// Changes an open call, and ends it if `change` returns its result.
+    fn update(
+        &mut self,
+        id: QueryId,
+        change: impl FnOnce(&mut Query) -> Option<Result<Listed, OffsetsUnknown>>,
+    ) -> Option<Ended> {
+        let query = self.open.get_mut(&id)?;
+        self.deadlines.remove(&(query.deadline(), id));
+        let Some(result) = change(query) else {
+            self.deadlines.insert((query.deadline(), id));
+            return None;
+        };
+        self.open.remove(&id);
+        Some((id, result))
     }
 
     pub(super) fn accept_partial(&mut self, id: QueryId, from: Instant) {
-        if let Some(query) = self.0.get_mut(&id) {
+        self.update(id, |query| {
             query.partial_from = Some(from);
-        }
+            None
+        });
     }
 
     pub(super) fn has_partial(&self) -> bool {
-        self.0.values().any(|query| query.partial_from.is_some())
+        self.open.values().any(|query| query.partial_from.is_some())
     }
 
     /// Records the offset of one partition of a `list_offsets` call. Returns the call's result if all its partitions
@@ -113,15 +147,14 @@ impl Queries {
         partition: &TopicPartition,
         offset: Option<ListedOffset>,
     ) -> Option<Ended> {
-        let query = self.0.get_mut(&id)?;
-        if let Some((partition, _)) = query.missing.remove_entry(partition) {
+        self.update(id, |query| {
+            let (partition, missing) = query.missing.remove_entry(partition)?;
+            if let Some(until) = missing.unknown_until {
+                query.unknown.remove(&(until, partition.clone()));
+            }
             query.found.insert(partition, offset);
-        }
-        if !query.missing.is_empty() {
-            return None;
-        }
-        let query = self.0.remove(&id)?;
-        Some((id, Ok(query.found)))
+            (query.missing.is_empty()).then(|| Ok(std::mem::take(&mut query.found)))
+        })
     }
 
     /// Records a ListOffsets failure for one partition. If the error code is not retriable, the whole `list_offsets`
@@ -133,10 +166,12 @@ impl Queries {
         failure: Failure,
         unknown_until: Instant,
     ) -> Option<Ended> {
-        let missing = self.0.get_mut(&id)?.missing.get_mut(partition)?;
-        missing.lookup = Some(failure);
-        let fatal = missing.review(unknown_until)?;
-        Some((id, Err(self.0.remove(&id)?.rejected(fatal))))
+        self.update(id, |query| {
+            let missing = query.missing.get_mut(partition)?;
+            missing.lookup = Some(failure);
+            let fatal = missing.review(partition, unknown_until, &mut query.unknown)?;
+            Some(Err(query.rejected(fatal)))
+        })
     }
 
     /// Records the error that a Metadata response has for each partition of the pending `list_offsets` calls. A call
@@ -146,22 +181,21 @@ impl Queries {
         unknown_until: Instant,
         error_of: impl Fn(&TopicPartition) -> Option<ErrorCode>,
     ) -> Vec<Ended> {
-        let mut ended = Vec::new();
-        self.0.retain(|id, query| {
+        let review = |query: &mut Query| {
             let mut fatal = None;
             for (name, missing) in &mut query.missing {
                 missing.metadata = error_of(name);
-                fatal = fatal.or(missing.review(unknown_until));
+                fatal = fatal.or(missing.review(name, unknown_until, &mut query.unknown));
             }
-            ended.extend(fatal.map(|code| (*id, Err(query.rejected(code)))));
-            fatal.is_none()
-        });
-        ended
+            fatal.map(|code| Err(query.rejected(code)))
+        };
+        let ids = Vec::from_iter(self.open.keys().copied()).into_iter();
+        ids.filter_map(|id| self.update(id, review)).collect()
     }
 
     /// Fails every pending `list_offsets` call, because no broker can be reached.
     pub(super) fn unreachable(&mut self, error: &WireError) -> Vec<Ended> {
-        let open = std::mem::take(&mut self.0).into_keys();
+        let open = std::mem::take(self).open.into_keys();
         open.map(|id| (id, Err(OffsetsUnknown::Unreachable(error.clone()))))
             .collect()
     }
@@ -169,8 +203,10 @@ impl Queries {
     /// Ends and returns the `list_offsets` calls whose deadline has passed. A call whose partitions have no error of
     /// their own fails with the connection error `outage`, if there is one.
     pub(super) fn overdue(&mut self, now: Instant, outage: Option<&WireError>) -> Vec<Ended> {
-        let is_over = |query: &Query| query.deadline() <= now;
-        let over = self.0.extract_if(.., |_, query| is_over(query));
+        let over = self
+            .deadlines
+            .extract_if(..=(now, QueryId(u64::MAX)), |_| true);
+        let over = over.filter_map(|(_, id)| self.open.remove_entry(&id));
         let end = |query: Query| match query.partial_at() {
             Some(_) => Ok(query.found),
             None => Err(query.reason(outage)),
@@ -179,7 +215,7 @@ impl Queries {
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
-        self.0.values().map(Query::deadline).min()
+        self.deadlines.first().map(|(at, _)| *at)
     }
 }
 
@@ -189,11 +225,9 @@ impl Query {
     }
 
     fn deadline(&self) -> Instant {
-        let unknown = self
-            .missing
-            .values()
-            .filter_map(|missing| missing.unknown_until);
+        let unknown = self.unknown.first().map(|(at, _)| *at);
         unknown
+            .into_iter()
             .chain(self.partial_at())
             .fold(self.until, Instant::min)
     }

@@ -36,30 +36,39 @@ struct Entry {
 }
 
 #[derive(Debug, Clone, Default)]
-pub(super) struct UnavailablePartitions(BTreeMap<TopicPartition, Entry>);
+pub(super) struct UnavailablePartitions {
+    entries: BTreeMap<TopicPartition, Entry>,
+    /// No report is due before this time, which is read after every event.
+    next_report: Option<Instant>,
+}
 
 impl UnavailablePartitions {
     pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.entries.is_empty()
     }
 
     pub(super) fn errors(&self) -> impl Iterator<Item = (TopicPartition, ErrorCode)> {
-        self.0
+        self.entries
             .iter()
             .map(|(name, entry)| (name.clone(), *entry.streak.cause()))
     }
 
     /// Stops tracking a partition that was unassigned.
     pub(super) fn remove(&mut self, name: &TopicPartition) {
-        self.0.remove(name);
+        self.entries.remove(name);
     }
 
     /// Returns the earliest time at which a partition's metadata error may have to be reported to the application.
     pub(super) fn next_report(&self) -> Option<Instant> {
-        self.0
+        self.next_report.filter(|_| !self.is_empty())
+    }
+
+    fn find_next_report(&mut self) {
+        self.next_report = self
+            .entries
             .values()
             .map(|entry| entry.next_report.min(entry.streak.next_report()))
-            .min()
+            .min();
     }
 
     /// Records the errors of the assigned partitions in a Metadata response.
@@ -76,11 +85,11 @@ impl UnavailablePartitions {
         for name in assigned {
             let of_topic = errors.get(name.topic()).copied();
             let Some(error) = of_topic.or_else(|| partition_error(name, snapshot)) else {
-                self.0.remove(name);
+                self.entries.remove(name);
                 continue;
             };
             let of_topic = of_topic.is_some();
-            match self.0.get_mut(name) {
+            match self.entries.get_mut(name) {
                 Some(entry) => {
                     entry.streak.record(error, now);
                     entry.of_topic = of_topic;
@@ -95,10 +104,11 @@ impl UnavailablePartitions {
                         of_topic,
                         next_report: now + delays.missing,
                     };
-                    self.0.insert(name.clone(), entry);
+                    self.entries.insert(name.clone(), entry);
                 }
             }
         }
+        self.find_next_report();
     }
 
     /// Reports to the application the metadata errors of assigned partitions that have persisted past their delay.
@@ -112,7 +122,10 @@ impl UnavailablePartitions {
         effects: &mut Vec<Effect>,
     ) -> Vec<Arc<str>> {
         let mut unknown = Vec::new();
-        for (name, entry) in &mut self.0 {
+        if self.next_report.is_none_or(|at| now < at) {
+            return unknown;
+        }
+        for (name, entry) in &mut self.entries {
             let code = *entry.streak.cause();
             // An unavailable leader is reported only if the snapshot has no leader for the partition. With a cached
             // leader, fetching continues despite the topic's error.
@@ -143,6 +156,7 @@ impl UnavailablePartitions {
             }
             effects.push(Effect::Report(name.clone(), error));
         }
+        self.find_next_report();
         unknown
     }
 }

@@ -1,6 +1,7 @@
 //! With many partitions, idle ones add no requests or messages, and the cost of active ones grows at most linearly.
 
 use consumer_app::{Consumer, Metrics};
+use futures_util::future::join_all;
 use test_broker::{ApiKey, RequestSummary, TestBroker};
 
 use crate::support::traffic::fetches;
@@ -140,6 +141,28 @@ fn records_in_many_partitions_take_few_responses_per_node() {
             for partition in (0..count).step_by(97) {
                 assert_eq!(consumer.position(&tp(partition)), Some(1));
             }
+        });
+    }
+}
+
+#[test]
+fn concurrent_offset_lookups_share_a_few_requests_per_node() {
+    for count in [50, 500] {
+        run(async {
+            let (broker, consumer) = idle(3, count).await;
+            produce(&broker, 0, 7);
+            broker.clear_requests();
+            // Each partition has two calls, which a request must not name twice.
+            let names = Vec::from_iter((0..2 * count).map(|call| tp(call / 2)));
+            let ends = join_all(names.iter().map(|name| consumer.end_offsets([name]))).await;
+            for (name, end) in names.iter().zip(ends) {
+                assert_eq!(end.unwrap()[name], if *name == tp(0) { 7 } else { 0 });
+            }
+            assert!(looked_up(&broker) < names.len());
+            let rewinds = names.iter().map(|name| consumer.seek_to_beginning(name));
+            assert!(join_all(rewinds).await.iter().all(Result::is_ok));
+            let requests = broker.requests_of(ApiKey::ListOffsets).len();
+            assert!(requests <= 60, "{requests} requests for {count} partitions");
         });
     }
 }

@@ -23,6 +23,7 @@ impl MetadataMachine {
         result: Result<Vec<End>, WireError>,
         effects: &mut Vec<Effect>,
     ) {
+        self.lookups.request_ended(requested);
         let ends = match result {
             Ok(ends) => {
                 self.broker_responded(effects);

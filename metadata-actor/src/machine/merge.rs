@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Instant;
 
-use buffer_actor::PartitionId;
 use buffer_actor::messages::IdChange;
 use kafka_types::{ClusterSnapshot, ErrorCode};
 
@@ -152,10 +151,8 @@ impl MetadataMachine {
     }
 
     pub(super) fn id_changed(&self, topic: Arc<str>, change: IdChange, effects: &mut Vec<Effect>) {
-        let named = self.assigned.iter();
-        let named = named.filter(|(_, name)| *name.topic() == *topic);
-        let partitions: Vec<PartitionId> = named.map(|(id, _)| *id).collect();
-        if !partitions.is_empty() {
+        if let Some(partitions) = self.assigned_topics.get(&topic) {
+            let partitions = partitions.iter().copied().collect();
             effects.push(Effect::Recreated(topic, partitions, change));
         }
     }
@@ -173,7 +170,7 @@ impl MetadataMachine {
     }
 
     pub(super) fn is_assigned(&self, topic: &str) -> bool {
-        self.assigned.values().any(|name| name.topic() == topic)
+        self.assigned_topics.contains_key(topic)
     }
 
     /// Sends the snapshot to the other actors if it has changed. If the group's assignment has a topic id that the
@@ -182,6 +179,7 @@ impl MetadataMachine {
         next.missing = self.watch.missing(&next.topics);
         if next != *self.snapshot {
             self.snapshot = Arc::new(next);
+            self.lookups.reroute();
             effects.push(Effect::Publish(Arc::clone(&self.snapshot)));
         }
         if self.watch.is_waiting_for_ids(&self.snapshot.topics) {
@@ -198,7 +196,9 @@ impl MetadataMachine {
         let known = &self.snapshot.topics;
         if topics.iter().any(|topic| known.contains_key(topic)) {
             let mut next = ClusterSnapshot::clone(&self.snapshot);
-            next.topics.retain(|topic, _| !topics.contains(topic));
+            for topic in topics {
+                next.topics.remove(topic);
+            }
             self.publish(next, effects);
         }
     }

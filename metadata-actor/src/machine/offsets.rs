@@ -59,6 +59,7 @@ impl MetadataMachine {
                     requester: Requester::Query(id),
                     name,
                     wanted: Wanted::Offset(spec),
+                    leader: None,
                     leader_epoch: -1,
                 },
             );
@@ -73,6 +74,7 @@ impl MetadataMachine {
         result: Result<Vec<Offset>, WireError>,
         effects: &mut Vec<Effect>,
     ) {
+        self.lookups.request_ended(requested);
         match result {
             Ok(offsets) => {
                 self.broker_responded(effects);

@@ -264,3 +264,60 @@ fn list_topics_fails_after_default_api_timeout_ms_when_all_brokers_are_down() {
     assert_eq!(world.now - begin, Duration::from_secs(60));
     assert!(matches!(ended, Err(Some(_))), "{ended:?}");
 }
+
+/// Starts one call for each of `partitions`, responds to all requests, and returns their number.
+fn requests_for_concurrent_calls(partitions: &[i32]) -> usize {
+    let mut world = World::assigned(1);
+    world.respond(view(&vec![(1, 0); partitions.len()]));
+    let mut effects = Vec::new();
+    for (query, partition) in (0..).zip(partitions) {
+        effects.extend(world.list_as(QueryId(query), &[*partition]));
+    }
+    let (mut requests, mut results) = (0, 0);
+    while let Some(effect) = effects.pop() {
+        match effect {
+            Effect::RequestOffsets { requested, .. } => {
+                requests += 1;
+                let found = requested
+                    .iter()
+                    .map(|each| at(each.name.partition().into()));
+                effects.extend(world.respond_with_offsets(&requested, found.collect()));
+            }
+            Effect::Listed(QueryId(query), result) => {
+                results += 1;
+                let partition = partitions[query as usize];
+                assert_eq!(
+                    offsets(result.unwrap()),
+                    [(partition, Some(partition.into()))]
+                );
+            }
+            other => panic!("{other:?}"),
+        }
+    }
+    assert_eq!(results, partitions.len());
+    requests
+}
+
+#[test]
+fn concurrent_list_offsets_calls_share_a_few_requests() {
+    for count in [100, 1000] {
+        assert_eq!(requests_for_concurrent_calls(&Vec::from_iter(0..count)), 5);
+        assert_eq!(requests_for_concurrent_calls(&vec![0; count as usize]), 5);
+    }
+}
+
+#[test]
+fn a_lookup_behind_requests_without_a_response_is_sent_soon_or_follows_its_leader() {
+    let mut world = World::assigned(1);
+    world.respond(view(&[(1, 0), (1, 0)]));
+    for query in 0..4 {
+        world.list_as(QueryId(query), &[0]);
+    }
+    assert_eq!(offset_requests(&world.list_as(QueryId(4), &[0, 1])), []);
+    world.stale();
+    world.wait(Duration::from_millis(120));
+    let effects = world.respond(view(&[(1, 0), (2, 1)]));
+    assert_eq!(offset_requests(&effects), [(2, vec![1])]);
+    let effects = world.wait(Duration::from_millis(500));
+    assert_eq!(offset_requests(&effects), [(1, vec![0])]);
+}
