@@ -65,6 +65,8 @@ mod mutant;
 mod partition;
 mod partitions;
 mod passed_over;
+mod quick;
+mod quick_view;
 mod replica;
 mod report;
 mod reserve;
@@ -292,6 +294,7 @@ impl<D> BufferMachine<D> {
         }
         let mut changed = false;
         let mut repeats_error = false;
+        let mut resumes_records = false;
         for id in ids {
             let Some(partition) = self.partitions.get_mut(id) else {
                 continue;
@@ -302,6 +305,7 @@ impl<D> BufferMachine<D> {
             partition.paused = paused;
             partition.fetch_limit.paused();
             partition.withdraw_transient_error();
+            resumes_records |= partition.listed && !paused;
             repeats_error |= partition.blocked && !paused;
             partition.eager = !paused && !mutated!(self, ResumeIsNoEvent);
             changed = true;
@@ -311,7 +315,11 @@ impl<D> BufferMachine<D> {
             }
         }
         if changed {
-            self.notice_change(effects);
+            if resumes_records {
+                self.notice_change(effects);
+            } else {
+                self.notice_withdrawal(effects);
+            }
             // If a resumed partition is stopped at a corrupt batch, `poll` must return the decoding error again. The
             // reader, not the buffer, stores that error, so the reader's waiting take is ended.
             if repeats_error {

@@ -77,7 +77,7 @@ impl<D> BufferMachine<D> {
             .find(name)
             .ok_or_else(|| NotAssigned(name.clone()))?;
         self.jump_partition(now, id, position, None, effects);
-        self.notice_change(effects);
+        self.notice_withdrawal(effects);
         self.settle(effects);
         Ok(())
     }

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use kafka_types::NodeId;
 
 use super::partition::{Custody, Partition};
+use super::quick_view::QuickView;
 use super::reserve::Wait;
 use super::{BufferMachine, Readiness};
 use crate::ids::{Lane, PartitionId, TicketId};
@@ -46,6 +47,10 @@ pub(super) struct SessionView {
     /// after an error stay in the list, so that lane 2 finds them. The list may contain duplicates, and partitions that
     /// have left the node.
     stale: Vec<PartitionId>,
+    /// The length of `stale` when its duplicates were last removed.
+    distinct_stale: usize,
+    /// The partitions to add to `asks` or to remove from it once no partition is at its prefetch limit.
+    postponed: BTreeSet<PartitionId>,
     /// Lane 1's next Fetch request must be rebuilt from scratch, because the planner has sent a new partition list for
     /// the node.
     is_invalid: bool,
@@ -53,6 +58,7 @@ pub(super) struct SessionView {
     /// `None` means that any partition may differ.
     visited: Option<Vec<PartitionId>>,
     last_grant: Option<TicketId>,
+    pub(super) quick: QuickView,
 }
 
 impl Default for SessionView {
@@ -63,9 +69,12 @@ impl Default for SessionView {
             at_credit: BTreeSet::new(),
             unparkable: BTreeSet::new(),
             stale: Vec::new(),
+            distinct_stale: 0,
+            postponed: BTreeSet::new(),
             is_invalid: true,
             visited: None,
             last_grant: None,
+            quick: QuickView::default(),
         }
     }
 }
@@ -81,18 +90,28 @@ impl SessionView {
     /// Records that a partition has changed or left the node, so that lane 1's next Fetch request is updated for it.
     pub(super) fn mark_stale(&mut self, id: PartitionId) {
         self.stale.push(id);
+        self.quick.changed(id);
+    }
+
+    /// Removes the duplicates of `stale` whenever it has doubled. A partition is listed again after lane 2 has examined it.
+    pub(super) fn bound_stale(&mut self) {
+        if self.stale.len() > 2 * self.distinct_stale.max(32) {
+            self.stale = in_order(std::mem::take(&mut self.stale));
+            self.distinct_stale = self.stale.len();
+        }
     }
 
     /// Records that lane 1's next Fetch request must be rebuilt from scratch, because the planner has sent a new
     /// partition list for the node.
     pub(super) const fn invalidate(&mut self) {
         self.is_invalid = true;
+        self.quick.invalidate();
     }
 
-    /// The sorted partitions that have changed since the lane's last grant or are recovering from an error. `None` if
+    /// The partitions that have changed since the lane's last grant or are recovering from an error. `None` if
     /// any partition may have changed.
-    pub(super) fn stale(&self) -> Option<Vec<PartitionId>> {
-        (!self.is_invalid).then(|| in_order(self.stale.clone()))
+    pub(super) fn stale(&self) -> Option<&[PartitionId]> {
+        (!self.is_invalid).then_some(&self.stale)
     }
 
     pub(super) const fn asks(&self) -> &Arc<Vec<Ask>> {
@@ -143,14 +162,8 @@ impl SessionView {
                 self.parked -= usize::from(known.parked);
                 *known = ask;
             }
-            (Part::Ask(ask), Err(_)) => {
-                self.parked += usize::from(ask.parked);
-                pending.added.push(ask);
-            }
-            (Part::Nothing, Ok(place)) => {
-                self.parked -= usize::from(self.asks[place].parked);
-                pending.removed.push(id);
-            }
+            (Part::Ask(ask), Err(_)) => pending.added.push(ask),
+            (Part::Nothing, Ok(_)) => pending.removed.push(id),
             (Part::Nothing, Err(_)) => {}
         }
     }
@@ -168,16 +181,26 @@ impl SessionView {
         if added.is_empty() && removed.is_empty() {
             return;
         }
+        // Lane 1 sends nothing now, so each of many single pauses would repeat this pass needlessly.
+        if !self.at_credit.is_empty() {
+            self.postponed.extend(added.iter().map(|ask| ask.partition));
+            self.postponed.extend(removed);
+            return;
+        }
+        #[cfg(test)]
+        super::tests::count_visits(self.asks.len());
         let asks = Arc::make_mut(&mut self.asks);
         asks.retain(|ask| removed.binary_search(&ask.partition).is_err());
         asks.extend(added);
         // The vector now consists of two sorted runs, which the stable sort merges in linear time.
         asks.sort_by_key(|ask| ask.partition);
+        self.parked = asks.iter().filter(|ask| ask.parked).count();
     }
 
     /// Records that lane 1 was granted the request `ticket`. Returns how its partitions differ from those of the
     /// previous request, if that is known.
     pub(super) fn grant(&mut self, ticket: TicketId) -> Option<Changes> {
+        self.quick.invalidate();
         let since = self.last_grant.replace(ticket);
         let visited = self.visited.replace(Vec::new());
         let (since, visited) = since.zip(visited)?;
@@ -243,6 +266,7 @@ impl<D> BufferMachine<D> {
         };
         let mut view = std::mem::take(&mut node.view.0);
         let stale = std::mem::take(&mut view.stale);
+        view.distinct_stale = 0;
         for &partition in &stale {
             self.set_changed(id, partition, false);
         }
@@ -267,6 +291,13 @@ impl<D> BufferMachine<D> {
                 }
             }
             view.apply(pending);
+            if !view.postponed.is_empty() && view.at_credit.is_empty() {
+                let mut pending = EntryChanges::default();
+                for partition in std::mem::take(&mut view.postponed) {
+                    view.set(partition, self.part_of(id, partition), &mut pending);
+                }
+                view.apply(pending);
+            }
             view.bound_visited();
         }
         for &partition in &view.stale {
@@ -281,7 +312,7 @@ impl<D> BufferMachine<D> {
 
     /// Sets the partition's `changed` flag, which is true while the partition is in a list of modified partitions and
     /// prevents adding it twice. It does nothing if the partition is no longer fetched from `node`.
-    fn set_changed(&mut self, node: NodeId, id: PartitionId, changed: bool) {
+    pub(super) fn set_changed(&mut self, node: NodeId, id: PartitionId, changed: bool) {
         if let Some(partition) = self.partitions.get_mut_untracked(id)
             && partition.home == Some(node)
         {
@@ -419,7 +450,7 @@ impl<D> BufferMachine<D> {
     }
 }
 
-fn in_order(mut partitions: Vec<PartitionId>) -> Vec<PartitionId> {
+pub(super) fn in_order(mut partitions: Vec<PartitionId>) -> Vec<PartitionId> {
     partitions.sort_unstable();
     partitions.dedup();
     partitions

@@ -299,10 +299,16 @@ impl<D> BufferMachine<D> {
     /// Every change gets its own notification, because the reader may already have finished the check for the previous
     /// one.
     pub(super) fn notice_change(&mut self, effects: &mut Effects<D>) {
+        self.notice_withdrawal(effects);
+        self.reader.due = true;
+    }
+
+    /// Like [`notice_change`](Self::notice_change), for a change that makes nothing deliverable. A waiting take is not
+    /// examined again, because that visits every paused partition with records.
+    pub(super) fn notice_withdrawal(&mut self, effects: &mut Effects<D>) {
         if !(self.reader.is_notified && mutated!(self, TellsOfOneChange)) {
             self.reader.notify(effects);
         }
-        self.reader.due = true;
     }
 
     /// Completes the waiting take if records or errors are ready. It runs at the end of an event, so that the reader

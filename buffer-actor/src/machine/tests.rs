@@ -5,6 +5,7 @@ mod committed;
 mod custody;
 mod errors;
 mod fetch_size;
+mod growth;
 mod lanes;
 mod reading;
 mod replicas;
@@ -16,6 +17,7 @@ use std::time::{Duration, Instant};
 
 use kafka_types::TopicPartition;
 
+pub(super) use self::growth::count_visits;
 use super::*;
 use crate::model::{
     Ask, Candidate, CommittedOffset, Fetched, Flaw, Grant, Lease, Lookup, LookupCommitted, MaxWait,
