@@ -55,6 +55,7 @@ macro_rules! mutated {
 
 mod assign;
 mod budget;
+mod busy;
 mod cluster;
 mod done;
 mod fetch_limit;

@@ -80,18 +80,22 @@ impl Budget {
         self.free().saturating_sub(framing(partitions))
     }
 
-    /// Computes the preferred and the minimum byte limit of a Fetch request for `partitions` partitions, while `nodes`
-    /// nodes share the budget.
+    /// The bytes for one request while `nodes` nodes share half of the budget equally.
+    pub(super) fn share(&self, nodes: usize) -> u64 {
+        (self.limit / (2 * nodes.max(1) as u64)).max(1)
+    }
+
+    /// Computes the preferred and the minimum byte limit of a Fetch request for `partitions` partitions, whose node may
+    /// use `share` bytes of the budget.
     pub(super) fn size_range(
         &self,
-        nodes: usize,
+        share: u64,
         partitions: usize,
         fetch_max: u32,
         partition_max: u32,
         fetch_min: u32,
         largest: u64,
     ) -> SizeRange {
-        let share = (self.limit / (2 * nodes.max(1) as u64)).max(1);
         // The broker cuts off a response's last batch at the byte limit, and must send that batch again in the next
         // response, so a large limit can waste many bytes. If this node's largest batch exceeds its share of the
         // budget, the limit is therefore lowered to at most a quarter of that batch. The broker still returns the first
@@ -130,7 +134,7 @@ mod tests {
         let budget = Budget::new(8 * MIB);
         let most = |fetch_min, largest| {
             budget
-                .size_range(1, 100, 50 << 20, 1 << 20, fetch_min, largest)
+                .size_range(budget.share(1), 100, 50 << 20, 1 << 20, fetch_min, largest)
                 .most
         };
         assert_eq!(most(1, 4 * MIB), 4 * MIB);
@@ -149,7 +153,8 @@ mod tests {
             (MIB, 2, 4, 50 << 20, 1 << 20, MIB / 4),
         ];
         for (limit, nodes, partitions, fetch, partition, most) in table {
-            let sizes = Budget::new(limit).size_range(nodes, partitions, fetch, partition, 1, 0);
+            let budget = Budget::new(limit);
+            let sizes = budget.size_range(budget.share(nodes), partitions, fetch, partition, 1, 0);
             assert_eq!((sizes.most, sizes.least), (most, most));
         }
     }
@@ -158,10 +163,12 @@ mod tests {
     fn smaller_fetch_requests_are_allowed_once_half_of_the_budget_is_in_use() {
         let mut budget = Budget::new(64 * MIB);
         budget.reserve(33 * MIB);
-        let sizes = budget.size_range(1, 8, 50 << 20, 1 << 20, 1, 0);
+        let sizes = budget.size_range(budget.share(1), 8, 50 << 20, 1 << 20, 1, 0);
         assert_eq!((sizes.most, sizes.least), (8 * MIB, MIB));
         assert_eq!(
-            budget.size_range(1, 8, 50 << 20, 1 << 20, 1, 3 * MIB).least,
+            budget
+                .size_range(budget.share(1), 8, 50 << 20, 1 << 20, 1, 3 * MIB)
+                .least,
             3 * MIB
         );
         assert_eq!(budget.free(), 31 * MIB);
@@ -169,7 +176,11 @@ mod tests {
         // headers need memory too. The request must therefore accept a smaller size.
         let mut half = Budget::new(64 * MIB);
         half.reserve(32 * MIB);
-        assert_eq!(half.size_range(1, 64, 50 << 20, 1 << 20, 1, 0).least, MIB);
+        assert_eq!(
+            half.size_range(half.share(1), 64, 50 << 20, 1 << 20, 1, 0)
+                .least,
+            MIB
+        );
     }
 
     #[test]
@@ -185,7 +196,7 @@ mod tests {
     #[test]
     fn extreme_limits_do_not_overflow_the_request_size() {
         let budget = Budget::new(u64::MAX);
-        let sizes = budget.size_range(0, usize::MAX, u32::MAX, u32::MAX, 1, u64::MAX);
+        let sizes = budget.size_range(budget.share(0), usize::MAX, u32::MAX, u32::MAX, 1, u64::MAX);
         assert!(sizes.most >= sizes.least);
     }
 }

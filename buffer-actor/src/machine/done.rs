@@ -44,6 +44,7 @@ impl<D> BufferMachine<D> {
         }
         match outcome {
             Outcome::Reply(replies) => {
+                self.note_demand(live.node, received);
                 let has_records = |reply: &&PartitionReply<D>| reply.fetched.is_some();
                 let served = replies.iter().filter(has_records).count();
                 live.origin.parts = served as u32;

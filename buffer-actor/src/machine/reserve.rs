@@ -24,6 +24,8 @@ pub(super) struct Node {
     lanes: [LaneState; 2],
     /// The size in bytes of the largest batch that the node has returned.
     pub(super) largest_batch: u64,
+    /// The node's last response was [large](super::busy) for its share of the budget.
+    pub(super) is_busy: bool,
     /// Lane 1 was granted a request since the watchdog's last check.
     pub(super) asked: bool,
     pub(super) view: Derived<SessionView>,
@@ -91,6 +93,7 @@ impl Node {
             candidates,
             lanes: [LaneState::default(), LaneState::default()],
             largest_batch: 0,
+            is_busy: false,
             asked: false,
             view: Derived::default(),
         }
@@ -119,7 +122,7 @@ impl Node {
         self.candidates.iter().map(|candidate| candidate.partition)
     }
 
-    fn is_in_use(&self) -> bool {
+    pub(super) fn is_in_use(&self) -> bool {
         self.lanes
             .iter()
             .any(|lane| lane.ticket.is_some() || lane.standing.is_some())
@@ -363,9 +366,8 @@ impl<D> BufferMachine<D> {
     pub(super) fn size_request(&mut self, id: NodeId, lane: Lane, asks: &[Ask]) -> Option<u64> {
         let partitions = asks.len();
         let node = self.nodes.get(&id)?;
-        let in_use = self.nodes.values().filter(|node| node.is_in_use()).count();
         let sizes = self.budget.size_range(
-            in_use,
+            self.share_of(node),
             partitions,
             self.config.fetch_max_bytes,
             self.largest_fetch(asks),
