@@ -65,6 +65,9 @@ enum Lab {
 enum Child {
     #[cfg(feature = "scale-lab")]
     Scale(scale::reader::Task),
+    /// A task, and the bootstrap servers.
+    #[cfg(feature = "scale-lab")]
+    ScaleSubject(scale::subject::Task, String),
     #[cfg(feature = "real-kafka")]
     Memory(memory::reading::Task),
     #[cfg(feature = "real-kafka")]
@@ -88,6 +91,8 @@ impl Child {
         match self {
             #[cfg(feature = "scale-lab")]
             Self::Scale(task) => scale::reader::run(&task),
+            #[cfg(feature = "scale-lab")]
+            Self::ScaleSubject(task, servers) => scale::subject::run(task, &servers),
             #[cfg(feature = "real-kafka")]
             Self::Memory(task) => memory::reading::run(task),
             #[cfg(feature = "real-kafka")]

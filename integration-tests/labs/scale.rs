@@ -4,15 +4,28 @@
 //! The lab prints a Markdown table of the consumer's CPU time: at startup, per record of a backlog, per fetch request
 //! when records arrive one at a time, and while idle. It fails if a consumer of 10,000 idle partitions uses 1 % of a
 //! core.
+//!
+//! The subcommands measure the other ways of consuming, and the growth with members, topics, calls and brokers.
 
 use std::time::Duration;
 
-use anyhow::Result;
-use clap::Args;
+use anyhow::{Result, ensure};
+use clap::{Args, Subcommand};
 use integration_tests::lab::{Target, print_targets};
 
+mod assignment;
+mod callgrind;
 mod case;
+mod client;
+mod clock;
+mod costs;
+mod lines;
+mod measure;
+mod meter;
 pub(crate) mod reader;
+pub(crate) mod subject;
+mod verdict;
+mod workload;
 
 use case::{Case, Measured};
 
@@ -24,7 +37,10 @@ const IDLE_LIMIT: f64 = 0.01;
 
 /// Measures what many partitions cost, against the embedded broker.
 #[derive(Debug, Args)]
+#[command(args_conflicts_with_subcommands = true)]
 pub(crate) struct Arguments {
+    #[command(subcommand)]
+    part: Option<Part>,
     /// Numbers of partitions.
     #[arg(long, value_delimiter = ',', default_values_t = PARTITIONS)]
     partitions: Vec<i32>,
@@ -36,7 +52,26 @@ pub(crate) struct Arguments {
     idle: u64,
 }
 
+#[derive(Debug, Subcommand)]
+enum Part {
+    Verdict(verdict::Arguments),
+    /// Prints the CPU time of each way of consuming, at 100, 1,000 and 10,000 partitions.
+    Costs,
+}
+
 pub(crate) fn run(arguments: Arguments) -> Result<bool> {
+    ensure!(
+        arguments.part.is_none() || !cfg!(debug_assertions),
+        "debug assertions visit every partition after each event; use `--profile dist`"
+    );
+    match &arguments.part {
+        None => measure_poll_loop(&arguments),
+        Some(Part::Verdict(arguments)) => verdict::run(arguments),
+        Some(Part::Costs) => costs::run(),
+    }
+}
+
+fn measure_poll_loop(arguments: &Arguments) -> Result<bool> {
     println!(
         "| nodes | partitions | beginning, ms CPU | backlog, ns CPU per record | records per fetch | one at a time, µs CPU per fetch | idle, % of a core | idle, fetches per s |"
     );

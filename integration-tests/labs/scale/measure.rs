@@ -1,0 +1,99 @@
+//! Runs a task in a child process. The broker stays in this process, so that its work is not counted.
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use integration_tests::Program;
+use integration_tests::lab::Embedded;
+use test_broker::{BatchBuilder, ProducerRecord, ShareGroupConfig, ShareOffsetReset, TestBroker};
+
+use super::callgrind::Profile;
+use super::client::PATIENCE;
+use super::meter::Meter;
+use super::subject::{Measured, Message, Task};
+use super::workload::{Activity, Backlog, GROUP, Layout, OUTPUT, Spread, Workload, topic};
+use crate::Child;
+
+const MESSAGE_INTERVAL: Duration = Duration::from_millis(2);
+const PROFILE_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Measures the task. A count of instructions ends early once it exceeds `limit`, because a quadratic algorithm could
+/// run for hours under valgrind.
+pub(crate) fn measure(task: Task, name: &str, limit: u64) -> Result<Measured> {
+    let broker = match task.workload {
+        Workload::Consume(layout, _, activity) => Some(start_broker(layout, activity)?),
+        Workload::Assign(_) | Workload::CreateTopics(_) => None,
+    };
+    let servers = broker.as_ref().map(|broker| broker.bootstrap_servers());
+    let mut command = Child::ScaleSubject(task, servers.unwrap_or_default()).command()?;
+    let is_profiled = task.meter == Meter::Instructions;
+    let profile = is_profiled.then(|| Profile::create(name)).transpose()?;
+    if let Some(profile) = &profile {
+        command = profile.command(&command);
+    }
+    let mut subject = Program::start(&command, name)?;
+    let (started, mut profile_read) = (Instant::now(), Instant::now());
+    loop {
+        // The status is taken first, because the subject exits right after its last message.
+        let status = subject.check();
+        for line in subject.lines()? {
+            match serde_json::from_str(&line)? {
+                Message::Produce => {
+                    let broker = broker.as_ref().context("the workload has no broker")?;
+                    broker.produce(&topic(0), 0, [vec![b'x'; 100]])?;
+                    subject.send("produced")?;
+                }
+                Message::Done(mut measured) => {
+                    subject.close(PATIENCE)?;
+                    if let Some(profile) = &profile {
+                        measured.amount = profile.instructions()?;
+                    }
+                    return Ok(measured);
+                }
+            }
+        }
+        status?;
+        ensure!(started.elapsed() < PATIENCE, "{name} has not finished");
+        if let Some(profile) = &profile
+            && profile_read.elapsed() >= PROFILE_INTERVAL
+        {
+            let amount = profile.instructions()?;
+            if amount > limit {
+                return Ok(Measured { amount, records: 0 });
+            }
+            profile_read = Instant::now();
+        }
+        thread::sleep(MESSAGE_INTERVAL);
+    }
+}
+
+fn start_broker(layout: Layout, activity: Activity) -> Result<Embedded> {
+    let builder = TestBroker::builder().nodes(layout.nodes).request_log(1);
+    let broker = Embedded::start(builder.group_initial_rebalance_delay(Duration::ZERO))?;
+    for topic in layout.topic_names() {
+        broker.create_topic(&topic, layout.partitions)?;
+    }
+    broker.create_topic(OUTPUT, 4)?;
+    let share = ShareGroupConfig::default().offset_reset(ShareOffsetReset::Earliest);
+    broker.configure_share_group(GROUP, share.session_timeout(PATIENCE));
+    if let Activity::Drain(backlog) | Activity::Sample { backlog, .. } = activity {
+        append(&broker, layout, backlog)?;
+    }
+    Ok(broker)
+}
+
+fn append(broker: &TestBroker, layout: Layout, backlog: Backlog) -> Result<()> {
+    let mut partitions = layout.all_partitions();
+    if matches!(backlog.spread, Spread::OnePartition) {
+        partitions.truncate(1);
+    }
+    let record = |n| ProducerRecord::new(vec![b'x'; backlog.value_bytes]).key(format!("k{n}"));
+    let firsts = (0..backlog.records).step_by(backlog.per_batch.try_into()?);
+    for (first, partition) in firsts.zip(partitions.iter().cycle()) {
+        let records = (first..first + backlog.per_batch).map(record);
+        let batch = records.fold(BatchBuilder::new(), BatchBuilder::record);
+        broker.append(partition.topic(), partition.partition(), &batch.build())?;
+    }
+    Ok(())
+}
