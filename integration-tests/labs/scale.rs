@@ -22,6 +22,8 @@ mod costs;
 mod lines;
 mod measure;
 mod meter;
+#[cfg(feature = "real-kafka")]
+mod racks;
 pub(crate) mod reader;
 pub(crate) mod subject;
 mod verdict;
@@ -57,6 +59,8 @@ enum Part {
     Verdict(verdict::Arguments),
     /// Prints the CPU time of each way of consuming, at 100, 1,000 and 10,000 partitions.
     Costs,
+    #[cfg(feature = "real-kafka")]
+    Racks(racks::Arguments),
 }
 
 pub(crate) fn run(arguments: Arguments) -> Result<bool> {
@@ -68,6 +72,8 @@ pub(crate) fn run(arguments: Arguments) -> Result<bool> {
         None => measure_poll_loop(&arguments),
         Some(Part::Verdict(arguments)) => verdict::run(arguments),
         Some(Part::Costs) => costs::run(),
+        #[cfg(feature = "real-kafka")]
+        Some(Part::Racks(arguments)) => racks::run(arguments),
     }
 }
 
