@@ -267,6 +267,7 @@ struct Inner {
     has_had_stale_commits: AtomicBool,
     consumed: Mutex<ConsumedByTopic>,
     changes: AtomicU64,
+    jumps: AtomicU64,
     notices: notices::Notices,
     takes: TakeSlot,
     commands: Commands,

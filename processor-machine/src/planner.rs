@@ -157,7 +157,7 @@ impl Planner {
         true
     }
 
-    /// Begins a transaction, and returns those of the assigned `partitions` that it may include, in the order of their selection.
+    /// Begins a transaction, and returns those of the [uncommitted](Scheduler::take_uncommitted) `partitions` that it may include, in the order of their selection.
     pub fn begin<T>(
         &mut self,
         scheduler: &mut Scheduler<T>,
@@ -169,6 +169,7 @@ impl Planner {
         self.culprits.advance_to(now);
         self.omitted_until.retain(|_, until| *until > now);
         partitions.retain(|partition| !self.omitted_until.contains_key(partition));
+        (self.omitted_until.keys()).for_each(|partition| scheduler.commit_again(partition));
         let scope = match self.accepted {
             0 => Scope::All,
             _ => Scope::Accepted,

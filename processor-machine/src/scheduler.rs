@@ -11,6 +11,7 @@
 mod admission;
 mod breaker;
 mod census;
+mod changes;
 mod dispatch;
 mod drain;
 mod ends;
@@ -44,6 +45,7 @@ use slab::Slab;
 use self::admission::Overdraft;
 pub use self::admission::{Arrival, Oversized, Quota};
 use self::census::Census;
+use self::changes::Changes;
 use self::dispatch::{Dispatch, PerPartition};
 use self::drain::{Closing, Life};
 pub use self::drain::{Drain, Stop};
@@ -131,6 +133,7 @@ pub struct Scheduler<T: 'static> {
     limits: Limits,
     partitions: Slab<Partition<T>>,
     by_name: BTreeMap<TopicPartition, usize>,
+    changes: Changes,
     topics: Slab<Topic>,
     routes: Vec<Route>,
     limiter: Option<Limiter>,
@@ -180,6 +183,7 @@ impl<T> Scheduler<T> {
             limits,
             partitions: Slab::new(),
             by_name: BTreeMap::new(),
+            changes: Changes::default(),
             topics: Slab::new(),
             routes: routes.into_iter().map(Route::new).collect(),
             limiter: limits.rate.map(Limiter::new),
@@ -220,6 +224,7 @@ impl<T> Scheduler<T> {
             self.partitions[id].assigned.is_draining = false;
             self.reset_end(id);
             self.apply_outage(id);
+            self.changes.add(id);
         }
         self.budget = self.divide_budget();
     }
@@ -288,11 +293,8 @@ impl<T> Scheduler<T> {
     }
 
     /// The tracker of an assigned partition.
-    pub fn tracker(&mut self, name: &TopicPartition) -> Option<&mut Tracker> {
-        self.partitions[*self.by_name.get(name)?]
-            .assigned
-            .tracker
-            .as_mut()
+    pub fn tracker(&self, name: &TopicPartition) -> Option<&Tracker> {
+        self.get(name)?.assigned.tracker.as_ref()
     }
 
     /// The part of the budget that no record takes.
@@ -470,8 +472,15 @@ impl<T> Scheduler<T> {
         self.budget.release(&mut partition.bytes, job.bytes);
     }
 
-    /// Updates what is derived from a partition's state. Every change of a partition ends with this.
+    /// Every change of a partition ends with this.
+    #[inline]
     fn refresh(&mut self, id: usize) {
+        self.changes.add(id);
+        self.derive(id);
+    }
+
+    /// Updates what is derived from a partition's state, which other partitions can affect without a change of its own.
+    fn derive(&mut self, id: usize) {
         let is_exempt = self.holds_overdraft(id);
         self.refresh_gate(id);
         self.refresh_census(id);

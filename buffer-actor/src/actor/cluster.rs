@@ -19,7 +19,11 @@ impl BufferActor {
     /// topic.
     pub fn identify_topics(&mut self, cluster: Arc<ClusterSnapshot>) {
         for (_, state) in self.states.iter().flatten() {
+            let known = state.topic_id();
             state.identify(&cluster);
+            if state.topic_id() != known {
+                self.shared.count_jump();
+            }
         }
         self.cluster = cluster;
     }
@@ -70,6 +74,7 @@ impl Handler<TopicIdChanged> for BufferActor {
         for (state, position) in positions {
             state.remember_predecessor(position);
             shared.topic_id_changed(&state);
+            shared.count_jump();
         }
     }
 }

@@ -22,6 +22,7 @@ impl BufferActor {
             return;
         };
         state.jump(data_epoch, offset, leader_epoch);
+        self.shared.count_jump();
         let Some(offset) = offset else {
             return;
         };
@@ -100,9 +101,11 @@ impl Handler<Seek> for BufferActor {
             SeekTo::Behind(offset, leader_epoch) => (Some(offset), Some(leader_epoch)),
             SeekTo::End(_) => (None, None),
         };
-        match sought {
+        let sought = match sought {
             Err(_) if self.shared.seek_revoked(&name, offset, leader_epoch) => Ok(()),
             sought => sought,
-        }
+        };
+        self.shared.count_jump();
+        sought
     }
 }

@@ -1,6 +1,8 @@
 //! Reports jumps, such as seeks and resets, to code that tracks delivered offsets itself, such as the processor.
 
-use super::PartitionState;
+use std::sync::atomic::Ordering;
+
+use super::{PartitionState, SharedState};
 use crate::model::CommittedOffset;
 
 /// Why a partition's position jumped. If several jumps occur before the caller checks, only one cause is reported: the
@@ -52,6 +54,19 @@ impl PartitionState {
     }
 }
 
+impl SharedState {
+    /// A counter that rises after a partition has jumped or its topic id has changed. While it stays the same, a caller that has
+    /// read it before [`take_jump`](PartitionState::take_jump) need not check the partitions again.
+    #[doc(hidden)]
+    pub fn jumps(&self) -> u64 {
+        self.0.jumps.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn count_jump(&self) {
+        self.0.jumps.fetch_add(1, Ordering::AcqRel);
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
@@ -59,7 +74,7 @@ mod tests {
     use kafka_types::TopicPartition;
 
     use super::*;
-    use crate::{FetchEpoch, SharedState};
+    use crate::FetchEpoch;
 
     #[test]
     fn seek_on_a_revoked_partition_stays_pending_until_its_target_offset_is_known() {

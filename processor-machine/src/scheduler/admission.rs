@@ -235,7 +235,7 @@ impl<T> Scheduler<T> {
         self.partitions[id].assigned.backlog = Backlog::Offered;
         self.partitions[id].batch_bytes = batch_bytes;
         if !self.wants_records(id) {
-            self.refresh(id);
+            self.derive(id);
             return None;
         }
         self.partitions[id].assigned.needed = None;
@@ -276,6 +276,7 @@ impl<T> Scheduler<T> {
         let Some(&id) = self.by_name.get(name) else {
             return;
         };
+        self.changes.add(id);
         let partition = &mut self.partitions[id];
         let bound = partition.bound();
         let Some(tracker) = &mut partition.assigned.tracker else {
@@ -329,6 +330,7 @@ impl<T> Scheduler<T> {
         {
             let to = Position { offset, ..to };
             tracker.advance(to);
+            self.changes.add(id);
             // Compaction has removed it.
             if let Some(gone) = partition
                 .assigned

@@ -152,7 +152,7 @@ impl<T> Scheduler<T> {
                     self.set_paused(id, true);
                 }
             }
-            self.refresh(id);
+            self.derive(id);
         }
     }
 

@@ -306,6 +306,13 @@ impl<T> Scheduler<T> {
         self.end_selection(id);
     }
 
+    /// Ends a selection that has no records and would repeat the stored commit. Unlike an abort, that is no change of its partition.
+    pub fn omitted(&mut self, selection: Selection<T>) {
+        debug_assert!(selection.records.is_empty());
+        self.partitions[selection.owner.partition].selections -= 1;
+        self.derive(selection.owner.partition);
+    }
+
     /// Drops the outputs of a staged record that cannot be written, and returns it as running, to be given up.
     pub fn reject(
         &mut self,
@@ -395,7 +402,7 @@ impl<T> Scheduler<T> {
     pub fn end_transaction(&mut self) {
         self.relax_gates();
         for id in Vec::from_iter(self.partitions.iter().map(|(id, _)| id)) {
-            self.refresh(id);
+            self.derive(id);
         }
     }
 }

@@ -103,6 +103,7 @@ impl<T> Scheduler<T> {
             &mut self.partitions[work.owner.partition].assigned.tracker,
         ) {
             tracker.failed(work.first.receipt, fault.at);
+            self.changes.add(work.owner.partition);
         }
         work.call.retry = match (fault.delay, time_left) {
             // The hold delays this record too, and a resume can end it.

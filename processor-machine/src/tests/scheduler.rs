@@ -10,7 +10,7 @@ use crate::scheduler::{
     Arrival, Limits, Outcome, Oversized, RecordResult, RouteId, RouteLimits, Scheduler, Withdrawal,
     Work, WriteLimits,
 };
-use crate::tracker::{Position, Tracker};
+use crate::tracker::{Checkpoint, Position, Tracker};
 use crate::{Cut, Fault, Finish, Planner, Progress, Rate, Selection, WallTime};
 
 const RECORDS: i64 = 60;
@@ -54,6 +54,8 @@ struct Model {
     transaction: Vec<(usize, Selection<Item>)>,
     /// When each call started.
     starts: Vec<Instant>,
+    /// Each partition's checkpoint when the scheduler last reported a change.
+    checkpoints: [Option<Checkpoint>; 3],
 }
 
 fn name(partition: usize) -> TopicPartition {
@@ -126,6 +128,7 @@ impl Model {
             is_staging,
             transaction: Vec::new(),
             starts: Vec::new(),
+            checkpoints: Default::default(),
         }
     }
 
@@ -388,6 +391,21 @@ impl Model {
         self.scheduler.end_transaction();
     }
 
+    /// No commit may miss a partition whose checkpoint has changed, or that has staged records.
+    fn check_uncommitted(&mut self) {
+        let listed = self.scheduler.take_uncommitted();
+        for (partition, known) in self.checkpoints.iter_mut().enumerate() {
+            let tracker = self.scheduler.tracker(&name(partition)).unwrap();
+            let is_same = std::mem::replace(known, tracker.checkpoint()) == *known;
+            assert!(
+                listed.contains(&name(partition))
+                    || (is_same && self.logs[partition].staged.is_empty()),
+                "seed {}",
+                self.seed
+            );
+        }
+    }
+
     fn is_done(&self) -> bool {
         let is_finished = |log: &Log| log.unfinished.is_empty() && log.staged.is_empty();
         for (partition, log) in self.logs.iter().enumerate() {
@@ -454,6 +472,7 @@ fn p10_order_and_limits_hold_through_retries_and_reassignments() {
             }
             model.now += Duration::from_millis(1);
             model.scheduler.end_backoffs(model.now);
+            model.check_uncommitted();
             let metrics = model.scheduler.report(model.now);
             // Each call may stage more than was reserved for it, and so may each partition's oldest record.
             let overdrawn = if model.is_staging {

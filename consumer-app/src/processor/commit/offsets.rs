@@ -19,7 +19,7 @@ use super::{Commits, LastCommit, Restored, Stored};
 use crate::processor::model::delivery::Received;
 use crate::processor::model::settings::CLOSE_TIMEOUT;
 use crate::processor::shared::completion::Completion;
-use crate::processor::shared::position::synchronise;
+use crate::processor::shared::position::{synchronise, take_uncommitted};
 use crate::processor::shared::renewal;
 use crate::processor::shared::spent::Spent;
 use crate::processor::shared::{Shared, State};
@@ -151,7 +151,7 @@ async fn commit_periodically(shared: &Shared) -> Infallible {
             biased;
             Some(result) = pending.next() => report(shared, result),
             _ = ticks.tick(), if pending.len() < MAX_PENDING => {
-                pending.push(commit(shared, shared.assigned(), Scope::Changed, None));
+                pending.push(commit(shared, take_uncommitted(shared), Scope::Changed, None));
             }
             () = renewal::until_due(shared), if pending.len() < MAX_PENDING => {
                 pending.push(commit(shared, renewal::take_due(shared, RenewalKind::Commit), Scope::Renewal, None));
@@ -244,9 +244,8 @@ async fn commit(
             if let GroupError::NotAssigned { partition, .. } = &error
                 && lengths.remove(partition).is_some()
             {
-                let is_unsent =
-                    |name: &TopicPartition| name == partition || lengths.contains_key(name);
-                shared.with(|state| state.commits.sent.retain(|name, _| !is_unsent(name)));
+                let unsent = lengths.keys().chain([partition]);
+                shared.with(|state| unsent.for_each(|name| not_stored(state, name)));
                 failures.insert(partition.clone(), error);
                 partitions = lengths.into_keys().collect();
                 continue;
@@ -269,7 +268,7 @@ async fn commit(
         }
         shared.with(|state| {
             for partition in outcome.failed.keys() {
-                state.commits.sent.remove(partition);
+                not_stored(state, partition);
             }
             for (partition, length) in &lengths {
                 state.commits.shorten_gradually(partition, *length);
@@ -278,6 +277,12 @@ async fn commit(
         failures.extend(outcome.failed);
         partitions = lengths.into_keys().collect();
     }
+}
+
+/// Makes the next periodic commit include the partition, even if it does not change.
+fn not_stored(state: &mut State, partition: &TopicPartition) {
+    state.commits.sent.remove(partition);
+    state.scheduler.commit_again(partition);
 }
 
 fn collect(shared: &Shared, partitions: &[TopicPartition], scope: Scope) -> BoundOffsets {
@@ -293,7 +298,7 @@ fn collect(shared: &Shared, partitions: &[TopicPartition], scope: Scope) -> Boun
             if scope == Scope::Renewal && previous.is_none() && !has_position {
                 state.commits.renewal.failed(now);
             }
-            let mut current = || {
+            let current = || {
                 let (next, _) = has_position.then(|| encode(state, partition))??;
                 Some(BoundOffset::new(topic_id, next))
             };
@@ -311,7 +316,7 @@ fn collect(shared: &Shared, partitions: &[TopicPartition], scope: Scope) -> Boun
 }
 
 /// A partition's commit, and whether its metadata has room for all finished offsets.
-fn encode(state: &mut State, partition: &TopicPartition) -> Option<(OffsetAndMetadata, bool)> {
+fn encode(state: &State, partition: &TopicPartition) -> Option<(OffsetAndMetadata, bool)> {
     let limit = state.commits.metadata_limit(partition);
     let commit = state
         .scheduler

@@ -31,7 +31,7 @@ use crate::health::TransactionWait;
 use crate::processor::model::delivery::Received;
 use crate::processor::model::error::ProcessorError;
 use crate::processor::model::settings::Guarantee;
-use crate::processor::shared::position::synchronise;
+use crate::processor::shared::position::{synchronise, take_uncommitted};
 use crate::processor::shared::transaction_state::Transactions;
 use crate::processor::shared::{Shared, renewal, standing};
 use crate::{OffsetAndMetadata, TopicPartition};
@@ -232,8 +232,8 @@ async fn identity(shared: &Shared) -> crate::Result<Member> {
 
 fn select(shared: &Shared, planner: &mut Planner) -> Vec<Part> {
     let is_in_order = shared.settings.guarantee == Guarantee::ExactlyOnceInOrder;
-    let (assigned, now) = (shared.assigned(), actor_kit::now());
-    let partitions = shared.with(|state| planner.begin(&mut state.scheduler, assigned, now));
+    let (changed, now) = (take_uncommitted(shared), actor_kit::now());
+    let partitions = shared.with(|state| planner.begin(&mut state.scheduler, changed, now));
     let parts = partitions.into_iter().filter_map(|partition| {
         // The id is read before the position, so that a checkpoint of a deleted topic never gets the id of its successor.
         let topic_id = shared.consumer.ports.shared.owned(&partition)?.topic_id();
@@ -267,7 +267,7 @@ fn select(shared: &Shared, planner: &mut Planner) -> Vec<Part> {
                 .get(&partition)
                 .is_some_and(|stored| is_same(stored, &next));
             if selection.records.is_empty() && is_stored {
-                state.scheduler.aborted(selection);
+                state.scheduler.omitted(selection);
                 return None;
             }
             Some(Part {

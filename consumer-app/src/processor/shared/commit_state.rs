@@ -24,6 +24,8 @@ pub(crate) struct CommitState {
     /// Under transactions, what the group has stored for each partition.
     pub(crate) stored: BTreeMap<TopicPartition, OffsetAndMetadata>,
     pub(crate) renewal: RenewalSchedule,
+    /// The consumer's count of jumps when the latest periodic commit began.
+    pub(crate) jumps: u64,
 }
 
 impl CommitState {
@@ -32,6 +34,11 @@ impl CommitState {
         self.limits.remove(partition);
         self.stored.remove(partition);
         self.renewal.forget(partition);
+    }
+
+    /// The partitions whose limit rises with time, so that their commit can change although their records do not.
+    pub(crate) fn limited(&self) -> impl Iterator<Item = &TopicPartition> {
+        self.limits.keys()
     }
 
     pub(crate) fn metadata_limit(&self, partition: &TopicPartition) -> usize {

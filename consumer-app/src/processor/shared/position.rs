@@ -23,3 +23,21 @@ pub(crate) fn synchronise(shared: &Shared, name: &TopicPartition) -> bool {
     let partition = shared.consumer.ports.shared.owned(name);
     partition.is_some_and(|partition| shared.with(|state| follow_jump(state, &partition)))
 }
+
+/// The partitions that a periodic commit must examine, in ascending order. The caller must [`synchronise`] each, and report those
+/// whose commit fails to the scheduler.
+pub(crate) fn take_uncommitted(shared: &Shared) -> Vec<TopicPartition> {
+    let jumps = shared.consumer.ports.shared.jumps();
+    let mut partitions = shared.with(|state| {
+        let mut changed = state.scheduler.take_uncommitted();
+        // A partition without records reveals its jump only to `synchronise`.
+        if std::mem::replace(&mut state.commits.jumps, jumps) != jumps {
+            return state.assignments.keys().cloned().collect();
+        }
+        changed.extend(state.commits.limited().cloned());
+        changed
+    });
+    partitions.sort_unstable();
+    partitions.dedup();
+    partitions
+}
