@@ -11,6 +11,7 @@ mod error_backoff;
 mod held;
 mod kept;
 mod limited;
+mod parked;
 mod part;
 mod split;
 #[cfg(test)]
@@ -38,7 +39,8 @@ pub(crate) use self::error_backoff::ErrorBackoff;
 pub(crate) use self::held::HeldToken;
 use self::held::HeldWatch;
 use self::kept::KeptWatch;
-pub(crate) use self::limited::Sink;
+pub(crate) use self::limited::{Demand, Sink};
+use self::parked::Parked;
 use self::part::{Allowance, Part, Step};
 pub(crate) use self::split::Outlets;
 use crate::error::{Error, Result};
@@ -83,6 +85,7 @@ pub(crate) struct Reader {
     received: u64,
     /// The leased records and errors that are not delivered yet. The least recently served partition is first.
     parts: VecDeque<Leased>,
+    parked: Parked,
     /// The value of the shared change counter when the reader last applied changes.
     seen_changes: u64,
     /// Batches from `poll_batches` that failed to decode, on any thread.
@@ -153,6 +156,7 @@ impl Reader {
             pending: VecDeque::new(),
             received: 0,
             parts: VecDeque::new(),
+            parked: Parked::default(),
             seen_changes: 0,
             failures: Failures::default(),
             kept: KeptWatch::default(),
@@ -310,6 +314,7 @@ impl Reader {
     /// respond to one with records of a later assignment.
     pub(crate) async fn drop_lease(&mut self) {
         self.parts.clear();
+        self.parked = Parked::default();
         self.mark_processed();
         if let Some(group) = &mut self.rebalances
             && group.receive_events()
@@ -343,6 +348,7 @@ impl Reader {
                 other => Some(other),
             })
             .collect();
+        self.parked.apply_changes(&mut returned);
         self.seen_changes = changes;
         self.send_take(returned, None);
         self.receive_all().await
@@ -396,6 +402,7 @@ impl Reader {
                 Leased::Part(part) => Some(part.partition()),
                 Leased::Error(_) => None,
             })
+            .chain(self.parked.ids())
             .collect();
         let take = Take {
             request: TakeRequest {
@@ -408,7 +415,7 @@ impl Reader {
             },
             reply,
         };
-        let has_nothing = self.parts.is_empty() && take.request.returned.is_empty();
+        let has_nothing = self.leases() == 0 && take.request.returned.is_empty();
         let to_send = if has_nothing && self.pending.is_empty() {
             self.shared.takes().leave(take)
         } else {

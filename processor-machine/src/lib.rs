@@ -67,6 +67,7 @@
 //! | Which records does a call get? | [`Work`] | `scheduler/dispatch.rs`, `queue.rs`; for a sink `scheduler/sink.rs` |
 //! | What follows a failed call? | [`Verdict`] | `scheduler/verdict.rs`, `scheduler/breaker.rs`, `scheduler/outage.rs` |
 //! | How many records may a partition take? | [`Quota`] | `scheduler/admission.rs`, `budget.rs`, `scheduler/pauses.rs` |
+//! | Which partitions does a round, a review or a commit visit? | [`Sweep`] | `scheduler/changes.rs`, `scheduler/rounds.rs`, `scheduler/waiters.rs` |
 //! | What still starts before a partition is handed back? | [`Drain`] | `scheduler/drain.rs` |
 //! | What may be committed? | [`Tracker`] | `tracker.rs`, `commit_metadata.rs` |
 //! | What does a transaction take, and what follows its abort? | [`Planner`] | `planner.rs`, `scheduler/selection.rs`, `scheduler/gates.rs` |
@@ -98,8 +99,8 @@ pub use scheduler::{
     Arrival, Chain, Contact, Control, Cut, Drain, Fault, Finish, Intent, Limits, Lookup,
     MAX_ROUTES, Mark, Next, OldestRecord, Outcome, Oversized, Progress, Quota, Rate, RecordResult,
     Remains, Report, Retry, RouteId, RouteLimits, RouteReport, RouteSet, Scheduler, Selection,
-    Shortage, SlowPartitions, Source, Staged, Stop, Verdict, Wait, Withdrawal, Work, WriteLimits,
-    output_bytes,
+    Shortage, SlowPartitions, Source, Staged, Stop, Sweep, Verdict, Wait, Withdrawal, Work,
+    WriteLimits, output_bytes,
 };
 pub use tracker::{Checkpoint, Commit, Position, Receipt, Tracker};
 pub use wall_time::WallTime;

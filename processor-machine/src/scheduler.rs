@@ -22,6 +22,7 @@ mod pauses;
 mod rate;
 mod report;
 mod retries;
+mod rounds;
 mod route;
 mod selection;
 mod side_writes;
@@ -32,6 +33,7 @@ mod turns;
 mod vacancies;
 mod verdict;
 mod wait;
+mod waiters;
 mod withdrawal;
 mod work;
 
@@ -46,6 +48,7 @@ use self::admission::Overdraft;
 pub use self::admission::{Arrival, Oversized, Quota};
 use self::census::Census;
 use self::changes::Changes;
+pub use self::changes::Sweep;
 use self::dispatch::{Dispatch, PerPartition};
 use self::drain::{Closing, Life};
 pub use self::drain::{Drain, Stop};
@@ -53,11 +56,13 @@ pub use self::ends::{Cut, Lookup, Progress};
 use self::gates::{Gate, Gates};
 use self::outage::Topic;
 use self::partition::Partition;
+use self::pauses::Reviews;
 pub use self::pauses::Shortage;
 use self::rate::Limiter;
 pub use self::rate::Rate;
 pub use self::report::{OldestRecord, Report, RouteReport};
 use self::retries::Backoffs;
+use self::rounds::Backlog;
 use self::route::Route;
 pub use self::route::{Control, MAX_ROUTES, RouteId, RouteLimits, RouteSet};
 pub use self::selection::Selection;
@@ -69,6 +74,7 @@ pub use self::vacancies::SlowPartitions;
 use self::vacancies::Trials;
 pub use self::verdict::{Fault, Mark, Next, Verdict};
 pub use self::wait::{Intent, Wait};
+use self::waiters::Waiters;
 pub use self::withdrawal::Withdrawal;
 use self::work::{Call, Owner, Purpose, Stage};
 pub use self::work::{Contact, Finish, Outcome, Retry, Work};
@@ -134,6 +140,10 @@ pub struct Scheduler<T: 'static> {
     partitions: Slab<Partition<T>>,
     by_name: BTreeMap<TopicPartition, usize>,
     changes: Changes,
+    waiters: Waiters,
+    reviews: Reviews,
+    /// The parked partitions that need a turn, each with when it was last served.
+    recalled: Vec<(u64, TopicPartition)>,
     topics: Slab<Topic>,
     routes: Vec<Route>,
     limiter: Option<Limiter>,
@@ -166,6 +176,12 @@ pub struct Scheduler<T: 'static> {
     revision: u64,
     /// The draining partitions that may still start calls.
     closing: BTreeSet<(Closing, usize)>,
+    /// How often a partition was examined.
+    #[cfg(test)]
+    pub(crate) visits: u64,
+    /// Lets a test with few partitions take the paths of a large assignment.
+    #[cfg(test)]
+    pub(crate) poses_as_large: bool,
 }
 
 impl<T> Scheduler<T> {
@@ -184,6 +200,9 @@ impl<T> Scheduler<T> {
             partitions: Slab::new(),
             by_name: BTreeMap::new(),
             changes: Changes::default(),
+            waiters: Waiters::default(),
+            reviews: Reviews::default(),
+            recalled: Vec::new(),
             topics: Slab::new(),
             routes: routes.into_iter().map(Route::new).collect(),
             limiter: limits.rate.map(Limiter::new),
@@ -209,6 +228,10 @@ impl<T> Scheduler<T> {
             life: Life::Running,
             revision: 0,
             closing: BTreeSet::new(),
+            #[cfg(test)]
+            visits: 0,
+            #[cfg(test)]
+            poses_as_large: false,
         }
     }
 
@@ -254,6 +277,7 @@ impl<T> Scheduler<T> {
                 if let Some(closing) = self.partitions[id].closing.take() {
                     self.closing.remove(&(closing, id));
                 }
+                self.set_backlog(id, Backlog::None);
                 discarded.extend(self.partitions[id].revoke().map(|job| (id, job)));
                 self.prune_stage(id);
                 self.refresh(id);
@@ -481,6 +505,10 @@ impl<T> Scheduler<T> {
 
     /// Updates what is derived from a partition's state, which other partitions can affect without a change of its own.
     fn derive(&mut self, id: usize) {
+        #[cfg(test)]
+        {
+            self.visits += 1;
+        }
         let is_exempt = self.holds_overdraft(id);
         self.refresh_gate(id);
         self.refresh_census(id);

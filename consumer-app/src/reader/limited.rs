@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use buffer_actor::{PartitionEof, PartitionState};
+use kafka_types::TopicPartition;
 use processor_machine::Quota;
 use record_batch::Record;
 
@@ -15,13 +16,33 @@ use super::{Leased, Polled, Reader};
 use crate::error::{Error, Result};
 use crate::records::Records;
 
-/// Receives the records of [`Reader::poll_into`]. In each round, every partition with leased records has one turn.
+/// What a [`Sink`] wants of a partition's leased records.
+pub(crate) enum Demand {
+    Take(Quota),
+    /// Nothing in this round.
+    Skip,
+    /// Nothing until [`Sink::recalled`] returns the partition.
+    Park,
+}
+
+/// What has happened in a part's turn.
+pub(super) enum Turn {
+    /// The part's state, and whether its position moved.
+    Taken(Step, bool),
+    Skipped,
+    Parked,
+}
+
+/// Receives the records of [`Reader::poll_into`]. In each round, every partition with leased records has one turn, unless it is parked.
 pub(crate) trait Sink {
     /// The memory that a record takes besides its encoded size.
     const RECORD_OVERHEAD: u64;
 
-    /// Begins a partition's turn. `batch_bytes` is the fetched size of its partly delivered batch, or 0. `None` leaves its records leased.
-    fn quota(&mut self, partition: &PartitionState, batch_bytes: u64) -> Option<Quota>;
+    /// Begins a partition's turn. `batch_bytes` is the fetched size of its partly delivered batch, or 0.
+    fn demand(&mut self, partition: &PartitionState, batch_bytes: u64) -> Demand;
+
+    /// The parked partitions that begin this round, in order. It is called only while some are parked.
+    fn recalled(&mut self) -> Vec<TopicPartition>;
 
     /// Takes records of one partition, or none if only its position has moved.
     fn accept(&mut self, partition: &PartitionState, records: &Records);
@@ -96,46 +117,77 @@ impl Reader {
     /// Gives each leased partition one turn. Returns whether a position moved or a part ended, so that the poll should
     /// return.
     fn round(&mut self, sink: &mut impl Sink, now: Instant) -> bool {
-        let leased = self.parts.len();
+        self.unpark(sink);
+        let leased = self.leases();
         let has_progressed = self.take_turns(|reader, part| {
-            let quota = sink.quota(part.state(), part.batch_bytes())?;
+            let quota = match sink.demand(part.state(), part.batch_bytes()) {
+                Demand::Take(quota) => quota,
+                Demand::Skip => return Turn::Skipped,
+                Demand::Park => return Turn::Parked,
+            };
             let (step, has_delivered) = reader.turn(part, sink, quota, now);
             if matches!(step, Step::Finished) {
                 sink.exhausted(part.state());
             }
-            Some((step, has_delivered))
+            Turn::Taken(step, has_delivered)
         });
         sink.end_round();
         self.report_finished(leased);
         has_progressed
     }
 
-    /// Calls `turn` for each readable part. That returns the part's state and whether its position moved, or `None` to leave
-    /// it leased. Returns whether a position moved or a part ended.
+    fn unpark(&mut self, sink: &mut impl Sink) {
+        for partition in self.parked.take_ended() {
+            sink.exhausted(&partition);
+        }
+        let closed = self.parked.take_closed();
+        if self.parked.len() > 0 {
+            for name in closed.iter().chain(sink.recalled().iter().rev()) {
+                if let Some(part) = self.parked.remove(name) {
+                    self.parts.push_front(Leased::Part(part));
+                }
+            }
+        }
+    }
+
+    /// The number of leased parts and errors.
+    pub(super) fn leases(&self) -> usize {
+        self.parts.len() + self.parked.len()
+    }
+
+    /// Calls `turn` for each readable part that is not parked. Returns whether a position moved or a part ended.
     pub(super) fn take_turns(
         &mut self,
-        mut turn: impl FnMut(&mut Self, &mut Part) -> Option<(Step, bool)>,
+        mut turn: impl FnMut(&mut Self, &mut Part) -> Turn,
     ) -> bool {
         // The parts that delivered go to the back of the queue, after those that found no room.
         let mut served = 0;
         let mut has_progressed = false;
         for _ in 0..self.parts.len() {
-            let Some(mut item) = self.parts.pop_front() else {
+            let Some(item) = self.parts.pop_front() else {
                 break;
             };
             let mut has_delivered = false;
-            if let Leased::Part(part) = &mut item
-                && !part.is_unreadable()
-                && let Some((step, has_moved)) = turn(self, part)
-            {
-                has_delivered = has_moved;
-                has_progressed |= has_delivered || !matches!(step, Step::More);
-                match step {
-                    Step::More => {}
-                    Step::Unreadable { .. } => self.buffer.block.do_send(part.block()),
-                    Step::Finished => continue,
-                }
-            }
+            let item = match item {
+                Leased::Part(mut part) if !part.is_unreadable() => match turn(self, &mut part) {
+                    Turn::Taken(step, has_moved) => {
+                        has_delivered = has_moved;
+                        has_progressed |= has_delivered || !matches!(step, Step::More);
+                        match step {
+                            Step::More => {}
+                            Step::Unreadable { .. } => self.buffer.block.do_send(part.block()),
+                            Step::Finished => continue,
+                        }
+                        Leased::Part(part)
+                    }
+                    Turn::Skipped => Leased::Part(part),
+                    Turn::Parked => match self.parked.add(part) {
+                        Some(part) => Leased::Part(part),
+                        None => continue,
+                    },
+                },
+                other => other,
+            };
             if has_delivered {
                 served += 1;
                 self.parts.push_back(item);
@@ -149,7 +201,7 @@ impl Reader {
     /// Sends a take if there are fewer parts than `leased`. The buffer leases a partition's next fetch only once it knows that
     /// this one is finished. The remaining parts, or a take that is already waiting, could delay that.
     pub(super) fn report_finished(&mut self, leased: usize) {
-        if self.parts.len() < leased && !(self.parts.is_empty() && self.pending.is_empty()) {
+        if self.leases() < leased && !(self.leases() == 0 && self.pending.is_empty()) {
             self.send_take(Vec::new(), None);
         }
     }
@@ -210,6 +262,7 @@ impl Reader {
     }
 
     fn close_batches(&mut self) {
+        self.parked.close_batches();
         for item in &mut self.parts {
             if let Leased::Part(part) = item {
                 part.close_batch();

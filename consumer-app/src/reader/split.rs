@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use buffer_actor::{Offsets, PartitionEof, PartitionState};
 
+use super::limited::Turn;
 use super::part::{Allowance, Part, Step};
 use super::{Polled, Reader};
 use crate::error::Result;
@@ -40,11 +41,13 @@ impl Reader {
             if let Some(error) = reader.take_error(now, may_report) {
                 return Some(Err(error));
             }
-            let leased = reader.parts.len();
+            let leased = reader.leases();
             let has_progressed = reader.take_turns(|reader, part| {
-                outlets
-                    .is_waiting(part.state())
-                    .then(|| reader.deliver_to(outlets, part, now))
+                if !outlets.is_waiting(part.state()) {
+                    return Turn::Skipped;
+                }
+                let (step, has_moved) = reader.deliver_to(outlets, part, now);
+                Turn::Taken(step, has_moved)
             });
             reader.report_finished(leased);
             has_progressed.then(|| Ok(Vec::new()))

@@ -1,6 +1,6 @@
 //! Decides how many records each partition takes from the consumer.
 //!
-//! The intake works in rounds. It requests a [`quota`](Scheduler::quota) for each partition that has leased records, admits what
+//! The intake works in [rounds](super::rounds). It requests a [`quota`](Scheduler::quota) for each partition that has leased records, admits what
 //! fits, and calls [`end_round`](Scheduler::end_round). The rest stays with the consumer.
 //!
 //! A record that fits neither its partition's share nor the pool becomes the *overdraft*, of which there is one at a time. The
@@ -13,6 +13,8 @@ use std::time::Instant;
 use buffer_actor::JumpCause;
 use kafka_types::TopicPartition;
 
+use super::changes::List;
+use super::rounds::Backlog;
 use super::route::Route;
 use super::{Scheduler, Source, Wait};
 use crate::fingerprint::Keyed;
@@ -76,17 +78,6 @@ pub enum Oversized {
     Overdraw,
     /// Leave it with the consumer until there is room.
     Wait,
-}
-
-/// Whether the consumer has leased records of a partition.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) enum Backlog {
-    #[default]
-    None,
-    /// The consumer had records of this partition at the end of the previous intake round.
-    Known,
-    /// The consumer has offered records of this partition in the current intake round.
-    Offered,
 }
 
 /// The one record beyond the budget. It is its partition's only job.
@@ -154,7 +145,7 @@ impl<T> Scheduler<T> {
     }
 
     /// Whether there is no overdraft, or one that is in backoff or whose route is stopped.
-    fn can_overdraw(&self) -> bool {
+    pub(super) fn can_overdraw(&self) -> bool {
         self.overdraft.is_none_or(|record| {
             let partition = &self.partitions[record.partition];
             partition.running == 0
@@ -162,35 +153,36 @@ impl<T> Scheduler<T> {
         })
     }
 
-    /// Whether memory keeps the partition from taking records. It continues only with room for more than one, so that each finished
-    /// record does not cause a round.
+    /// The room that the partition waits for. It continues only with room for more than one record, so that each finished record does
+    /// not cause a round.
+    #[inline]
+    pub(super) fn awaited_bytes(&self, id: usize) -> Option<u64> {
+        let partition = &self.partitions[id];
+        let needed = partition.assigned.needed?;
+        Some(match partition.jobs + partition.stage.count() {
+            0 => needed,
+            _ => needed.max(self.budget.share() / 4),
+        })
+    }
+
+    /// Whether memory keeps the partition from taking records.
     pub(super) fn is_full(&self, id: usize) -> bool {
         let partition = &self.partitions[id];
-        if self.holds_overdraft(id)
-            || partition
-                .assigned
-                .deferred
-                .is_some_and(|record| record.retry_at.is_some())
-        {
+        if self.holds_overdraft(id) || partition.is_deferred_in_backoff() {
             return true;
         }
-        partition.assigned.needed.is_some_and(|needed| {
-            match partition.jobs + partition.stage.count() {
-                0 => {
-                    !self.fits(id, needed)
-                        && (self.route_of(id).is_stopped() || !self.can_overdraw())
-                }
-                _ => !self.fits(id, needed.max(self.budget.share() / 4)),
-            }
+        self.awaited_bytes(id).is_some_and(|bytes| {
+            !self.fits(id, bytes)
+                && (partition.jobs + partition.stage.count() > 0
+                    || self.route_of(id).is_stopped()
+                    || !self.can_overdraw())
         })
     }
 
     /// A partition that an outage has stopped reads ahead, so that probes can reach keys behind the failing ones.
     pub(super) fn wants_records(&self, id: usize) -> bool {
         let partition = &self.partitions[id];
-        partition.assigned.is_open
-            && !partition.assigned.is_draining
-            && partition.may_read()
+        partition.is_reading()
             && (partition.queue.fresh() < self.low_water(id) || partition.is_braked())
             && !self.is_full(id)
     }
@@ -203,6 +195,8 @@ impl<T> Scheduler<T> {
         {
             return false;
         }
+        self.recall_lease(id);
+        let partition = &self.partitions[id];
         if partition.assigned.is_paused {
             if self.is_running_low(id) {
                 self.set_paused(id, false);
@@ -232,7 +226,8 @@ impl<T> Scheduler<T> {
     /// Begins the turn of a partition that has leased records, and has begun a batch of `batch_bytes`.
     pub fn quota(&mut self, name: &TopicPartition, batch_bytes: u64) -> Option<Quota> {
         let id = *self.by_name.get(name)?;
-        self.partitions[id].assigned.backlog = Backlog::Offered;
+        self.set_backlog(id, Backlog::Offered);
+        self.changes.add(id);
         self.partitions[id].batch_bytes = batch_bytes;
         if !self.wants_records(id) {
             self.derive(id);
@@ -244,31 +239,6 @@ impl<T> Scheduler<T> {
             records: self.limits.poll_records.max(self.limits.batch_size),
             bytes: reserved + pool / 2,
         })
-    }
-
-    /// The consumer has no more leased records of the partition.
-    pub fn exhausted(&mut self, name: &TopicPartition) {
-        if let Some(&id) = self.by_name.get(name) {
-            self.partitions[id].assigned.backlog = Backlog::None;
-            self.refresh(id);
-        }
-    }
-
-    /// Partitions that requested no quota since the previous call have no backlog. Call this also when rounds stop for a while,
-    /// or a partition would keep its turn for records that do not come.
-    pub fn end_round(&mut self) {
-        let mut ended = Vec::new();
-        for (id, partition) in &mut self.partitions {
-            partition.assigned.backlog = match partition.assigned.backlog {
-                Backlog::Offered => Backlog::Known,
-                Backlog::None => continue,
-                Backlog::Known => {
-                    ended.push(id);
-                    Backlog::None
-                }
-            };
-        }
-        ended.into_iter().for_each(|id| self.refresh(id));
     }
 
     /// Applies a jump of the consumer's position.
@@ -371,9 +341,13 @@ impl<T> Scheduler<T> {
                 .assigned
                 .claim
                 .get_or_insert(self.sequence);
-            if self.can_overdraw() && !self.has_claim_before(claim) {
-                self.defer_overdraft();
-                return Oversized::Overdraw;
+            self.changes.add_to(List::Waiters, id);
+            if self.can_overdraw() {
+                let Some(earlier) = self.claimant_before(claim) else {
+                    self.defer_overdraft();
+                    return Oversized::Overdraw;
+                };
+                self.recall_lease(earlier);
             }
         }
         let partition = &mut self.partitions[id];
@@ -381,16 +355,6 @@ impl<T> Scheduler<T> {
         partition.advanced_at.get_or_insert(now);
         self.refresh(id);
         Oversized::Wait
-    }
-
-    /// Partitions get the overdraft in the order of their claims, or those that keep failing could keep it from a healthy one.
-    fn has_claim_before(&self, claim: u64) -> bool {
-        self.partitions.iter().any(|(id, other)| {
-            other.assigned.claim.is_some_and(|earlier| earlier < claim)
-                && other.assigned.backlog != Backlog::None
-                && !other.assigned.is_paused
-                && self.wants_records(id)
-        })
     }
 
     /// Drops the copy of the overdraft if it cannot start, and keeps its attempts.
@@ -450,6 +414,7 @@ impl<T> Scheduler<T> {
                 is_passed: false,
             });
         }
+        self.partitions[id].assigned.served = self.sequence;
         self.refresh(id);
     }
 
@@ -464,6 +429,7 @@ impl<T> Scheduler<T> {
             for arrival in arrivals {
                 self.enqueue(id, arrival, now);
             }
+            self.partitions[id].assigned.served = self.sequence;
             self.refresh(id);
         }
     }

@@ -4,17 +4,45 @@ use kafka_types::TopicPartition;
 
 use super::Scheduler;
 
+/// The partitions that a periodic task may visit on average, whether or not they have changed.
+pub(super) const SWEPT: usize = 500;
+
+/// Spaces out a task's passes over all partitions, so that their cost per run of the task does not grow with the assignment.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Sweep {
+    credit: usize,
+}
+
+impl Sweep {
+    /// Counts a run of the task, and returns whether it should visit all `partitions`. For a small assignment it always should.
+    pub const fn is_due(&mut self, partitions: usize) -> bool {
+        self.credit += SWEPT;
+        let is_due = self.credit >= partitions;
+        if is_due {
+            self.credit = 0;
+        }
+        is_due
+    }
+}
+
 /// A task that has its own list.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum List {
     /// The partitions whose next commit may differ from their latest.
     Commit,
+    /// The partitions that the next review visits.
+    Review,
+    /// The partitions whose entries in the [`waiters`](super::waiters) may be outdated.
+    Waiters,
+    /// The partitions that expect a turn in each intake round.
+    Round,
 }
 
-const LISTS: usize = 1;
+const LISTS: usize = 4;
 
 /// The lists that every change of a partition concerns.
-const FOLLOWERS: [List; 1] = [List::Commit];
+const FOLLOWERS: [List; 3] = [List::Commit, List::Review, List::Waiters];
 const FOLLOWER_BITS: u8 = (1 << FOLLOWERS.len()) - 1;
 
 impl List {
@@ -57,6 +85,16 @@ impl Changes {
         }
     }
 
+    pub(super) fn listed(&self, list: List) -> &[usize] {
+        &self.lists[list as usize]
+    }
+
+    pub(super) fn pop(&mut self, list: List) -> Option<usize> {
+        let id = self.lists[list as usize].pop()?;
+        self.marks[id] &= !list.bit();
+        Some(id)
+    }
+
     /// Removes the partitions for which `keep` returns `false`.
     pub(super) fn retain(&mut self, list: List, mut keep: impl FnMut(usize) -> bool) {
         self.lists[list as usize].retain(|&id| {
@@ -70,6 +108,29 @@ impl Changes {
 }
 
 impl<T> Scheduler<T> {
+    /// The number of partitions, which decides whether visiting all is cheap.
+    pub(super) fn size(&self) -> usize {
+        #[cfg(test)]
+        if self.poses_as_large {
+            return usize::MAX;
+        }
+        self.partitions.len()
+    }
+
+    pub(super) fn all(&self) -> Vec<usize> {
+        self.partitions.iter().map(|(id, _)| id).collect()
+    }
+
+    /// The partitions that have changed since the latest review or that it watches, and those that free memory lets continue.
+    pub(super) fn unsettled(&mut self) -> Vec<usize> {
+        let mut ids = self.contenders();
+        ids.extend(self.changes.listed(List::Review));
+        ids.sort_unstable();
+        ids.dedup();
+        ids.retain(|id| self.partitions.contains(*id));
+        ids
+    }
+
     /// Returns the assigned partitions whose commit may have changed since the previous call, and those with staged records, in no order.
     pub fn take_uncommitted(&mut self) -> Vec<TopicPartition> {
         let mut names = Vec::new();

@@ -64,7 +64,7 @@ impl<T> Scheduler<T> {
             (Stop::Requested | Stop::Error, Source::ShareGroup) => Life::UsingUpAcquired,
             (Stop::Error, Source::Log) | (Stop::NoHandler, _) => Life::Halted,
         });
-        self.end_round();
+        self.interrupt_rounds();
         self.set_flushing(true);
         if self.life != Life::UsingUpAcquired {
             for id in Vec::from_iter(self.by_name.values().copied()) {

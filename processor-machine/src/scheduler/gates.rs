@@ -14,6 +14,7 @@
 //! Outputs that have overtaken many records keep the memory for many transactions, each of which would have only the needed record.
 //! Within the same bound, a few records [after it](super::staging::Stage::next_in_line) may therefore start too, one at a time.
 
+use super::changes::List;
 use super::partition::Partition;
 use super::{RouteId, Scheduler};
 use crate::tracker::Receipt;
@@ -174,6 +175,10 @@ impl<T> Scheduler<T> {
             self.release_needed_retry(id);
         }
         self.partitions[id].gate = self.gate(id);
+        // Another partition's commit can open it.
+        if self.partitions[id].gate != Gate::Open {
+            self.changes.add_to(List::Review, id);
+        }
     }
 
     /// An outage's probes prefer the retries that have failed least often, so they would reach the needed record last.

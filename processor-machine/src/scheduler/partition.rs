@@ -5,12 +5,13 @@ use std::time::{Duration, Instant};
 use actor_kit::Jitter;
 use kafka_types::TopicPartition;
 
-use super::admission::{Backlog, Deferred};
+use super::admission::Deferred;
 use super::census::Counted;
 use super::drain::Closing;
 use super::ends::End;
 use super::gates::{Debt, Gate};
 use super::outage::Brake;
+use super::rounds::Backlog;
 use super::sink::Writer;
 use super::staging::Stage;
 use super::vacancies::Acquired;
@@ -84,6 +85,8 @@ pub(super) struct Assigned {
     /// The offset and the error of its lowest failing record.
     pub(super) last_error: Option<(i64, String)>,
     pub(super) backlog: Backlog,
+    /// The scheduler's sequence number when it last took records.
+    pub(super) served: u64,
     /// The memory for its next record, if that did not fit.
     pub(super) needed: Option<u64>,
     /// Its place in the queue for the overdraft.
@@ -140,6 +143,17 @@ impl<T> Partition<T> {
         for batch in self.brake.take().into_iter().flat_map(Brake::into_retries) {
             self.queue.push_retry(batch);
         }
+    }
+
+    /// Whether it takes records when it has room.
+    #[inline]
+    pub(super) fn is_reading(&self) -> bool {
+        self.assigned.is_open && !self.assigned.is_draining && self.may_read()
+    }
+
+    #[inline]
+    pub(super) fn is_deferred_in_backoff(&self) -> bool {
+        (self.assigned.deferred).is_some_and(|record| record.retry_at.is_some())
     }
 
     /// Whether an outage has stopped its first attempts.

@@ -3,13 +3,18 @@
 //! Records that a partition cannot take yet occupy the consumer's buffer. A pause lets the buffer drop them when another partition
 //! needs the memory, at the price of fetching them again. A partition is therefore paused only if it has stalled, or if it keeps the
 //! buffer from fetching for a partition that would make better use of it.
+//!
+//! A review visits the partitions that have changed, which is enough to resume in time. It visits all when a [`Sweep`] is due, and when
+//! something has changed that concerns all.
 
 use std::time::{Duration, Instant};
 
 use kafka_types::TopicPartition;
 
-use super::Scheduler;
-use super::admission::Backlog;
+use super::changes::{List, Sweep};
+use super::rounds::Backlog;
+use super::route::Route;
+use super::{RouteId, RouteSet, Scheduler};
 use crate::tracker::Tracker;
 
 /// A full partition that has not advanced for this long has stalled.
@@ -36,6 +41,8 @@ mod patience {
     pub(super) const UNUSED: Duration = Duration::from_secs(3);
     /// Its calls take as long as the others', so a pause gains only fairness.
     pub(super) const EQUAL: Duration = Duration::from_secs(60);
+
+    pub(super) const ALL: [Duration; 4] = [LAGGING, CAUGHT_UP, UNUSED, EQUAL];
 }
 
 /// A lack of memory that keeps the buffer from fetching.
@@ -55,6 +62,40 @@ impl Shortage {
             lasted,
             has_evicted_much,
         }
+    }
+}
+
+/// What a review has left for the next one.
+#[derive(Debug, Default)]
+pub(super) struct Reviews {
+    sweep: Sweep,
+    conditions: Conditions,
+    pressure: Pressure,
+    /// It has paused a partition during a shortage, which may not have been enough.
+    has_relieved: bool,
+    has_backlog: bool,
+}
+
+/// What the decisions about all partitions depend on.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+struct Conditions {
+    share: u64,
+    slots: usize,
+    stopped: RouteSet,
+    is_overdraft_stalled: bool,
+}
+
+/// The reasons that a shortage gives for pausing; none by default.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+struct Pressure {
+    /// How many kinds of [`patience`] it has outlasted.
+    outlasted: usize,
+    idle: RouteSet,
+}
+
+impl Route {
+    const fn has_idle_slots(&self) -> bool {
+        self.running < self.concurrency && self.turns.is_empty()
     }
 }
 
@@ -83,21 +124,16 @@ impl<T> Scheduler<T> {
         if std::mem::replace(&mut partition.assigned.is_paused, is_paused) != is_paused {
             self.pauses.push((partition.name.clone(), is_paused));
             self.is_intake_due = true;
+            self.changes.add_to(List::Waiters, id);
         }
     }
 
-    /// Whether [`review`](Self::review) and further rounds have something to do although no new record arrives.
-    pub fn has_backlog(&self) -> bool {
-        let mut partitions = self.partitions.iter().map(|(_, partition)| partition);
-        self.overdraft.is_some()
-            || partitions.any(|partition| {
-                partition.assigned.backlog != Backlog::None
-                    || partition.assigned.is_paused
-                    || partition.assigned.deferred.is_some()
-            })
+    /// Whether, as of the latest [`review`](Self::review), reviews and rounds have something to do although no new record arrives.
+    pub const fn has_backlog(&self) -> bool {
+        self.overdraft.is_some() || self.reviews.has_backlog
     }
 
-    /// Reconsiders all partitions; call it periodically. `is_caught_up` says whether a partition was at the log end in its last
+    /// Reconsiders the pauses; call it periodically. `is_caught_up` says whether a partition was at the log end in its last
     /// Fetch response.
     pub fn review(
         &mut self,
@@ -105,7 +141,11 @@ impl<T> Scheduler<T> {
         shortage: Option<Shortage>,
         is_caught_up: impl Fn(&TopicPartition) -> bool,
     ) {
-        self.restore_shares();
+        let size = self.size();
+        let is_sweep = self.reviews.sweep.is_due(size);
+        if is_sweep {
+            self.restore_shares();
+        }
         self.review_breakers(now);
         // As an ordinary record it no longer keeps the partition's other keys waiting.
         if self
@@ -114,21 +154,29 @@ impl<T> Scheduler<T> {
         {
             self.defer_overdraft();
         }
-        let starved = shortage.map(|shortage| self.starved(shortage, is_caught_up));
         let is_overdraft_stalled = (self.overdraft).is_some_and(|record| {
             let holder = &self.partitions[record.partition];
             holder.running > 0 && holder.silence(now) >= STALL
         });
-        for id in Vec::from_iter(self.partitions.iter().map(|(id, _)| id)) {
+        let visits_all = self.has_changed_for_all(shortage, is_overdraft_stalled) || is_sweep;
+        let starved =
+            (shortage.filter(|_| visits_all)).map(|shortage| self.starved(shortage, is_caught_up));
+        let ids = match visits_all {
+            true => self.all(),
+            false => self.unsettled(),
+        };
+        self.changes.retain(List::Review, |_| false);
+        self.reviews.has_backlog &= !visits_all;
+        for id in ids {
             let partition = &mut self.partitions[id];
             if let Some(deferred) = &mut partition.assigned.deferred {
                 deferred.retry_at.take_if(|due| *due <= now);
             }
             let partition = &self.partitions[id];
-            let is_in_backoff = partition
-                .assigned
-                .deferred
-                .is_some_and(|record| record.retry_at.is_some());
+            let is_in_backoff = partition.is_deferred_in_backoff();
+            if is_in_backoff {
+                self.changes.add_to(List::Review, id);
+            }
             if partition.has_ended() {
                 // The records after its end would occupy the buffer for good.
                 if partition.assigned.backlog != Backlog::None {
@@ -149,11 +197,44 @@ impl<T> Scheduler<T> {
                     || (shortage.is_some() && self.is_held_by_failures(id, now));
                 let holds_up = |starved| self.holds_up(id, starved, now);
                 if has_stalled || starved.as_ref().is_some_and(holds_up) {
+                    self.reviews.has_relieved |= starved.is_some() && !partition.assigned.is_paused;
                     self.set_paused(id, true);
                 }
             }
             self.derive(id);
+            self.changes.add_to(List::Waiters, id);
+            let assigned = &self.partitions[id].assigned;
+            self.reviews.has_backlog |= assigned.backlog != Backlog::None
+                || assigned.is_paused
+                || assigned.deferred.is_some();
         }
+    }
+
+    /// Whether something has happened since the previous review that can change the decision about any partition.
+    fn has_changed_for_all(
+        &mut self,
+        shortage: Option<Shortage>,
+        is_overdraft_stalled: bool,
+    ) -> bool {
+        let routes = |is_included: fn(&Route) -> bool| {
+            let ids = (0..self.routes.len()).map(RouteId);
+            RouteSet::from_iter(ids.filter(|id| is_included(&self.routes[id.0])))
+        };
+        let conditions = Conditions {
+            share: self.budget.share(),
+            slots: self.routes.iter().map(|route| route.concurrency).sum(),
+            stopped: routes(Route::is_stopped),
+            is_overdraft_stalled,
+        };
+        let pressure = shortage.map_or_else(Pressure::default, |shortage| Pressure {
+            outlasted: patience::ALL.partition_point(|time| *time <= shortage.lasted),
+            idle: routes(Route::has_idle_slots),
+        });
+        let reviews = &mut self.reviews;
+        let is_new = std::mem::replace(&mut reviews.conditions, conditions) != conditions;
+        let is_pressing = std::mem::replace(&mut reviews.pressure, pressure) != pressure
+            && pressure != Pressure::default();
+        std::mem::take(&mut reviews.has_relieved) || is_new || is_pressing
     }
 
     /// Whether failures have kept the partition's oldest record for long. Such a partition need not be silent: a sink's search
@@ -187,7 +268,6 @@ impl<T> Scheduler<T> {
             if route.is_paused() {
                 continue;
             }
-            let has_idle_slots = route.running < route.concurrency && route.turns.is_empty();
             let call_times = topic
                 .partitions
                 .iter()
@@ -211,7 +291,7 @@ impl<T> Scheduler<T> {
                     .or(topic_call_time)
                     .map(|time| time.max(route.pace()));
                 let patience = match (is_caught_up(&partition.name), call_time) {
-                    (false, _) if has_idle_slots => {
+                    (false, _) if route.has_idle_slots() => {
                         // If the batches of equally fast partitions do not fit together, each pause drops what another needs next.
                         starved.wastes_slots = !shortage.has_evicted_much;
                         patience::LAGGING

@@ -43,7 +43,7 @@ impl RouteId {
 }
 
 /// Yields each of its routes.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RouteSet(u64);
 

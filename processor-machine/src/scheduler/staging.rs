@@ -11,6 +11,7 @@ use kafka_types::TopicPartition;
 use producer_actor::{Message, Packer};
 use smallvec::SmallVec;
 
+use super::changes::SWEPT;
 use super::partition::Partition;
 use super::{Finish, Outcome, Scheduler, Selection, Work};
 use crate::queue::{Batch, Job, OrderKey};
@@ -401,7 +402,11 @@ impl<T> Scheduler<T> {
     /// The pool may have room again for partitions that were not in the transaction.
     pub fn end_transaction(&mut self) {
         self.relax_gates();
-        for id in Vec::from_iter(self.partitions.iter().map(|(id, _)| id)) {
+        let ids = match self.size() <= SWEPT {
+            true => self.all(),
+            false => self.unsettled(),
+        };
+        for id in ids {
             self.derive(id);
         }
     }

@@ -1,5 +1,6 @@
 //! An event must cost the same however many partitions it does not concern.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use actor_kit::{Backoff, Jitter};
@@ -16,6 +17,8 @@ struct World {
     scheduler: Scheduler<()>,
     names: Vec<TopicPartition>,
     next: Vec<i64>,
+    /// The partitions that are not parked.
+    offered: Vec<usize>,
     record_bytes: Option<u64>,
     now: Instant,
 }
@@ -36,6 +39,7 @@ impl World {
             scheduler,
             names,
             next: vec![0; partitions],
+            offered: (0..partitions).collect(),
             record_bytes,
             now: actor_kit::now(),
         };
@@ -50,11 +54,16 @@ impl World {
         let Some(bytes) = self.record_bytes else {
             return;
         };
-        for index in 0..self.names.len() {
+        let recalled = self.scheduler.begin_round().into_iter();
+        let recalled = recalled.map(|name| name.partition() as usize);
+        for index in recalled.chain(std::mem::take(&mut self.offered)) {
             let name = &self.names[index];
             let Some(quota) = self.scheduler.quota(name, 0) else {
+                self.offered
+                    .extend((!self.scheduler.park(name)).then_some(index));
                 continue;
             };
+            self.offered.push(index);
             let mut room = quota.bytes;
             loop {
                 let (offset, now) = (self.next[index], self.now);
@@ -103,5 +112,63 @@ fn a_commit_examines_only_the_partitions_that_have_changed() {
         assert_eq!(world.scheduler.take_uncommitted(), []);
         world.scheduler.commit_again(&changed[0]);
         assert_eq!(world.scheduler.take_uncommitted(), changed);
+    }
+}
+
+/// Fails if 40 steps visit twice as many partitions among 5,000 as among 500.
+#[track_caller]
+fn assert_flat(create: impl Fn(usize) -> World, step: impl Fn(&mut World)) {
+    let [few, many] = [500, 5000].map(|partitions| {
+        let mut world = create(partitions);
+        world.scheduler.visits = 0;
+        (0..40).for_each(|_| step(&mut world));
+        world.scheduler.visits
+    });
+    assert!(many <= 2 * few, "{few} visits, then {many}");
+}
+
+/// Idle partitions, records that fit a share, records that need the pool, and records that need the overdraft.
+const LOADS: [Option<u64>; 4] = [None, Some(300), Some(3 * SHARE), Some(100_000 * SHARE)];
+
+#[test]
+fn a_round_visits_only_the_partitions_that_can_continue() {
+    for load in LOADS {
+        assert_flat(
+            |partitions| World::new(partitions, load, |_| {}),
+            |world| {
+                world.call(Outcome::Succeeded);
+                world.round();
+            },
+        );
+    }
+}
+
+#[test]
+fn reviews_and_the_ends_of_transactions_do_not_visit_all_partitions() {
+    for load in LOADS {
+        assert_flat(
+            |partitions| World::new(partitions, load, |_| {}),
+            |world| {
+                world.call(Outcome::Succeeded);
+                world.round();
+                world.review();
+                world.scheduler.end_transaction();
+            },
+        );
+    }
+}
+
+#[test]
+fn parked_partitions_take_turns_with_the_pool_and_the_overdraft() {
+    for bytes in [3 * SHARE, 100_000 * SHARE] {
+        let mut world = World::new(600, Some(bytes), |_| {});
+        let mut served = BTreeSet::new();
+        for _ in 0..2000 {
+            world.call(Outcome::Succeeded);
+            world.round();
+            let oldest = world.scheduler.report(world.now).oldest.into_iter();
+            served.extend(oldest.map(|record| record.partition.partition()));
+        }
+        assert_eq!(served.len(), 600, "records of {bytes} bytes");
     }
 }

@@ -31,6 +31,7 @@ struct Log {
     next: i64,
     assignment: u32,
     is_paused: bool,
+    is_parked: bool,
     sizes: Vec<u64>,
     /// The records that need a call.
     unfinished: BTreeSet<i64>,
@@ -113,6 +114,7 @@ impl Model {
         });
         let logs = logs.collect();
         let mut scheduler = Scheduler::new(limits, [route], Jitter::new(seed));
+        scheduler.poses_as_large = seed >= 600;
         scheduler
             .assign((0..3).map(|partition| (name(partition), RouteId::ONLY, Tracker::default())));
         Self {
@@ -135,18 +137,28 @@ impl Model {
     /// One round of the intake, with at most one record per partition.
     fn admit(&mut self) {
         for (name, is_paused) in self.scheduler.take_pauses() {
-            self.logs[name.partition() as usize].is_paused = is_paused;
+            let log = &mut self.logs[name.partition() as usize];
+            log.is_paused = is_paused;
+            if is_paused && std::mem::take(&mut log.is_parked) {
+                self.scheduler.exhausted(&name);
+            }
         }
         for (name, lookup) in self.scheduler.ends_to_look_up(|_| false) {
             self.scheduler.set_end(&name, lookup, RECORDS, Cut::Final);
         }
+        if self.logs.iter().any(|log| log.is_parked) {
+            for name in self.scheduler.begin_round() {
+                self.logs[name.partition() as usize].is_parked = false;
+            }
+        }
         let first = self.rng.usize(..3);
         for partition in (first..first + 3).map(|index| index % 3) {
             let (log, name) = (&mut self.logs[partition], name(partition));
-            if log.next == RECORDS || log.is_paused {
+            if log.next == RECORDS || log.is_paused || log.is_parked {
                 continue;
             }
             let Some(quota) = self.scheduler.quota(&name, 0) else {
+                log.is_parked = self.scheduler.park(&name);
                 continue;
             };
             let (offset, bytes) = (log.next, log.sizes[log.next as usize]);
@@ -447,7 +459,7 @@ impl Model {
 
 #[test]
 fn p10_order_and_limits_hold_through_retries_and_reassignments() {
-    for seed in 0..600 {
+    for seed in 0..1000 {
         let mut model = Model::new(seed);
         let mut steps = 0..50_000;
         while !model.is_done() {

@@ -49,7 +49,7 @@ impl Callbacks for Listener {
             let shared = self.processor.shared();
             // The poll has no intake round before this call returns.
             if let Some(shared) = &shared {
-                shared.with(|state| state.scheduler.end_round());
+                shared.with(|state| state.scheduler.interrupt_rounds());
             }
             let is_assigned = matches!(event, RebalanceEvent::Assigned(_));
             if let Some(listener) = self.application.clone() {
@@ -69,7 +69,7 @@ async fn rebalance(shared: &Shared, commits: &dyn Commits, start: Start, event: 
     let interval = shared.consumer.config().max_poll_interval();
     shared.with(|state| {
         // A poll that finds another event waits for this one, and has no intake round meanwhile.
-        state.scheduler.end_round();
+        state.scheduler.interrupt_rounds();
         state.is_assignment_settled = false;
     });
     match event {

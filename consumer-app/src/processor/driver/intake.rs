@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use buffer_actor::PartitionState;
-use processor_machine::{Arrival, OrderKey, Oversized, Position, Quota, Shortage};
+use processor_machine::{Arrival, OrderKey, Oversized, Position, Shortage};
 use record_batch::{PackedRecord, Record};
 use tokio::time::sleep;
 use tracing::warn;
@@ -21,7 +21,7 @@ use crate::processor::model::delivery::Received;
 use crate::processor::model::settings::{Order, RECORD_OVERHEAD};
 use crate::processor::shared::position::follow_jump;
 use crate::processor::shared::{Shared, State};
-use crate::reader::Sink;
+use crate::reader::{Demand, Sink};
 use crate::{Consumer, Records, TopicPartition};
 
 /// The time between reviews of the partitions whose records wait in the consumer.
@@ -184,17 +184,29 @@ impl<'a> Intake<'a> {
 impl Sink for Intake<'_> {
     const RECORD_OVERHEAD: u64 = RECORD_OVERHEAD;
 
-    fn quota(&mut self, partition: &PartitionState, batch_bytes: u64) -> Option<Quota> {
+    fn demand(&mut self, partition: &PartitionState, batch_bytes: u64) -> Demand {
         if self.shared.stopping.initialized() {
-            return None;
+            return Demand::Skip;
         }
         self.has_backlog = true;
+        let name = partition.name();
         self.shared.with_quietly(|state| {
             // A new partition has no tracker yet, which would miss the jump.
-            state.assignments.get(partition.name())?;
+            if !state.assignments.contains_key(name) {
+                return Demand::Skip;
+            }
             follow_jump(state, partition);
-            state.scheduler.quota(partition.name(), batch_bytes)
+            match state.scheduler.quota(name, batch_bytes) {
+                Some(quota) => Demand::Take(quota),
+                None if state.scheduler.park(name) => Demand::Park,
+                None => Demand::Skip,
+            }
         })
+    }
+
+    fn recalled(&mut self) -> Vec<TopicPartition> {
+        self.shared
+            .with_quietly(|state| state.scheduler.begin_round())
     }
 
     fn accept(&mut self, partition: &PartitionState, records: &Records) {

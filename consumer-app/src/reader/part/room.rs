@@ -66,6 +66,11 @@ impl Part {
         self.batch.as_ref().map_or(0, |opened| opened.length as u64)
     }
 
+    /// Whether [`close_batch`](Self::close_batch) would free a buffer.
+    pub(in crate::reader) fn has_decompressed_batch(&self) -> bool {
+        (self.batch.as_ref()).is_some_and(|opened| opened.claim.is_some())
+    }
+
     /// Frees the buffer of a partly delivered batch, which is decompressed again for its next record.
     pub(in crate::reader) fn close_batch(&mut self) {
         if let Some(opened) = self.batch.take_if(|opened| opened.claim.is_some()) {

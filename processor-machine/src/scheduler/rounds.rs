@@ -1,0 +1,104 @@
+//! Tracks which partitions have leased records, and which of those need a turn in the next intake round.
+//!
+//! In a large assignment, a partition that takes no records is *parked*: the consumer keeps its lease, but does not offer it again
+//! until the scheduler *recalls* it. Every way out of [`Backlog::Parked`] is a recall, so no lease can be forgotten.
+
+use kafka_types::TopicPartition;
+
+use super::Scheduler;
+use super::changes::List;
+
+/// Offering the records of this many partitions in each round costs less than parking them.
+const UNPARKED: usize = 32;
+
+/// Whether the consumer has leased records of a partition.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Backlog {
+    #[default]
+    None,
+    /// The consumer had records of this partition at the end of the previous intake round.
+    Known,
+    /// The consumer has offered records of this partition in the current intake round, or will in the next.
+    Offered,
+    /// The consumer has records of this partition, and does not offer them.
+    Parked,
+}
+
+impl<T> Scheduler<T> {
+    pub(super) fn set_backlog(&mut self, id: usize, backlog: Backlog) {
+        let partition = &mut self.partitions[id];
+        if std::mem::replace(&mut partition.assigned.backlog, backlog) == Backlog::Parked {
+            (self.recalled).push((partition.assigned.served, partition.name.clone()));
+        }
+        if backlog == Backlog::Offered {
+            self.changes.add_to(List::Round, id);
+        }
+    }
+
+    /// Gives the partition a turn in the next round.
+    #[inline]
+    pub(super) fn recall_lease(&mut self, id: usize) {
+        if self.partitions[id].assigned.backlog == Backlog::Parked {
+            self.set_backlog(id, Backlog::Offered);
+        }
+    }
+
+    /// Call it after [`quota`](Self::quota) has returned `None`. If this returns `true`, the partition needs no further turn until
+    /// [`begin_round`](Self::begin_round) returns it. Report it as [`exhausted`](Self::exhausted) if its lease ends before that.
+    pub fn park(&mut self, name: &TopicPartition) -> bool {
+        let id = (self.size() > UNPARKED).then(|| self.by_name.get(name));
+        let Some(&id) = id.flatten().filter(|id| !self.wants_records(**id)) else {
+            return false;
+        };
+        self.set_backlog(id, Backlog::Parked);
+        true
+    }
+
+    /// Returns the parked partitions that need a turn again, the least recently served first. They should precede the others.
+    pub fn begin_round(&mut self) -> Vec<TopicPartition> {
+        for id in self.contenders() {
+            self.derive(id);
+        }
+        self.recalled.sort_by_key(|(served, _)| *served);
+        self.recalled.drain(..).map(|(_, name)| name).collect()
+    }
+
+    /// The consumer has no more leased records of the partition.
+    pub fn exhausted(&mut self, name: &TopicPartition) {
+        if let Some(&id) = self.by_name.get(name) {
+            self.end_backlog(id);
+        }
+    }
+
+    fn end_backlog(&mut self, id: usize) {
+        self.set_backlog(id, Backlog::None);
+        self.refresh(id);
+    }
+
+    /// Partitions that are not parked, and have requested no quota since the previous call, have no backlog.
+    pub fn end_round(&mut self) {
+        let mut ended = Vec::new();
+        self.changes.retain(List::Round, |id| {
+            match (self.partitions.get_mut(id)).map(|it| &mut it.assigned.backlog) {
+                Some(backlog @ Backlog::Offered) => {
+                    *backlog = Backlog::Known;
+                    return true;
+                }
+                Some(Backlog::Known) => ended.push(id),
+                Some(Backlog::None | Backlog::Parked) | None => {}
+            }
+            false
+        });
+        ended.sort_unstable();
+        ended.into_iter().for_each(|id| self.end_backlog(id));
+    }
+
+    /// Call this when rounds stop for a while, or a partition would keep its turn for records that do not come.
+    pub fn interrupt_rounds(&mut self) {
+        for id in self.all() {
+            if self.partitions[id].assigned.backlog != Backlog::None {
+                self.end_backlog(id);
+            }
+        }
+    }
+}
