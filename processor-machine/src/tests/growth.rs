@@ -6,7 +6,9 @@ use std::time::{Duration, Instant};
 use actor_kit::{Backoff, Jitter};
 use kafka_types::TopicPartition;
 
-use crate::{Arrival, Limits, Outcome, Oversized, RouteId, RouteLimits, Scheduler, Tracker};
+use crate::{
+    Arrival, Limits, Outcome, Oversized, RouteId, RouteLimits, Scheduler, Tracker, WriteLimits,
+};
 
 /// Each partition's share of the budget.
 const SHARE: u64 = 1000;
@@ -171,4 +173,19 @@ fn parked_partitions_take_turns_with_the_pool_and_the_overdraft() {
         }
         assert_eq!(served.len(), 600, "records of {bytes} bytes");
     }
+}
+
+#[test]
+fn a_sinks_write_does_not_visit_all_full_partitions() {
+    let as_sink = |limits: &mut Limits| {
+        limits.writes = Some(WriteLimits::new(TICK, u64::MAX, 0));
+        limits.batch_size = 2;
+    };
+    assert_flat(
+        |partitions| World::new(partitions, Some(300), as_sink),
+        |world| {
+            world.call(Outcome::Succeeded);
+            world.round();
+        },
+    );
 }

@@ -4,6 +4,7 @@
 //! others' writes fail. The tracks take turns at the sink's slots.
 
 use std::collections::BTreeSet;
+use std::ops::Bound;
 use std::time::{Duration, Instant};
 
 use crate::scheduler::Scheduler;
@@ -12,6 +13,9 @@ use crate::scheduler::route::earlier;
 
 /// The shared batches that may precede each write of the other tracks, which leaves healthy partitions most of their rate.
 const SHARED_STREAK: u8 = 2;
+
+/// After a write, this many partitions that are still full suffice to show that the next one is due.
+const FULL_CHECKS: usize = 32;
 
 /// After this many failed batches in a row, the whole store may be failing. Only the search can show that to the circuit breaker.
 const FAILING_STORE: u32 = 6;
@@ -83,6 +87,16 @@ enum Due {
     Split(usize),
     Flushed,
     At(Instant),
+}
+
+/// A partition's place in the order of a batch.
+#[derive(Clone, Copy)]
+pub(super) struct Queued((Due, u64, usize));
+
+impl Queued {
+    pub(super) const fn partition(self) -> usize {
+        self.0.2
+    }
 }
 
 /// A sink's state of one partition.
@@ -246,13 +260,12 @@ impl Collector {
         }
     }
 
-    /// The partitions of a track that collects batches, the longest waiting first.
-    pub(super) fn queued(&self, track: Track) -> Vec<usize> {
-        let batches = self.batches.get(track as usize).into_iter();
-        batches
-            .flat_map(|batches| &batches.partitions)
-            .map(|(.., id)| *id)
-            .collect()
+    /// The partition after `previous` in a track that collects batches. The longest waiting is first.
+    pub(super) fn next_queued(&self, track: Track, previous: Option<Queued>) -> Option<Queued> {
+        let after = previous.map_or(Bound::Unbounded, |Queued(key)| Bound::Excluded(key));
+        let partitions = &self.batches.get(track as usize)?.partitions;
+        let next = partitions.range((after, Bound::Unbounded)).next();
+        next.copied().map(Queued)
     }
 
     fn replace(&mut self, id: usize, old: Entry, new: Entry, is_full: bool) {
@@ -390,9 +403,15 @@ impl<T> Scheduler<T> {
 
     /// A write has freed memory, so partitions that were full can wait for more records again.
     pub(super) fn collect_again(&mut self) {
-        let batches = self.collector.batches.iter();
-        for id in Vec::from_iter(batches.flat_map(|batches| &batches.full).copied()) {
-            self.refresh(id);
+        for track in 0..self.collector.batches.len() {
+            let (mut from, mut still_full) = (0, 0);
+            while still_full < FULL_CHECKS
+                && let Some(&id) = self.collector.batches[track].full.range(from..).next()
+            {
+                self.derive(id);
+                still_full += usize::from(self.collector.batches[track].full.contains(&id));
+                from = id + 1;
+            }
         }
     }
 }

@@ -70,9 +70,14 @@ impl<T> Scheduler<T> {
         // The oldest records may be those of the keys that are down, so every other probe takes new ones.
         let prefers_untried = track == Track::Down && self.collector.probes.0 % 2 == 1;
         let (mut room, mut parts, mut group) = (self.room_of_write(), Vec::new(), None);
-        for id in self.collector.queued(track) {
-            let standing = self.standing(id);
-            if group.is_some_and(|group| group != standing) {
+        let mut queued = None;
+        while let Some(next) = self.collector.next_queued(track, queued) {
+            queued = Some(next);
+            let (id, standing) = (next.partition(), self.standing(next.partition()));
+            // A partition of this write has queued again behind the others.
+            let is_included =
+                (self.partitions[id].writer.served).is_some_and(|(_, call)| call > self.calls);
+            if is_included || group.is_some_and(|group| group != standing) {
                 continue;
             }
             let untried =
