@@ -79,6 +79,7 @@ mod budget;
 mod commit_metadata;
 mod fingerprint;
 mod handler_time;
+mod laggards;
 mod planner;
 mod queue;
 mod scheduler;
@@ -91,6 +92,7 @@ mod wall_time;
 pub use commit_metadata::{Finished, MAX_METADATA_LENGTH, Unreadable};
 pub use fingerprint::Keyed;
 pub use handler_time::HandlerTime;
+pub use laggards::Laggards;
 pub use planner::{
     Conclusion, Ending, NextTransaction, Planner, Rejection, RejectionCause, TopicIdCheck,
 };

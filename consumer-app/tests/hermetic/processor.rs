@@ -15,6 +15,7 @@ mod flow;
 mod isolation;
 mod jobs;
 mod logs;
+mod many_partitions;
 mod memory;
 mod observability;
 mod operator;

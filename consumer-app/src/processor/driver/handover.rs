@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coordinator_actor::RebalanceEvent;
-use processor_machine::Drain;
+use processor_machine::{Drain, Laggards};
 use tokio::time::{Instant, timeout};
 use tracing::warn;
 
@@ -173,11 +173,10 @@ async fn drain(
 ) -> bool {
     let began = actor_kit::now();
     let period = began..began + limit;
-    let mut goals = BTreeMap::new();
+    let (mut goals, mut laggards) = (BTreeMap::new(), Laggards::default());
     let is_drained = |state: &mut State| {
         let now = actor_kit::now();
-        let mut is_active = false;
-        for partition in partitions {
+        let mut is_active = |partition: &TopicPartition| {
             let is_owned = (state.assignments.get(partition))
                 .is_some_and(|assignment| !assignment.is_cancelled());
             let goal = match goals.get(partition) {
@@ -189,13 +188,15 @@ async fn drain(
                     } else {
                         Drain::Collected
                     };
-                    goals.insert(partition, (goal, now));
+                    goals.insert(partition.clone(), (goal, now));
                     goal
                 }
             };
-            is_active |= state.scheduler.drain(partition, goal, &period, now);
-        }
-        (!is_active).then_some(())
+            state.scheduler.drain(partition, goal, &period, now)
+        };
+        let is_any_active =
+            laggards.check_again(&mut is_active) || laggards.check_all(partitions, is_active);
+        (!is_any_active).then_some(())
     };
     timeout(limit, shared.until(is_drained)).await.is_ok()
 }

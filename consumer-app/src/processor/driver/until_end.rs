@@ -10,7 +10,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use processor_machine::{Cut, Progress, Stop};
+use processor_machine::{Cut, Laggards, Progress, Stop};
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
@@ -120,11 +120,22 @@ impl Job<'_> {
         let (mut empty_since, mut next_commit) = (None, Instant::now());
         // The number of takeovers at which the finished partitions were committed.
         let mut committed_after = None;
+        let mut reading = Laggards::default();
         loop {
             sleep(CHECK_INTERVAL).await;
+            if reading.remain(|name| {
+                shared.assignment(name).is_some() && progress(shared, name) == Progress::Reading
+            }) {
+                continue;
+            }
             let (assigned, now) = (shared.assigned(), Instant::now());
             let is_settled = shared.with(|state| state.is_assignment_settled);
-            let least = assigned.iter().map(|name| progress(shared, name)).min();
+            let mut least = None::<Progress>;
+            reading.check_all(&assigned, |name| {
+                let own = progress(shared, name);
+                least = Some(least.map_or(own, |least| least.min(own)));
+                own == Progress::Reading
+            });
             let has_all_records = is_settled && least > Some(Progress::Reading);
             shared.with(|state| state.scheduler.set_flushing(has_all_records));
             let is_finished = is_settled && least.is_none_or(|least| least == Progress::Finished);
