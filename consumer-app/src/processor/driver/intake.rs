@@ -71,16 +71,14 @@ impl<'a> Intake<'a> {
                     drop(consumer.resume([&partition]));
                 }
             }
-            let timeout = if self.has_backlog {
-                REVIEW_INTERVAL
-            } else {
-                POLL_TIMEOUT
-            };
+            let has_backlog = self.has_backlog;
             let polling = async {
                 tokio::select! {
                     biased;
-                    polled = consumer.poll_into(&mut self, timeout) => polled,
+                    polled = consumer.poll_into(&mut self, POLL_TIMEOUT) => polled,
                     () = shared.intake_changed.notified() => Ok(()),
+                    // A poll that timed out instead would end its take, and the next one lists all leases for the buffer.
+                    () = async { sleep(REVIEW_INTERVAL).await }, if has_backlog => Ok(()),
                 }
             };
             let polled = yielding(polling).await;
