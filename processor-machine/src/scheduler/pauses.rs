@@ -113,10 +113,18 @@ struct Starved {
 }
 
 impl<T> Scheduler<T> {
-    /// Returns the partitions to pause (`true`) and to resume (`false`) before the next round.
-    pub fn take_pauses(&mut self) -> Vec<(TopicPartition, bool)> {
+    /// Returns the partitions to pause (`true`) and to resume (`false`) before the next round, in order. They come in groups, because
+    /// each command makes the buffer reconsider its requests.
+    pub fn take_pauses(&mut self) -> Vec<(Vec<TopicPartition>, bool)> {
         self.is_intake_due = false;
-        std::mem::take(&mut self.pauses)
+        let mut groups: Vec<(Vec<_>, _)> = Vec::new();
+        for (name, is_paused) in self.pauses.drain(..) {
+            match groups.last_mut() {
+                Some((names, kind)) if *kind == is_paused => names.push(name),
+                _ => groups.push((vec![name], is_paused)),
+            }
+        }
+        groups
     }
 
     pub(super) fn set_paused(&mut self, id: usize, is_paused: bool) {

@@ -189,3 +189,15 @@ fn a_sinks_write_does_not_visit_all_full_partitions() {
         },
     );
 }
+
+#[test]
+fn partitions_that_stall_together_are_paused_in_one_command() {
+    for partitions in [200, 2000] {
+        let mut world = World::new(partitions, Some(100_000 * SHARE), |_| {});
+        let _hanging = world.scheduler.start(RouteId::ONLY, world.now);
+        (0..100).for_each(|_| world.review());
+        let groups = world.scheduler.take_pauses();
+        let sizes = Vec::from_iter(groups.iter().map(|(names, kind)| (names.len(), *kind)));
+        assert_eq!(sizes, [(partitions, true)]);
+    }
+}

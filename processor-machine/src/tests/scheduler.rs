@@ -1,4 +1,5 @@
 use std::collections::{BTreeMap, BTreeSet};
+use std::iter::repeat;
 use std::time::{Duration, Instant};
 
 use actor_kit::{Backoff, Jitter};
@@ -136,7 +137,10 @@ impl Model {
 
     /// One round of the intake, with at most one record per partition.
     fn admit(&mut self) {
-        for (name, is_paused) in self.scheduler.take_pauses() {
+        let groups = self.scheduler.take_pauses().into_iter();
+        for (name, is_paused) in
+            groups.flat_map(|(names, kind)| names.into_iter().zip(repeat(kind)))
+        {
             let log = &mut self.logs[name.partition() as usize];
             log.is_paused = is_paused;
             if is_paused && std::mem::take(&mut log.is_parked) {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use buffer_actor::PartitionState;
+use futures_util::future::Either;
 use processor_machine::{Arrival, OrderKey, Oversized, Position, Shortage};
 use record_batch::{PackedRecord, Record};
 use tokio::time::sleep;
@@ -62,14 +63,10 @@ impl<'a> Intake<'a> {
         let shared = self.shared;
         loop {
             self.review(consumer);
-            // These calls apply before the next poll. They fail only for a partition that has just been revoked.
-            for (partition, is_paused) in shared.with_quietly(|state| state.scheduler.take_pauses())
+            for (partitions, is_paused) in
+                shared.with_quietly(|state| state.scheduler.take_pauses())
             {
-                if is_paused {
-                    drop(consumer.pause([&partition]));
-                } else {
-                    drop(consumer.resume([&partition]));
-                }
+                set_paused(consumer, &partitions, is_paused).await;
             }
             let has_backlog = self.has_backlog;
             let polling = async {
@@ -259,6 +256,17 @@ impl Sink for Intake<'_> {
     fn end_round(&mut self) {
         self.shared
             .with_quietly(|state| state.scheduler.end_round());
+    }
+}
+
+/// The change applies before the next poll. It fails only for a partition that has just been revoked, but then as a whole.
+async fn set_paused(consumer: &Consumer, partitions: &[TopicPartition], is_paused: bool) {
+    let send = |partitions| match is_paused {
+        true => Either::Left(consumer.pause(partitions)),
+        false => Either::Right(consumer.resume(partitions)),
+    };
+    if partitions.len() == 1 || send(partitions).await.is_err() {
+        partitions.chunks(1).for_each(|single| drop(send(single)));
     }
 }
 
