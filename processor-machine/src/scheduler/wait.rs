@@ -220,13 +220,17 @@ impl<T> Scheduler<T> {
     /// The routes for which [`start`](Self::start) has work. If they take turns, that is the next one.
     pub fn startable(&self) -> RouteSet {
         let routes = (0..self.routes.len()).map(RouteId);
-        let runnable = routes.filter(|route| self.is_runnable(&self.routes[route.0]));
-        match self.limiter {
-            None => runnable.collect(),
-            Some(_) => {
-                RouteSet::from_iter(runnable.min_by_key(|route| self.routes[route.0].last_call))
+        if self.limiter.is_none() {
+            return (routes.filter(|route| self.is_runnable(&self.routes[route.0]))).collect();
+        }
+        // Few routes have waited longer than the best so far, and only those are examined.
+        let (mut next, mut earliest) = (None, u64::MAX);
+        for (id, route) in routes.zip(&self.routes) {
+            if route.last_call < earliest && self.is_runnable(route) {
+                (next, earliest) = (Some(id), route.last_call);
             }
         }
+        RouteSet::from_iter(next)
     }
 
     pub(super) fn wait_of(&self, id: usize) -> Option<Wait> {
