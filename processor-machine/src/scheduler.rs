@@ -512,10 +512,11 @@ impl<T> Scheduler<T> {
         let is_exempt = self.holds_overdraft(id);
         self.refresh_gate(id);
         self.refresh_census(id);
-        let partition = &self.partitions[id];
-        let is_short =
-            partition.gate != Gate::Open || (partition.stage.count() > 0 && self.is_full(id));
-        self.is_waiting_for_commit |= is_short && self.staged_bytes > 0;
+        if self.staged_bytes > 0 {
+            let partition = &self.partitions[id];
+            self.is_waiting_for_commit |=
+                partition.gate != Gate::Open || (partition.stage.count() > 0 && self.is_full(id));
+        }
         let partition = &mut self.partitions[id];
         let fresh = partition.startable_fresh(is_exempt);
         let route = &mut self.routes[partition.route.0];
