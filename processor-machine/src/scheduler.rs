@@ -384,9 +384,13 @@ impl<T> Scheduler<T> {
         let revocations = partition.revocations;
         partition.running += 1;
         route.slot_time = route.slot_time.max(partition.slot_time);
+        // A start changes no commit and no pause, but a partition that runs low may now use the pool.
+        if partition.assigned.needed.is_some() {
+            self.changes.add(id);
+        }
         self.running_records += batch.len();
         self.begin_trials(id, batch);
-        self.refresh(id);
+        self.derive(id);
         Owner {
             partition: id,
             revocations,
@@ -496,7 +500,7 @@ impl<T> Scheduler<T> {
         self.budget.release(&mut partition.bytes, job.bytes);
     }
 
-    /// Every change of a partition ends with this.
+    /// Every change of a partition, except the start of a call, ends with this.
     #[inline]
     fn refresh(&mut self, id: usize) {
         self.changes.add(id);
