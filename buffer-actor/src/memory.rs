@@ -31,6 +31,8 @@ const WASTE_DIVISOR: usize = 16;
 /// When the pool is over its limit, a large idle buffer is shrunk by at most `capacity / TRIM_DIVISOR` bytes. If that
 /// is not enough, the buffer is not kept.
 const TRIM_DIVISOR: usize = 8;
+/// Only a buffer of at least this size is shrunk to fit within the pool's limit.
+const LARGE: usize = 2 << 20;
 /// Buffers smaller than this are not worth keeping for reuse.
 const SMALLEST_KEPT: usize = GRAIN;
 
@@ -214,7 +216,7 @@ impl Shared {
         while self.allocated().saturating_add(rounded) > self.most_allocated()
             && let Some(mut oldest) = idle.pop()
         {
-            if rounded < MAPPED && self.trim(&mut oldest, rounded) {
+            if rounded < LARGE && self.trim(&mut oldest, rounded) {
                 idle.put(oldest);
                 break;
             }
@@ -255,7 +257,7 @@ impl Shared {
     fn trim(&self, buffer: &mut Vec<u8>, needed: usize) -> bool {
         let capacity = buffer.capacity();
         let excess = (self.allocated() + needed).saturating_sub(self.most_allocated());
-        if excess > capacity / TRIM_DIVISOR || capacity - excess < MAPPED {
+        if excess > capacity / TRIM_DIVISOR || capacity - excess < LARGE {
             return false;
         }
         buffer.truncate(capacity - excess);
@@ -271,6 +273,16 @@ impl Shared {
             idle.put(buffer);
         } else {
             self.free(buffer);
+        }
+    }
+
+    /// A full budget is exceeded by one batch at a time. Its buffer stays, because the next batch would otherwise need a new one.
+    fn give_back_batch(&self, buffer: Vec<u8>) {
+        let others = self.allocated().saturating_sub(buffer.capacity());
+        if others <= self.most_allocated() && (MAPPED..LARGE).contains(&buffer.capacity()) {
+            self.idle().put(buffer);
+        } else {
+            self.give_back(buffer);
         }
     }
 
@@ -310,9 +322,12 @@ impl AsRef<[u8]> for Owner {
 
 impl Drop for Owner {
     fn drop(&mut self) {
-        self.shared.give_back(std::mem::take(&mut self.buffer));
+        let buffer = std::mem::take(&mut self.buffer);
         if let Some(state) = &self.lent {
+            self.shared.give_back_batch(buffer);
             state.take_back(self.counted);
+        } else {
+            self.shared.give_back(buffer);
         }
         self.shared.wasted.fetch_sub(self.wasted, Ordering::Relaxed);
         self.shared.alive.fetch_sub(self.counted, Ordering::Relaxed);

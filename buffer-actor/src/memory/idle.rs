@@ -12,13 +12,13 @@ const STALE: u64 = 512;
 const BYTES_PER_TAKE: usize = 8 << 10;
 
 /// The size in bytes from which a buffer is expected to have its own memory mapping, which the allocator can resize
-/// cheaply and return to the system.
-pub(super) const MAPPED: usize = 2 << 20;
+/// cheaply and return to the system. This is glibc's initial `M_MMAP_THRESHOLD`.
+pub(super) const MAPPED: usize = 128 << 10;
 
 /// Frees a buffer, shrinking a large one first.
 ///
 /// When glibc frees a mapped block, it raises `M_MMAP_THRESHOLD` to that size. Later buffers would then come from the arena of their
-/// thread and stay resident after their consumer has closed. Shrinking does not move the threshold.
+/// thread, where the gaps between them stay resident, even after their consumer has closed. Shrinking does not move the threshold.
 pub(super) fn deallocate(mut buffer: Vec<u8>) {
     if cfg!(target_env = "gnu") && buffer.capacity() >= MAPPED {
         buffer.clear();

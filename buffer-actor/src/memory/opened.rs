@@ -137,6 +137,23 @@ mod tests {
         assert_eq!((bytes.as_ptr(), memory.kept()), (address, capacity as u64));
     }
 
+    #[test]
+    fn batches_share_one_buffer_while_responses_fill_the_budget() {
+        let memory = Memory::new(1 << 20);
+        let state = Arc::new(SharedState::default().partition(TopicPartition::new("t", 0)));
+        let _response = memory.seal_reply(memory.buffer(1 << 20));
+        let new_buffers = (0..100).filter(|_| {
+            let mut buffers = BatchBuffers::new(&memory, &state);
+            let mut buffer = buffers.take(500_000);
+            let is_new = buffer.is_empty();
+            buffer.resize(500_000, 1);
+            drop(buffers.seal(buffer));
+            is_new
+        });
+        assert_eq!(new_buffers.count(), 1);
+        assert!(memory.0.allocated() <= (1 << 20) + 500_000 + GRAIN);
+    }
+
     /// A decoder may grow a buffer, and the pool must count its final capacity.
     #[test]
     fn f013_pool_counts_the_final_capacity_of_a_buffer_that_grew_while_it_was_filled() {
