@@ -200,7 +200,7 @@ pub enum TransientCause {
         throttle_time: Duration,
     },
     /// An [isolating](crate::Producer::transact_isolating) transaction needs this partition, and possibly other unavailable ones.
-    #[error("{0}; the records for other partitions do not wait for transaction.timeout.ms")]
+    #[error("{0}; the abort comes before transaction.timeout.ms so that other records can commit")]
     Unavailable(Box<Unavailable>),
 }
 
