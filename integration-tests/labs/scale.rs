@@ -25,6 +25,7 @@ mod meter;
 #[cfg(feature = "real-kafka")]
 mod racks;
 pub(crate) mod reader;
+mod steps;
 pub(crate) mod subject;
 mod verdict;
 mod workload;
@@ -59,6 +60,8 @@ enum Part {
     Verdict(verdict::Arguments),
     /// Prints the CPU time of each way of consuming, at 100, 1,000 and 10,000 partitions.
     Costs,
+    /// Checks that no step blocks the actors' thread for more than 50 ms, on 10,000 partitions or 20,000 topics.
+    Steps,
     #[cfg(feature = "real-kafka")]
     Racks(racks::Arguments),
 }
@@ -72,6 +75,7 @@ pub(crate) fn run(arguments: Arguments) -> Result<bool> {
         None => measure_poll_loop(&arguments),
         Some(Part::Verdict(arguments)) => verdict::run(arguments),
         Some(Part::Costs) => costs::run(),
+        Some(Part::Steps) => steps::run(),
         #[cfg(feature = "real-kafka")]
         Some(Part::Racks(arguments)) => racks::run(arguments),
     }

@@ -7,7 +7,7 @@ use consumer_app::ConsumerHandle;
 use integration_tests::lab::{cpu_time, rss};
 use serde::{Deserialize, Serialize};
 
-use super::callgrind;
+use super::{callgrind, steps};
 
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Meter {
@@ -19,6 +19,8 @@ pub(crate) enum Meter {
     PeakMemory,
     /// In microseconds.
     CpuTime,
+    /// In microseconds of CPU time.
+    LongestStep,
 }
 
 impl Meter {
@@ -26,6 +28,7 @@ impl Meter {
     pub(crate) async fn start(self, consumer: Option<&ConsumerHandle>) -> Result<u64> {
         match self {
             Self::Instructions => callgrind::start_counting().map(|()| 0),
+            Self::LongestStep => steps::watch().map(|()| 0),
             Self::Fetches | Self::PeakMemory => Ok(0),
             Self::BytesSent | Self::CpuTime => self.read(consumer).await,
         }
@@ -40,6 +43,7 @@ impl Meter {
             Self::Fetches => consumer()?.metrics().await?.fetch_requests,
             Self::PeakMemory => rss("VmHWM")?,
             Self::CpuTime => cpu_time()?.as_micros().try_into()?,
+            Self::LongestStep => steps::longest_micros(),
         })
     }
 }
@@ -52,6 +56,7 @@ impl fmt::Display for Meter {
             Self::Fetches => "fetches",
             Self::PeakMemory => "resident bytes",
             Self::CpuTime => "µs of CPU time",
+            Self::LongestStep => "µs in one step",
         })
     }
 }

@@ -98,11 +98,13 @@ async fn consume(
     activity: Activity,
     meter: Meter,
 ) -> Result<()> {
-    let threads = if meter == Meter::CpuTime {
-        Threads::Own
-    } else {
-        clock::exclude_computation();
-        Threads::Current
+    let threads = match meter {
+        Meter::CpuTime => Threads::Own,
+        Meter::LongestStep => Threads::Current,
+        _ => {
+            clock::exclude_computation();
+            Threads::Current
+        }
     };
     let partitions = layout.all_partitions();
     let from_start = match activity {
