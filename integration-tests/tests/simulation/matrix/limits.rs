@@ -30,6 +30,7 @@ limits! {
     ClassicRebalance = "classic-rebalance",
     OpenTransaction = "open-transaction",
     TransactionTimesOut = "transaction-times-out",
+    TransactionInDoubt = "transaction-in-doubt",
     BreakerNeedsEvidence = "breaker-needs-evidence",
     TransactionalIds = "transactional-ids",
     StaticIdInUse = "static-id-in-use",

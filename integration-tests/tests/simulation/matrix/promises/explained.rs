@@ -212,6 +212,9 @@ fn remedies_work(history: &History, findings: &mut Findings) {
             Some(Err(ControlError::StillRunning { .. })) if scenario.api == Api::Stream => {
                 Some(Limit::OwnLoop)
             }
+            Some(Err(ControlError::InTransaction { .. })) if scenario.broker.loses_requests() => {
+                Some(Limit::TransactionInDoubt)
+            }
             _ => None,
         };
         let detail = format_args!(
