@@ -264,6 +264,12 @@ impl<D> BufferMachine<D> {
         let Some(node) = self.nodes.get_mut(&id) else {
             return;
         };
+        let is_unchanged = node.view.0.stale().is_some_and(<[_]>::is_empty);
+        if is_unchanged && self.config.policy == Policy::ReadAhead {
+            #[cfg(debug_assertions)]
+            self.assert_up_to_date(id, &self.nodes[&id].view.0);
+            return;
+        }
         let mut view = std::mem::take(&mut node.view.0);
         let stale = std::mem::take(&mut view.stale);
         view.distinct_stale = 0;
