@@ -86,6 +86,8 @@ pub(crate) struct Reader {
     /// The leased records and errors that are not delivered yet. The least recently served partition is first.
     parts: VecDeque<Leased>,
     parked: Parked,
+    /// The parts at the front of `parts` that await their turn in a suspended round.
+    turns_left: usize,
     /// The value of the shared change counter when the reader last applied changes.
     seen_changes: u64,
     /// Batches from `poll_batches` that failed to decode, on any thread.
@@ -157,6 +159,7 @@ impl Reader {
             received: 0,
             parts: VecDeque::new(),
             parked: Parked::default(),
+            turns_left: 0,
             seen_changes: 0,
             failures: Failures::default(),
             kept: KeptWatch::default(),

@@ -16,6 +16,9 @@ use super::{Leased, Polled, Reader};
 use crate::error::{Error, Result};
 use crate::records::Records;
 
+/// A round is suspended after this many partitions have delivered, so that it does not block its thread for long.
+const DELIVERIES_PER_POLL: usize = 1_000;
+
 /// What a [`Sink`] wants of a partition's leased records.
 pub(crate) enum Demand {
     Take(Quota),
@@ -117,7 +120,9 @@ impl Reader {
     /// Gives each leased partition one turn. Returns whether a position moved or a part ended, so that the poll should
     /// return.
     fn round(&mut self, sink: &mut impl Sink, now: Instant) -> bool {
-        self.unpark(sink);
+        if self.turns_left == 0 {
+            self.unpark(sink);
+        }
         let leased = self.leases();
         let has_progressed = self.take_turns(|reader, part| {
             let quota = match sink.demand(part.state(), part.batch_bytes()) {
@@ -131,7 +136,9 @@ impl Reader {
             }
             Turn::Taken(step, has_delivered)
         });
-        sink.end_round();
+        if self.turns_left == 0 {
+            sink.end_round();
+        }
         self.report_finished(leased);
         has_progressed
     }
@@ -155,15 +162,24 @@ impl Reader {
         self.parts.len() + self.parked.len()
     }
 
-    /// Calls `turn` for each readable part that is not parked. Returns whether a position moved or a part ended.
+    /// Calls `turn` for each readable part that is not parked, or continues a suspended round. Returns whether the poll should return:
+    /// a position moved, a part ended, or the next round may be overdue.
     pub(super) fn take_turns(
         &mut self,
         mut turn: impl FnMut(&mut Self, &mut Part) -> Turn,
     ) -> bool {
         // The parts that delivered go to the back of the queue, after those that found no room.
         let mut served = 0;
-        let mut has_progressed = false;
-        for _ in 0..self.parts.len() {
+        let (mut has_progressed, turns) = match std::mem::take(&mut self.turns_left) {
+            0 => (false, self.parts.len()),
+            left => (true, left.min(self.parts.len())),
+        };
+        let mut deliveries = 0;
+        for left in (1..=turns).rev() {
+            if deliveries == DELIVERIES_PER_POLL {
+                self.turns_left = left;
+                break;
+            }
             let Some(item) = self.parts.pop_front() else {
                 break;
             };
@@ -172,6 +188,7 @@ impl Reader {
                 Leased::Part(mut part) if !part.is_unreadable() => match turn(self, &mut part) {
                     Turn::Taken(step, has_moved) => {
                         has_delivered = has_moved;
+                        deliveries += usize::from(has_moved);
                         has_progressed |= has_delivered || !matches!(step, Step::More);
                         match step {
                             Step::More => {}

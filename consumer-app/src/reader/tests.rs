@@ -235,3 +235,24 @@ fn partitions_take_turns_while_the_budget_allows_one_batch_per_poll() {
         assert_eq!(polls, [[0], [1], [0], [1], [0], [1]]);
     });
 }
+
+#[test]
+fn a_long_round_is_suspended_and_still_gives_each_partition_one_turn() {
+    run(async {
+        let mut test = Fixture::new().await;
+        let partitions = Vec::from_iter(0..2_500);
+        test.assign(&partitions).await;
+        let leases = partitions.iter().map(|&index| test.held(index)).collect();
+        test.reader.parts.clear();
+        test.reader.hold(leases);
+        let mut served = Vec::new();
+        let totals = [(); 3].map(|()| {
+            assert!(test.reader.take_turns(|_, part| {
+                served.push(part.state().name().partition());
+                limited::Turn::Taken(part::Step::More, true)
+            }));
+            served.len()
+        });
+        assert_eq!((totals, served), ([1_000, 2_000, 2_500], partitions));
+    });
+}
