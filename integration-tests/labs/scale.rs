@@ -25,12 +25,14 @@ mod meter;
 #[cfg(feature = "real-kafka")]
 mod racks;
 pub(crate) mod reader;
+mod selection;
 mod steps;
 pub(crate) mod subject;
 mod verdict;
 mod workload;
 
 use case::{Case, Measured};
+use selection::Selection;
 
 const PARTITIONS: [i32; 4] = [1, 100, 1_000, 10_000];
 const NODES: [i32; 3] = [1, 3, 6];
@@ -59,9 +61,9 @@ pub(crate) struct Arguments {
 enum Part {
     Verdict(verdict::Arguments),
     /// Prints the CPU time of each way of consuming, at 100, 1,000 and 10,000 partitions.
-    Costs,
+    Costs(Selection),
     /// Checks that no step blocks the actors' thread for more than 50 ms, on 10,000 partitions or 20,000 topics.
-    Steps,
+    Steps(Selection),
     #[cfg(feature = "real-kafka")]
     Racks(racks::Arguments),
 }
@@ -74,8 +76,8 @@ pub(crate) fn run(arguments: Arguments) -> Result<bool> {
     match &arguments.part {
         None => measure_poll_loop(&arguments),
         Some(Part::Verdict(arguments)) => verdict::run(arguments),
-        Some(Part::Costs) => costs::run(),
-        Some(Part::Steps) => steps::run(),
+        Some(Part::Costs(only)) => costs::run(only),
+        Some(Part::Steps(only)) => steps::run(only),
         #[cfg(feature = "real-kafka")]
         Some(Part::Racks(arguments)) => racks::run(arguments),
     }

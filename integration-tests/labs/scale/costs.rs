@@ -9,6 +9,7 @@ use super::IDLE_LIMIT;
 use super::lines::RATE_LIMITED;
 use super::measure::measure;
 use super::meter::Meter;
+use super::selection::Selection;
 use super::subject::{Measured, Task};
 use super::workload::{Activity, Api, Backlog, Layout, Workload};
 
@@ -28,6 +29,7 @@ const IDLE: Activity = Activity::Idle(Duration::from_secs(10));
 /// The most that a record may cost on 10,000 partitions, as a multiple of its cost on 100.
 const GROWTH_LIMIT: f64 = 3.0;
 
+#[derive(Clone, Copy)]
 enum Goal {
     None,
     Flat,
@@ -49,11 +51,11 @@ const ROWS: [(&str, Api, Activity, Goal); 11] = [
     ("share group, idle", Api::ShareGroup, IDLE, Goal::Idle),
 ];
 
-pub(crate) fn run() -> Result<bool> {
+pub(crate) fn run(only: &Selection) -> Result<bool> {
     println!("| CPU µs per record, or % of a core | 100 partitions | 1,000 | 10,000 |");
     println!("|---|--:|--:|--:|");
     let mut targets = Vec::new();
-    for (name, api, activity, goal) in ROWS {
+    for &(name, api, activity, goal) in only.of(&ROWS, |row| row.0)? {
         let [few, some, many] = PARTITIONS.map(|partitions| cost(partitions, api, activity));
         let (few, some, many) = (few?, some?, many?);
         let unit = if matches!(goal, Goal::Idle) { " %" } else { "" };

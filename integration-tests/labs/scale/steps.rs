@@ -15,6 +15,7 @@ use tokio::task::spawn_local;
 use super::lines::RATE_LIMITED;
 use super::measure::measure;
 use super::meter::Meter;
+use super::selection::Selection;
 use super::subject::Task;
 use super::workload::{Activity, Api, Backlog, Call, Layout, LongPoll, Workload};
 
@@ -50,9 +51,9 @@ const ROWS: [(&str, Layout, Api, Activity); 12] = [
 
 static LONGEST_MICROS: AtomicU64 = AtomicU64::new(0);
 
-pub(crate) fn run() -> Result<bool> {
+pub(crate) fn run(only: &Selection) -> Result<bool> {
     let mut targets = Vec::new();
-    for (name, layout, api, activity) in ROWS {
+    for &(name, layout, api, activity) in only.of(&ROWS, |row| row.0)? {
         let task = Task {
             workload: Workload::Consume(layout, api, activity),
             meter: Meter::LongestStep,

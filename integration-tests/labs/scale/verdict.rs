@@ -7,6 +7,7 @@ use integration_tests::lab::outcome_cell;
 use super::lines::{LINES, Line};
 use super::measure::measure;
 use super::meter::Meter;
+use super::selection::Selection;
 use super::subject::Task;
 
 /// Checks that counts of instructions, requests and bytes grow no faster than the job. Needs valgrind.
@@ -15,21 +16,15 @@ pub(crate) struct Arguments {
     /// Measures CPU time instead of instructions. That is quicker and needs no valgrind, but it is noisy.
     #[arg(long)]
     times: bool,
-    /// Runs only the lines whose names contain one of these words.
-    only: Vec<String>,
+    #[command(flatten)]
+    only: Selection,
 }
 
 pub(crate) fn run(Arguments { times, only }: &Arguments) -> Result<bool> {
-    for word in only {
-        let is_known = LINES.iter().any(|line| line.name.contains(word));
-        ensure!(is_known, "no line's name contains {word}");
-    }
-    let is_selected =
-        |line: &&Line| only.is_empty() || only.iter().any(|word| line.name.contains(word));
     println!("| line | n | count | at n | at 10 n | ratio | bound | outcome |");
     println!("|---|---|---|--:|--:|--:|--:|---|");
     let mut all_met = true;
-    for line in LINES.iter().filter(is_selected) {
+    for line in only.of(&LINES, |line| line.name)? {
         let meter = match line.meter {
             Meter::Instructions if *times => Meter::CpuTime,
             meter => meter,
