@@ -128,9 +128,6 @@ pub(super) struct Partition<D> {
     pub(super) leased_bytes: u64,
     /// The reader holds unread records of the partition.
     pub(super) held_by_reader: bool,
-    /// A scratch flag, set only while the machine handles a take. It means that the take lists this partition as having
-    /// unread records in the reader, so its lease must stay open.
-    pub(super) still_held: bool,
     /// The partition is already in the machine's queue of partitions that have records or an error for the reader.
     pub(super) listed: bool,
     /// The node that the partition is fetched from, according to the planner's latest partition lists. It is `None` if
@@ -190,7 +187,6 @@ impl<D> Partition<D> {
             requeued: false,
             leased_bytes: 0,
             held_by_reader: false,
-            still_held: false,
             listed: false,
             home: None,
             leader_epoch: -1,

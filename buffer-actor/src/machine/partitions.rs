@@ -89,6 +89,11 @@ impl<D> Partitions<D> {
         self.changed.pop()
     }
 
+    /// The length of the table, including its vacant entries.
+    pub(super) const fn slots(&self) -> usize {
+        self.slots.len()
+    }
+
     pub(super) fn find(&self, name: &TopicPartition) -> Option<PartitionId> {
         self.by_name.get(name).copied()
     }

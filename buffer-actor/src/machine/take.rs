@@ -3,6 +3,8 @@
 
 use std::time::{Duration, Instant};
 
+use actor_kit::Derived;
+
 use super::partition::Partition;
 use super::{BufferMachine, Effects};
 use crate::ids::{PartitionId, TakeId};
@@ -22,6 +24,7 @@ pub(super) struct Reader {
     /// response that leased those records, so that the buffer can tell whether the reader has received that response
     /// yet.
     holding: Vec<(PartitionId, u64)>,
+    still_held: Derived<StillHeld>,
     /// The number of takes that the buffer has responded to, with or without records.
     answers: u64,
     /// Records may have become deliverable, so a waiting take must be re-examined at the end of the event.
@@ -43,6 +46,31 @@ pub(super) struct Reader {
 struct Parked {
     id: TakeId,
     until: Instant,
+}
+
+/// The leases that the latest take has listed, by slot. Marking the partitions themselves would count as a change of each.
+#[derive(Debug, Clone, Default)]
+struct StillHeld {
+    takes: u64,
+    /// The number of the last take that listed the slot, and the generation that it listed.
+    marks: Vec<(u64, u32)>,
+}
+
+impl StillHeld {
+    fn replace(&mut self, ids: &[PartitionId], slots: usize) {
+        self.takes += 1;
+        self.marks.resize(slots, (0, 0));
+        for id in ids {
+            // The reader may also have a stale lease of the slot's former partition, whose generation is lower.
+            if let Some(mark) = self.marks.get_mut(id.slot()) {
+                *mark = (self.takes, id.generation()).max(*mark);
+            }
+        }
+    }
+
+    fn contains(&self, id: PartitionId) -> bool {
+        self.marks.get(id.slot()) == Some(&(self.takes, id.generation()))
+    }
 }
 
 impl Reader {
@@ -186,19 +214,17 @@ impl<D> BufferMachine<D> {
     }
 
     fn end_leases(&mut self, still_held: &[PartitionId], received: u64) {
-        for &id in still_held {
-            if let Some(partition) = self.partitions.get_mut(id) {
-                partition.still_held = true;
-            }
-        }
+        self.reader
+            .still_held
+            .replace(still_held, self.partitions.slots());
         let mut held = std::mem::take(&mut self.reader.holding);
         held.retain(|&(id, answer)| {
+            if answer > received || self.reader.still_held.contains(id) {
+                return true;
+            }
             let Some(partition) = self.partitions.get_mut(id) else {
                 return false;
             };
-            if std::mem::take(&mut partition.still_held) || answer > received {
-                return true;
-            }
             partition.held_by_reader = false;
             self.leased_bytes -= std::mem::take(&mut partition.leased_bytes);
             if !mutated!(self, LeaseLooksNotAgain) {
@@ -207,13 +233,6 @@ impl<D> BufferMachine<D> {
             false
         });
         self.reader.holding = held;
-        // A partition's `still_held` flag is valid only during this call, and the next take would misread one left set.
-        // Partitions whose lease a seek has ended are no longer in `holding`, so their flags are cleared separately.
-        for &id in still_held {
-            if let Some(partition) = self.partitions.get_mut(id) {
-                partition.still_held = false;
-            }
-        }
     }
 
     /// Puts unread records of a paused partition back at the front of its queue, unless they are stale.
@@ -246,13 +265,13 @@ impl<D> BufferMachine<D> {
             let Some(id) = self.ready.pop_front() else {
                 break;
             };
-            let Some(partition) = self.partitions.get_mut(id) else {
-                continue;
-            };
-            if partition.paused || partition.held_by_reader {
+            if (self.partitions.get(id)).is_some_and(|found| found.paused || found.held_by_reader) {
                 self.ready.push_back(id);
                 continue;
             }
+            let Some(partition) = self.partitions.get_mut(id) else {
+                continue;
+            };
             let Some(item) = partition.queue.pop_front() else {
                 partition.listed = false;
                 continue;

@@ -76,6 +76,33 @@ fn single_calls_during_a_backlog_visit_only_their_partitions() {
     }
 }
 
+#[test]
+fn a_lease_that_continues_is_no_change_of_the_next_request() {
+    let mut world = World::new(config(), 50);
+    let candidates = world.candidates();
+    let reserve =
+        |world: &mut World| {
+            let candidates = Arc::clone(&candidates);
+            grant(world.run(|machine, _, out| {
+                machine.reserve(NODE, Lane::Session, 1, candidates, false, out)
+            }))
+            .unwrap()
+        };
+    for _ in 0..2 {
+        let grant = reserve(&mut world);
+        let replies = grant.asks.iter().map(|ask| data(ask, 1, 100));
+        world.done(&grant, replies.collect());
+    }
+    assert_eq!(world.take().len(), 50);
+    let poll = reserve(&mut world);
+    let holding = poll.asks[1..].iter().map(|ask| ask.partition).collect();
+    let leased = answer(world.request(holding, Vec::new(), None));
+    assert_eq!(leased.unwrap().len(), 1);
+    world.done(&poll, Vec::new());
+    let changes = reserve(&mut world).changes.0.unwrap();
+    assert_eq!(changes.asks, poll.asks[..1]);
+}
+
 /// A machine whose nodes have 20 partitions each, and all wait in a long poll.
 struct Cluster {
     world: World,
