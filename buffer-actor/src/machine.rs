@@ -297,13 +297,9 @@ impl<D> BufferMachine<D> {
         let mut repeats_error = false;
         let mut resumes_records = false;
         for id in ids {
-            let Some(partition) = self.partitions.get_mut(id) else {
+            let Some(partition) = self.partitions.set_paused(id, paused) else {
                 continue;
             };
-            if partition.paused == paused {
-                continue;
-            }
-            partition.paused = paused;
             partition.fetch_limit.paused();
             partition.withdraw_transient_error();
             resumes_records |= partition.listed && !paused;

@@ -165,7 +165,7 @@ impl<D> BufferMachine<D> {
     /// Reduces the fetch size of every paused partition. It is called after buffered records of paused partitions were
     /// evicted for lack of memory, so that in future all partitions' records fit in the budget together.
     pub(super) fn limit_paused(&mut self) -> Fit {
-        let assigned = self.partitions.iter().count().max(1) as u64;
+        let assigned = self.partitions.len().max(1) as u64;
         let share = (self.config.buffer_memory / (FETCHES_PER_SHARE * assigned))
             .max(self.full_fetch() / MAX_REDUCTION);
         // The reduced fetch size is rounded down to a multiple of the largest batch seen, because the broker would cut
@@ -192,8 +192,7 @@ impl<D> BufferMachine<D> {
             Fit::Fits
         };
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
-        let paused = self.partitions.iter().filter(|(_, found)| found.paused);
-        for id in paused.map(|(id, _)| id).collect::<Vec<_>>() {
+        for id in Vec::from_iter(self.partitions.paused().map(|(id, _)| id)) {
             if let Some(partition) = self.partitions.get_mut(id) {
                 partition.fetch_limit.evicted(bytes, timing);
             }

@@ -131,8 +131,10 @@ impl<D> BufferMachine<D> {
             // Paused partitions' records are evicted only if some unpaused partition has nothing buffered. Every
             // assigned partition is considered, not only those of this response, because no partition gets a new
             // request while the response waits for memory.
-            let all = self.partitions.iter().map(|(id, _)| id).collect();
-            let made = self.make_room(all, bytes - free);
+            let made = match self.should_evict_for(self.partitions.iter().map(|(id, _)| id)) {
+                true => self.make_room(bytes - free),
+                false => 0,
+            };
             // If the eviction emptied the buffer, the loop runs again, because a response may exceed the budget once
             // nothing is buffered or leased.
             let emptied = queued > 0 && self.queued_bytes == 0;
@@ -150,20 +152,21 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// Evicts buffered records of paused partitions, newest first, to free `lacking` bytes. It does so only if an
-    /// unpaused partition in `asked` has nothing buffered. The evicted records are fetched again later.
+    /// Whether a paused partition has buffered records, while an unpaused one of `waiting` has none.
+    pub(super) fn should_evict_for(&self, waiting: impl Iterator<Item = PartitionId>) -> bool {
+        let mut waiting = waiting.filter_map(|id| self.partitions.get(id));
+        (self.partitions.paused()).any(|(_, partition)| partition.newest_origin().is_some())
+            && waiting.any(|partition| !partition.paused && !partition.is_buffered())
+    }
+
+    /// Evicts buffered records of paused partitions, newest first, to free `lacking` bytes. They are fetched again later.
     ///
     /// Returns the number of bytes that are certainly freed. The partitions of one response share one allocation, so a
     /// response is counted only if all of its records were evicted and none had been leased. Otherwise the reader or
     /// the application may still hold that memory.
-    pub(super) fn make_room(&mut self, asked: Vec<PartitionId>, lacking: u64) -> u64 {
-        let starving = asked.into_iter().any(|id| {
-            let partition = self.partitions.get(id);
-            partition.is_some_and(|partition| !partition.paused && !partition.is_buffered())
-        });
+    pub(super) fn make_room(&mut self, lacking: u64) -> u64 {
         let (mut made, mut expected, queued) = (0, 0, self.queued_bytes);
-        while starving
-            && expected < lacking
+        while expected < lacking
             && let Some(origin) = self.newest_paused()
         {
             let is_fully_dropped = self.drop_paused_of(origin) == origin.parts;
@@ -181,7 +184,7 @@ impl<D> BufferMachine<D> {
 
     /// Returns the most recent Fetch response from which a paused partition still has buffered records.
     fn newest_paused(&self) -> Option<Origin> {
-        let paused = self.partitions.iter().filter(|(_, found)| found.paused);
+        let paused = self.partitions.paused();
         let newest = paused.filter_map(|(_, partition)| partition.newest_origin());
         newest.max_by_key(|origin| origin.ticket)
     }
@@ -192,8 +195,8 @@ impl<D> BufferMachine<D> {
     fn drop_paused_of(&mut self, origin: Origin) -> u32 {
         let sharing = self
             .partitions
-            .iter()
-            .filter(|(_, partition)| partition.paused && partition.newest_origin() == Some(origin));
+            .paused()
+            .filter(|(_, partition)| partition.newest_origin() == Some(origin));
         let ids: Vec<PartitionId> = sharing.map(|(id, _)| id).collect();
         ids.into_iter()
             .map(|id| u32::from(self.drop_newest(id)))

@@ -1,6 +1,6 @@
 //! The table of assigned partitions.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use actor_kit::Derived;
 use kafka_types::TopicPartition;
@@ -24,6 +24,7 @@ pub(super) struct Partitions<D> {
     /// The partitions that were modified and that `pop_changed` has not returned yet. Lane 1's next Fetch request is
     /// derived from the previous one by updating only the modified partitions.
     changed: Derived<Vec<PartitionId>>,
+    paused: Derived<BTreeSet<PartitionId>>,
 }
 
 impl<D> Partitions<D> {
@@ -33,6 +34,7 @@ impl<D> Partitions<D> {
             free: Vec::new(),
             by_name: BTreeMap::new(),
             changed: Derived(Vec::new()),
+            paused: Derived(BTreeSet::new()),
         }
     }
 
@@ -57,6 +59,7 @@ impl<D> Partitions<D> {
         self.get(id)?;
         let partition = self.slots[id.slot()].partition.take()?;
         self.by_name.remove(&partition.name);
+        self.paused.remove(&id);
         self.free.push(id.slot() as u32);
         Some(partition)
     }
@@ -87,6 +90,31 @@ impl<D> Partitions<D> {
     /// Removes and returns one partition from the list of those that were modified through `get_mut`.
     pub(super) fn pop_changed(&mut self) -> Option<PartitionId> {
         self.changed.pop()
+    }
+
+    /// Pauses or resumes a partition, and returns it if that is a change.
+    pub(super) fn set_paused(
+        &mut self,
+        id: PartitionId,
+        paused: bool,
+    ) -> Option<&mut Partition<D>> {
+        self.get(id)
+            .filter(|partition| partition.paused != paused)?;
+        match paused {
+            true => self.paused.insert(id),
+            false => self.paused.remove(&id),
+        };
+        let partition = self.get_mut(id)?;
+        partition.paused = paused;
+        Some(partition)
+    }
+
+    pub(super) fn paused(&self) -> impl Iterator<Item = (PartitionId, &Partition<D>)> {
+        (self.paused.iter()).filter_map(|&id| Some((id, self.get(id)?)))
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.by_name.len()
     }
 
     /// The length of the table, including its vacant entries.

@@ -388,8 +388,10 @@ impl<D> BufferMachine<D> {
         }
         let idle = Lane::ALL.iter().all(|&lane| node.ticket(lane).is_none());
         let asked = asks.iter().filter(|ask| !ask.parked);
-        let asked = asked.map(|ask| ask.partition).collect();
-        let free = free + self.make_room(asked, enough - free);
+        let free = match self.should_evict_for(asked.map(|ask| ask.partition)) {
+            true => free + self.make_room(enough - free),
+            false => free,
+        };
         if free >= enough {
             return Some(free.min(sizes.most));
         }

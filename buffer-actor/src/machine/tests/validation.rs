@@ -362,7 +362,8 @@ fn evicting_buffered_records_rewinds_the_fetch_position_and_its_leader_epoch() {
     world.done(&second, vec![reply]);
     world.run(|machine, _, effects| machine.pause([&tp(0)], true, effects).unwrap());
     let starving = vec![world.ids[1]];
-    assert_eq!(world.machine.make_room(starving, 1), 100);
+    assert!(world.machine.should_evict_for(starving.into_iter()));
+    assert_eq!(world.machine.make_room(1), 100);
     world.move_leaders();
     world.reserve_at(NEW_LEADER, 7);
     assert_eq!(world.lookups.pop().unwrap().sought, Sought::EpochEnd(5));
@@ -380,7 +381,8 @@ fn evicted_records_are_refetched_from_their_first_offset_even_after_a_log_trunca
     let lookup = world.lookups.pop().unwrap();
     answer_with(&mut world, &lookup, ends(5, 7));
     let starving = vec![world.ids[1]];
-    assert_eq!(world.machine.make_room(starving, 1), 100);
+    assert!(world.machine.should_evict_for(starving.into_iter()));
+    assert_eq!(world.machine.make_room(1), 100);
     assert_eq!(world.take(), []);
     world.run(|machine, _, effects| machine.pause([&tp(0)], false, effects).unwrap());
     let candidates = world.ids.iter().map(|&partition| Candidate {
