@@ -541,9 +541,9 @@ impl<T> Scheduler<T> {
                 slot_time: partition.slot_time,
                 partition: id,
             };
-            route.turns.set(turn, &mut self.partitions);
+            route.turns.set(turn);
         } else {
-            route.turns.remove(id, &mut self.partitions);
+            route.turns.remove(id);
         }
         self.dispatch.changed(self, id);
     }

@@ -58,8 +58,6 @@ pub(super) struct Partition<T> {
     prefers_retry: bool,
     // The rest is derived by `Scheduler::refresh`.
     pub(super) counted: Counted,
-    /// Its place in its route's [`Turns`](super::turns::Turns).
-    pub(super) turn: Option<usize>,
     /// Why none of its records is ready.
     pub(super) wait: Option<Wait>,
     pub(super) gate: Gate,
@@ -119,7 +117,6 @@ impl<T> Partition<T> {
             counted: Counted::default(),
             advanced_at: None,
             prefers_retry: false,
-            turn: None,
             wait: Some(Wait::Closed),
             closing: None,
             gate: Gate::Open,

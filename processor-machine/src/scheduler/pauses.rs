@@ -249,9 +249,9 @@ impl<T> Scheduler<T> {
     /// finishes a few records with each write, and a full partition starts another record whenever its share grows.
     fn is_held_by_failures(&self, id: usize, now: Instant) -> bool {
         let assigned = &self.partitions[id].assigned;
-        let oldest = assigned.tracker.as_ref().and_then(Tracker::oldest);
+        let oldest = || assigned.tracker.as_ref().and_then(Tracker::oldest);
         (self.has_failed_writes(id) || assigned.last_error.is_some() && self.is_full(id))
-            && oldest.is_some_and(|(_, since)| now >= since + STALL)
+            && oldest().is_some_and(|(_, since)| now >= since + STALL)
     }
 
     /// The shares were reduced if partitions were assigned while the others held too much.

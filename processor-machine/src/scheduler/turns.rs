@@ -2,10 +2,6 @@
 
 use std::time::Duration;
 
-use slab::Slab;
-
-use super::partition::Partition;
-
 /// A claim to a slot. The lowest is served first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Turn {
@@ -14,57 +10,69 @@ pub(super) struct Turn {
     pub(super) partition: usize,
 }
 
-/// A binary heap in which each partition knows its [place](Partition::turn), because every call changes a turn twice.
+/// A binary heap that knows the place of each partition, because every call changes a turn twice.
 #[derive(Debug, Default)]
-pub(super) struct Turns(Vec<Turn>);
+pub(super) struct Turns {
+    heap: Vec<Turn>,
+    /// By partition. A sift moves many turns, and would miss the CPU cache for each if the partitions held their places.
+    places: Vec<Option<u32>>,
+}
 
 impl Turns {
     pub(super) fn first(&self) -> Option<&Turn> {
-        self.0.first()
+        self.heap.first()
     }
 
     /// The partitions, in no order.
     pub(super) fn partitions(&self) -> impl Iterator<Item = usize> {
-        self.0.iter().map(|turn| turn.partition)
+        self.heap.iter().map(|turn| turn.partition)
     }
 
     pub(super) const fn len(&self) -> usize {
-        self.0.len()
+        self.heap.len()
     }
 
     pub(super) const fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.heap.is_empty()
     }
 
     /// Adds or replaces a partition's turn.
-    pub(super) fn set<T>(&mut self, turn: Turn, partitions: &mut Slab<Partition<T>>) {
-        let place = partitions[turn.partition].turn.unwrap_or_else(|| {
-            self.0.push(turn);
-            self.0.len() - 1
-        });
-        self.sift(turn, place, partitions);
+    pub(super) fn set(&mut self, turn: Turn) {
+        if self.places.len() <= turn.partition {
+            self.places.resize(turn.partition + 1, None);
+        }
+        match self.places[turn.partition] {
+            Some(place) if self.heap[place as usize] == turn => {}
+            Some(place) => self.sift(turn, place as usize),
+            None => {
+                self.heap.push(turn);
+                self.sift(turn, self.heap.len() - 1);
+            }
+        }
     }
 
-    pub(super) fn remove<T>(&mut self, id: usize, partitions: &mut Slab<Partition<T>>) {
-        if let Some(place) = partitions[id].turn.take()
-            && let Some(last) = self.0.pop()
-            && place < self.0.len()
+    pub(super) fn remove(&mut self, id: usize) {
+        if let Some(place) = self.places.get_mut(id).and_then(Option::take)
+            && let Some(last) = self.heap.pop()
+            && (place as usize) < self.heap.len()
         {
-            self.sift(last, place, partitions);
+            self.sift(last, place as usize);
         }
     }
 
     /// Stores `turn` where it belongs, above or below the vacant `place`.
-    fn sift<T>(&mut self, turn: Turn, mut place: usize, partitions: &mut Slab<Partition<T>>) {
+    fn sift(&mut self, turn: Turn, mut place: usize) {
         loop {
             let parent = place.checked_sub(1).map(|index| index / 2);
-            let children = 2 * place + 1..self.0.len().min(2 * place + 3);
-            let next = parent.filter(|parent| turn < self.0[*parent]).or_else(|| {
-                let lowest = children.min_by_key(|child| self.0[*child])?;
-                (self.0[lowest] < turn).then_some(lowest)
-            });
-            self.0[place] = next.map_or(turn, |next| self.0[next]);
-            partitions[self.0[place].partition].turn = Some(place);
+            let children = 2 * place + 1..self.heap.len().min(2 * place + 3);
+            let next = parent
+                .filter(|parent| turn < self.heap[*parent])
+                .or_else(|| {
+                    let lowest = children.min_by_key(|child| self.heap[*child])?;
+                    (self.heap[lowest] < turn).then_some(lowest)
+                });
+            self.heap[place] = next.map_or(turn, |next| self.heap[next]);
+            self.places[self.heap[place].partition] = Some(place as u32);
             let Some(next) = next else { return };
             place = next;
         }
@@ -75,21 +83,10 @@ impl Turns {
 mod tests {
     use std::collections::BTreeMap;
 
-    use super::super::RouteId;
     use super::*;
-    use kafka_types::TopicPartition;
 
     #[test]
     fn the_first_turn_is_the_lowest() {
-        let partition = |id| {
-            Partition::<()>::new(
-                TopicPartition::new("t", id),
-                0,
-                RouteId::ONLY,
-                crate::queue::Queue::new(crate::queue::Claim::OnArrival),
-            )
-        };
-        let mut partitions = Slab::from_iter((0..20).map(partition).enumerate());
         let (mut turns, mut model) = (Turns::default(), BTreeMap::new());
         let mut random = fastrand::Rng::with_seed(1);
         for _ in 0..20_000 {
@@ -97,7 +94,7 @@ mod tests {
             let first = turns.first().filter(|_| random.bool());
             let partition = first.map_or(random.usize(..20), |turn| turn.partition);
             if random.u8(..3) == 0 {
-                turns.remove(partition, &mut partitions);
+                turns.remove(partition);
                 model.remove(&partition);
             } else {
                 let (running, slot_time) =
@@ -107,7 +104,7 @@ mod tests {
                     slot_time,
                     partition,
                 };
-                turns.set(turn, &mut partitions);
+                turns.set(turn);
                 model.insert(partition, turn);
             }
             assert_eq!(
