@@ -43,6 +43,10 @@ impl Budget {
         self.share
     }
 
+    pub(crate) const fn pool(&self) -> u64 {
+        self.pool
+    }
+
     pub(crate) const fn used(&self) -> u64 {
         self.used
     }

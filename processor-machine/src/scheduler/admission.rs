@@ -234,7 +234,12 @@ impl<T> Scheduler<T> {
             return None;
         }
         self.partitions[id].assigned.needed = None;
-        let (reserved, pool) = self.room(id);
+        let (reserved, mut pool) = self.room(id);
+        // Thousands of partitions would otherwise fill the pool with records that only wait. Outputs would then find no room, and each
+        // transaction would commit a few records and reopen the gates of all partitions.
+        if self.route_of(id).fresh >= self.low_water(id) {
+            pool = pool.saturating_sub(self.budget.pool() / 2);
+        }
         Some(Quota {
             records: self.limits.poll_records.max(self.limits.batch_size),
             bytes: reserved + pool / 2,

@@ -203,7 +203,7 @@ impl<T> Scheduler<T> {
                 .map(|turn| turn.partition)
             && self.partitions[id].gate != self.gate(id)
         {
-            self.refresh(id);
+            self.derive(id);
         }
     }
 

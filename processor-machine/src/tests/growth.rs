@@ -7,7 +7,8 @@ use actor_kit::{Backoff, Jitter};
 use kafka_types::TopicPartition;
 
 use crate::{
-    Arrival, Limits, Outcome, Oversized, RouteId, RouteLimits, Scheduler, Tracker, WriteLimits,
+    Arrival, Finish, Limits, Outcome, Oversized, RouteId, RouteLimits, Scheduler, Tracker,
+    WriteLimits,
 };
 
 /// Each partition's share of the budget.
@@ -200,4 +201,15 @@ fn partitions_that_stall_together_are_paused_in_one_command() {
         let sizes = Vec::from_iter(groups.iter().map(|(names, kind)| (names.len(), *kind)));
         assert_eq!(sizes, [(partitions, true)]);
     }
+}
+
+#[test]
+fn a_backlog_on_many_partitions_leaves_room_for_outputs() {
+    let mut world = World::new(2000, Some(300), |_| {});
+    let mut staged = 0;
+    while let Some(work) = world.scheduler.start(RouteId::ONLY, world.now) {
+        (world.scheduler).stage(work, &[], Finish::Succeeded, world.now);
+        staged += 1;
+    }
+    assert!(staged >= 2000, "a transaction of {staged} records");
 }
