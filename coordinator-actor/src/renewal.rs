@@ -34,7 +34,7 @@ pub(crate) fn omission_period(partitions: usize) -> Duration {
     (OMISSION_PER_PARTITION * partitions).clamp(RECENT, LONGEST_OMISSION)
 }
 
-/// How the offsets of a round are committed, which decides the time until the next one.
+/// How the offsets of a round are committed, which decides the least time until the next one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum RenewalKind {
@@ -117,15 +117,35 @@ impl RenewalSchedule {
         &mut self,
         kind: RenewalKind,
         takeovers: u64,
-        owned: impl Iterator<Item = &'a TopicPartition>,
+        owned: impl ExactSizeIterator<Item = &'a TopicPartition>,
         now: impl Into<Instant>,
     ) -> Vec<TopicPartition> {
         let now = now.into();
         if !self.is_round_due(takeovers, now) {
             return Vec::new();
         }
-        (self.takeovers, self.due) = (takeovers, Some(now + kind.interval()));
+        let interval = kind.interval().max(omission_period(owned.len()));
+        (self.takeovers, self.due) = (takeovers, Some(now + interval));
         let old = owned.filter(|partition| !self.is_recent(partition, now));
         old.cloned().collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rounds_of_a_large_assignment_are_rarer_but_well_within_the_shortest_retention() {
+        for (partitions, seconds) in [(1, 5), (500, 5), (1_000, 10), (10_000, 20)] {
+            let owned = Vec::from_iter((0..partitions).map(|at| TopicPartition::new("t", at)));
+            let (mut schedule, now) = (RenewalSchedule::default(), actor_kit::now());
+            assert_eq!(
+                schedule.take_due(RenewalKind::Commit, 1, owned.iter(), now),
+                owned
+            );
+            let is_due = |after: &u64| schedule.is_round_due(1, now + Duration::from_secs(*after));
+            assert_eq!((0..60).find(is_due), Some(seconds));
+        }
     }
 }

@@ -24,8 +24,8 @@ const TRICKLE: Activity = Activity::Trickle {
     records: 50,
     interval: Duration::from_millis(100),
 };
-/// This covers two of the periodic commits of all offsets.
-const IDLE: Activity = Activity::Idle(Duration::from_secs(10));
+/// This covers a whole number of the periodic commits of all offsets, at each size.
+const IDLE: Activity = Activity::Idle(Duration::from_secs(20));
 /// The most that a record may cost on 10,000 partitions, as a multiple of its cost on 100.
 const GROWTH_LIMIT: f64 = 3.0;
 

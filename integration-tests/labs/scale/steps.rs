@@ -31,7 +31,7 @@ const ASSIGNED: Api = Api::Assigned(LongPoll::Default);
 const PROCESSOR: Api = Api::Processor { concurrency: 16 };
 const DRAIN: Activity = Activity::Drain(Backlog::even(200_000));
 /// This includes a renewal of all offsets.
-const IDLE: Activity = Activity::Idle(Duration::from_secs(6));
+const IDLE: Activity = Activity::Idle(Duration::from_secs(21));
 
 #[rustfmt::skip]
 const ROWS: [(&str, Layout, Api, Activity); 12] = [
