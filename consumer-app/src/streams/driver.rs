@@ -8,6 +8,7 @@ use buffer_actor::messages::{GetStatus, Pause, Seek, SeekInEpoch, SeekTo};
 use buffer_actor::{Offsets, PartitionEof, PartitionState};
 use coordinator_actor::messages::UsePartitionStreams;
 use kafka_types::TopicPartition;
+use processor_machine::Sweep;
 use tracing::warn;
 
 use super::PartitionStream;
@@ -31,6 +32,9 @@ pub(super) struct Driver {
     /// The streams to yield. No poll starts before that, so a revocation never waits for one of them.
     new: VecDeque<PartitionStream>,
     next_review: Instant,
+    sweep: Sweep,
+    /// The consumer's count of jumps at the last review.
+    jumps: u64,
     /// The total time for which the buffer has lacked memory, as of the last review that found a stalled stream.
     shortage: Option<Duration>,
     has_ended: bool,
@@ -58,6 +62,8 @@ impl Driver {
             slots,
             new: VecDeque::new(),
             next_review: actor_kit::now(),
+            sweep: Sweep::default(),
+            jumps: 0,
             shortage: None,
             has_ended: false,
         }
@@ -173,11 +179,11 @@ impl Driver {
     /// Reports stuck streams, stores the positions of idle ones, replaces dropped streams, and pauses stalled ones.
     async fn review(&mut self, now: Instant) {
         let shared = self.consumer.ports.shared.clone();
-        let mut slots: Vec<_> = self.slots.lock().values().cloned().collect();
+        let mut slots = self.slots_to_review();
         slots.retain(|slot| slot.is_assigned(&shared));
         self.report_stuck(&slots, now);
         for slot in &slots {
-            slot.store_if_idle(&shared);
+            slot.review(&shared);
             if slot
                 .dropped_at()
                 .is_some_and(|at| at + REPLACE_AFTER <= now)
@@ -185,15 +191,34 @@ impl Driver {
                 self.replace(slot).await;
             }
         }
-        let is_any_waiting = slots.iter().any(|slot| slot.is_waiting());
-        slots.retain(|slot| {
-            is_any_waiting && slot.is_busy_for(STALL, now) && !slot.partition().is_paused()
-        });
-        if slots.is_empty() {
+        slots.retain(|slot| slot.is_busy_for(STALL, now) && !slot.partition().is_paused());
+        if slots.is_empty() || !self.is_any_waiting() {
             self.shortage = None;
         } else if self.has_lacked_memory().await {
             self.pause(&slots);
         }
+    }
+
+    /// The active streams. Idle ones are included after a jump, and in a sweep, which stores the positions that markers have moved.
+    fn slots_to_review(&mut self) -> Vec<Arc<Slot>> {
+        let ports = &self.consumer.ports;
+        let mut active = std::mem::take(&mut *ports.streams.active());
+        let (jumps, slots) = (ports.shared.jumps(), self.slots.lock());
+        if std::mem::replace(&mut self.jumps, jumps) != jumps || self.sweep.is_due(slots.len()) {
+            return slots.values().cloned().collect();
+        }
+        active.sort_unstable();
+        active.dedup();
+        active
+            .iter()
+            .filter_map(|name| slots.get(name))
+            .cloned()
+            .collect()
+    }
+
+    fn is_any_waiting(&self) -> bool {
+        let (shared, slots) = (&self.consumer.ports.shared, self.slots.lock());
+        (slots.values()).any(|slot| slot.is_waiting() && slot.is_assigned(shared))
     }
 
     fn report_stuck(&self, slots: &[Arc<Slot>], now: Instant) {

@@ -15,6 +15,7 @@ pub(crate) struct Signals {
     pub(super) wake: Notify,
     is_in_use: AtomicBool,
     is_reassigned: AtomicBool,
+    active: Mutex<Vec<TopicPartition>>,
     stalled: Mutex<BTreeSet<TopicPartition>>,
     stuck: Mutex<BTreeMap<TopicPartition, Stuck>>,
 }
@@ -38,6 +39,11 @@ impl Signals {
 
     pub(super) fn take_reassigned(&self) -> bool {
         self.is_reassigned.swap(false, Ordering::AcqRel)
+    }
+
+    /// The partitions whose streams the next review must visit.
+    pub(super) fn active(&self) -> MutexGuard<'_, Vec<TopicPartition>> {
+        self.active.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The streams that the driver's last review found stuck.

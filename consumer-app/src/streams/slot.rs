@@ -42,6 +42,8 @@ struct State {
     /// The next item, and the data epoch in which it was made. A seek or an unassignment makes it stale.
     item: Option<(Records, FetchEpoch)>,
     watch: Watch,
+    /// The last review found the stream waiting, and nothing has happened since. Any other stream is [listed](Signals::active).
+    is_idle: bool,
 }
 
 enum Phase {
@@ -62,6 +64,7 @@ impl Slot {
         watch: Watch,
     ) -> Self {
         let has_group = config.group_id().is_some();
+        signals.active().push(partition.name().clone());
         Self {
             partition,
             signals,
@@ -70,6 +73,7 @@ impl Slot {
                 phase: Phase::Busy(actor_kit::now()),
                 item: None,
                 watch,
+                is_idle: false,
             }),
             dropped: SetOnce::new(),
         }
@@ -131,6 +135,7 @@ impl Slot {
         // Without this, a task that hangs in its first item would leave the group without an offset, and with
         // `auto.offset.reset=latest` the next owner would skip the item.
         self.store(before);
+        self.activate(&mut state);
         state.item = Some((records, before.data_epoch));
         state.wake(Phase::Busy(now));
     }
@@ -142,6 +147,7 @@ impl Slot {
         if matches!(state.phase, Phase::Ended { .. }) || self.partition.is_revoked() {
             return;
         }
+        self.activate(&mut state);
         let epoch = self.partition.offsets().data_epoch;
         state.item.take_if(|(_, made_in)| *made_in != epoch);
         let (item, _) = state
@@ -153,11 +159,18 @@ impl Slot {
         }
     }
 
-    /// Stores the position of a waiting stream, which a lookup, a seek or a transaction marker may have moved.
-    pub(super) fn store_if_idle(&self, shared: &SharedState) {
+    /// Stores the position of a waiting stream, which a lookup, a seek or a transaction marker may have moved. Lists the stream for the
+    /// next review unless it is idle.
+    pub(super) fn review(&self, shared: &SharedState) {
+        let mut state = self.lock();
+        let is_waiting = matches!(state.phase, Phase::Waiting(_)) && self.dropped_at().is_none();
         // In this order: a stream that has discarded a revoked partition's item is waiting too.
-        if self.is_waiting() && self.is_assigned(shared) {
+        if is_waiting && self.is_assigned(shared) {
             self.store(self.partition.offsets());
+        }
+        state.is_idle = is_waiting && state.watch.is_clear();
+        if !state.is_idle {
+            self.signals.active().push(self.partition.name().clone());
         }
     }
 
@@ -202,6 +215,13 @@ impl Slot {
 
     pub(super) fn mark_dropped(&self) {
         let _ = self.dropped.set(actor_kit::now());
+        self.activate(&mut self.lock());
+    }
+
+    fn activate(&self, state: &mut State) {
+        if std::mem::take(&mut state.is_idle) {
+            self.signals.active().push(self.partition.name().clone());
+        }
     }
 
     pub(super) fn dropped_at(&self) -> Option<Instant> {

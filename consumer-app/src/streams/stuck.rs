@@ -53,6 +53,11 @@ impl Watch {
         });
     }
 
+    /// Whether further samples of a waiting stream would change nothing.
+    pub(super) const fn is_clear(&self) -> bool {
+        self.busy.is_none() && self.drops.is_none()
+    }
+
     pub(super) fn observe(&mut self, sample: Sample, now: Instant) -> Option<Stuck> {
         let earlier = self
             .busy
