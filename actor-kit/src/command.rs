@@ -10,6 +10,10 @@ use actix::dev::{MessageResponse, ToEnvelope};
 use actix::{Actor, Addr, Handler, Message};
 use tokio::sync::{Notify, oneshot};
 
+/// While the queue is longer than this, the thread's other tasks get a turn after this many commands. Shorter bursts
+/// would spread the offset lookups of concurrent seeks over more requests.
+const BURST: u64 = 1_024;
+
 /// A message from a handle that an actor must execute. An actor that handles `M` implements `Handler<Command<M>>` with
 /// [`handle_by`](Self::handle_by).
 ///
@@ -20,7 +24,7 @@ use tokio::sync::{Notify, oneshot};
 pub struct Command<M: Message> {
     message: M,
     result: oneshot::Sender<M::Result>,
-    _turn: Turn,
+    turn: Turn,
 }
 
 impl<M: Message> Message for Command<M> {
@@ -36,6 +40,7 @@ where
     pub fn handle_by<A: Actor + Handler<M>>(self, actor: &mut A, ctx: &mut A::Context) {
         let done = <A as Handler<M>>::handle(actor, self.message, ctx);
         done.handle(ctx, Some(self.result));
+        self.turn.end();
     }
 }
 
@@ -80,7 +85,7 @@ impl Commands {
         let command = Command {
             message,
             result,
-            _turn: Turn(Arc::clone(&self.0)),
+            turn: Turn(Arc::clone(&self.0)),
         };
         self.0.push(Box::new(move || actor.do_send(command)));
         receiver
@@ -170,6 +175,20 @@ impl fmt::Debug for Inner {
 /// command is then sent.
 #[derive(Debug)]
 struct Turn(Arc<Inner>);
+
+impl Turn {
+    /// Actix empties a mailbox without yielding, and each command's end refills it. Thousands of queued commands would therefore delay
+    /// a heartbeat until the last of them.
+    fn end(self) {
+        let done = self.0.done.load(Ordering::Acquire);
+        if done % BURST == BURST - 1 && self.0.begun.load(Ordering::Acquire) > done + BURST {
+            tokio::task::spawn_local(async move {
+                tokio::task::yield_now().await;
+                drop(self);
+            });
+        }
+    }
+}
 
 impl Drop for Turn {
     fn drop(&mut self) {
@@ -262,6 +281,34 @@ mod tests {
         submit(&commands, &sent, 1);
         assert_eq!(handle(&sent), Some(1));
         assert!(commands.is_idle());
+    }
+
+    #[test]
+    fn a_long_queue_lets_other_tasks_run() {
+        struct Idle;
+        impl Actor for Idle {
+            type Context = actix::Context<Self>;
+        }
+        impl Handler<crate::Stop> for Idle {
+            type Result = ();
+            fn handle(&mut self, _: crate::Stop, _: &mut Self::Context) {}
+        }
+        impl Handler<Command<crate::Stop>> for Idle {
+            type Result = ();
+            fn handle(&mut self, command: Command<crate::Stop>, ctx: &mut Self::Context) {
+                command.handle_by(self, ctx);
+            }
+        }
+        crate::testing::run(async {
+            let (commands, actor) = (Commands::default(), Idle.start());
+            (0..10_000).for_each(|_| drop(commands.send(&actor, crate::Stop)));
+            while !commands.is_idle() {
+                let before = commands.0.done.load(Ordering::SeqCst);
+                tokio::task::yield_now().await;
+                let in_a_row = commands.0.done.load(Ordering::SeqCst) - before;
+                assert!(in_a_row <= 2 * BURST, "{in_a_row}");
+            }
+        });
     }
 
     #[test]
