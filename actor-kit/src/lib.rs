@@ -3,6 +3,7 @@
 mod alarm;
 mod backoff;
 mod command;
+mod cursor;
 mod derived;
 mod inspect;
 mod samples;
@@ -14,6 +15,7 @@ mod vital;
 pub use alarm::Alarm;
 pub use backoff::{Backoff, Jitter};
 pub use command::{Command, Commands};
+pub use cursor::Cursor;
 pub use derived::Derived;
 pub use inspect::Inspect;
 pub use samples::{Sampled, Samples};

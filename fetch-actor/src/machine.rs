@@ -34,6 +34,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use actor_kit::Cursor;
 use buffer_actor::{Candidate, Candidates, Grant, Lane, PartitionId, TicketId};
 use kafka_types::{Address, ClusterSnapshot, NodeId, TopicPartition};
 use session_actor::fetch_session::SessionState;
@@ -217,9 +218,11 @@ impl PlannerMachine {
         let mut renewed = BTreeSet::new();
         let mut by_node: BTreeMap<NodeId, Vec<Candidate>> = BTreeMap::new();
         let mut table = PartitionTable::default();
+        let mut topics = Cursor::new(&self.snapshot.topics);
         for (&id, assigned) in &mut self.assigned {
             let name = &assigned.name;
-            let known = self.snapshot.leader(name.topic(), name.partition());
+            let topic = topics.get(name.topic());
+            let known = topic.and_then(|topic| topic.leader(name.partition()));
             // During an election, a partition is fetched from its last leader until the new one is known.
             if let Some((node, epoch)) = known {
                 if assigned.leader.is_some_and(|(former, _)| former != node) {
@@ -231,7 +234,7 @@ impl PlannerMachine {
                 leaderless = true;
             }
             // A request needs the topic's id, so a topic that is missing from the snapshot cannot be fetched.
-            let Some(topic) = self.snapshot.topics.get(name.topic()) else {
+            let Some(topic) = topic else {
                 continue;
             };
             table.insert(Located {

@@ -50,6 +50,14 @@ pub struct TopicMetadata {
     pub internal: bool,
 }
 
+impl TopicMetadata {
+    /// A partition's leader and leader epoch, if it has a leader.
+    pub fn leader(&self, partition: i32) -> Option<(NodeId, i32)> {
+        let leader = self.partitions.get(usize::try_from(partition).ok()?)?;
+        Some((leader.node?, leader.epoch))
+    }
+}
+
 /// The replica lists of all partitions of a topic, concatenated in one allocation.
 ///
 /// ```
@@ -118,9 +126,7 @@ pub struct ClusterSnapshot {
 impl ClusterSnapshot {
     /// A partition's leader and leader epoch; `None` if no leader is known.
     pub fn leader(&self, topic: &str, partition: i32) -> Option<(NodeId, i32)> {
-        let index = usize::try_from(partition).ok()?;
-        let leader = self.topics.get(topic)?.partitions.get(index)?;
-        Some((leader.node?, leader.epoch))
+        self.topics.get(topic)?.leader(partition)
     }
 
     /// Finds a topic by its id (KIP-516), with a linear search.

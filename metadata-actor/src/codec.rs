@@ -94,7 +94,7 @@ pub(super) fn view(
             Some((NodeId(broker.node_id.0), Address::new(&*broker.host, port)))
         })
         .collect();
-    let topics = response
+    let mut topics: Vec<_> = response
         .topics
         .into_iter()
         .filter_map(|topic| {
@@ -128,6 +128,7 @@ pub(super) fn view(
             })
         })
         .collect();
+    topics.sort_by(|one, other| one.name.cmp(&other.name));
     let topics = match requested {
         Topics::Names(names) => select(topics, names),
         Topics::Ids(_) | Topics::All => topics,
@@ -142,6 +143,9 @@ pub(super) fn view(
 /// Returns one entry of a Metadata response for each of `names`, and discards the other topics. A name that the
 /// response omits gets `UNKNOWN_TOPIC_OR_PARTITION`.
 fn select(topics: Vec<TopicView>, names: &[Arc<str>]) -> Vec<TopicView> {
+    if (topics.iter().map(|topic| &*topic.name)).eq(names.iter().map(|name| &**name)) {
+        return topics;
+    }
     let mut by_name: BTreeMap<_, _> = topics
         .into_iter()
         .map(|topic| (topic.name.clone(), topic))

@@ -6,6 +6,7 @@
 //! lookups that it leaves unchanged.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use actor_kit::Streak;
@@ -427,10 +428,10 @@ impl Lookups {
         firsts.map(|(at, _)| *at).chain(queues).min()
     }
 
-    pub(super) fn topics(&self) -> impl Iterator<Item = &str> {
+    pub(super) fn topics(&self) -> impl Iterator<Item = Arc<str>> {
         self.pending
             .values()
-            .map(|pending| pending.requested.name.topic())
+            .map(|pending| pending.requested.name.shared_topic())
     }
 }
 

@@ -32,8 +32,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use actor_kit::Backoff;
-use actor_kit::Streak;
+use actor_kit::{Backoff, Cursor, Streak};
 use buffer_actor::messages::IdChange;
 use buffer_actor::{EpochAnswer, FetchEpoch, Lookup, PartitionError, PartitionId};
 use kafka_types::{Address, ClusterSnapshot, ErrorCode, NodeId, Peer, TopicPartition};
@@ -238,15 +237,13 @@ impl MetadataMachine {
                 }
             }
         }
+        let mut topics = Cursor::new(&self.snapshot.topics);
         for (id, name) in added {
-            if self
-                .snapshot
-                .leader(name.topic(), name.partition())
-                .is_none()
-            {
+            let known = topics.get(name.topic());
+            if known.is_none_or(|known| known.leader(name.partition()).is_none()) {
                 self.requests.want(Kind::Names);
             }
-            let topic = self.assigned_topics.entry(name.topic().into());
+            let topic = self.assigned_topics.entry(name.shared_topic());
             topic.or_default().insert(id);
             self.assigned.insert(id, name);
         }
@@ -273,13 +270,16 @@ impl MetadataMachine {
             self.subscription_stalls.clear();
         }
         self.watch.replace(topics);
-        let mut next = ClusterSnapshot::clone(&self.snapshot);
         if stops_listing {
-            let wanted = self.names();
+            let (mut next, wanted) = (ClusterSnapshot::clone(&self.snapshot), self.names());
             next.topics
                 .retain(|name, _| wanted.binary_search(name).is_ok());
+            self.publish(next, effects);
+        } else if self.watch.missing(&self.snapshot.topics) != self.snapshot.missing {
+            self.publish(ClusterSnapshot::clone(&self.snapshot), effects);
+        } else {
+            self.request_unknown_ids();
         }
-        self.publish(next, effects);
         self.send_requests(now, effects);
     }
 
@@ -448,8 +448,7 @@ impl MetadataMachine {
         // them. Assigned topics are excluded: `unavailable.report` below decides on their removal, together with the
         // error for the application.
         gone.retain(|topic| !self.is_assigned(topic));
-        let watched = self.watch.clone();
-        let is_named = |topic: &str| watched.is_named(topic);
+        let is_named = |topic: &str| self.watch.is_named(topic);
         gone.extend(
             self.unavailable
                 .report(now, &self.snapshot, is_named, effects),
@@ -538,14 +537,14 @@ impl MetadataMachine {
         let watched = self.watch.topics();
         let with_id = self.snapshot.topics.iter();
         let with_id = with_id.filter(|(_, known)| watched.ids.contains(&known.topic.id));
-        let looked_up = BTreeSet::from_iter(self.lookups.topics());
-        let mut names: Vec<Arc<str>> = (looked_up.into_iter().map(Arc::from))
+        let mut names: Vec<Arc<str>> = (self.lookups.topics())
             .chain(self.assigned_topics.keys().cloned())
             .chain(self.partition_counts.topics().cloned())
             .chain(watched.names.iter().cloned())
             .chain(with_id.map(|(name, _)| Arc::clone(name)))
             .collect();
-        names.sort_unstable();
+        // The parts are sorted already, so a stable sort only merges them.
+        names.sort();
         names.dedup();
         names
     }

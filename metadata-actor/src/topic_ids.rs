@@ -1,6 +1,6 @@
 //! Tracks the id of each topic name, to detect recreated topics (KIP-516). See `docs/decisions/fetching.md#topic-ids`.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -19,7 +19,7 @@ const RETURN_AFTER: Duration = Duration::from_secs(1);
 const RETENTION: Duration = Duration::from_secs(300);
 
 #[derive(Debug, Clone, Default)]
-pub(super) struct TopicIds(BTreeMap<Arc<str>, Ids>);
+pub(super) struct TopicIds(HashMap<Arc<str>, Ids>);
 
 #[derive(Debug, Clone, Copy, Default)]
 struct Ids {
@@ -117,13 +117,13 @@ impl TopicIds {
     }
 
     /// Forgets the ids of the topics that the consumer has not needed for [`RETENTION`], and returns the names of those
-    /// topics.
+    /// topics, in no order.
     pub(super) fn expire(
         &mut self,
         now: Instant,
         is_used: impl Fn(&Arc<str>) -> bool,
     ) -> Vec<Arc<str>> {
-        let expired = self.0.extract_if(.., |name, ids| {
+        let expired = self.0.extract_if(|name, ids| {
             ids.unused_since = (!is_used(name)).then(|| ids.unused_since.unwrap_or(now));
             ids.unused_since
                 .is_some_and(|since| since + RETENTION <= now)

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use actor_kit::Streak;
+use actor_kit::{Cursor, Streak};
 use buffer_actor::PartitionError;
-use kafka_types::{ClusterSnapshot, ErrorCode, TopicPartition};
+use kafka_types::{ClusterSnapshot, ErrorCode, TopicMetadata, TopicPartition};
 
 use super::machine::Effect;
 use super::view::missing_error;
@@ -82,9 +82,11 @@ impl UnavailablePartitions {
         effects: &mut Vec<Effect>,
     ) {
         let mut logged = BTreeSet::new();
+        let mut topics = Cursor::new(&snapshot.topics);
         for name in assigned {
+            let known = topics.get(name.topic());
             let of_topic = errors.get(name.topic()).copied();
-            let Some(error) = of_topic.or_else(|| partition_error(name, snapshot)) else {
+            let Some(error) = of_topic.or_else(|| error_in(known, name, snapshot)) else {
                 self.entries.remove(name);
                 continue;
             };
@@ -166,8 +168,15 @@ pub(super) fn partition_error(
     name: &TopicPartition,
     snapshot: &ClusterSnapshot,
 ) -> Option<ErrorCode> {
+    error_in(snapshot.topics.get(name.topic()), name, snapshot)
+}
+
+fn error_in(
+    topic: Option<&TopicMetadata>,
+    name: &TopicPartition,
+    snapshot: &ClusterSnapshot,
+) -> Option<ErrorCode> {
     let index = usize::try_from(name.partition()).ok();
-    let topic = snapshot.topics.get(name.topic());
     let partition = topic.and_then(|topic| topic.partitions.get(index?));
     let Some(partition) = partition else {
         return Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);

@@ -107,7 +107,7 @@ impl Watch {
     pub(super) fn is_waiting_for_ids(&self, topics: &BTreeMap<Arc<str>, TopicMetadata>) -> bool {
         let known = topics.values();
         let known = known.filter(|known| self.topics.ids.contains(&known.topic.id));
-        known.count() < self.topics.ids.len()
+        !self.topics.ids.is_empty() && known.count() < self.topics.ids.len()
     }
 
     /// Returns the earliest time at which a topic must be removed from the snapshot because brokers keep reporting it

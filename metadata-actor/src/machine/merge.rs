@@ -1,10 +1,11 @@
 //! Merges a Metadata response into the cluster snapshot, and completes the application's calls that waited for it, such
 //! as `list_topics`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::time::Instant;
 
+use actor_kit::Cursor;
 use buffer_actor::messages::IdChange;
 use kafka_types::{ClusterSnapshot, ErrorCode};
 
@@ -37,7 +38,7 @@ impl MetadataMachine {
         let mut next = ClusterSnapshot {
             brokers: view.brokers.into_iter().collect(),
             racks: view.racks,
-            topics: self.snapshot.topics.clone(),
+            topics: BTreeMap::new(),
             missing: BTreeMap::new(),
         };
         // A broker that is starting, or that rejects the request, returns an empty broker list. The snapshot then keeps
@@ -47,13 +48,19 @@ impl MetadataMachine {
             next.racks.clone_from(&self.snapshot.racks);
         }
         let mut errors: BTreeMap<Arc<str>, ErrorCode> = BTreeMap::new();
-        let mut described = BTreeSet::new();
+        let mut described = HashSet::with_capacity(view.topics.len());
+        let mut merged = Vec::with_capacity(view.topics.len());
+        let mut cached = Cursor::new(&self.snapshot.topics);
         let mut has_previous_id = false;
         for topic in view.topics {
-            let name: Arc<str> = topic.name.as_str().into();
             if !self.is_needed(kind, &wanted, &topic) {
                 continue;
             }
+            let known = cached.get(&topic.name);
+            let name = known.map_or_else(
+                || topic.name.as_str().into(),
+                |known| Arc::clone(&known.topic.name),
+            );
             if topic.error == ErrorCode::NONE {
                 described.insert(Arc::clone(&name));
                 match self.topic_ids.classify(now, &name, topic.id) {
@@ -67,9 +74,8 @@ impl MetadataMachine {
                     }
                 }
                 self.watch.described(&name);
-                let known = next.topics.get(&name);
-                let merged = merge_topic(&name, topic, known);
-                next.topics.insert(name, merged);
+                let topic = merge_topic(&name, topic, known);
+                merged.push((name, topic));
             } else {
                 // The topic's error is recorded, but its cached metadata is kept, because the error may be transient.
                 errors.insert(name, topic.error);
@@ -85,13 +91,21 @@ impl MetadataMachine {
                     errors.entry(Arc::clone(name)).or_insert(unknown);
                 }
             }
-            next.topics
-                .retain(|name, _| described.contains(name) || errors.contains_key(name));
         }
+        next.topics = BTreeMap::from_iter(merged);
+        let mut merged = Cursor::new(&next.topics);
+        let kept = self.snapshot.topics.iter().filter(|(name, _)| {
+            merged.get(name).is_none()
+                && (kind != Kind::All || described.contains(*name) || errors.contains_key(*name))
+        });
+        let mut kept = kept
+            .map(|(name, topic)| (Arc::clone(name), topic.clone()))
+            .collect();
+        next.topics.append(&mut kept);
         let lists_all = self.watch.topics().all;
         let is_used = |name: &Arc<str>| {
-            wanted.binary_search(name).is_ok()
-                || described.contains(name)
+            described.contains(name)
+                || wanted.binary_search(name).is_ok()
                 || (lists_all && next.topics.contains_key(name))
         };
         for name in self.topic_ids.expire(now, is_used) {
@@ -182,6 +196,10 @@ impl MetadataMachine {
             self.lookups.reroute();
             effects.push(Effect::Publish(Arc::clone(&self.snapshot)));
         }
+        self.request_unknown_ids();
+    }
+
+    pub(super) fn request_unknown_ids(&mut self) {
         if self.watch.is_waiting_for_ids(&self.snapshot.topics) {
             self.requests.want(Kind::Ids);
         } else {
