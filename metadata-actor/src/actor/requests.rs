@@ -24,6 +24,9 @@ use crate::view::View;
 /// whose timeout is the full `request.timeout.ms`, so that the long wait is not silent.
 const SLOW_RESPONSE: Duration = Duration::from_secs(5);
 
+/// A response with more topics is decoded and merged in separate steps, between which a heartbeat can be sent.
+const MANY_TOPICS: usize = 1_000;
+
 impl MetadataActor {
     pub(super) fn send_metadata(
         &mut self,
@@ -190,5 +193,8 @@ async fn request_metadata(
         api,
         code,
     })?;
+    if view.topics.len() > MANY_TOPICS {
+        tokio::task::yield_now().await;
+    }
     Ok((link, view))
 }
