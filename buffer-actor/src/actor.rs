@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use actix::{Actor, ActorContext, AsyncContext, Context, Handler, Message, Recipient};
-use actor_kit::{Alarm, Command, Stop, Vital};
+use actor_kit::{Alarm, Command, Cursor, Stop, Vital};
 use kafka_types::{ClusterSnapshot, ErrorCode, NodeId, TopicPartition};
 use tokio::sync::oneshot;
 use tracing::{debug, error, warn};
@@ -259,10 +259,7 @@ impl BufferActor {
                     let ticket = Ticket::sharing(grant.ticket, abandoned);
                     self.neighbours.granted.do_send(Granted { grant, ticket });
                 }
-                Effect::Assignment { added, removed } => {
-                    self.reassign(added, removed);
-                    self.shared.reassigned(now);
-                }
+                Effect::Assignment { added, removed } => self.reassign(now, added, removed),
                 Effect::Answer(id, lease) => self.answer(now, id, lease.items),
                 Effect::Lookup(lookup) => lookups.push(lookup),
                 Effect::LookupCommitted(lookup) => committed.push(lookup),
@@ -361,21 +358,30 @@ impl BufferActor {
         }
     }
 
-    fn reassign(&mut self, added: Vec<(PartitionId, TopicPartition)>, removed: Vec<PartitionId>) {
+    fn reassign(
+        &mut self,
+        now: Instant,
+        added: Vec<(PartitionId, TopicPartition)>,
+        removed: Vec<PartitionId>,
+    ) {
         for &id in &removed {
             if let Some(Some((_, state))) = self.states.get_mut(id.slot()).map(Option::take) {
                 self.shared.remove(&state);
                 self.awaited.remove(state.name());
             }
         }
+        let mut topics = Cursor::new(&self.cluster.topics);
         for (id, name) in &added {
             let state = Arc::new(self.shared.partition(name.clone()));
-            state.identify(&self.cluster);
+            state.identify(&mut topics);
             self.shared.insert(Arc::clone(&state));
             if self.states.len() <= id.slot() {
                 self.states.resize(id.slot() + 1, None);
             }
             self.states[id.slot()] = Some((*id, state));
+        }
+        if !removed.is_empty() {
+            self.shared.reassigned(now);
         }
         debug!(
             added = added.len(),

@@ -93,8 +93,8 @@ struct Topic {
 
 impl ConsumedByTopic {
     /// Marks a topic as assigned and returns its delivery counters, creating them if necessary.
-    pub(crate) fn assign(&mut self, name: &str) -> Arc<Consumed> {
-        let topic = self.topics.entry(name.into()).or_default();
+    pub(crate) fn assign(&mut self, name: Arc<str>) -> Arc<Consumed> {
+        let topic = self.topics.entry(name).or_default();
         topic.unassigned_since = None;
         Arc::clone(&topic.consumed)
     }

@@ -93,7 +93,8 @@ pub struct PartitionState {
     read_replica: AtomicI32,
     /// The delivery counters of the partition's topic.
     consumed: Arc<Consumed>,
-    lags: Mutex<LagSamples>,
+    /// These are a third of the state, and are allocated with the first watermarks, so that a large assignment is quick.
+    lags: Mutex<Option<Box<LagSamples>>>,
     /// The partition's bytes that the reader or the application holds.
     lent: AtomicU64,
     lease: Mutex<Option<Completed<FetchedRecords>>>,
@@ -185,6 +186,7 @@ impl PartitionState {
     pub fn observe_lag(&self, now: Instant, position: i64, end: i64) {
         let start = self.log_start_offset();
         let mut lags = self.lags.lock().unwrap_or_else(PoisonError::into_inner);
+        let lags = lags.get_or_insert_default();
         if end >= 0 {
             let lag = end.saturating_sub(position.max(start)).max(0);
             lags.lag.record(now, lag as f64);
@@ -198,10 +200,10 @@ impl PartitionState {
     /// The recent lag and lead samples.
     pub fn lags(&self, now: Instant) -> Lags {
         let lags = self.lags.lock().unwrap_or_else(PoisonError::into_inner);
-        Lags {
+        lags.as_ref().map_or_else(Lags::default, |lags| Lags {
             lag: lags.lag.read(now),
             lead: lags.lead.read(now),
-        }
+        })
     }
 
     pub(crate) fn jump(
@@ -427,7 +429,7 @@ impl SharedState {
 
     /// Creates the shared state of a partition that is about to be assigned.
     pub(crate) fn partition(&self, name: TopicPartition) -> PartitionState {
-        let consumed = self.by_topic().assign(name.topic());
+        let consumed = self.by_topic().assign(name.shared_topic());
         PartitionState::new(name, consumed)
     }
 

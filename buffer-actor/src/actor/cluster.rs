@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use actix::{Context, Handler};
+use actor_kit::Cursor;
 use kafka_types::ClusterSnapshot;
 
 use super::BufferActor;
@@ -18,9 +19,10 @@ impl BufferActor {
     /// buffer must handle [`TopicIdChanged`] first, so that the new id is never paired with a position in the old
     /// topic.
     pub fn identify_topics(&mut self, cluster: Arc<ClusterSnapshot>) {
+        let mut topics = Cursor::new(&cluster.topics);
         for (_, state) in self.states.iter().flatten() {
             let known = state.topic_id();
-            state.identify(&cluster);
+            state.identify(&mut topics);
             if state.topic_id() != known {
                 self.shared.count_jump();
             }

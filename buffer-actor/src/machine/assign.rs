@@ -7,7 +7,7 @@ use kafka_types::TopicPartition;
 
 use super::partition::{Partition, Position};
 use super::{BufferMachine, Effects};
-use crate::ids::PartitionId;
+use crate::ids::{FetchEpoch, PartitionId};
 use crate::model::{Effect, Start};
 
 impl<D> BufferMachine<D> {
@@ -19,35 +19,30 @@ impl<D> BufferMachine<D> {
         wanted: impl IntoIterator<Item = (TopicPartition, Start)>,
         effects: &mut Effects<D>,
     ) {
-        let wanted: BTreeMap<TopicPartition, Start> = wanted.into_iter().collect();
+        let mut new: BTreeMap<TopicPartition, Start> = wanted.into_iter().collect();
         let gone: Vec<PartitionId> = self
             .partitions
             .iter()
-            .filter(|(_, partition)| !wanted.contains_key(&partition.name))
+            .filter(|(_, partition)| new.remove(&partition.name).is_none())
             .map(|(id, _)| id)
             .collect();
         for &id in &gone {
             self.unassign(id);
         }
         self.forget_unassigned();
-        let mut added = Vec::new();
-        let mut begun = Vec::new();
-        for (name, start) in wanted {
-            if self.partitions.find(&name).is_some() {
-                continue;
-            }
-            let position = match start {
-                Start::Offset(offset) => Position::At(offset),
-                Start::Committed => Position::Committed,
-                Start::Reset => self.reset_position(),
-            };
-            let epoch = self.next_epoch();
-            let id = self
-                .partitions
-                .insert(Partition::new(name.clone(), epoch, position));
-            added.push((id, name));
-            begun.push(id);
-        }
+        let reset = self.reset_position();
+        let added = self
+            .partitions
+            .insert_all(new.into_iter().map(|(name, start)| {
+                let position = match start {
+                    Start::Offset(offset) => Position::At(offset),
+                    Start::Committed => Position::Committed,
+                    Start::Reset => reset,
+                };
+                self.last_epoch += 1;
+                Partition::new(name, FetchEpoch(self.last_epoch), position)
+            }));
+        let begun = Vec::from_iter(added.iter().map(|(id, _)| *id));
         if gone.is_empty() && added.is_empty() {
             return;
         }

@@ -38,7 +38,23 @@ impl<D> Partitions<D> {
         }
     }
 
-    pub(super) fn insert(&mut self, partition: Partition<D>) -> PartitionId {
+    /// Adds partitions that are not assigned. If they are sorted, the index by name is built without a search for each.
+    pub(super) fn insert_all(
+        &mut self,
+        partitions: impl ExactSizeIterator<Item = Partition<D>>,
+    ) -> Vec<(PartitionId, TopicPartition)> {
+        self.slots
+            .reserve(partitions.len().saturating_sub(self.free.len()));
+        let added = Vec::from_iter(partitions.map(|partition| {
+            let name = partition.name.clone();
+            (self.occupy_slot(partition), name)
+        }));
+        let mut by_name = added.iter().map(|(id, name)| (name.clone(), *id)).collect();
+        self.by_name.append(&mut by_name);
+        added
+    }
+
+    fn occupy_slot(&mut self, partition: Partition<D>) -> PartitionId {
         let slot = self.free.pop().unwrap_or_else(|| {
             self.slots.push(Slot {
                 generation: 0,
@@ -50,7 +66,6 @@ impl<D> Partitions<D> {
         let entry = &mut self.slots[slot as usize];
         entry.generation = entry.generation.wrapping_add(1);
         let id = PartitionId::new(slot, entry.generation);
-        self.by_name.insert(partition.name.clone(), id);
         entry.partition = Some(partition);
         id
     }

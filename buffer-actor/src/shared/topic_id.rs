@@ -1,6 +1,7 @@
 //! The topic that a partition's offsets belong to (KIP-516).
 
-use kafka_types::ClusterSnapshot;
+use actor_kit::Cursor;
+use kafka_types::TopicMetadata;
 use uuid::Uuid;
 
 use super::PartitionState;
@@ -43,8 +44,8 @@ impl PartitionState {
 
     /// Updates the partition's topic id from the cluster metadata. If the metadata has no id for the topic, the
     /// previous id is kept.
-    pub(crate) fn identify(&self, cluster: &ClusterSnapshot) {
-        let known = cluster.topics.get(self.name.topic());
+    pub(crate) fn identify(&self, topics: &mut Cursor<'_, TopicMetadata>) {
+        let known = topics.get(self.name.topic());
         if let Some(id) = known.map(|known| known.topic.id).filter(|id| !id.is_nil()) {
             let mut progress = self.lock();
             if progress.topic_ids.current.replace(id) != Some(id) {
