@@ -317,6 +317,7 @@ impl Reader {
     /// respond to one with records of a later assignment.
     pub(crate) async fn drop_lease(&mut self) {
         self.parts.clear();
+        self.turns_left = 0;
         self.parked = Parked::default();
         self.mark_processed();
         if let Some(group) = &mut self.rebalances

@@ -5,13 +5,14 @@ use record_batch::Compression;
 use super::*;
 use crate::support::{run, tp};
 
-const PARTITIONS: i32 = 600;
+/// This is more than the reader serves before it suspends a round.
+const PARTITIONS: i32 = 1_100;
 const RECORDS: i64 = 8;
 const TOTAL: usize = PARTITIONS as usize * RECORDS as usize;
 
 fn small(broker: &TestBroker) -> Processor {
     member(broker)
-        .set("buffer.memory", "2097152")
+        .set("buffer.memory", "4194304")
         .processor(["t"])
 }
 
