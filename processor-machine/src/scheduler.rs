@@ -486,7 +486,8 @@ impl<T> Scheduler<T> {
         self.running_records -= records;
         // Another partition may be waiting for the overdraft.
         self.is_intake_due |= self.holds_overdraft(id);
-        self.partitions[id].end_call(now.saturating_duration_since(call.started));
+        let is_crowded = self.routes[call.route.0].turns.is_crowded();
+        self.partitions[id].end_call(now.saturating_duration_since(call.started), is_crowded);
     }
 
     fn remove(&mut self, id: usize, job: &mut Job<T>) {

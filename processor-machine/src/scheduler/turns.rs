@@ -10,6 +10,37 @@ pub(super) struct Turn {
     pub(super) partition: usize,
 }
 
+/// While more partitions than this wait for a slot, a turn lasts for a [`Streak`].
+const CROWD: usize = 500;
+
+/// A partition's latest calls, whose slot time does not count yet, so that it keeps its turn.
+///
+/// If thousands of partitions took turns after every call, each record would need its own intake turn and its own offset in a commit,
+/// and would find its partition's state outside the CPU cache.
+#[derive(Debug, Default)]
+pub(super) struct Streak {
+    calls: u32,
+    slot_time: Duration,
+}
+
+impl Streak {
+    const MAX_CALLS: u32 = 16;
+    const MAX_TIME: Duration = Duration::from_millis(1);
+
+    /// Adds a call, and returns the slot time that counts now.
+    #[inline]
+    pub(super) fn add(&mut self, slot_time: Duration, may_continue: bool) -> Duration {
+        if !may_continue && self.calls == 0 {
+            return slot_time;
+        }
+        (self.calls, self.slot_time) = (self.calls + 1, self.slot_time + slot_time);
+        match may_continue && self.calls < Self::MAX_CALLS && self.slot_time < Self::MAX_TIME {
+            true => Duration::ZERO,
+            false => std::mem::take(self).slot_time,
+        }
+    }
+}
+
 /// A binary heap that knows the place of each partition, because every call changes a turn twice.
 #[derive(Debug, Default)]
 pub(super) struct Turns {
@@ -34,6 +65,10 @@ impl Turns {
 
     pub(super) const fn is_empty(&self) -> bool {
         self.heap.is_empty()
+    }
+
+    pub(super) const fn is_crowded(&self) -> bool {
+        self.len() > CROWD
     }
 
     /// Adds or replaces a partition's turn.
