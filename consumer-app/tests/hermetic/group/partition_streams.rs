@@ -471,3 +471,37 @@ fn a_stream_stores_offsets_throughout_a_close_but_not_into_a_later_assignment() 
         ));
     });
 }
+
+/// A sweep of this many streams comes only every 2 s.
+#[test]
+fn an_idle_stream_among_many_is_reviewed_soon_after_a_seek_or_a_drop() {
+    const PARTITIONS: i32 = 2_000;
+    run(async {
+        let broker = broker(PARTITIONS);
+        produce(&broker, 0, 10);
+        let builder = builder(&broker)
+            .group_id("g")
+            .set("enable.auto.commit", "false");
+        let mut split = Split::assigned(builder, PARTITIONS);
+        let mut tasks = Vec::new();
+        for _ in 0..PARTITIONS {
+            tasks.push(spawn_local(split.stream().await.for_each(async |_| {})));
+        }
+        sleep(Duration::from_secs(3)).await;
+        split.handle.pause([&tp(0)]).await.unwrap();
+        for offset in 1..=4 {
+            split.handle.seek(&tp(0), offset).await.unwrap();
+            sleep(Duration::from_millis(600)).await;
+            split.handle.commit().await.unwrap();
+            assert_eq!(committed(&broker, 0), Some(offset));
+        }
+        for partition in 1..=4 {
+            tasks[partition as usize].abort();
+            let stream = timeout(Duration::from_millis(1_600), split.stream())
+                .await
+                .unwrap();
+            assert_eq!(stream.topic_partition(), &tp(partition));
+            spawn_local(stream.for_each(async |_| {}));
+        }
+    });
+}
