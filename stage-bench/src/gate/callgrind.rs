@@ -11,6 +11,12 @@ pub(crate) struct Callgrind {
     profiles: PathBuf,
 }
 
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Cost {
+    pub(crate) instructions: u64,
+    pub(crate) allocations: u64,
+}
+
 /// Valgrind's version, without its name: `3.19.0`.
 pub(crate) fn version() -> Result<String> {
     let text = Command::new("valgrind").arg("--version").output();
@@ -36,12 +42,13 @@ impl Callgrind {
         })
     }
 
-    /// Counts the instructions of one stage.
-    pub(crate) fn count(&self, program: &Path, stage: &str) -> Result<u64> {
-        let profile = self
-            .profiles
-            .join(stage.replace(['/', ' '], "-"))
-            .with_extension("callgrind");
+    fn profile(&self, name: &str) -> PathBuf {
+        let file = self.profiles.join(name.replace(['/', ' '], "-"));
+        file.with_extension("callgrind")
+    }
+
+    /// The command that writes the profile `name`, without the program to run.
+    pub(crate) fn command(&self, name: &str) -> Command {
         let mut command = Command::new("valgrind");
         // The environment is stored on the stack, so its size would shift stack addresses and could change the count.
         command.env_clear();
@@ -50,9 +57,26 @@ impl Callgrind {
                 .iter()
                 .filter_map(|&key| Some((key, std::env::var_os(key)?))),
         );
-        command.arg("--tool=callgrind");
+        command.args(["--tool=callgrind", "--compress-strings=no"]);
+        command.arg(format!(
+            "--callgrind-out-file={}",
+            self.profile(name).display()
+        ));
+        command
+    }
+
+    /// The totals of the profile `name`.
+    pub(crate) fn cost(&self, name: &str) -> Result<Cost> {
+        let path = self.profile(name);
+        let text = fs::read_to_string(&path).with_context(|| format!("read {}", path.display()))?;
+        cost(&text)
+            .with_context(|| format!("{} has no instructions or no allocations", path.display()))
+    }
+
+    /// Counts the instructions of one stage.
+    pub(crate) fn count(&self, program: &Path, stage: &str) -> Result<u64> {
+        let mut command = self.command(stage);
         command.arg(format!("--toggle-collect={}", stage_bench::WATCHED));
-        command.arg(format!("--callgrind-out-file={}", profile.display()));
         command.arg(program).args([stage_bench::COUNT, stage]);
         let done = command
             .output()
@@ -77,9 +101,45 @@ fn collected(text: &str) -> Option<u64> {
     number.trim().parse().ok()
 }
 
+/// In a profile, the line `calls=COUNT POSITION` follows the line that names the called function.
+fn cost(profile: &str) -> Option<Cost> {
+    const ALLOCATORS: [&str; 4] = [
+        "cfn=malloc",
+        "cfn=calloc",
+        "cfn=realloc",
+        "cfn=posix_memalign",
+    ];
+    let number = |line: &str, prefix| {
+        line.strip_prefix(prefix)?
+            .split(' ')
+            .next()?
+            .parse::<u64>()
+            .ok()
+    };
+    let pairs = profile.lines().zip(profile.lines().skip(1));
+    let calls = pairs.filter(|(callee, _)| ALLOCATORS.contains(callee));
+    Some(Cost {
+        instructions: profile.lines().find_map(|line| number(line, "totals: "))?,
+        allocations: calls
+            .filter_map(|(_, line)| number(line, "calls="))
+            .reduce(u64::saturating_add)?,
+    })
+}
+
 #[cfg(test)]
 mod tests {
-    use super::collected;
+    use super::*;
+
+    #[test]
+    fn allocations_are_the_calls_of_the_allocator_from_all_callers() {
+        let profile = "fn=a\ncfn=malloc\ncalls=3 0\n0 90\ncfn=free\ncalls=5 0\nfn=b\ncfn=realloc\ncalls=2 +7\ntotals: 400\n";
+        let expected = Cost {
+            instructions: 400,
+            allocations: 5,
+        };
+        assert_eq!(cost(profile), Some(expected));
+        assert_eq!(cost("totals: 400\n"), None);
+    }
 
     #[test]
     fn the_count_is_parsed_from_callgrind_output() {

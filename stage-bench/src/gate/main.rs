@@ -8,6 +8,7 @@ use std::process::ExitCode;
 use anyhow::{Context, Result};
 
 mod callgrind;
+mod log_end;
 mod programs;
 mod record;
 mod verdict;
@@ -28,6 +29,15 @@ fn main() -> Result<ExitCode> {
     };
     let callgrind = Callgrind::new(&workspace.join("target/instruction-counts"))?;
     let mut counted = Record::new(tools);
+    let fetch = log_end::count(&callgrind, &programs::build_command_line(package)?)?;
+    for (suffix, count) in [
+        ("", fetch.instructions),
+        (", allocations", fetch.allocations),
+    ] {
+        let name = format!("{}{suffix}", log_end::NAME);
+        println!("{name:<44} {count:>12}");
+        counted.instructions.insert(name, count);
+    }
     for program in programs::build(package)? {
         for stage in programs::stages(&program)? {
             let count = callgrind.count(&program, &stage.name)?;

@@ -34,21 +34,35 @@ pub(crate) fn rustc_version() -> Result<String> {
 
 /// Builds this package's benchmarks with the `bench` profile, which is optimized like `release`.
 pub(crate) fn build(package: &Path) -> Result<Vec<PathBuf>> {
+    executables(
+        package,
+        "bench --no-run --benches --features schemas",
+        "bench",
+    )
+}
+
+/// Builds the command line with the profile of the published benchmarks.
+pub(crate) fn build_command_line(package: &Path) -> Result<PathBuf> {
+    let arguments = "build --profile dist -p consumer-app --no-default-features --features cli";
+    Ok(executables(package, arguments, "bin")?.remove(0))
+}
+
+/// Runs Cargo, and returns its programs of one kind of target, of which there is at least one.
+fn executables(package: &Path, arguments: &str, kind: &str) -> Result<Vec<PathBuf>> {
     let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     cargo.current_dir(package);
-    cargo.args(["bench", "--no-run", "--benches", "--locked"]);
-    cargo.args(["--features", "schemas"]);
+    cargo.args(arguments.split(' ')).arg("--locked");
     cargo.args(["--message-format", "json-render-diagnostics"]);
     let mut programs = Vec::new();
     for line in output(&mut cargo)?.lines() {
         let message: Message = serde_json::from_str(line).context("a message of cargo")?;
-        let is_bench = |target: Target| target.kind.iter().any(|kind| kind == "bench");
-        if let (Some(true), Some(program)) = (message.target.map(is_bench), message.executable) {
+        let is_wanted = |target: Target| target.kind.iter().any(|own| own == kind);
+        if let (Some(true), Some(program)) = (message.target.map(is_wanted), message.executable) {
             programs.push(program);
         }
     }
     programs.sort();
-    ensure!(!programs.is_empty(), "cargo has built no bench program");
+    ensure!(!programs.is_empty(), "cargo has built no {kind} program");
     Ok(programs)
 }
 
