@@ -147,7 +147,7 @@ pub(super) struct MetadataMachine {
     watch: Watch,
     /// The timers for reporting that Metadata keeps returning an error for a subscribed topic, which therefore cannot
     /// be assigned. There is one timer per kind of request: by name, by id or for all topics.
-    subscription_stalls: BTreeMap<Kind, Streak<()>>,
+    subscription_stalls: BTreeMap<Kind, Streak<(Arc<str>, ErrorCode)>>,
     requests: RequestQueue,
     refresh: Refresh,
     lookups: Lookups,

@@ -112,7 +112,10 @@ fn group(reports: &Reports) -> Vec<Problem> {
     } else {
         Degraded
     };
-    problems.extend(group.missing_topics.iter().map(|(topic, code)| {
+    // A member whose pattern the broker resolves never learns the name of a denied topic (KIP-848).
+    let unresolved = reports.metadata.unresolved_topic.iter();
+    let missing = group.missing_topics.iter();
+    problems.extend(missing.chain(unresolved).map(|(topic, code)| {
         let message = format!("topic {topic}: Metadata returned {code}");
         Problem::new(ProblemKind::TopicUnavailable, severity, message)
     }));

@@ -199,7 +199,9 @@ impl MetadataMachine {
         self.requests.want(kind);
         let stall = self.subscription_stalls.entry(kind);
         let period = report_interval(self.config.api_timeout);
-        let stall = stall.or_insert_with(|| Streak::new((), now, period));
+        let cause = || (Arc::clone(name), error);
+        let stall = stall.or_insert_with(|| Streak::new(cause(), now, period));
+        stall.record(cause(), now);
         // In a response that lists all topics, the failing topic may not match the subscription pattern at all. Its
         // error is therefore reported only if the consumer has no assigned partitions.
         if stall.take_due(now) && (kind != Kind::All || self.assigned.is_empty()) {

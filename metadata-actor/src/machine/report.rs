@@ -9,6 +9,7 @@ use kafka_types::{ClusterSnapshot, ErrorCode, TopicPartition};
 use kafka_wire::WireError;
 
 use super::MetadataMachine;
+use crate::request_queue::Kind;
 
 /// The state of the metadata actor.
 #[derive(Debug)]
@@ -24,6 +25,8 @@ pub struct MetadataReport {
     pub partition_errors: BTreeMap<TopicPartition, ErrorCode>,
     /// The last error of each partition whose offset reset or position validation keeps failing.
     pub lookup_errors: BTreeMap<TopicPartition, WireError>,
+    /// The id and the error of a topic that the group has assigned by id, and that the brokers refuse to describe.
+    pub unresolved_topic: Option<(Arc<str>, ErrorCode)>,
 }
 
 impl MetadataMachine {
@@ -33,6 +36,9 @@ impl MetadataMachine {
             outage: self.outage(now),
             partition_errors: self.unavailable.errors().collect(),
             lookup_errors: self.lookups.failing(&self.snapshot).collect(),
+            unresolved_topic: (self.subscription_stalls.get(&Kind::Ids))
+                .filter(|_| self.watch.is_waiting_for_ids(&self.snapshot.topics))
+                .map(|stall| stall.cause().clone()),
         }
     }
 

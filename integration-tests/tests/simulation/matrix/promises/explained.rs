@@ -5,6 +5,7 @@ use std::time::Duration;
 use consumer_app::health::{PartitionStatus, ProblemKind};
 use consumer_app::processor::ControlError;
 
+use super::recovery::has_stale_pattern;
 use super::{Breach, Findings};
 use crate::matrix::axes::{Api, Broker, Handler, LastResort, Member, Remedy, Topic};
 use crate::matrix::history::{EXTRA, History, Input, Sample, Trouble, View};
@@ -156,6 +157,10 @@ fn names_a_cause(history: &History, sample: &Sample, view: &View, input: Input) 
     let of_handler = scenario.handler != Handler::None
         && (is_stuck || has(ProblemKind::BreakerOpen) || has(ProblemKind::NotPolling));
     let of_topic = match scenario.topic {
+        // The broker reveals only the id of such a topic.
+        Topic::InputDenied if has_stale_pattern(history) && status.is_none() => {
+            text.contains("TOPIC_AUTHORIZATION_FAILED")
+        }
         Topic::InputMissing | Topic::InputDenied | Topic::InputLeaderless => text.contains(EXTRA),
         topic if topic.blocks_outputs() => text.contains(TROUBLED_OUTPUTS),
         topic if topic.blocks_letters() => text.contains(LETTERS),

@@ -69,7 +69,7 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
 }
 
 /// Under KIP-848 the broker resolves the pattern, and notices a new ACL only after ten minutes.
-fn has_stale_pattern(history: &History) -> bool {
+pub(super) fn has_stale_pattern(history: &History) -> bool {
     let scenario = history.scenario;
     let has_pattern = !matches!(
         scenario.subscription,
