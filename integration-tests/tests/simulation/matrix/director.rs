@@ -12,12 +12,13 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use consumer_app::processor::ProcessorError;
 use tokio::sync::{Mutex, SetOnce};
 use tokio::task::{LocalSet, spawn_local};
 use tokio::time::sleep;
 
 use super::axes::{Broker, Handler, Onset, Scenario};
-use super::history::{History, Input, Record, Trouble};
+use super::history::{End, History, Input, Record, Trouble};
 use super::members::{Members, SLOTS};
 use super::observer::Observer;
 use super::promises::{BURST_TIME, is_owed};
@@ -233,14 +234,27 @@ impl Stage {
             .until(2 * TROUBLE, SECOND, is_past_uncommittable)
             .await;
         sleep(SECOND).await;
-        world
-            .until(
-                DRAIN_TIMEOUT + SESSION_TIMEOUT + 10 * SECOND,
-                SECOND,
-                is_steady,
-            )
-            .await;
-        sleep(MAX_BACKOFF).await;
+        // And so is the chosen stop for a bad output that was staged during the trouble, and is rejected only now.
+        let stops = || {
+            let history = world.history();
+            let ends = history.processes.iter().flat_map(|process| &process.end);
+            ends.filter(|(_, end)| matches!(end, End::Failed(ProcessorError::RecordFailed { .. })))
+                .count()
+        };
+        for _ in 0..2 {
+            world
+                .until(
+                    DRAIN_TIMEOUT + SESSION_TIMEOUT + 10 * SECOND,
+                    SECOND,
+                    is_steady,
+                )
+                .await;
+            let before = stops();
+            sleep(MAX_BACKOFF).await;
+            if stops() == before {
+                break;
+            }
+        }
         let (first, now) = (world.history().records.len(), world.now());
         world.history().burst = Some(now);
         world.write_traffic(BURST);
