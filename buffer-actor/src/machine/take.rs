@@ -222,12 +222,18 @@ impl<D> BufferMachine<D> {
             if answer > received || self.reader.still_held.contains(id) {
                 return true;
             }
-            let Some(partition) = self.partitions.get_mut(id) else {
+            // Leased records do not count against the credit of a partition that prefetches.
+            let affects_requests = self.is_on_demand(id) || self.config.policy.depends_on_leases();
+            let found = match affects_requests {
+                true => self.partitions.get_mut(id),
+                false => self.partitions.get_mut_untracked(id),
+            };
+            let Some(partition) = found else {
                 return false;
             };
             partition.held_by_reader = false;
             self.leased_bytes -= std::mem::take(&mut partition.leased_bytes);
-            if !mutated!(self, LeaseLooksNotAgain) {
+            if affects_requests && !mutated!(self, LeaseLooksNotAgain) {
                 self.check_partition(id);
             }
             false

@@ -145,6 +145,9 @@ impl<D> BufferMachine<D> {
     /// Resumes each truncated partition whose buffered records have all been delivered. It continues at the divergence
     /// offset or, if that is unknown, by the reset policy.
     pub(super) fn resume_after_divergence(&mut self, now: Instant, effects: &mut Effects<D>) {
+        if self.diverged.is_empty() {
+            return;
+        }
         for id in std::mem::take(&mut self.diverged) {
             let Some(partition) = self.partitions.get(id) else {
                 continue;
