@@ -173,6 +173,8 @@ pub struct BufferMachine<D> {
     /// The nodes with an idle lane for which the machine is about to try to grant a request, the longest-waiting node
     /// last. It is empty between events, and is a field only to reuse the allocation.
     due: Vec<(u64, NodeId)>,
+    /// The partitions that lane 2 is examining. Like `due`, it is a field only to reuse the allocation.
+    examined: Derived<Vec<PartitionId>>,
     tickets: BTreeMap<TicketId, Ticket>,
     budget: Budget,
     memory_queue: MemoryQueue,
@@ -218,6 +220,7 @@ impl<D> BufferMachine<D> {
             partitions: Partitions::new(),
             nodes: BTreeMap::new(),
             due: Vec::new(),
+            examined: Derived::default(),
             tickets: BTreeMap::new(),
             memory_queue: MemoryQueue::default(),
             rooms: Vec::new(),

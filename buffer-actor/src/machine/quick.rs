@@ -46,19 +46,24 @@ impl<D> BufferMachine<D> {
         // partition, so all are scanned once.
         let known = node.view.quick.partitions(activity);
         let known = known.or_else(|| node.view.stale().filter(|_| !activity.needs_substitute));
-        let examined = match known {
-            Some(partitions) => in_order(partitions.to_vec()),
-            None => node.candidates().collect(),
-        };
+        let mut examined = std::mem::take(&mut *self.examined);
+        match known {
+            Some(partitions) => {
+                examined.extend_from_slice(partitions);
+                examined = in_order(examined);
+            }
+            None => examined.extend(node.candidates()),
+        }
         let verdict = self.quick_verdict(id, node, examined.iter().copied());
         #[cfg(debug_assertions)]
         debug_assert_eq!(verdict, self.quick_verdict(id, node, node.candidates()));
         #[cfg(test)]
         super::tests::count_visits(examined.len());
         // The next change of these partitions must be recorded, although lane 1 has not seen the previous one yet.
-        for partition in examined {
+        while let Some(partition) = examined.pop() {
             self.set_changed(id, partition, false);
         }
+        *self.examined = examined;
         if let Some(node) = self.nodes.get_mut(&id) {
             let asks = match &verdict {
                 Verdict::Ask { asks, .. } => asks.as_slice(),

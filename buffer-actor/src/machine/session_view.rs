@@ -203,18 +203,20 @@ impl SessionView {
         self.quick.invalidate();
         let since = self.last_grant.replace(ticket);
         let visited = self.visited.replace(Vec::new());
-        let (since, visited) = since.zip(visited)?;
+        let (since, mut visited) = since.zip(visited.map(in_order))?;
         let mut changes = Changes {
             since,
-            asks: Vec::new(),
+            asks: Vec::with_capacity(visited.len()),
             gone: Vec::new(),
         };
-        for id in in_order(visited) {
+        for &id in &visited {
             match self.place(id) {
                 Ok(place) => changes.asks.push(self.asks[place]),
                 Err(_) => changes.gone.push(id),
             }
         }
+        visited.clear();
+        self.visited = Some(visited);
         Some(changes)
     }
 }
@@ -222,6 +224,7 @@ impl SessionView {
 impl<D> BufferMachine<D> {
     /// Moves each modified partition from the machine-wide list to its node's list, so that the node updates its next
     /// Fetch request on lane 1 for that partition.
+    #[inline]
     pub(super) fn propagate_changes(&mut self) {
         while let Some(id) = self.partitions.pop_changed() {
             let Some(partition) = self.partitions.get_mut_untracked(id) else {
@@ -264,56 +267,71 @@ impl<D> BufferMachine<D> {
         let Some(node) = self.nodes.get_mut(&id) else {
             return;
         };
-        let is_unchanged = node.view.0.stale().is_some_and(<[_]>::is_empty);
-        if is_unchanged && self.config.policy == Policy::ReadAhead {
-            #[cfg(debug_assertions)]
-            self.assert_up_to_date(id, &self.nodes[&id].view.0);
-            return;
-        }
-        let mut view = std::mem::take(&mut node.view.0);
-        let stale = std::mem::take(&mut view.stale);
-        view.distinct_stale = 0;
-        for &partition in &stale {
-            self.set_changed(id, partition, false);
-        }
         // The request is rebuilt from scratch if the planner has sent a new partition list. It is also rebuilt under
         // the benchmark policies (all but `ReadAhead`), where one partition's buffered records can affect how the
         // others are requested.
-        if view.is_invalid || self.config.policy != Policy::ReadAhead {
-            for ask in &*view.asks {
-                self.take_custody_back(ask.partition, id);
-            }
-            let last_grant = view.last_grant;
-            view = self.build_view(id);
-            view.last_grant = last_grant;
-        } else {
-            let mut pending = EntryChanges::default();
-            for partition in in_order(stale) {
-                self.take_custody_back(partition, id);
-                let part = self.part_of(id, partition);
-                view.set(partition, part, &mut pending);
-                if self.is_recovering(id, partition) {
-                    view.mark_stale(partition);
-                }
-            }
-            view.apply(pending);
-            if !view.postponed.is_empty() && view.at_credit.is_empty() {
-                let mut pending = EntryChanges::default();
-                for partition in std::mem::take(&mut view.postponed) {
-                    view.set(partition, self.part_of(id, partition), &mut pending);
-                }
-                view.apply(pending);
-            }
-            view.bound_visited();
+        if node.view.is_invalid || self.config.policy != Policy::ReadAhead {
+            let former = std::mem::take(&mut node.view.0);
+            self.rebuild_view(id, &former);
+        } else if !node.view.stale.is_empty() {
+            let stale = std::mem::take(&mut node.view.stale);
+            self.update_view(id, in_order(stale));
         }
+        #[cfg(debug_assertions)]
+        self.assert_up_to_date(id, &self.nodes[&id].view);
+    }
+
+    #[cold]
+    fn rebuild_view(&mut self, id: NodeId, former: &SessionView) {
+        for &partition in &former.stale {
+            self.set_changed(id, partition, false);
+        }
+        for ask in &*former.asks {
+            self.take_custody_back(ask.partition, id);
+        }
+        let mut view = self.build_view(id);
+        view.last_grant = former.last_grant;
         for &partition in &view.stale {
             self.set_changed(id, partition, true);
         }
-        #[cfg(debug_assertions)]
-        self.assert_up_to_date(id, &view);
-        if let Some(node) = self.nodes.get_mut(&id) {
-            node.view.0 = view;
+        *self.view_mut(id) = view;
+    }
+
+    /// Updates the entries of the `stale` partitions in place, and returns the list to the view with those that are recovering.
+    fn update_view(&mut self, id: NodeId, mut stale: Vec<PartitionId>) {
+        let mut pending = EntryChanges::default();
+        stale.retain(|&partition| {
+            self.take_custody_back(partition, id);
+            let (part, is_recovering) = (
+                self.part_of(id, partition),
+                self.is_recovering(id, partition),
+            );
+            self.set_changed(id, partition, is_recovering);
+            let view = self.view_mut(id);
+            view.set(partition, part, &mut pending);
+            if is_recovering {
+                view.quick.changed(partition);
+            }
+            is_recovering
+        });
+        let mut view = self.view_mut(id);
+        (view.stale, view.distinct_stale) = (stale, 0);
+        view.apply(pending);
+        if !view.postponed.is_empty() && view.at_credit.is_empty() {
+            let mut pending = EntryChanges::default();
+            for partition in std::mem::take(&mut view.postponed) {
+                let part = self.part_of(id, partition);
+                self.view_mut(id).set(partition, part, &mut pending);
+            }
+            view = self.view_mut(id);
+            view.apply(pending);
         }
+        view.bound_visited();
+    }
+
+    fn view_mut(&mut self, id: NodeId) -> &mut SessionView {
+        let node = self.nodes.get_mut(&id);
+        &mut node.expect("`refresh_view` has found the node").view
     }
 
     /// Sets the partition's `changed` flag, which is true while the partition is in a list of modified partitions and
@@ -456,6 +474,7 @@ impl<D> BufferMachine<D> {
     }
 }
 
+#[inline]
 pub(super) fn in_order(mut partitions: Vec<PartitionId>) -> Vec<PartitionId> {
     partitions.sort_unstable();
     partitions.dedup();
