@@ -28,6 +28,7 @@ use crate::messages::{
 use crate::model::{BufferConfig, Effect, Item, Lookup, LookupCommitted, TakeRequest};
 use crate::records::{FetchedRecords, LeasedError, LeasedItem};
 use crate::shared::{EndWatch, PartitionState, SharedState};
+use crate::small_map::SmallMap;
 use crate::take_slot::ExpectedReader;
 use crate::ticket::Ticket;
 use crate::watchdog::Watchdog;
@@ -62,7 +63,7 @@ pub struct BufferActor {
     abandoned: Option<Arc<Recipient<Abandoned>>>,
     /// The shared state of each assigned partition, at the index that [`PartitionId::slot`] returns for it.
     states: Vec<Option<(PartitionId, Arc<PartitionState>)>>,
-    waiting: BTreeMap<TakeId, WaitingTake>,
+    waiting: SmallMap<TakeId, WaitingTake>,
     sessions: BTreeMap<TicketId, Recipient<MemoryDecision>>,
     /// For each partition whose position is being looked up, the channels of the callers that wait for that position.
     awaited: BTreeMap<TopicPartition, Vec<oneshot::Sender<i64>>>,
@@ -106,7 +107,7 @@ impl BufferActor {
             cluster: Arc::default(),
             abandoned: None,
             states: Vec::new(),
-            waiting: BTreeMap::new(),
+            waiting: SmallMap::new(),
             sessions: BTreeMap::new(),
             awaited: BTreeMap::new(),
             effects: Vec::new(),

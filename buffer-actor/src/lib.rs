@@ -20,6 +20,7 @@ mod model;
 mod policy;
 mod records;
 mod shared;
+mod small_map;
 mod take_slot;
 mod ticket;
 mod watchdog;

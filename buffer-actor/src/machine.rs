@@ -109,6 +109,7 @@ use self::take::Reader;
 use crate::error::PartitionError;
 use crate::ids::{FetchEpoch, Lane, PartitionId, TicketId};
 use crate::model::{Ask, BufferConfig, Completed, Effect, Item, MaxWait, Origin};
+use crate::small_map::SmallMap;
 
 /// The machine's effects, in the order in which to perform them. `D` is the type of the records, which the machine
 /// never inspects.
@@ -169,13 +170,13 @@ const MIN_BACKOFF: Duration = Duration::from_millis(1);
 pub struct BufferMachine<D> {
     config: BufferConfig,
     partitions: Partitions<D>,
-    nodes: BTreeMap<NodeId, Node>,
+    nodes: SmallMap<NodeId, Node>,
     /// The nodes with an idle lane for which the machine is about to try to grant a request, the longest-waiting node
     /// last. It is empty between events, and is a field only to reuse the allocation.
     due: Vec<(u64, NodeId)>,
     /// The partitions that lane 2 is examining. Like `due`, it is a field only to reuse the allocation.
     examined: Derived<Vec<PartitionId>>,
-    tickets: BTreeMap<TicketId, Ticket>,
+    tickets: SmallMap<TicketId, Ticket>,
     budget: Budget,
     memory_queue: MemoryQueue,
     /// The Fetch requests to repeat because their responses were discarded for lack of memory, oldest first.
@@ -218,10 +219,10 @@ impl<D> BufferMachine<D> {
             budget: Budget::new(config.buffer_memory),
             config,
             partitions: Partitions::new(),
-            nodes: BTreeMap::new(),
+            nodes: SmallMap::new(),
             due: Vec::new(),
             examined: Derived::default(),
-            tickets: BTreeMap::new(),
+            tickets: SmallMap::new(),
             memory_queue: MemoryQueue::default(),
             rooms: Vec::new(),
             passed_over: Vec::new(),

@@ -162,7 +162,7 @@ impl<D> BufferMachine<D> {
         if queued != self.queued_bytes || leased != self.leased_bytes {
             return Err(Violation::Sums);
         }
-        for (&ticket, live) in &self.tickets {
+        for (&ticket, live) in self.tickets.iter() {
             let known = self
                 .nodes
                 .get(&live.node)

@@ -87,6 +87,14 @@ pub(super) struct Size {
     pub(super) reserved: u64,
 }
 
+impl LaneState {
+    /// The lane's reservation, if the machine must try to grant it.
+    fn due(&self) -> Option<&Standing> {
+        let standing = self.standing.as_ref().filter(|_| self.ticket.is_none());
+        standing.filter(|standing| self.check || standing.wait == Wait::Budget)
+    }
+}
+
 impl Node {
     fn new(candidates: Candidates) -> Self {
         Self {
@@ -126,6 +134,10 @@ impl Node {
         self.lanes
             .iter()
             .any(|lane| lane.ticket.is_some() || lane.standing.is_some())
+    }
+
+    fn is_due(&self) -> bool {
+        self.lanes.iter().any(|lane| lane.due().is_some())
     }
 
     fn check(&mut self) {
@@ -182,8 +194,7 @@ impl<D> BufferMachine<D> {
     fn set_candidates(&mut self, node: NodeId, candidates: Candidates, effects: &mut Effects<D>) {
         let entry = self
             .nodes
-            .entry(node)
-            .or_insert_with(|| Node::new(Candidates::default()));
+            .get_or_insert_with(node, || Node::new(Candidates::default()));
         if Arc::ptr_eq(&entry.candidates, &candidates) {
             return;
         }
@@ -241,21 +252,19 @@ impl<D> BufferMachine<D> {
         let mut scarce = !self.memory_queue.is_empty()
             || self.serve_rooms(effects)
             || self.serve_passed_over(effects);
-        for lane in Lane::ALL {
+        self.propagate_changes();
+        if self.nodes.values().any(Node::is_due) {
+            self.settle_lane(Lane::Session, &mut scarce, effects);
             self.propagate_changes();
-            self.settle_lane(lane, &mut scarce, effects);
+            self.settle_lane(Lane::Quick, &mut scarce, effects);
         }
         #[cfg(debug_assertions)]
         self.assert_invariants();
     }
 
     fn settle_lane(&mut self, lane: Lane, scarce: &mut bool, effects: &mut Effects<D>) {
-        for (&id, node) in &mut self.nodes {
-            let state = node.lane(lane);
-            let Some(standing) = &state.standing else {
-                continue;
-            };
-            if state.ticket.is_none() && (state.check || standing.wait == Wait::Budget) {
+        for (&id, node) in self.nodes.iter() {
+            if let Some(standing) = node.lanes[lane as usize].due() {
                 self.due.push((standing.order, id));
             }
         }

@@ -278,7 +278,9 @@ impl<D> BufferMachine<D> {
             self.update_view(id, in_order(stale));
         }
         #[cfg(debug_assertions)]
-        self.assert_up_to_date(id, &self.nodes[&id].view);
+        if let Some(node) = self.nodes.get(&id) {
+            self.assert_up_to_date(id, &node.view);
+        }
     }
 
     #[cold]
