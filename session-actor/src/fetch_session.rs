@@ -316,6 +316,9 @@ impl FetchSession {
     /// whose watermarks are unchanged, so the cached values fill that gap.
     #[doc(alias = "unreported_watermarks")]
     pub fn untold(&mut self) -> Vec<(PartitionId, FetchEpoch, Watermarks)> {
+        if self.renewed.is_empty() {
+            return Vec::new();
+        }
         let mut renewed = std::mem::take(&mut self.renewed);
         renewed.sort_unstable();
         renewed.dedup();

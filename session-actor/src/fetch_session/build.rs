@@ -130,7 +130,10 @@ impl FetchSession {
     /// Like [`difference`](Self::difference), returns the changes that an incremental request must carry. It compares
     /// only the partitions that changed since the previous grant, and the parked partitions whose log end has moved.
     fn difference_of(&mut self, changes: &Changes, table: &PartitionTable) -> Difference {
-        let mut difference = Difference::default();
+        let mut difference = Difference {
+            altered: Vec::with_capacity(changes.asks.len()),
+            ..Difference::default()
+        };
         for ask in &changes.asks {
             self.compare(ask, table, &mut difference);
         }
@@ -207,7 +210,10 @@ impl FetchSession {
             let indices = self.names.get(&self.key(&gone.topic));
             indices.is_none_or(|indices| !indices.contains_key(&gone.index))
         });
-        named.extend(altered);
+        match named.is_empty() {
+            true => named = altered,
+            false => named.extend(altered),
+        }
         Plan {
             session_id: id,
             session_epoch: epoch,
