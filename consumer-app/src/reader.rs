@@ -499,6 +499,9 @@ impl Reader {
     ///
     /// With a full budget, one batch may be decompressed beyond it, and only if no decompressed records are ready.
     fn gather(&mut self, now: Instant) -> Option<Result<Records>> {
+        if self.parts.is_empty() {
+            return None;
+        }
         let mut allowance = Allowance {
             records: self.options.max_poll_records,
             overdraws: 0,
