@@ -1,9 +1,11 @@
 //! Bounds the time for which the actors' thread can keep a heartbeat waiting.
 //!
 //! A watcher on that thread queues itself again whenever it runs. The CPU time between two of its turns is that of all
-//! tasks that were ready, including the application's, so it is at least that of the longest step.
+//! tasks that were ready, so it is at least that of the longest step.
 
+use std::cell::Cell;
 use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::task::Poll;
 use std::time::Duration;
@@ -51,6 +53,10 @@ const ROWS: [(&str, Layout, Api, Activity); 12] = [
 
 static LONGEST_MICROS: AtomicU64 = AtomicU64::new(0);
 
+thread_local! {
+    static STEP_BEGAN: Cell<Option<Duration>> = const { Cell::new(None) };
+}
+
 pub(crate) fn run(only: &Selection) -> Result<bool> {
     let mut targets = Vec::new();
     for &(name, layout, api, activity) in only.of(&ROWS, |row| row.0)? {
@@ -69,15 +75,33 @@ pub(crate) fn run(only: &Selection) -> Result<bool> {
 
 /// Starts the watcher on the current thread.
 pub(super) fn watch() -> Result<()> {
-    let mut previous = cpu_time()?;
-    spawn_local(poll_fn(move |context| {
-        let now = cpu_time().expect("the first call has succeeded");
-        LONGEST_MICROS.fetch_max((now - previous).as_micros() as u64, Relaxed);
-        previous = now;
+    STEP_BEGAN.set(Some(cpu_time()?));
+    spawn_local(poll_fn(|context| {
+        end_step();
         context.waker().wake_by_ref();
         Poll::<()>::Pending
     }));
     Ok(())
+}
+
+fn end_step() {
+    if let Some(began) = STEP_BEGAN.get() {
+        let now = cpu_time().expect("the first call has succeeded");
+        LONGEST_MICROS.fetch_max((now - began).as_micros() as u64, Relaxed);
+        STEP_BEGAN.set(Some(now));
+    }
+}
+
+/// Measures each poll of the application's `future` as a step of its own, instead of adding it to the actors' next one.
+pub(super) async fn separately<F: Future>(future: F) -> F::Output {
+    let mut future = pin!(future);
+    poll_fn(|context| {
+        end_step();
+        let polled = future.as_mut().poll(context);
+        end_step();
+        polled
+    })
+    .await
 }
 
 pub(super) fn longest_micros() -> u64 {

@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::client::{self, HANDLED, Threads};
 use super::meter::Meter;
 use super::workload::{Activity, Api, Call, Layout, Workload, topic};
-use super::{assignment, clock};
+use super::{assignment, clock, steps};
 
 /// The time in which a client with positions establishes its fetch sessions.
 const WARM_UP: Duration = Duration::from_millis(1_200);
@@ -119,7 +119,7 @@ async fn consume(
             warm_up(&consumer, &partitions, api, activity).await?;
             Window::open(meter, Some(&consumer)).await?
         };
-        perform(&consumer, &partitions, activity).await?;
+        steps::separately(perform(&consumer, &partitions, activity)).await?;
         window.close(Some(&consumer)).await
     };
     tokio::select! {
