@@ -67,6 +67,8 @@ pub(crate) struct Ports {
     pub(crate) network: Arc<NetworkStats>,
     pub(crate) telemetry: Telemetry,
     pub(crate) streams: Arc<Signals>,
+    /// The application's offset lookups. Thousands of them in the mailbox would be handled without yielding.
+    pub(crate) lookups: actor_kit::Commands,
     pub(crate) application: ApplicationStats,
     pub(crate) registry: Arc<Registry>,
     /// Collects end-of-partition signals; `None` without `enable.partition.eof`.
@@ -139,6 +141,7 @@ pub(crate) fn prepare<R>(mut plan: Plan, route: R) -> (Wiring<R>, Contexts) {
         network: Arc::default(),
         telemetry: Telemetry::default(),
         streams: Arc::default(),
+        lookups: actor_kit::Commands::default(),
         application: ApplicationStats::default(),
         registry: Arc::default(),
         ends: config.enable_partition_eof().then(ends),

@@ -44,7 +44,7 @@ impl ConsumerHandle {
             .keys()
             .any(|partition| partition.topic().trim().is_empty());
         let request = (!is_blank && !wanted.is_empty())
-            .then(|| self.ports.metadata.send(ListOffsets(wanted)));
+            .then(|| (self.ports.lookups).send(&self.ports.metadata, ListOffsets(wanted)));
         let status = self.ports.status.clone();
         async move {
             match request {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use actix::{Context, Handler, ResponseFuture};
+use actor_kit::Command;
 use kafka_types::{ErrorCode, TopicPartition};
 use kafka_wire::WireError;
 use tokio::sync::oneshot;
@@ -81,6 +82,14 @@ impl Handler<ListOffsets> for MetadataActor {
 
     fn handle(&mut self, message: ListOffsets, ctx: &mut Context<Self>) -> Self::Result {
         self.list_offsets(message.0, MetadataMachine::list_offsets, ctx)
+    }
+}
+
+impl Handler<Command<ListOffsets>> for MetadataActor {
+    type Result = ();
+
+    fn handle(&mut self, command: Command<ListOffsets>, ctx: &mut Context<Self>) {
+        command.handle_by(self, ctx);
     }
 }
 
