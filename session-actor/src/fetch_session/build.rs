@@ -130,6 +130,9 @@ impl FetchSession {
     /// Like [`difference`](Self::difference), returns the changes that an incremental request must carry. It compares
     /// only the partitions that changed since the previous grant, and the parked partitions whose log end has moved.
     fn difference_of(&mut self, changes: &Changes, table: &PartitionTable) -> Difference {
+        if changes.asks.is_empty() && changes.gone.is_empty() && self.misparked.is_empty() {
+            return Difference::default();
+        }
         let mut difference = Difference {
             altered: Vec::with_capacity(changes.asks.len()),
             ..Difference::default()
