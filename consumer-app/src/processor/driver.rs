@@ -16,12 +16,8 @@ pub(crate) mod until_end;
 pub(crate) mod workers;
 
 use std::convert::Infallible;
-use std::future::poll_fn;
 use std::panic::AssertUnwindSafe;
-use std::pin::pin;
 use std::sync::Arc;
-use std::task::Poll;
-use std::time::Duration;
 
 use futures_util::FutureExt;
 use tokio::time::{Instant, timeout_at};
@@ -33,9 +29,6 @@ use crate::processor::commit::{Commits, LastCommit};
 use crate::processor::model::settings::CLOSE_TIMEOUT;
 use crate::processor::shared::{Shared, log};
 use crate::{Consumer, Error, ShareConsumer};
-
-/// After a step of this length, the driver lets its thread's other tasks run.
-const LONG_STEP: Duration = Duration::from_millis(10);
 
 pub(crate) enum Member {
     Consumer(Box<Consumer>, &'static dyn Commits),
@@ -93,32 +86,13 @@ async fn run_consumer_group(
         drained = drained => drained,
         never = fence::watch_membership(shared) => match never {},
         never = until_end::run(shared, commits) => match never {},
-        never = in_short_steps(commits.run(shared), Intake::new(shared).run(consumer)) => match never {},
+        never = commits.run(shared) => match never {},
+        never = Intake::new(shared).run(consumer) => match never {},
     };
     // The close revokes the partitions, which must not start a second final commit.
     handover::release(shared, &shared.assigned());
     let (committed, closed) = tokio::join!(result, consumer.close(close_timeout));
     committed.and(closed)
-}
-
-/// Polls both, but postpones the intake once after a long step of the commits. With thousands of partitions, each takes tens of
-/// milliseconds, and the driver may share its thread with the heartbeats.
-async fn in_short_steps(
-    commits: impl Future<Output = Infallible>,
-    intake: impl Future<Output = Infallible>,
-) -> Infallible {
-    let (mut commits, mut intake, mut is_postponed) = (pin!(commits), pin!(intake), false);
-    poll_fn(|context| {
-        let began = Instant::now();
-        let Poll::Pending = commits.as_mut().poll(context);
-        is_postponed = !is_postponed && began.elapsed() > LONG_STEP;
-        if is_postponed {
-            context.waker().wake_by_ref();
-            return Poll::Pending;
-        }
-        intake.as_mut().poll(context)
-    })
-    .await
 }
 
 async fn end_backoffs(shared: &Shared) -> Infallible {
