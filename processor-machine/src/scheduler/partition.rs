@@ -14,7 +14,7 @@ use super::outage::Brake;
 use super::rounds::Backlog;
 use super::sink::Writer;
 use super::staging::Stage;
-use super::turns::Streak;
+use super::turns::Stint;
 use super::vacancies::Acquired;
 use super::work::Purpose;
 use super::{RouteId, Wait};
@@ -51,7 +51,7 @@ pub(super) struct Partition<T> {
     pub(super) batch_bytes: u64,
     /// For how long it has used slots. Simultaneous calls count once.
     pub(super) slot_time: Duration,
-    streak: Streak,
+    stint: Stint,
     /// The moving average of its calls' durations.
     pub(super) call_time: Option<Duration>,
     /// When a record last finished or had its first attempt, other than as a probe.
@@ -115,7 +115,7 @@ impl<T> Partition<T> {
             selections: 0,
             batch_bytes: 0,
             slot_time: Duration::ZERO,
-            streak: Streak::default(),
+            stint: Stint::default(),
             call_time: None,
             counted: Counted::default(),
             advanced_at: None,
@@ -217,7 +217,7 @@ impl<T> Partition<T> {
             duration / calls
         };
         let may_continue = is_crowded && self.queue.len() > 0;
-        self.slot_time += self.streak.add(share.max(SHORTEST_CALL), may_continue);
+        self.slot_time += self.stint.add(share.max(SHORTEST_CALL), may_continue);
         let mean = self.call_time.unwrap_or(duration);
         let (mean, latest) = (mean.as_nanos() as u64, duration.as_nanos() as u64);
         self.call_time = Some(Duration::from_nanos(mean - mean / 8 + latest / 8));

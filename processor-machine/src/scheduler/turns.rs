@@ -10,7 +10,7 @@ pub(super) struct Turn {
     pub(super) partition: usize,
 }
 
-/// While more partitions than this wait for a slot, a turn lasts for a [`Streak`].
+/// While more partitions than this wait for a slot, a turn lasts for a [`Stint`].
 const CROWD: usize = 500;
 
 /// A partition's latest calls, whose slot time does not count yet, so that it keeps its turn.
@@ -18,12 +18,12 @@ const CROWD: usize = 500;
 /// If thousands of partitions took turns after every call, each record would need its own intake turn and its own offset in a commit,
 /// and would find its partition's state outside the CPU cache.
 #[derive(Debug, Default)]
-pub(super) struct Streak {
+pub(super) struct Stint {
     calls: u32,
     slot_time: Duration,
 }
 
-impl Streak {
+impl Stint {
     const MAX_CALLS: u32 = 16;
     const MAX_TIME: Duration = Duration::from_millis(1);
 
