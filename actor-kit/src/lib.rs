@@ -6,6 +6,8 @@ mod command;
 mod cursor;
 mod derived;
 mod inspect;
+#[doc(hidden)]
+pub mod relay;
 mod samples;
 mod streak;
 #[cfg(any(test, feature = "test-util"))]

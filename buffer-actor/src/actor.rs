@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use actix::{Actor, ActorContext, AsyncContext, Context, Handler, Message, Recipient};
+use actor_kit::relay::Post;
 use actor_kit::{Alarm, Command, Cursor, Stop, Vital};
 use kafka_types::{ClusterSnapshot, ErrorCode, NodeId, TopicPartition};
 use tokio::sync::oneshot;
@@ -258,14 +259,14 @@ impl BufferActor {
                         continue;
                     };
                     let ticket = Ticket::sharing(grant.ticket, abandoned);
-                    self.neighbours.granted.do_send(Granted { grant, ticket });
+                    self.neighbours.granted.relay(Granted { grant, ticket });
                 }
                 Effect::Assignment { added, removed } => self.reassign(now, added, removed),
                 Effect::Answer(id, lease) => self.answer(now, id, lease.items),
                 Effect::Lookup(lookup) => lookups.push(lookup),
                 Effect::LookupCommitted(lookup) => committed.push(lookup),
                 Effect::RefreshMetadata(name) => {
-                    self.neighbours.metadata_stale.do_send(MetadataStale(name));
+                    self.neighbours.metadata_stale.post(MetadataStale(name));
                 }
                 Effect::ReadReply(ticket) => self.decide(ticket, true),
                 Effect::DiscardReply(ticket) => {
@@ -332,11 +333,11 @@ impl BufferActor {
         }
         self.redirect(redirected);
         if !lookups.is_empty() {
-            self.neighbours.look_up.do_send(LookUp(lookups));
+            self.neighbours.look_up.post(LookUp(lookups));
         }
         if !committed.is_empty() {
             match &self.neighbours.look_up_committed {
-                Some(coordinator) => coordinator.do_send(LookUpCommitted(committed)),
+                Some(coordinator) => coordinator.post(LookUpCommitted(committed)),
                 None => error!(
                     partitions = committed.len(),
                     "cannot look up committed offsets without group.id"
@@ -355,7 +356,7 @@ impl BufferActor {
 
     fn redirect(&self, partitions: Vec<(PartitionId, Option<NodeId>)>) {
         if !partitions.is_empty() {
-            self.neighbours.read_from.do_send(ReadFrom(partitions));
+            self.neighbours.read_from.post(ReadFrom(partitions));
         }
     }
 
@@ -390,7 +391,7 @@ impl BufferActor {
             "the assignment changed"
         );
         for neighbour in &self.neighbours.assignment {
-            neighbour.do_send(AssignmentChanged {
+            neighbour.post(AssignmentChanged {
                 added: added.clone(),
                 removed: removed.clone(),
             });
@@ -436,7 +437,7 @@ impl BufferActor {
 
     fn decide(&mut self, ticket: TicketId, keep: bool) {
         if let Some(session) = self.sessions.remove(&ticket) {
-            session.do_send(MemoryDecision { ticket, keep });
+            session.post(MemoryDecision { ticket, keep });
         }
     }
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use actix::Recipient;
+use actor_kit::relay::Post;
 
 use crate::ids::TicketId;
 use crate::machine::TruncatedBatch;
@@ -66,8 +67,8 @@ impl Ticket {
 impl Drop for Ticket {
     fn drop(&mut self) {
         match &self.buffer {
-            Some(Buffer::Own(buffer)) => buffer.do_send(Abandoned(self.id)),
-            Some(Buffer::Shared(buffer)) => buffer.do_send(Abandoned(self.id)),
+            Some(Buffer::Own(buffer)) => buffer.post(Abandoned(self.id)),
+            Some(Buffer::Shared(buffer)) => buffer.post(Abandoned(self.id)),
             None => {}
         }
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use actix::{Actor, ActorContext, AsyncContext, Context, Handler, Recipient};
+use actor_kit::relay::Post;
 use actor_kit::{Alarm, Vital};
 use buffer_actor::messages::{
     AssignmentChanged, Granted, LeadersChanged, ReadFrom, Reserve, Withdraw,
@@ -135,7 +136,7 @@ impl FetchActor {
                 plan,
                 candidates,
                 refused,
-            } => self.neighbours.reserve.do_send(Reserve {
+            } => self.neighbours.reserve.relay(Reserve {
                 node,
                 lane,
                 plan,
@@ -143,12 +144,10 @@ impl FetchActor {
                 refused,
             }),
             Effect::Withdraw(node, lane) => {
-                self.neighbours.withdraw.do_send(Withdraw { node, lane });
+                self.neighbours.withdraw.post(Withdraw { node, lane });
             }
             Effect::LeadersChanged(moved) => {
-                self.neighbours
-                    .leaders_changed
-                    .do_send(LeadersChanged(moved));
+                self.neighbours.leaders_changed.post(LeadersChanged(moved));
             }
             // The planner cannot use this grant. Dropping its ticket notifies the buffer, which can then grant the
             // partitions to another request (I4).
@@ -168,14 +167,14 @@ impl FetchActor {
                 if let Some(handle) = self.lanes.remove(&(node, lane)) {
                     debug!(%node, %lane, "stopping a session actor");
                     let (done, closed) = oneshot::channel();
-                    handle.close.do_send(CloseLane { done });
+                    handle.close.post(CloseLane { done });
                     self.closing
                         .retain_mut(|lane| lane.try_recv() == Err(TryRecvError::Empty));
                     self.closing.push(closed);
                 }
             }
             Effect::Start(node, lane, job, table) => self.start(node, lane, job, table),
-            Effect::RefreshMetadata => self.neighbours.leader_unknown.do_send(LeaderUnknown),
+            Effect::RefreshMetadata => self.neighbours.leader_unknown.post(LeaderUnknown),
         }
     }
 
@@ -195,7 +194,7 @@ impl FetchActor {
             Job::Touch => LaneJob::Touch,
         };
         if let Some(handle) = self.lanes.get(&(node, lane)) {
-            handle.start.do_send(StartJob { job, table });
+            handle.start.relay(StartJob { job, table });
         }
     }
 }
@@ -290,7 +289,7 @@ impl Handler<CloseAll> for FetchActor {
         let closed: Vec<oneshot::Receiver<()>> = open
             .map(|handle| {
                 let (done, closed) = oneshot::channel();
-                handle.close.do_send(CloseLane { done });
+                handle.close.post(CloseLane { done });
                 closed
             })
             .chain(std::mem::take(&mut self.closing))

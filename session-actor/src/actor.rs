@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 
 use actix::{Actor, ActorContext, AsyncContext, Context, Handler, Recipient};
 use actor_kit::Alarm;
+use actor_kit::relay::Post;
 use buffer_actor::messages::{FetchDone, MemoryDecision, NeedMemory, Throttled};
 use buffer_actor::{FetchedRecords, Lane, Memory, Outcome, Ticket};
 use kafka_types::{NodeId, Peer};
@@ -127,7 +128,7 @@ struct DeathWatch {
 impl Drop for DeathWatch {
     fn drop(&mut self) {
         if self.armed {
-            self.lost.do_send(LaneLost {
+            self.lost.post(LaneLost {
                 node: self.node,
                 lane: self.lane,
             });
@@ -204,7 +205,7 @@ impl SessionActor {
         if let Some((stalls, recipient)) = &mut self.stalls
             && let Some(report) = event(stalls, actor_kit::now())
         {
-            recipient.do_send(report);
+            recipient.post(report);
         }
     }
 
@@ -222,11 +223,11 @@ impl SessionActor {
             }
             Effect::Done(_, Outcome::Reply(replies), _) => {
                 if let Some(report) = stalls.succeeded() {
-                    recipient.do_send(report);
+                    recipient.post(report);
                 }
                 let was_requested = |partition| self.machine.session().asked(partition).is_some();
                 if let Some(report) = stalls.responded(now, replies, was_requested) {
-                    recipient.do_send(report);
+                    recipient.post(report);
                 }
             }
             _ => {}
@@ -277,7 +278,7 @@ impl SessionActor {
             Effect::Skip => self.skip_body(ctx),
             Effect::Disconnect => self.disconnect(ctx),
             Effect::NeedMore(ticket, more) => {
-                self.neighbours.need_memory.do_send(NeedMemory {
+                self.neighbours.need_memory.post(NeedMemory {
                     ticket,
                     more,
                     session: ctx.address().recipient(),
@@ -285,32 +286,32 @@ impl SessionActor {
             }
             Effect::Done(id, outcome, received) => {
                 if let Some(ticket) = self.ticket.take_if(|ticket| ticket.id() == id) {
-                    self.neighbours.done.do_send(FetchDone {
+                    self.neighbours.done.relay(FetchDone {
                         ticket,
                         outcome,
                         received,
                     });
                 }
             }
-            Effect::Idle(session) => self.neighbours.idle.do_send(LaneIdle {
+            Effect::Idle(session) => self.neighbours.idle.relay(LaneIdle {
                 node: self.node,
                 lane: self.lane,
                 session,
             }),
             Effect::Unavailable => {
                 self.report_failure();
-                self.neighbours.unavailable.do_send(LaneUnavailable {
+                self.neighbours.unavailable.post(LaneUnavailable {
                     node: self.node,
                     lane: self.lane,
                 });
             }
             Effect::RefreshMetadata => {
                 let node = self.node;
-                self.neighbours.refresh.do_send(RefreshMetadata { node });
+                self.neighbours.refresh.post(RefreshMetadata { node });
             }
             Effect::LeadersTold(leaders) => {
                 debug!(peer = %self.peer, ?leaders, "the broker reported new leaders");
-                self.neighbours.leaders.do_send(LeadersTold(leaders));
+                self.neighbours.leaders.post(LeadersTold(leaders));
             }
             Effect::SessionTrouble(reason) => {
                 self.options.stats.session_lost();
@@ -345,7 +346,7 @@ impl SessionActor {
         if is_first && !matches!(error, WireError::Connect { .. }) {
             warn!(lane = %self.lane, %error, "Fetch failed; retrying with backoff");
         }
-        self.neighbours.reached.do_send(NodeReached {
+        self.neighbours.reached.post(NodeReached {
             node: self.node,
             failure: Some(error),
             failures: self.machine.failures(),

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use actix::fut::{ActorFutureExt, wrap_future};
 use actix::{AsyncContext, Context, SpawnHandle};
+use actor_kit::relay::Post;
 use buffer_actor::messages::Throttled;
 use bytes::Bytes;
 use kafka_protocol::messages::ApiKey;
@@ -84,7 +85,7 @@ impl SessionActor {
             self.warned = false;
             info!(peer = %self.peer, "reconnected");
         }
-        self.neighbours.reached.do_send(NodeReached {
+        self.neighbours.reached.post(NodeReached {
             node: self.node,
             failure: None,
             failures: 0,
@@ -269,7 +270,7 @@ impl SessionActor {
                 if !response.throttle.is_zero()
                     && let Some(recipient) = &self.throttles
                 {
-                    recipient.do_send(Throttled::new(self.node, now + response.throttle));
+                    recipient.post(Throttled::new(self.node, now + response.throttle));
                 }
                 if let Some((stalls, _)) = &mut self.stalls {
                     stalls.is_throttled = !response.throttle.is_zero();

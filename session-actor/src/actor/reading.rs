@@ -45,17 +45,24 @@ impl Read {
 }
 
 /// The future that performs a connection's reads. It ends when no further read is requested.
-struct Reading;
+#[derive(Default)]
+struct Reading {
+    /// Whether it was polled before, so that the socket has its waker.
+    is_waiting: bool,
+}
 
 impl ActorFuture<SessionActor> for Reading {
     type Output = ();
 
     fn poll(
-        self: Pin<&mut Self>,
+        mut self: Pin<&mut Self>,
         actor: &mut SessionActor,
         ctx: &mut Context<SessionActor>,
         task: &mut TaskContext<'_>,
     ) -> Poll<()> {
+        if std::mem::replace(&mut self.is_waiting, true) && actor_kit::relay::is_delivering() {
+            return Poll::Pending;
+        }
         while let Some(link) = &mut actor.link {
             // Without the reader, a re-authentication has replaced this future.
             let Some(reader) = &mut link.reader else {
@@ -80,7 +87,8 @@ impl SessionActor {
     pub(super) fn read(&mut self, read: Read, ctx: &mut Context<Self>) {
         if let Some(link) = &mut self.link {
             link.read = Some(read);
-            link.reading.get_or_insert_with(|| ctx.spawn(Reading));
+            link.reading
+                .get_or_insert_with(|| ctx.spawn(Reading::default()));
         }
     }
 
