@@ -9,6 +9,7 @@ mod inspect;
 #[doc(hidden)]
 pub mod relay;
 mod samples;
+mod spare;
 mod streak;
 #[cfg(any(test, feature = "test-util"))]
 pub mod testing;
@@ -21,6 +22,8 @@ pub use cursor::Cursor;
 pub use derived::Derived;
 pub use inspect::Inspect;
 pub use samples::{Sampled, Samples};
+#[doc(hidden)]
+pub use spare::Spare;
 pub use streak::Streak;
 pub use vital::{ActorFailed, Vital};
 

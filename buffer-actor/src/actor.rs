@@ -31,7 +31,7 @@ use crate::records::{FetchedRecords, LeasedError, LeasedItem};
 use crate::shared::{EndWatch, PartitionState, SharedState};
 use crate::small_map::SmallMap;
 use crate::take_slot::ExpectedReader;
-use crate::ticket::Ticket;
+use crate::ticket::{Attachment, Ticket};
 use crate::watchdog::Watchdog;
 
 /// The actors that the buffer sends messages to.
@@ -62,6 +62,8 @@ pub struct BufferActor {
     /// The latest cluster metadata, from which the partitions get their topic ids.
     cluster: Arc<ClusterSnapshot>,
     abandoned: Option<Arc<Recipient<Abandoned>>>,
+    /// The attachment of the last redeemed ticket, for the next one.
+    attachment: Option<Box<Attachment>>,
     /// The shared state of each assigned partition, at the index that [`PartitionId::slot`] returns for it.
     states: Vec<Option<(PartitionId, Arc<PartitionState>)>>,
     waiting: SmallMap<TakeId, WaitingTake>,
@@ -107,6 +109,7 @@ impl BufferActor {
             neighbours,
             cluster: Arc::default(),
             abandoned: None,
+            attachment: None,
             states: Vec::new(),
             waiting: SmallMap::new(),
             sessions: BTreeMap::new(),
@@ -258,7 +261,7 @@ impl BufferActor {
                     let Some(abandoned) = &self.abandoned else {
                         continue;
                     };
-                    let ticket = Ticket::sharing(grant.ticket, abandoned);
+                    let ticket = Ticket::sharing(grant.ticket, abandoned, self.attachment.take());
                     self.neighbours.granted.relay(Granted { grant, ticket });
                 }
                 Effect::Assignment { added, removed } => self.reassign(now, added, removed),
@@ -405,31 +408,34 @@ impl BufferActor {
         }
     }
 
-    fn answer(&mut self, now: Instant, id: TakeId, items: Vec<Item<FetchedRecords>>) {
+    fn answer(&mut self, now: Instant, id: TakeId, mut items: Vec<Item<FetchedRecords>>) {
         let Some(WaitingTake { reply, until }) = self.waiting.remove(&id) else {
             return;
         };
         if !items.is_empty() {
             self.expected_reader.answered(now, until);
         }
-        let leased = items
-            .into_iter()
-            .filter_map(|item| match item {
+        let mut leased = self.shared.takes().spare_lease(items.len());
+        for item in items.drain(..) {
+            match item {
                 Item::Data(completed) => {
-                    let state = Arc::clone(self.state(completed.partition)?);
-                    Some(LeasedItem::Data { state, completed })
+                    if let Some(state) = self.state(completed.partition).cloned() {
+                        leased.push(LeasedItem::Data { state, completed });
+                    }
                 }
                 Item::Error(error) => {
-                    let state = self.shared.get(error.partition())?;
-                    let epoch = state.offsets().data_epoch;
-                    Some(LeasedItem::Error(LeasedError {
-                        state,
-                        epoch,
-                        error,
-                    }))
+                    if let Some(state) = self.shared.get(error.partition()) {
+                        let epoch = state.offsets().data_epoch;
+                        leased.push(LeasedItem::Error(LeasedError {
+                            state,
+                            epoch,
+                            error,
+                        }));
+                    }
                 }
-            })
-            .collect();
+            }
+        }
+        self.machine.spare_items.put(items);
         // Sending fails only if the reader was dropped. That can be ignored, because the reader's `ReaderGone` message
         // ends its leases.
         let _ = reply.send(leased);

@@ -49,4 +49,6 @@ pub use shared::{EndWatch, Lags, Offsets, PartitionEof, PartitionState, ReadLimi
 pub use shared::{Jump, JumpCause, SharedLease, Stamp};
 #[doc(hidden)]
 pub use take_slot::TakeSlot;
+#[doc(hidden)]
+pub use ticket::Attachment;
 pub use ticket::Ticket;

@@ -95,7 +95,7 @@ pub use report::{FetchFailures, FetchReport};
 pub use truncated::TruncatedBatch;
 pub use unasked::Unasked;
 
-use actor_kit::{Derived, Jitter};
+use actor_kit::{Derived, Jitter, Spare};
 use kafka_types::NodeId;
 
 use self::budget::Budget;
@@ -176,6 +176,9 @@ pub struct BufferMachine<D> {
     due: Vec<(u64, NodeId)>,
     /// The partitions that lane 2 is examining. Like `due`, it is a field only to reuse the allocation.
     examined: Derived<Vec<PartitionId>>,
+    /// The shell may return the vectors of leases and grants here.
+    pub(crate) spare_items: Spare<Item<D>>,
+    pub(crate) spare_changes: Spare<Ask>,
     tickets: SmallMap<TicketId, Ticket>,
     budget: Budget,
     memory_queue: MemoryQueue,
@@ -222,6 +225,8 @@ impl<D> BufferMachine<D> {
             nodes: SmallMap::new(),
             due: Vec::new(),
             examined: Derived::default(),
+            spare_items: Spare::new(),
+            spare_changes: Spare::new(),
             tickets: SmallMap::new(),
             memory_queue: MemoryQueue::default(),
             rooms: Vec::new(),

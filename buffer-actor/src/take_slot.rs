@@ -8,7 +8,10 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use actor_kit::Spare;
+
 use crate::messages::Take;
+use crate::records::LeasedItem;
 
 /// How long the slot stays open after a lease whose take had no deadline left, such as that of a poll with a zero timeout.
 const OPEN_PERIOD: Duration = Duration::from_millis(20);
@@ -22,6 +25,7 @@ pub struct TakeSlot(Arc<Mutex<Slot>>);
 struct Slot {
     check: Check,
     left: Option<Take>,
+    spare_lease: Spare<LeasedItem>,
 }
 
 /// When the buffer checks the slot next.
@@ -57,6 +61,16 @@ impl TakeSlot {
         }
         slot.left = Some(take);
         None
+    }
+
+    /// Returns a lease's emptied vector to the buffer. Memory that another thread frees is slow to allocate again.
+    #[doc(hidden)]
+    pub fn recycle(&self, lease: Vec<LeasedItem>) {
+        self.lock().spare_lease.put(lease);
+    }
+
+    pub(crate) fn spare_lease(&self, capacity: usize) -> Vec<LeasedItem> {
+        self.lock().spare_lease.take(capacity)
     }
 
     /// Begins an event of the buffer, and returns the take that the reader has stored, if any.

@@ -3,11 +3,14 @@
 use std::sync::Arc;
 
 use actix::Recipient;
+use actor_kit::Spare;
 use actor_kit::relay::Post;
 
 use crate::ids::TicketId;
 use crate::machine::TruncatedBatch;
 use crate::messages::Abandoned;
+use crate::model::{Ask, PartitionReply};
+use crate::records::FetchedRecords;
 
 /// Holds the custody of one grant's partitions, and cannot be cloned. If it is dropped unused, for example with a dead
 /// session, a lost message or a panicked handler, it notifies the buffer, which takes custody back (I4).
@@ -15,7 +18,19 @@ use crate::messages::Abandoned;
 pub struct Ticket {
     id: TicketId,
     buffer: Option<Buffer>,
-    truncated: Vec<TruncatedBatch>,
+    attachment: Option<Box<Attachment>>,
+}
+
+/// What travels with a ticket to a session and back. The buffer attaches it to a later ticket, so that the two actors
+/// reuse each other's vectors.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Attachment {
+    pub(crate) truncated: Vec<TruncatedBatch>,
+    /// The session fills this with the response's partitions.
+    pub replies: Spare<PartitionReply<FetchedRecords>>,
+    /// The session returns the grant's list of changes here.
+    pub changes: Spare<Ask>,
 }
 
 /// The address to which a dropped ticket reports.
@@ -33,15 +48,19 @@ impl Ticket {
         Self {
             id,
             buffer: Some(Buffer::Own(buffer)),
-            truncated: Vec::new(),
+            attachment: None,
         }
     }
 
-    pub(crate) fn sharing(id: TicketId, buffer: &Arc<Recipient<Abandoned>>) -> Self {
+    pub(crate) fn sharing(
+        id: TicketId,
+        buffer: &Arc<Recipient<Abandoned>>,
+        attachment: Option<Box<Attachment>>,
+    ) -> Self {
         Self {
             id,
             buffer: Some(Buffer::Shared(Arc::clone(buffer))),
-            truncated: Vec::new(),
+            attachment,
         }
     }
 
@@ -53,14 +72,21 @@ impl Ticket {
     /// Attaches the large batches that the response has truncated, by which the buffer sizes the next request.
     #[doc(hidden)]
     pub fn set_truncated(&mut self, batches: Vec<TruncatedBatch>) {
-        self.truncated = batches;
+        self.attachment().truncated = batches;
+    }
+
+    /// The vectors that the session and the buffer reuse.
+    #[doc(hidden)]
+    #[inline]
+    pub fn attachment(&mut self) -> &mut Attachment {
+        self.attachment.get_or_insert_default()
     }
 
     /// Consumes a ticket that a session has returned to the buffer, so that dropping it does not report the request as
     /// abandoned.
-    pub(crate) fn redeem(mut self) -> (TicketId, Vec<TruncatedBatch>) {
+    pub(crate) fn redeem(mut self) -> (TicketId, Box<Attachment>) {
         self.buffer = None;
-        (self.id, std::mem::take(&mut self.truncated))
+        (self.id, self.attachment.take().unwrap_or_default())
     }
 }
 

@@ -441,11 +441,11 @@ impl Reader {
 
     /// Adds a lease to the front of the queue, because its partitions were served least recently. An error that the
     /// last poll has postponed stays first, or new records would hide it, and the partitions after it, indefinitely.
-    fn hold(&mut self, items: Vec<LeasedItem>) {
+    fn hold(&mut self, mut items: Vec<LeasedItem>) {
         let postponed = self
             .parts
             .pop_front_if(|first| matches!(first, Leased::Error(_)));
-        for item in items.into_iter().rev() {
+        while let Some(item) = items.pop() {
             self.parts.push_front(match item {
                 LeasedItem::Data { state, completed } => {
                     let part = Part::new(state, completed, self.options.isolation_level);
@@ -454,6 +454,7 @@ impl Reader {
                 LeasedItem::Error(error) => Leased::Error(error),
             });
         }
+        self.shared.takes().recycle(items);
         if let Some(error) = postponed {
             self.parts.push_front(error);
         }

@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use buffer_actor::{PartitionEof, PartitionState};
+use buffer_actor::{CommittedOffset, PartitionEof, PartitionState};
 use bytes::Bytes;
 use coordinator_actor::OffsetAndMetadata;
 use kafka_types::TopicPartition;
 use record_batch::{
     BatchRun, DecodedBatch, Headers, OwnedRecord, RecordCursor, RunBatches, TimestampType,
 };
+use smallvec::SmallVec;
 
 use crate::reader::{HeldToken, Polled};
 
@@ -154,7 +155,7 @@ pub struct Records {
     chunks: Vec<Chunk>,
     len: usize,
     bytes: usize,
-    next_offsets: Vec<(Arc<PartitionState>, OffsetAndMetadata)>,
+    next_offsets: SmallVec<[(Arc<PartitionState>, CommittedOffset); 1]>,
     eofs: Vec<PartitionEof>,
     pub(crate) held: Option<HeldToken>,
 }
@@ -195,9 +196,9 @@ impl Records {
         next: i64,
         leader_epoch: Option<i32>,
     ) {
-        let next = OffsetAndMetadata {
+        let next = CommittedOffset {
+            offset: next,
             leader_epoch,
-            ..next.into()
         };
         self.next_offsets.push((Arc::clone(state), next));
     }
@@ -228,7 +229,13 @@ impl Records {
     pub fn next_offsets(&self) -> BTreeMap<TopicPartition, OffsetAndMetadata> {
         let moved = self.next_offsets.iter();
         moved
-            .map(|(state, next)| (state.name().clone(), next.clone()))
+            .map(|(state, next)| {
+                let next = OffsetAndMetadata {
+                    leader_epoch: next.leader_epoch,
+                    ..next.offset.into()
+                };
+                (state.name().clone(), next)
+            })
             .collect()
     }
 

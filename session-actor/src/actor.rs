@@ -12,8 +12,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use actix::{Actor, ActorContext, AsyncContext, Context, Handler, Recipient};
-use actor_kit::Alarm;
 use actor_kit::relay::Post;
+use actor_kit::{Alarm, Spare};
 use buffer_actor::messages::{FetchDone, MemoryDecision, NeedMemory, Throttled};
 use buffer_actor::{FetchedRecords, Lane, Memory, Outcome, Ticket};
 use kafka_types::{NodeId, Peer};
@@ -26,7 +26,7 @@ use tracing::{debug, warn};
 
 use self::link::Link;
 use crate::fetch_session::FetchSession;
-use crate::machine::{Effect, Job, SessionConfig, SessionMachine};
+use crate::machine::{AnswerPartition, Effect, Job, SessionConfig, SessionMachine};
 use crate::messages::{CloseLane, LaneIdle, LaneJob, LaneLost, LaneUnavailable, StartJob};
 use crate::stalls::Stalls;
 use crate::stats::FetchStats;
@@ -93,6 +93,7 @@ pub struct SessionActor {
     stalls: Option<(Stalls, Recipient<FetchStalled>)>,
     machine: SessionMachine,
     decoder: FetchDecoder,
+    spare_partitions: Spare<AnswerPartition<FetchedRecords>>,
     /// The ticket of the Fetch request in flight. It is `None` when no request is in flight, and during a touch, which
     /// needs no ticket.
     ticket: Option<Ticket>,
@@ -164,6 +165,7 @@ impl SessionActor {
             options,
             neighbours,
             decoder: FetchDecoder::default(),
+            spare_partitions: Spare::new(),
             throttles: None,
             stalls: None,
             ticket: None,
@@ -239,17 +241,14 @@ impl SessionActor {
         ctx: &mut Context<Self>,
         event: impl FnOnce(&mut SessionMachine, Instant, &mut Vec<Effect<FetchedRecords>>),
     ) {
-        self.run_at(actor_kit::now(), ctx, event);
+        let now = actor_kit::now();
+        event(&mut self.machine, now, &mut self.effects);
+        self.conclude(now, ctx);
     }
 
-    fn run_at(
-        &mut self,
-        now: Instant,
-        ctx: &mut Context<Self>,
-        event: impl FnOnce(&mut SessionMachine, Instant, &mut Vec<Effect<FetchedRecords>>),
-    ) {
+    /// Performs the effects of an event, and sets the timer.
+    fn conclude(&mut self, now: Instant, ctx: &mut Context<Self>) {
         let mut effects = std::mem::take(&mut self.effects);
-        event(&mut self.machine, now, &mut effects);
         for effect in effects.drain(..) {
             self.track(now, &effect);
             self.perform(now, effect, ctx);
@@ -273,7 +272,10 @@ impl SessionActor {
         match effect {
             Effect::Connect => self.connect(ctx),
             Effect::Authenticate => self.authenticate(ctx),
-            Effect::Send(request) => self.send(now, &request, ctx),
+            Effect::Send(request) => {
+                self.send(now, &request, ctx);
+                self.machine.recycle(request.plan);
+            }
             Effect::Read => self.read_body(ctx),
             Effect::Skip => self.skip_body(ctx),
             Effect::Disconnect => self.disconnect(ctx),

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use actor_kit::Spare;
 use buffer_actor::machine::TruncatedBatch;
 use buffer_actor::{EpochEnd, Fetched, FetchedRecords, Flaw, PartitionId};
 use bytes::Bytes;
@@ -25,10 +26,11 @@ pub(crate) fn decode(
     version: i16,
     body: &Bytes,
     session: &FetchSession,
+    spare: &mut Spare<AnswerPartition<FetchedRecords>>,
     truncated: &mut Vec<TruncatedBatch>,
 ) -> Result<Answer<FetchedRecords>, Malformed> {
     let response = decoder.decode(version, body, session.len() + SLACK)?;
-    let mut partitions = Vec::with_capacity(response.partition_count());
+    let mut partitions = spare.take(response.partition_count());
     let mut leaders = Vec::new();
     for topic in response.topics() {
         let known = session.topic(topic.key());

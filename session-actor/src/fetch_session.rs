@@ -27,7 +27,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use actor_kit::{Backoff, Derived};
+use actor_kit::{Backoff, Derived, Spare};
 use buffer_actor::{Ask, FetchEpoch, PartitionId};
 use kafka_types::ErrorCode;
 
@@ -114,6 +114,7 @@ pub struct FetchSession {
     /// Identifies the grant from which the last request was built. If the next grant lists its differences from that
     /// one, only those partitions are compared with the session. If this is `None`, all partitions are compared.
     base: Derived<Option<Base>>,
+    pub(crate) spare_named: Spare<Named>,
     requests: u64,
     responses: u64,
     /// Enables a deliberate bug for tests: the session does not record the offsets and byte limits that a touch sent.
@@ -163,6 +164,7 @@ impl FetchSession {
             renewed: Vec::new(),
             misparked: Derived(Vec::new()),
             base: Derived(None),
+            spare_named: Spare::new(),
             requests: 0,
             responses: 0,
             #[cfg(feature = "mutants")]

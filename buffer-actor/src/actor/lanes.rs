@@ -10,10 +10,12 @@ impl Handler<FetchDone> for BufferActor {
     type Result = ();
 
     fn handle(&mut self, mut message: FetchDone, ctx: &mut Context<Self>) {
-        let (id, truncated) = message.ticket.redeem();
-        if !truncated.is_empty() {
-            self.machine.truncated(id, truncated);
+        let (id, mut attachment) = message.ticket.redeem();
+        if !attachment.truncated.is_empty() {
+            self.machine
+                .truncated(id, std::mem::take(&mut attachment.truncated));
         }
+        self.machine.spare_changes.put(attachment.changes.take(0));
         if let Outcome::Reply(replies) = &mut message.outcome {
             let claim = self.memory.claim(message.received);
             for fetched in replies
@@ -25,8 +27,12 @@ impl Handler<FetchDone> for BufferActor {
         }
         self.sessions.remove(&id);
         Self::handle(self, ctx, |machine, now, effects| {
-            machine.done(now, id, message.outcome, message.received, effects);
+            machine.end_request(now, id, &mut message.outcome, message.received, effects);
         });
+        if let Outcome::Reply(replies) = message.outcome {
+            attachment.replies.put(replies);
+        }
+        self.attachment = Some(attachment);
     }
 }
 

@@ -24,7 +24,19 @@ impl<D> BufferMachine<D> {
         &mut self,
         now: Instant,
         ticket: TicketId,
-        outcome: Outcome<D>,
+        mut outcome: Outcome<D>,
+        received: u64,
+        effects: &mut Effects<D>,
+    ) {
+        self.end_request(now, ticket, &mut outcome, received, effects);
+    }
+
+    /// Like [`done`](Self::done), but leaves the outcome's vector to the caller.
+    pub(crate) fn end_request(
+        &mut self,
+        now: Instant,
+        ticket: TicketId,
+        outcome: &mut Outcome<D>,
         received: u64,
         effects: &mut Effects<D>,
     ) {
@@ -38,7 +50,7 @@ impl<D> BufferMachine<D> {
         self.budget.convert(live.reserved, received);
         self.repay_evictions(received);
         self.memory_queue.forget(ticket);
-        self.end_retry(ticket, &outcome, received);
+        self.end_retry(ticket, outcome, received);
         if live.lane == Lane::Quick && matches!(outcome, Outcome::Reply(_) | Outcome::Failed) {
             self.end_passed_over(&live);
         }
@@ -49,9 +61,9 @@ impl<D> BufferMachine<D> {
                 let served = replies.iter().filter(has_records).count();
                 live.origin.parts = served as u32;
                 if (1..replies.len()).contains(&served) {
-                    self.find_passed_over(&live, &replies);
+                    self.find_passed_over(&live, replies);
                 }
-                for reply in replies {
+                for reply in replies.drain(..) {
                     self.partition_reply(now, ticket, &live, reply, effects);
                 }
                 if !live.truncated.is_empty() {

@@ -425,7 +425,7 @@ impl<D> BufferMachine<D> {
         let changes = match (lane, self.nodes.get_mut(&id)) {
             (Lane::Session, Some(node)) => {
                 node.asked = true;
-                node.view.grant(ticket)
+                node.view.grant(ticket, &mut self.spare_changes)
             }
             _ => None,
         };

@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use actor_kit::Spare;
 use kafka_types::NodeId;
 
 use super::partition::{Custody, Partition};
@@ -199,14 +200,14 @@ impl SessionView {
 
     /// Records that lane 1 was granted the request `ticket`. Returns how its partitions differ from those of the
     /// previous request, if that is known.
-    pub(super) fn grant(&mut self, ticket: TicketId) -> Option<Changes> {
+    pub(super) fn grant(&mut self, ticket: TicketId, spare: &mut Spare<Ask>) -> Option<Changes> {
         self.quick.invalidate();
         let since = self.last_grant.replace(ticket);
         let visited = self.visited.replace(Vec::new());
         let (since, mut visited) = since.zip(visited.map(in_order))?;
         let mut changes = Changes {
             since,
-            asks: Vec::with_capacity(visited.len()),
+            asks: spare.take(visited.len()),
             gone: Vec::new(),
         };
         for &id in &visited {

@@ -300,7 +300,9 @@ impl<D> BufferMachine<D> {
                 self.reader.holding.push((id, self.reader.answers + 1));
             }
             if items.is_empty() {
-                items.reserve((self.ready.len() + 1).min(MAX_RESERVED_ITEMS));
+                items = self
+                    .spare_items
+                    .take((self.ready.len() + 1).min(MAX_RESERVED_ITEMS));
             }
             items.push(item);
             if crossed && !mutated!(self, LeaseLooksNotAgain) {

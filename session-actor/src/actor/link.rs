@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use actix::fut::{ActorFutureExt, wrap_future};
 use actix::{AsyncContext, Context, SpawnHandle};
 use actor_kit::relay::Post;
+use buffer_actor::Attachment;
 use buffer_actor::messages::Throttled;
 use bytes::Bytes;
 use kafka_protocol::messages::ApiKey;
@@ -245,10 +246,17 @@ impl SessionActor {
             return;
         }
         let (session, mut truncated) = (self.machine.session(), Vec::new());
-        let decoded = decode(&mut self.decoder, version, &body, session, &mut truncated);
+        let decoded = decode(
+            &mut self.decoder,
+            version,
+            &body,
+            session,
+            &mut self.spare_partitions,
+            &mut truncated,
+        );
         drop(body);
         match decoded {
-            Ok(response) => {
+            Ok(mut response) => {
                 // The bytes of a Fetch response normally count against the budget through the request's ticket. A touch
                 // has no ticket, so the bytes of its response are charged to the budget directly.
                 match &mut self.ticket {
@@ -282,9 +290,15 @@ impl SessionActor {
                     self.detect_stall(|stalls, now| stalls.failed(now, cause));
                 }
                 self.read(Read::Length, ctx);
-                self.run_at(now, ctx, |machine, now, effects| {
-                    machine.answer(now, response, received, effects);
-                });
+                let attachment = match &mut self.ticket {
+                    Some(ticket) => ticket.attachment(),
+                    None => &mut Attachment::default(),
+                };
+                let spares = (&mut attachment.replies, &mut attachment.changes);
+                self.machine
+                    .receive(now, &mut response, received, spares, &mut self.effects);
+                self.spare_partitions.put(response.partitions);
+                self.conclude(now, ctx);
             }
             Err(error) => {
                 self.options.memory.charge(received);

@@ -134,7 +134,7 @@ impl FetchSession {
             return Difference::default();
         }
         let mut difference = Difference {
-            altered: Vec::with_capacity(changes.asks.len()),
+            altered: self.spare_named.take(changes.asks.len()),
             ..Difference::default()
         };
         for ask in &changes.asks {

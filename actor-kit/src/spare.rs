@@ -1,0 +1,68 @@
+//! An empty vector that keeps its allocation from one event to the next.
+
+use std::hash::{Hash, Hasher};
+
+/// A larger vector is freed. Its allocation is cheap beside the work on its entries, and no budget covers it.
+const MAX_BYTES: usize = 16 << 10;
+
+/// Keeps a small vector's allocation for reuse. All spares are equal, so they do not distinguish a machine's states.
+#[derive(Debug, Clone)]
+pub struct Spare<T>(Vec<T>);
+
+impl<T> Spare<T> {
+    /// Creates a spare without an allocation.
+    pub const fn new() -> Self {
+        Self(Vec::new())
+    }
+
+    /// Returns an empty vector with room for at least `capacity` entries.
+    #[inline]
+    pub fn take(&mut self, capacity: usize) -> Vec<T> {
+        if self.0.capacity() < capacity {
+            return Vec::with_capacity(capacity);
+        }
+        std::mem::take(&mut self.0)
+    }
+
+    /// Drops the entries of `used`, and keeps its allocation if that is the more useful one.
+    #[inline]
+    pub fn put(&mut self, mut used: Vec<T>) {
+        if used.capacity() > self.0.capacity() && used.capacity() * size_of::<T>() <= MAX_BYTES {
+            used.clear();
+            self.0 = used;
+        }
+    }
+}
+
+impl<T> Default for Spare<T> {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+impl<T> PartialEq for Spare<T> {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl<T> Eq for Spare<T> {}
+
+impl<T> Hash for Spare<T> {
+    fn hash<H: Hasher>(&self, _: &mut H) {}
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_small_allocation_is_kept_and_never_its_entries() {
+        let mut spare = Spare::new();
+        for length in [8, 0, MAX_BYTES + 1] {
+            spare.put(vec![1_u8; length]);
+        }
+        let reused = spare.take(0);
+        assert_eq!((reused.len(), reused.capacity()), (0, 8));
+    }
+}
