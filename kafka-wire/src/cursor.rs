@@ -110,7 +110,20 @@ impl<'a> Cursor<'a> {
         self.array(field).map(uuid::Uuid::from_bytes)
     }
 
+    /// Most counts and all empty lists of tagged fields take one byte, for which a call would cost more than the read.
+    #[inline(always)]
     pub(super) fn unsigned_varint(&mut self, field: &'static str) -> Result<u32, Malformed> {
+        match self.bytes.get(self.at) {
+            Some(&byte) if byte < 0x80 => {
+                self.at += 1;
+                Ok(byte.into())
+            }
+            _ => self.long_varint(field),
+        }
+    }
+
+    #[inline(never)]
+    fn long_varint(&mut self, field: &'static str) -> Result<u32, Malformed> {
         let position = self.at;
         let mut value = 0;
         for shift in [0, 7, 14, 21, 28] {
@@ -127,6 +140,7 @@ impl<'a> Cursor<'a> {
     }
 
     /// Reads the count of an array whose entries take at least `least` bytes each; `None` for null.
+    #[inline]
     pub(super) fn count(
         &mut self,
         least: usize,
@@ -138,7 +152,7 @@ impl<'a> Cursor<'a> {
         };
         let left = self.left();
         match usize::try_from(claimed) {
-            Ok(count) if count <= left / least.max(1) => Ok(Some(count)),
+            Ok(count) if count.saturating_mul(least.max(1)) <= left => Ok(Some(count)),
             _ => Err(self.fault(
                 position,
                 field,
@@ -189,6 +203,7 @@ impl<'a> Cursor<'a> {
     }
 
     /// Reads the number of tagged fields at the end of a structure in a flexible version.
+    #[inline]
     pub(super) fn tags(&mut self) -> Result<u32, Malformed> {
         let position = self.at;
         let claimed = self.unsigned_varint("tagged fields")?;
@@ -210,6 +225,7 @@ impl<'a> Cursor<'a> {
     }
 
     /// Skips a structure's tagged fields. Does nothing in a version that is not flexible.
+    #[inline]
     pub(super) fn skip_tags(&mut self) -> Result<(), Malformed> {
         if self.flexible {
             for _ in 0..self.tags()? {
@@ -229,6 +245,7 @@ impl<'a> Cursor<'a> {
     }
 
     /// Reads the declared size of an array or byte array; `None` for null.
+    #[inline]
     fn claim_i32(&mut self, field: &'static str) -> Result<Option<u32>, Malformed> {
         if self.flexible {
             return Ok(self.unsigned_varint(field)?.checked_sub(1));

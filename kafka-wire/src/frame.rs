@@ -12,9 +12,12 @@ use super::connect::{Meter, Probation};
 use super::error::WireError;
 use bytes::{Buf, BufMut, BytesMut};
 use kafka_types::Peer;
+use std::future::poll_fn;
 use std::io;
+use std::pin::Pin;
 use std::sync::Arc;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use std::task::{Context, Poll, ready};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 
 /// The size of a frame's length prefix.
 const HEAD: usize = 4;
@@ -88,20 +91,31 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     /// length, and [`HttpServer`](WireError::HttpServer) or [`TlsServer`](WireError::TlsServer) if the peer uses one of
     /// those protocols. The connection is unusable after any error.
     pub async fn read_len(&mut self) -> Result<usize, WireError> {
+        poll_fn(|task| self.poll_len(task)).await
+    }
+
+    /// Like [`read_len`](Self::read_len), without a future.
+    #[doc(hidden)]
+    #[inline]
+    pub fn poll_len(&mut self, task: &mut Context<'_>) -> Poll<Result<usize, WireError>> {
         if self.body_left > 0 {
-            return Ok(self.body_left);
+            return Poll::Ready(Ok(self.body_left));
         }
         while self.end - self.start < HEAD {
-            self.ahead.copy_within(self.start..self.end, 0);
+            if self.start < self.end {
+                self.ahead.copy_within(self.start..self.end, 0);
+            }
             self.end -= self.start;
             self.start = 0;
-            let read = self.io.read(&mut self.ahead[self.end..]).await;
+            let mut room = ReadBuf::new(&mut self.ahead[self.end..]);
+            let read = ready!(Pin::new(&mut self.io).poll_read(task, &mut room));
+            let read = read.map(|()| room.filled().len());
             match read.map_err(|error| self.lost(error))? {
                 0 if self.end == 0 => {
                     let peer = self.peer.clone();
-                    return Err(WireError::Closed { peer });
+                    return Poll::Ready(Err(WireError::Closed { peer }));
                 }
-                0 => return Err(self.truncated(HEAD - self.end, HEAD)),
+                0 => return Poll::Ready(Err(self.truncated(HEAD - self.end, HEAD))),
                 count => self.end += count,
             }
         }
@@ -116,7 +130,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         if let Some(meter) = &self.meter {
             meter.response(HEAD + self.body_len);
         }
-        Ok(self.body_len)
+        Poll::Ready(Ok(self.body_len))
     }
 
     /// Returns the rest of the current body without waiting, if all of it is already in the read-ahead buffer.
@@ -221,6 +235,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         }
     }
 
+    #[cold]
     fn lost(&self, source: io::Error) -> WireError {
         WireError::Lost {
             peer: self.peer.clone(),
@@ -229,6 +244,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         }
     }
 
+    #[cold]
     fn truncated(&self, missing: usize, of: usize) -> WireError {
         WireError::Truncated {
             peer: self.peer.clone(),

@@ -35,9 +35,7 @@ impl Read {
         task: &mut TaskContext<'_>,
     ) -> Poll<Result<(), WireError>> {
         match self {
-            Self::Length => pin!(reader.read_len())
-                .poll(task)
-                .map_ok(|read| *length = read),
+            Self::Length => reader.poll_len(task).map_ok(|read| *length = read),
             Self::Body(body) => pin!(reader.read_body_into(&mut **body)).poll(task),
             Self::Skip => pin!(reader.discard_body()).poll(task),
         }
