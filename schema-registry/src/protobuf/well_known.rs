@@ -30,7 +30,6 @@ pub(super) static VALUE: Name = Name {
 pub(super) enum WellKnown {
     Any,
     Duration,
-    Empty,
     FieldMask,
     Timestamp,
     /// `google.protobuf.Value`, which stands for the member of its oneof.
@@ -45,7 +44,6 @@ impl WellKnown {
         let (known, count) = match full_name.strip_prefix("google.protobuf.")? {
             "Any" => (Self::Any, 2),
             "Duration" => (Self::Duration, 2),
-            "Empty" => (Self::Empty, 0),
             "FieldMask" => (Self::FieldMask, 1),
             "Timestamp" => (Self::Timestamp, 2),
             "Value" => (Self::Value, 6),
@@ -72,7 +70,7 @@ pub(super) fn form<'a>(
     data: &'a [u8],
 ) -> Result<Form<'a>, Fault> {
     let known = match message.well_known {
-        None | Some(WellKnown::Any | WellKnown::Empty) => return Ok(Form::Object),
+        None | Some(WellKnown::Any) => return Ok(Form::Object),
         Some(known) => known,
     };
     let inner = node.descend()?;

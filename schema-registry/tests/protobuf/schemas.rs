@@ -2,7 +2,7 @@
 
 use schema_registry::ErrorKind;
 
-use crate::support::{Schema, bytes, group, int};
+use crate::support::{Schema, any, bytes, group, int};
 
 #[track_caller]
 fn selected(schema: Schema, indexes: &[u8]) -> Option<String> {
@@ -204,4 +204,13 @@ fn a_damaged_schema_causes_no_panic() {
             Schema::new(&schema, &[]).assert_consistent(&generator.record());
         }
     }
+}
+
+/// Protobuf's conformance test `AnyEmpty`.
+#[test]
+fn an_empty_message_in_an_any_has_no_value_member() {
+    let schema = Schema::new("syntax = 'proto3'; import 'google/protobuf/any.proto'; import 'google/protobuf/empty.proto';
+         message M { google.protobuf.Any a = 1; }", &[]);
+    let json = schema.json(&bytes(1, any("google.protobuf.Empty", b"")));
+    assert!(json.ends_with(r#"/google.protobuf.Empty"}}"#), "{json}");
 }
