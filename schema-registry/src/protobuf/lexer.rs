@@ -31,6 +31,21 @@ impl<'a> Lexer<'a> {
         read.matches('\n').count() + 1
     }
 
+    /// Consumes a keyword that a name follows. A name with a leading dot needs no space before it.
+    pub(super) fn accept_before_name(&mut self, keyword: &str) -> bool {
+        let mut ahead = *self;
+        let Token::Word(word) = ahead.take() else {
+            return false;
+        };
+        let name = word
+            .strip_prefix(keyword)
+            .filter(|name| name.is_empty() || name.starts_with('.'));
+        if let Some(name) = name {
+            self.rest = &self.text[self.text.len() - ahead.rest.len() - name.len()..];
+        }
+        name.is_some()
+    }
+
     pub(super) fn peek(mut self) -> Token<'a> {
         self.take()
     }

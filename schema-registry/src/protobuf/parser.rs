@@ -107,7 +107,7 @@ impl<'a> Parser<'a> {
             parent.messages.push(self.message(name)?);
         } else if self.accept(Word("enum")) {
             parent.enums.push(self.enumeration()?);
-        } else if self.accept(Word("extend")) {
+        } else if self.lexer.accept_before_name("extend") {
             let extendee = self.name()?;
             // Each field holds a copy of the name.
             if extendee.len() > 1024 {
@@ -167,10 +167,10 @@ impl<'a> Parser<'a> {
 
     /// Reads a field, and adds the type that a map or group implies to `parent`.
     fn field(&mut self, parent: &mut Message) -> Parsed<Field> {
-        let is_optional = self.accept(Word("optional"));
-        let label = if self.accept(Word("repeated")) {
+        let is_optional = self.lexer.accept_before_name("optional");
+        let label = if self.lexer.accept_before_name("repeated") {
             descriptor::REPEATED
-        } else if self.accept(Word("required")) {
+        } else if self.lexer.accept_before_name("required") {
             descriptor::REQUIRED
         } else {
             0

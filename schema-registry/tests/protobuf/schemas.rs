@@ -214,3 +214,14 @@ fn an_empty_message_in_an_any_has_no_value_member() {
     let json = schema.json(&bytes(1, any("google.protobuf.Empty", b"")));
     assert!(json.ends_with(r#"/google.protobuf.Empty"}}"#), "{json}");
 }
+
+#[test]
+fn a_keyword_needs_no_space_before_a_leading_dot() {
+    let schema = Schema::new(
+        "package p; message M { repeated.p.M m = 1; optional.p.N n = 2; extensions 3; }
+         message N { required.p.M m = 1; } extend.p.M { optional int32 e = 3; }",
+        &[],
+    );
+    let data = [bytes(1, b""), bytes(2, bytes(1, b"")), int(3, 7)].concat();
+    assert_eq!(schema.json(&data), r#"{"m":[{}],"n":{"m":{}},"[p.e]":7}"#);
+}
