@@ -8,6 +8,7 @@ pub(super) const BYTES: i32 = 12;
 
 pub(super) const EDITION_2023: i32 = 1000;
 pub(super) const EDITION_2024: i32 = 1001;
+pub(super) const EDITION_2026: i32 = 1002;
 
 /// The keyword of each field type, in the order of the types' numbers, which start at 1.
 const KEYWORDS: [&str; 18] = [
@@ -119,6 +120,21 @@ pub(super) struct EnumValue {
     pub(super) name: String,
     #[prost(int32, tag = "2")]
     pub(super) number: i32,
+    #[prost(message, required, tag = "3")]
+    pub(super) options: EnumValueOptions,
+}
+
+#[derive(prost::Message)]
+pub(super) struct EnumValueOptions {
+    /// The extension `pb.enumvalue.json`.
+    #[prost(message, required, tag = "998")]
+    pub(super) json: EnumValueJson,
+}
+
+#[derive(prost::Message)]
+pub(super) struct EnumValueJson {
+    #[prost(string, optional, tag = "1")]
+    pub(super) string: Option<String>,
 }
 
 #[derive(prost::Message)]

@@ -6,7 +6,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use prost::Message;
 
-use super::descriptor::{EDITION_2023, EDITION_2024, Features, File};
+use super::descriptor::{EDITION_2023, EDITION_2024, EDITION_2026, Features, File};
 use super::parser;
 use crate::Error;
 
@@ -108,10 +108,10 @@ fn apply_syntax(mut file: File) -> Result<File, Error> {
     match (file.syntax.as_str(), file.edition) {
         ("" | "proto2", _) => features.utf8_validation = Features::UNVERIFIED,
         ("proto3", _) => features.field_presence = Features::IMPLICIT,
-        ("editions", EDITION_2023 | EDITION_2024) => {}
+        ("editions", EDITION_2023 | EDITION_2024 | EDITION_2026) => {}
         _ => {
             return Err(Error::unusable(
-                "unsupported syntax or edition; use proto2, proto3, or the editions 2023 and 2024",
+                "unsupported syntax or edition; use proto2, proto3, or the editions 2023, 2024 and 2026",
             ));
         }
     }

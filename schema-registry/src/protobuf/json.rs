@@ -54,10 +54,16 @@ impl Printer<'_> {
             Value::String(bytes, utf8) => self.scalar(&*text(bytes, utf8)?),
             Value::Bytes(bytes) => write!(self, "\"{}\"", Base64Display::new(bytes, &STANDARD))
                 .map_err(|_| over_budget()),
-            Value::Enum(symbols, number) => match symbols.symbol(number) {
-                Some(symbol) => self.scalar(symbol),
-                None => self.scalar(number),
-            },
+            Value::Enum(symbols, number) => {
+                let name = match self.style {
+                    Style::Canonical => symbols.json_name(number),
+                    Style::Serde => symbols.symbol(number),
+                };
+                match name {
+                    Some(name) => self.scalar(name),
+                    None => self.scalar(number),
+                }
+            }
             Value::Message(message, data) => self.object(node.descend()?, message, data),
             Value::List(occurrences) => {
                 let (mut elements, mut index) = (Elements::new(node.context, occurrences), 0);

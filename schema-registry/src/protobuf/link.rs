@@ -141,8 +141,13 @@ impl<'a> Linker<'a> {
         for source in enums {
             let scope = self.define(site, &source.name, Kind::Enum(self.enums.len()))?;
             let values = source.values.iter();
-            let mut symbols =
-                Vec::from_iter(values.map(|value| (value.number, value.name.clone())));
+            let mut symbols = Vec::from_iter(values.map(|value| {
+                (
+                    value.number,
+                    value.name.clone(),
+                    value.options.json.string.clone(),
+                )
+            }));
             symbols.sort_by_key(|symbol| symbol.0);
             symbols.dedup_by_key(|symbol| symbol.0);
             let is_null = self.scopes[scope].full_name == "google.protobuf.NullValue";

@@ -61,6 +61,7 @@ impl<'a> Parser<'a> {
                     file.edition = match self.string()?.as_str() {
                         "2023" => descriptor::EDITION_2023,
                         "2024" => descriptor::EDITION_2024,
+                        "2026" => descriptor::EDITION_2026,
                         _ => 0,
                     };
                 }
@@ -227,8 +228,13 @@ impl<'a> Parser<'a> {
             let name = parser.word()?;
             if parser.accept(Symbol('=')) {
                 let (name, number) = (name.to_owned(), parser.number()?);
-                values.push(EnumValue { name, number });
-                parser.bracketed_options()?;
+                let mut options = descriptor::EnumValueOptions::default();
+                options.json.string = parser.bracketed_options()?.json_name;
+                values.push(EnumValue {
+                    name,
+                    number,
+                    options,
+                });
             } else if matches!(name, "option" | "reserved") {
                 parser.skip_to(&[';'], |_| {})?;
             } else {
@@ -273,9 +279,14 @@ impl<'a> Parser<'a> {
             _ => {}
         })?;
         let text = String::from_utf8_lossy(&value);
-        match name.as_str() {
+        match name.replace("(.", "(").as_str() {
             "default" => options.default = Some(value),
-            "json_name" => options.json_name = Some(text.into_owned()),
+            "json_name" | "(pb.enumvalue.json).string" => {
+                options.json_name = Some(text.into_owned())
+            }
+            "(pb.enumvalue.json)" => {
+                options.json_name = text.strip_prefix("string").map(str::to_owned)
+            }
             "map_entry" => options.map_entry = text == "true",
             _ => {
                 if let Some(feature) = name.strip_prefix("features.") {

@@ -147,8 +147,8 @@ pub(super) enum Unset {
 }
 
 pub(super) struct Enum {
-    /// Sorted by number. Of several aliases, only the first is kept.
-    pub(super) symbols: Vec<(i32, String)>,
+    /// The numbers in order, with their names and any JSON names. Of several aliases, only the first is kept.
+    pub(super) symbols: Vec<(i32, String, Option<String>)>,
     /// Whether this is `google.protobuf.NullValue`.
     pub(super) is_null: bool,
 }
@@ -158,5 +158,11 @@ impl Enum {
     pub(super) fn symbol(&self, number: i32) -> Option<&str> {
         let found = self.symbols.binary_search_by_key(&number, |entry| entry.0);
         Some(&self.symbols[found.ok()?].1)
+    }
+
+    pub(super) fn json_name(&self, number: i32) -> Option<&str> {
+        let found = self.symbols.binary_search_by_key(&number, |entry| entry.0);
+        let (_, name, json_name) = &self.symbols[found.ok()?];
+        Some(json_name.as_ref().unwrap_or(name))
     }
 }

@@ -225,3 +225,13 @@ fn a_keyword_needs_no_space_before_a_leading_dot() {
     let data = [bytes(1, b""), bytes(2, bytes(1, b"")), int(3, 7)].concat();
     assert_eq!(schema.json(&data), r#"{"m":[{}],"n":{"m":{}},"[p.e]":7}"#);
 }
+
+#[test]
+fn edition_2026_gives_enum_values_json_names() {
+    let schema = Schema::new("edition = '2026'; import option 'google/protobuf/json_enumvalue_options.proto';
+         message M { repeated E e = 1; }
+         enum E { A = 0; B = 1 [(pb.enumvalue.json).string = 'b']; C = 2 [(.pb.enumvalue.json) = { string: '' }]; }", &[]);
+    let data = bytes(1, [0, 1, 2]);
+    assert_eq!(schema.json(&data), r#"{"e":["A","b",""]}"#);
+    assert_eq!(schema.value(&data)["e"][1], "B");
+}
