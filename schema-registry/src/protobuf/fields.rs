@@ -52,7 +52,10 @@ impl<'a> Fields<'a> {
             let field = message.field(number);
             let raw = context.read(&mut reader, number, wire);
             let Some(field) = field.filter(|field| field.accepts(wire)) else {
-                raw?;
+                let raw = raw?;
+                if message.is_set && (number, wire) == (1, Wire::Group) {
+                    scan_item(context, message, data, raw, slots)?;
+                }
                 continue;
             };
             let raw = raw.map_err(|fault| fault.in_field(&field.name.schema))?;
@@ -107,6 +110,47 @@ impl<'a> Fields<'a> {
     pub(super) fn get_or_default(&self, field: &'a Field) -> Value<'a> {
         self.get(field).unwrap_or_else(|| self.default_of(field))
     }
+}
+
+/// Fills the slot of a MessageSet's item, which is the group `item` with an extension's number and its message.
+#[cold]
+fn scan_item<'a>(
+    context: &'a Context<'a>,
+    set: &Message,
+    data: &'a [u8],
+    item: u64,
+    slots: &mut [Slot],
+) -> Result<(), Fault> {
+    let (mut field, mut content) = (None, None);
+    let mut reader = Reader::new(&data[..range(item).end]);
+    reader.position = range(item).start;
+    while !reader.is_empty() {
+        let (number, wire) = reader.tag()?;
+        let raw = context.read(&mut reader, number, wire)?;
+        match (number, wire) {
+            (2, Wire::Varint) => {
+                field = u32::try_from(raw).ok().and_then(|number| set.field(number))
+            }
+            (3, Wire::Length) => content = Some(raw),
+            _ => {}
+        }
+    }
+    let Some((field, last)) = field.zip(content) else {
+        return Ok(());
+    };
+    let slot = &mut slots[field.slot];
+    if slot.count > 0 || !matches!((field.shape, field.kind), (Shape::Single, Kind::Message(_))) {
+        return Err(Fault::corrupt(
+            "an item of a MessageSet is not a single message",
+        ));
+    }
+    *slot = Slot {
+        last,
+        first: 0,
+        count: 1,
+        number: field.number,
+    };
+    Ok(())
 }
 
 impl Drop for Fields<'_> {

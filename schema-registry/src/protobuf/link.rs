@@ -248,9 +248,13 @@ impl<'a> Linker<'a> {
             fields.push(field);
         }
         let name = &self.scopes[declared.site.scope].full_name;
-        Message::new(name, fields, declared.nested.clone()).map_err(|number| {
-            Error::unusable(format_args!("{name} uses field number {number} twice"))
-        })
+        Message::new(
+            name,
+            fields,
+            declared.nested.clone(),
+            declared.source.options.message_set_wire_format,
+        )
+        .map_err(|number| Error::unusable(format_args!("{name} uses field number {number} twice")))
     }
 
     fn field(

@@ -22,7 +22,7 @@ type Parsed<T = ()> = Result<T, SyntaxError>;
 struct Options {
     default: Option<Vec<u8>>,
     json_name: Option<String>,
-    map_entry: bool,
+    message: descriptor::MessageOptions,
     features: Features,
 }
 
@@ -149,7 +149,7 @@ impl<'a> Parser<'a> {
         })?;
         self.depth -= 1;
         message.name = name.to_owned();
-        message.options.map_entry = options.map_entry;
+        message.options = options.message;
         Ok(message)
     }
 
@@ -212,7 +212,10 @@ impl<'a> Parser<'a> {
             Message {
                 name: camel_case(name, true) + "Entry",
                 fields: entry,
-                options: descriptor::MessageOptions { map_entry: true },
+                options: descriptor::MessageOptions {
+                    map_entry: true,
+                    message_set_wire_format: false,
+                },
                 ..Message::default()
             }
         };
@@ -287,7 +290,8 @@ impl<'a> Parser<'a> {
             "(pb.enumvalue.json)" => {
                 options.json_name = text.strip_prefix("string").map(str::to_owned)
             }
-            "map_entry" => options.map_entry = text == "true",
+            "map_entry" => options.message.map_entry = text == "true",
+            "message_set_wire_format" => options.message.message_set_wire_format = text == "true",
             _ => {
                 if let Some(feature) = name.strip_prefix("features.") {
                     options.features.set(feature, &text);

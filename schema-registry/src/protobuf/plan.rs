@@ -26,6 +26,8 @@ pub(crate) struct Message {
     /// The messages that a record's next index selects.
     pub(super) nested: Vec<usize>,
     pub(super) well_known: Option<WellKnown>,
+    /// Whether its extensions are encoded as the items of a MessageSet.
+    pub(super) is_set: bool,
 }
 
 impl Message {
@@ -34,6 +36,7 @@ impl Message {
         full_name: &str,
         fields: Vec<Field>,
         nested: Vec<usize>,
+        is_set: bool,
     ) -> Result<Self, u32> {
         let mut sparse = Vec::from_iter(fields.iter().map(|field| field.number).zip(0..));
         sparse.sort_unstable();
@@ -53,6 +56,7 @@ impl Message {
             dense,
             sparse,
             nested,
+            is_set,
         })
     }
 

@@ -235,3 +235,18 @@ fn edition_2026_gives_enum_values_json_names() {
     assert_eq!(schema.json(&data), r#"{"e":["A","b",""]}"#);
     assert_eq!(schema.value(&data)["e"][1], "B");
 }
+
+#[test]
+fn a_message_set_keeps_its_items() {
+    let schema = Schema::new(
+        "message M { option message_set_wire_format = true; extensions 4 to max; }
+         message N { extend M { optional N item = 100; } optional int32 a = 1; }",
+        &[],
+    );
+    let (number, content) = (int(2, 100), bytes(3, int(1, 7)));
+    for parts in [[&*number, &content], [&content, &number]] {
+        let item = group(1, &parts.concat());
+        assert_eq!(schema.json(&item), r#"{"[N.item]":{"a":7}}"#);
+        assert!(schema.try_json(&item.repeat(2)).is_err());
+    }
+}
