@@ -22,12 +22,17 @@ use super::phase::Phase;
 /// Room for the headers and tags of one write. rustls requests more if it needs it.
 const WRITE_OVERHEAD: usize = 256;
 
+/// The plaintext after which TLS 1.3 renews the sending key. A Java broker decrypts 2^37 bytes with one key, and then
+/// requests a new one after each further record, which rustls takes for an attack. Tests cannot send that much.
+pub(super) const BYTES_PER_KEY: u64 = if cfg!(test) { 1 << 16 } else { 1 << 36 };
+
 pub(super) struct Session {
     connection: UnbufferedClientConnection,
     pub(super) received: Ciphertext,
     pub(super) unsent: BytesMut,
     /// Decrypted bytes for which the reader had no room.
     unread: BytesMut,
+    written_with_key: u64,
     is_peer_closed: bool,
     phase: Phase,
     error: Option<Error>,
@@ -48,6 +53,7 @@ impl Session {
             received: Ciphertext::default(),
             unsent: BytesMut::new(),
             unread: BytesMut::new(),
+            written_with_key: 0,
             is_peer_closed: false,
             phase: Phase::Opening,
             error: None,
@@ -94,7 +100,9 @@ impl Session {
     }
 
     pub(super) fn write(&mut self, plaintext: &[u8]) -> io::Result<()> {
-        self.advance(Goal::Write(plaintext))
+        self.advance(Goal::Write(plaintext))?;
+        self.written_with_key += plaintext.len() as u64;
+        Ok(())
     }
 
     /// Queues `close_notify`, once.
@@ -117,6 +125,9 @@ impl Session {
 
     /// Processes messages until the goal is reached or no complete one remains.
     fn process(&mut self, mut goal: Goal<'_, '_>) -> Result<(), Error> {
+        let mut is_key_due = matches!(goal, Goal::Write(_))
+            && self.written_with_key >= BYTES_PER_KEY
+            && self.connection.protocol_version() == Some(ProtocolVersion::TLSv1_3);
         loop {
             let UnbufferedStatus { mut discard, state } =
                 (self.connection).process_tls_records(self.received.unprocessed());
@@ -137,6 +148,11 @@ impl Session {
                 }
                 ConnectionState::PeerClosed => {
                     self.is_peer_closed = true;
+                    false
+                }
+                ConnectionState::WriteTraffic(traffic) if is_key_due => {
+                    (is_key_due, self.written_with_key) = (false, 0);
+                    traffic.refresh_traffic_keys()?;
                     false
                 }
                 ConnectionState::WriteTraffic(traffic) => {

@@ -180,3 +180,23 @@ async fn a_tls_1_2_session_is_resumed_until_a_handshake_fails() {
     assert!(connect.connect("b", 1).await.is_err());
     assert_eq!(handshake().await, HandshakeKind::Full);
 }
+
+#[tokio::test]
+async fn the_sending_key_is_renewed_after_its_share_of_bytes() {
+    /// The header, the content type and the tag.
+    const RECORD_OVERHEAD: usize = 5 + 1 + 16;
+    const KEY_UPDATE: usize = RECORD_OVERHEAD + 5;
+    let (mut client, mut server) = pair(TlsVersion::Tls13, 1 << 20, None).await;
+    let (piece, mut room) = (
+        pattern(session::BYTES_PER_KEY as usize / 4),
+        vec![0; 1 << 20],
+    );
+    let mut updates = Vec::new();
+    for _ in 0..9 {
+        client.write_all(&piece).await.unwrap();
+        client.flush().await.unwrap();
+        let sent = server.get_mut().0.read(&mut room).await.unwrap();
+        updates.push((sent - piece.len() - RECORD_OVERHEAD) / KEY_UPDATE);
+    }
+    assert_eq!(updates, [0, 0, 0, 0, 1, 0, 0, 0, 1]);
+}
