@@ -164,6 +164,10 @@ impl ConsumerBuilder {
         self.set_flag("ready.when.caught.up", is_enabled)
     }
 
+    pub(crate) const fn settings(&self) -> &ConsumerConfig {
+        &self.config
+    }
+
     fn set_flag(mut self, key: &str, value: bool) -> Self {
         let result = self.config.set_typed(key, &value.to_string());
         self.errors.extend(result.err());

@@ -71,7 +71,10 @@ const SECURITY_KEYS: &[&str] = &[
 pub(super) fn is_librdkafka_only(name: &str) -> bool {
     static NAMES: LazyLock<HashSet<&str>> = LazyLock::new(|| {
         let general = compat::librdkafka::KEYS.iter().map(ConfigKey::name);
-        general.chain(SECURITY_KEYS.iter().copied()).collect()
+        general
+            .chain(SECURITY_KEYS.iter().copied())
+            .chain(["partitioner"])
+            .collect()
     });
     NAMES.contains(name)
 }

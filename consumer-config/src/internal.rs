@@ -11,6 +11,11 @@ pub use crate::security::registry::{build as build_registry, builder as registry
 pub use crate::security::secured;
 use crate::{ConfigError, ConfigErrors, ConsumerConfig};
 
+/// Whether this key is set, and has no effect.
+pub fn skips(config: &ConsumerConfig, key: &str) -> bool {
+    config.skipped.contains(key)
+}
+
 /// The changes that the builder makes to a configuration, and its checks.
 pub trait ConfigExt {
     /// Sets a key for a typed builder method, whose choice of key says nothing about the dialect.

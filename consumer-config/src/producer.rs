@@ -16,6 +16,10 @@ section! {
     /// The most bytes of outputs in one Produce request; 4 MiB by default. A larger output is sent alone.
     "max.request.size" => pub max_request_size: Option<String> as Option<&str> = Optional(Text::ANY), None;
 
+    /// How an output's key selects its partition, as in librdkafka: `murmur2_random` (the default, and Java's), `murmur2`,
+    /// `consistent_random`, `consistent`, `fnv1a_random`, `fnv1a` or `random`.
+    "partitioner" => pub partitioner: Option<String> as Option<&str> = Optional(Text::ANY), None;
+
     /// After this time the broker aborts the transaction of an exactly-once processor that has crashed; 10 s by default.
     "transaction.timeout.ms" => pub transaction_timeout_ms: Option<String> as Option<&str> = Optional(Text::ANY), None;
 

@@ -33,6 +33,7 @@ pub use error::{ProduceError, RetriedError, SendFailure};
 pub use handle::Producer;
 pub use message::Message;
 pub use packer::Packer;
+pub use partitioner::Partitioner;
 pub use record_batch::Compression;
 pub use report::{Unavailable, WriteReport};
 pub use transaction::{

@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use crate::Partitioner;
+
 /// A record and its destination. `Debug` omits the contents.
 ///
 /// ```
@@ -30,7 +32,7 @@ pub struct Message {
 pub(crate) enum Placement {
     /// This number modulo the partition count.
     Hint(i32),
-    ByKey,
+    ByKey(Partitioner),
     Exact(i32),
 }
 
@@ -58,7 +60,7 @@ impl Message {
     ) -> Self {
         Self {
             topic,
-            placement: Placement::ByKey,
+            placement: Placement::ByKey(Partitioner::Murmur2Random),
             timestamp: None,
             key,
             value,
@@ -71,6 +73,13 @@ impl Message {
     #[must_use]
     pub const fn in_partition(mut self, partition: i32) -> Self {
         self.placement = Placement::Exact(partition);
+        self
+    }
+
+    /// Lets `partitioner` choose the partition from the key.
+    #[must_use]
+    pub const fn partitioned_by(mut self, partitioner: Partitioner) -> Self {
+        self.placement = Placement::ByKey(partitioner);
         self
     }
 

@@ -1,9 +1,48 @@
-//! The Java client's default partitioner for records with a key.
+//! Maps keys to partitions as the Java client and librdkafka do.
 
-/// The partition of `key` among `count`, which includes partitions without a leader. `None` if there are none.
-pub(crate) fn partition_of(key: &[u8], count: i32) -> Option<i32> {
-    // Java clears the sign bit, which differs from the absolute value.
-    (murmur2(key).cast_signed() & i32::MAX).checked_rem(count)
+/// How a record's key selects its partition. The variants are librdkafka's values of `partitioner`. A record that is
+/// *spread* may go to any available partition.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum Partitioner {
+    /// Spreads all records.
+    Random,
+    /// CRC-32. A null key counts as empty.
+    Consistent,
+    /// CRC-32, and spreads null and empty keys. This is librdkafka's default.
+    ConsistentRandom,
+    /// Murmur2. A null key counts as empty.
+    Murmur2,
+    /// Murmur2, and spreads null keys. This is Java's default.
+    #[default]
+    Murmur2Random,
+    /// FNV-1a. A null key counts as empty.
+    Fnv1a,
+    /// FNV-1a, and spreads null keys.
+    Fnv1aRandom,
+}
+
+impl Partitioner {
+    /// The partition of `key` among `count`, which includes partitions without a leader. `None` if the record is spread,
+    /// or if there are no partitions.
+    pub(crate) fn partition_of(self, key: Option<&[u8]>, count: i32) -> Option<i32> {
+        let hash = match (self, key.unwrap_or_default()) {
+            (Self::Random, _) | (Self::ConsistentRandom, []) => return None,
+            (Self::Murmur2Random | Self::Fnv1aRandom, _) if key.is_none() => return None,
+            (Self::Consistent | Self::ConsistentRandom, key) => crc32fast::hash(key),
+            // Java clears the sign bit, whereas Sarama, which defined the use of FNV-1a, takes the absolute value.
+            (Self::Murmur2 | Self::Murmur2Random, key) => murmur2(key) & 0x7fff_ffff,
+            (Self::Fnv1a | Self::Fnv1aRandom, key) => fnv1a(key).cast_signed().unsigned_abs(),
+        };
+        hash.checked_rem(count.try_into().ok()?)
+            .map(u32::cast_signed)
+    }
+}
+
+fn fnv1a(key: &[u8]) -> u32 {
+    key.iter().fold(0x811c_9dc5, |hash, byte| {
+        (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193)
+    })
 }
 
 fn murmur2(key: &[u8]) -> u32 {
@@ -42,7 +81,10 @@ mod tests {
         ];
         for (key, hash, partition) in vectors {
             assert_eq!(
-                (murmur2(key), partition_of(key, 12)),
+                (
+                    murmur2(key),
+                    Partitioner::default().partition_of(Some(key), 12)
+                ),
                 (hash, Some(partition))
             );
         }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crate::message::Placement;
-use crate::partitioner::partition_of;
 use crate::{Message, ProduceError, SendFailure};
 
 /// How the writes of one transaction went, whether or not it committed.
@@ -63,13 +62,15 @@ impl Unavailable {
         }
     }
 
-    /// The partition for `message`, by this partition count. `None` for a record without a key, which can go to any partition.
+    /// The partition for `message`, by this partition count. `None` for a record that can go to any partition.
     pub fn partition_for(&self, message: &Message) -> Option<i32> {
         let (_, count) = self.partition?;
         match message.placement {
             Placement::Exact(partition) => Some(partition),
             Placement::Hint(hint) => hint.checked_rem_euclid(count),
-            Placement::ByKey => partition_of(message.key.as_ref()?, count),
+            Placement::ByKey(partitioner) => {
+                partitioner.partition_of(message.key.as_deref(), count)
+            }
         }
     }
 }

@@ -4,7 +4,9 @@
 
 use std::time::Duration;
 
-use producer_actor::{Compression, ProducerConfig, TransactionConfig};
+use consumer_config::internal::skips;
+use producer_actor::{Compression, Partitioner, ProducerConfig, TransactionConfig};
+use tracing::warn;
 
 use super::Writes;
 use crate::config::ConsumerConfig;
@@ -36,6 +38,7 @@ pub(crate) fn apply(
         Some("zstd") => Compression::Zstd,
         Some(_) => return Err("compression.type must be none, gzip, snappy, lz4 or zstd"),
     };
+    partitioner(config)?;
     if let Some(text) = config.max_request_size() {
         producer.max_request_size =
             positive(text).ok_or("max.request.size must be from 1 to 2147483647")? as usize;
@@ -62,6 +65,35 @@ pub(crate) fn transaction_timeout(config: &ConsumerConfig) -> Result<Duration, &
     };
     let millis = positive(text).ok_or("transaction.timeout.ms must be from 1 to 2147483647")?;
     Ok(Duration::from_millis(millis.into()))
+}
+
+/// # Errors
+/// The rule that the value breaks.
+pub(crate) fn partitioner(config: &ConsumerConfig) -> Result<Partitioner, &'static str> {
+    Ok(match config.partitioner() {
+        None | Some("murmur2_random") => Partitioner::Murmur2Random,
+        Some("murmur2") => Partitioner::Murmur2,
+        Some("consistent_random") => Partitioner::ConsistentRandom,
+        Some("consistent") => Partitioner::Consistent,
+        Some("fnv1a_random") => Partitioner::Fnv1aRandom,
+        Some("fnv1a") => Partitioner::Fnv1a,
+        Some("random") => Partitioner::Random,
+        Some(_) => {
+            return Err(
+                "partitioner must be murmur2_random, murmur2, consistent_random, consistent, fnv1a_random, fnv1a or random",
+            );
+        }
+    })
+}
+
+pub(crate) fn warn_of_java_partitioners(config: &ConsumerConfig) {
+    for key in ["partitioner.class", "partitioner.ignore.keys"] {
+        if skips(config, key) {
+            warn!(
+                "{key} is not applied, so outputs may go to other partitions than those of a Java producer; set partitioner, or call Output::partition"
+            );
+        }
+    }
 }
 
 /// Each instance needs its own id. A static member keeps it, so that a restart aborts the predecessor's transaction at once.

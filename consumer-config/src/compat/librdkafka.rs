@@ -200,7 +200,6 @@ pub(crate) static KEYS: &[ConfigKey] = &[
     skipped("enable.gapless.guarantee", PRODUCER),
     skipped("message.send.max.retries", PRODUCER),
     skipped("message.timeout.ms", PRODUCER),
-    skipped("partitioner", PRODUCER),
     skipped("produce.offset.report", PRODUCER),
     skipped("queue.buffering.backpressure.threshold", PRODUCER),
     skipped("queue.buffering.max.kbytes", PRODUCER),

@@ -1,11 +1,12 @@
 //! Keys of Java's producer and admin client, of older consumers and of plug-ins.
 
-use super::{NONE, PRODUCER, rejected, skipped};
-use crate::key::ConfigKey;
+use super::{NONE, PRODUCER, alias, rejected, row, skipped};
+use crate::key::{ConfigKey, KeyStatus};
 
 const REMOVED: &str = "removed from the Java client";
 
 pub(crate) static KEYS: &[ConfigKey] = &[
+    alias("topic.partitioner", "partitioner"),
     rejected(
         "bootstrap.controllers",
         NONE,
@@ -38,8 +39,23 @@ pub(crate) static KEYS: &[ConfigKey] = &[
     skipped("metadata.max.idle.ms", PRODUCER),
     skipped("partitioner.adaptive.partitioning.enable", PRODUCER),
     skipped("partitioner.availability.timeout.ms", PRODUCER),
-    skipped("partitioner.class", PRODUCER),
-    skipped("partitioner.ignore.keys", PRODUCER),
+    row(
+        "partitioner.class",
+        "string",
+        &[
+            "",
+            "org.apache.kafka.clients.producer.internals.DefaultPartitioner",
+        ],
+        KeyStatus::Skipped(PRODUCER),
+        "",
+    ),
+    row(
+        "partitioner.ignore.keys",
+        "string",
+        &["false"],
+        KeyStatus::Skipped(PRODUCER),
+        "",
+    ),
     skipped("partitioner.rack.aware", PRODUCER),
     skipped("retries", PRODUCER),
     skipped("transaction.two.phase.commit.enable", PRODUCER),

@@ -16,6 +16,7 @@ share.acknowledgement.mode | implicit | explicit ~ IMPLICIT -> implicit | auto ~
 share.acquire.mode | record_limit | batch_optimized | exact ~ ∅
 compression.type | | x |
 max.request.size | | x |
+partitioner | | x |
 transaction.timeout.ms | | x |
 transactional.id | | x |
 schema.registry.url | | x -> [hidden] |

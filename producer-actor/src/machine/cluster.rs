@@ -9,7 +9,6 @@ use kafka_types::{Address, NodeId, Peer};
 use super::queue::Route;
 use crate::Message;
 use crate::message::Placement;
-use crate::partitioner::partition_of;
 
 /// The leaders of a topic, by partition.
 pub(crate) type Leaders = Vec<Option<NodeId>>;
@@ -35,14 +34,16 @@ impl Topic {
         let count = i32::try_from(self.leaders.len())
             .ok()
             .filter(|count| *count > 0)?;
-        match (message.placement, &message.key) {
-            (Placement::Exact(partition), _) => Some(partition),
-            (Placement::Hint(hint), _) => Some(hint.rem_euclid(count)),
-            (Placement::ByKey, Some(key)) => partition_of(key, count),
-            (Placement::ByKey, None) => self
-                .sticky_partition(message.size(), is_suspect)
-                .try_into()
-                .ok(),
+        match message.placement {
+            Placement::Exact(partition) => Some(partition),
+            Placement::Hint(hint) => Some(hint.rem_euclid(count)),
+            Placement::ByKey(partitioner) => partitioner
+                .partition_of(message.key.as_deref(), count)
+                .or_else(|| {
+                    self.sticky_partition(message.size(), is_suspect)
+                        .try_into()
+                        .ok()
+                }),
         }
     }
 

@@ -8,6 +8,7 @@ use crate::processor::model::delivery::Delivery;
 use crate::processor::model::error::{BoxError, Permanent, ProcessorError};
 use crate::processor::model::output::Output;
 use crate::processor::model::settings::{EntryPoint, Guarantee};
+use crate::producer::keys;
 
 impl<S> Processor<S> {
     /// Commits the outputs of [`run_transform`](Self::run_transform), the dead letters and the input offsets in one Kafka transaction
@@ -79,12 +80,15 @@ impl<S: Future> Processor<S> {
         E: Into<BoxError> + 'static,
     {
         self.settings.entry_point = EntryPoint::Transform;
+        keys::warn_of_java_partitioners(self.builder.settings());
+        // The start rejects an invalid value.
+        let partitioner = keys::partitioner(self.builder.settings()).unwrap_or_default();
         let worker = Worker::new(move |attempt| {
-            handler(attempt.first.clone()).map(|outputs| {
+            handler(attempt.first.clone()).map(move |outputs| {
                 let messages = outputs
                     .map_err(Into::into)?
                     .into_iter()
-                    .map(Output::into_message);
+                    .map(|output| output.into_message(partitioner));
                 let messages = messages.collect::<Result<_, _>>();
                 messages.map_err(|invalid| BoxError::from(Permanent::new(invalid)))
             })

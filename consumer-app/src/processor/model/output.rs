@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use producer_actor::Message;
+use producer_actor::{Message, Partitioner};
 
 use crate::handle::topics::is_topic_name;
 
@@ -81,8 +81,8 @@ impl Output {
         }
     }
 
-    /// The key, whose murmur2 hash selects the partition as in Java's producer. librdkafka's default hash differs, so it may
-    /// put the same key elsewhere. Outputs without a key that are written together go to one partition, and the next batch to another.
+    /// The key, whose hash selects the partition as in Java's producer, unless `partitioner` is set.
+    /// Outputs without a key that are written together go to one partition, and the next batch to another.
     pub fn key(mut self, key: impl Into<Bytes>) -> Self {
         self.key = Some(key.into());
         self
@@ -150,7 +150,7 @@ impl Output {
         self.partition
     }
 
-    pub(crate) fn into_message(self) -> Result<Message, InvalidOutput> {
+    pub(crate) fn into_message(self, partitioner: Partitioner) -> Result<Message, InvalidOutput> {
         if !is_topic_name(&self.topic) {
             return Err(InvalidOutput::Topic);
         }
@@ -158,7 +158,7 @@ impl Output {
         let message = match self.partition {
             Some(..0) => return Err(InvalidOutput::Partition),
             Some(partition) => message.in_partition(partition),
-            None => message,
+            None => message.partitioned_by(partitioner),
         };
         match self.timestamp {
             Some(..0) => Err(InvalidOutput::Timestamp),

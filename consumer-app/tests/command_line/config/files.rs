@@ -25,10 +25,7 @@ const READABLE: &[(&str, &[&str])] = &[
         "eventhubs-librdkafka.properties",
         &[": socket.keepalive.enable"],
     ),
-    (
-        "eventhubs-tuned.conf",
-        &["log.connection.close, partitioner"],
-    ),
+    ("eventhubs-tuned.conf", &["log.connection.close"]),
     ("group-in-file.properties", &[NO_GROUP]),
     ("heroku-rdkafka.conf", &[]),
     ("ibm-java.properties", &["TLSv1.1"]),

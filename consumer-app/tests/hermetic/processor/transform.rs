@@ -366,3 +366,21 @@ fn the_health_names_the_topic_whose_failing_writes_keep_a_record_stuck() {
         });
     }
 }
+
+#[test]
+fn an_unknown_partitioner_is_rejected_and_a_java_class_is_reported() {
+    let log = crate::support::log::logged(|| {
+        run(async {
+            let builder = member(&broker(1))
+                .set("partitioner", "crc")
+                .set("partitioner.class", "com.example.ByRegion");
+            let running = builder
+                .processor(["t"])
+                .local()
+                .run_transform(async |_| Ok::<_, BoxError>([]));
+            let error = running.await.unwrap_err().to_string();
+            assert!(error.contains("partitioner must be"), "{error}");
+        })
+    });
+    assert!(format!("{log:?}").contains("partitioner.class is not applied"));
+}

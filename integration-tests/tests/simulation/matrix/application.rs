@@ -10,7 +10,7 @@ use consumer_app::processor::ProcessorError;
 use consumer_app::{Consumer, ConsumerBuilder, OffsetReset};
 
 pub(super) use self::processor::route_name;
-use super::axes::{Api, Group, Identity, Life, Load, Start, Topic};
+use super::axes::{Api, Client, Group, Identity, Life, Load, Start, Topic};
 use super::history::{EXTRA, LATE, MAIN, SIDE};
 use super::members::{Network, Process};
 use super::world::{
@@ -56,6 +56,10 @@ fn builder(process: &Arc<Process>) -> ConsumerBuilder {
         .set("request.timeout.ms", &millis(REQUEST_TIMEOUT))
         .set("default.api.timeout.ms", &millis(20 * SECOND))
         .set("metadata.max.age.ms", &millis(6 * SECOND));
+    builder = match scenario.client {
+        Client::Plain => builder,
+        Client::Partitioner => builder.set("partitioner", "consistent"),
+    };
     if scenario.life == Life::Ready {
         builder = builder.ready_when_caught_up(true);
     }

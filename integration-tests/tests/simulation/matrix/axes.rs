@@ -51,6 +51,12 @@ axes! {
         /// The group has committed offsets, and `auto.offset.reset` is `latest`, which turns a lost offset into lost records.
         Resumed,
     }
+    /// Settings that must change no promise.
+    client: Client {
+        Plain,
+        /// `partitioner=consistent`, and outputs whose keys select their partitions.
+        Partitioner,
+    }
     order: Order { Key, Partition, Unordered, }
     controls: Controls {
         None,
@@ -219,6 +225,7 @@ pub(super) fn rules() -> Vec<Rule> {
         Rule::meaningless(share, of([Broker::ShortRetention, Broker::SlowAssignment])),
         // Each of these needs the thing that it disturbs.
         Rule::meaningless(no_outputs, outputs),
+        Rule::meaningless(no_outputs, of([Client::Partitioner])),
         Rule::meaningless(no_outputs, of([Load::FanOut])),
         Rule::meaningless(not([ExactlyOnce, ExactlyOnceInOrder]), of([Member::CrashInTransaction])),
         Rule::meaningless(not([ExactlyOnce, ExactlyOnceInOrder]), of([Cluster::OldTransactions, Cluster::LastEpochs])),

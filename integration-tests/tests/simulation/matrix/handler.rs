@@ -8,12 +8,15 @@ use consumer_app::processor::{
 };
 use tokio::time::sleep;
 
-use super::axes::{Controls, Handler, Load, Topic};
+use super::axes::{Client, Controls, Handler, Load, Topic};
 use super::director::TROUBLE;
 use super::history::{Call, Effect, Finish, History, Input, Record, RecordId};
 use super::members::Process;
 use super::traffic::id_of;
 use super::world::{MAX_OUTPUT_BYTES, OUTPUTS, SECOND, TROUBLED_OUTPUTS};
+
+/// For each partition of the outputs, a key whose CRC-32 selects it, according to zlib.
+const CRC_KEYS: [&str; 6] = ["7", "2", "17", "9", "4", "0"];
 
 const CALL_TIME: Duration = Duration::from_millis(50);
 const WRITE_TIME: Duration = Duration::from_millis(900);
@@ -216,11 +219,13 @@ impl Running {
         let output = |index: usize| {
             let mut value = [id, index, self.call].map(usize::to_be_bytes).concat();
             value.resize(bytes, 0);
-            match is_troubled {
-                true => Output::to(TROUBLED_OUTPUTS).value(value).partition(0),
-                false => Output::to(OUTPUTS)
-                    .value(value)
-                    .partition(record.input as i32),
+            let (output, partition) = match is_troubled {
+                true => (Output::to(TROUBLED_OUTPUTS), 0),
+                false => (Output::to(OUTPUTS), record.input as usize),
+            };
+            match world.scenario.client {
+                Client::Partitioner => output.value(value).key(CRC_KEYS[partition]),
+                _ => output.value(value).partition(partition as i32),
             }
         };
         Ok((0..record.outputs).map(output).collect())
