@@ -4,8 +4,50 @@ use std::collections::HashSet;
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use super::key::{self, ConfigKey, Slot};
-use super::{ConsumerConfig, compat};
+use super::key::{self, ConfigKey, KeyStatus, Slot};
+use super::{ConfigErrors, ConsumerConfig, GroupProtocol, compat};
+
+/// The client for which a configuration was written. Of several sources, the greatest value applies.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Dialect {
+    #[default]
+    Java,
+    /// A key that only librdkafka has is set.
+    LikelyLibrdkafka,
+    /// [`ConsumerConfig::librdkafka`] was called.
+    Librdkafka,
+}
+
+impl Dialect {
+    pub(super) fn is_librdkafka(self) -> bool {
+        self != Self::Java
+    }
+
+    pub(super) fn notice(&mut self, key: &str) {
+        if is_librdkafka_only(key) {
+            *self = Self::LikelyLibrdkafka.max(*self);
+        }
+    }
+
+    /// The key that `name` sets.
+    pub(super) fn translate(self, name: &str) -> &str {
+        match (self, name) {
+            (Self::Librdkafka, "compression.codec") => "compression.type",
+            _ => name,
+        }
+    }
+
+    /// The status of a key without a field, if this dialect changes it. Unsigned tokens are never sent, and OAUTHBEARER
+    /// without another source of tokens is still rejected.
+    pub(super) fn status_of(self, name: &str) -> Option<KeyStatus> {
+        let is_for_tokens = matches!(
+            name,
+            "sasl.oauthbearer.config" | "enable.sasl.oauthbearer.unsecure.jwt"
+        );
+        (self == Self::Librdkafka && is_for_tokens)
+            .then_some(KeyStatus::Skipped("no source of tokens reads it"))
+    }
+}
 
 /// librdkafka's defaults that differ from Java's and change which records are delivered or which topics exist.
 pub(super) const LIBRDKAFKA_DEFAULTS: [(&str, &str); 2] = [
@@ -142,15 +184,64 @@ pub(super) fn with_default_ports(servers: &str) -> String {
 }
 
 impl ConsumerConfig {
+    /// An empty configuration in librdkafka's dialect, for a program that is ported from rdkafka.
+    ///
+    /// It has librdkafka's defaults for `isolation.level`, `allow.auto.create.topics`, `partitioner` and the assignors,
+    /// and skips the keys of unsigned tokens and token callbacks. Start with it, because the dialect decides how later
+    /// values are read.
+    ///
+    /// ```
+    /// # use consumer_config::{ConsumerConfig, IsolationLevel};
+    /// let mut config = ConsumerConfig::librdkafka().with_properties("bootstrap.servers=kafka")?;
+    /// config.set("group.id", "billing")?;
+    /// assert_eq!(config.isolation_level(), IsolationLevel::ReadCommitted);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    #[must_use]
+    pub fn librdkafka() -> Self {
+        let mut config = Self::default();
+        config.source.dialect = Dialect::Librdkafka;
+        config.apply_dialect();
+        config
+    }
+
+    /// Overrides this configuration with a source that `read` adds to an empty one of the same chosen dialect.
+    pub(super) fn with_source(
+        self,
+        read: impl FnOnce(Self) -> Result<Self, ConfigErrors>,
+    ) -> Result<Self, ConfigErrors> {
+        let empty = match self.source.dialect {
+            Dialect::Librdkafka => Self::librdkafka(),
+            Dialect::Java | Dialect::LikelyLibrdkafka => Self::default(),
+        };
+        Ok(self.overridden_by(&read(empty)?))
+    }
+
+    /// The dialect's defaults. A mere guess must not move keys or partitions.
+    fn dialect_defaults(&self) -> impl Iterator<Item = (&'static str, &'static str)> + use<> {
+        let dialect = self.source.dialect;
+        let is_chosen = dialect == Dialect::Librdkafka;
+        let has_assignors = is_chosen && self.group_protocol() == GroupProtocol::Classic;
+        LIBRDKAFKA_DEFAULTS
+            .into_iter()
+            .filter(move |_| dialect.is_librdkafka())
+            .chain(is_chosen.then_some(("partitioner", "consistent_random")))
+            .chain(has_assignors.then_some(("partition.assignment.strategy", "range,roundrobin")))
+    }
+
     /// Gives shared keys librdkafka's meaning if the configuration was written for it.
     pub(super) fn apply_dialect(&mut self) {
-        if let Some(interval) = self.source.refresh.combined(self.source.is_librdkafka) {
+        if let Some(interval) = self
+            .source
+            .refresh
+            .combined(self.source.dialect.is_librdkafka())
+        {
             self.imply(MAX_AGE, &interval.as_millis().to_string());
         }
-        if !self.source.is_librdkafka {
+        if !self.source.dialect.is_librdkafka() {
             return;
         }
-        for (name, value) in LIBRDKAFKA_DEFAULTS {
+        for (name, value) in self.dialect_defaults() {
             if !self.is_given(name) {
                 self.imply(name, value);
             }
@@ -166,7 +257,7 @@ impl ConsumerConfig {
 
     /// Whether automatic commits are made on a timer, besides at revocation and on close.
     pub(crate) fn commits_periodically(&self) -> bool {
-        !self.source.is_librdkafka || self.auto_commit_interval() != NO_COMMIT_INTERVAL
+        !self.source.dialect.is_librdkafka() || self.auto_commit_interval() != NO_COMMIT_INTERVAL
     }
 
     fn imply(&mut self, name: &str, value: &str) {
@@ -177,6 +268,6 @@ impl ConsumerConfig {
     }
 
     pub(super) fn has_librdkafka_default(&self, name: &str) -> bool {
-        self.source.is_librdkafka && LIBRDKAFKA_DEFAULTS.iter().any(|(key, _)| *key == name)
+        self.dialect_defaults().any(|(key, _)| key == name)
     }
 }

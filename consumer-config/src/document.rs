@@ -22,18 +22,33 @@ impl Serialize for ConsumerConfig {
 /// lists every invalid key and value.
 impl<'de> Deserialize<'de> for ConsumerConfig {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let mut pairs = Vec::new();
-        deserializer.deserialize_map(Level {
-            path: "",
-            depth: 0,
-            pairs: &mut pairs,
-        })?;
-        let mut seen = BTreeSet::new();
-        if let Some((twice, _)) = pairs.iter().find(|(key, _)| !seen.insert(key)) {
-            return Err(D::Error::custom(format!("{} is set twice", excerpt(twice))));
-        }
-        Self::from_pairs(pairs).map_err(D::Error::custom)
+        Self::from_pairs(pairs_of(deserializer)?).map_err(D::Error::custom)
     }
+}
+
+impl ConsumerConfig {
+    /// Overrides this configuration with a TOML or JSON table. After [`librdkafka`](Self::librdkafka), it is read in that
+    /// dialect.
+    ///
+    /// # Errors
+    /// The document is no table, or has invalid keys or values.
+    pub fn with_table<'de, D: Deserializer<'de>>(self, table: D) -> Result<Self, D::Error> {
+        self.with_pairs(pairs_of(table)?).map_err(D::Error::custom)
+    }
+}
+
+fn pairs_of<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<(String, String)>, D::Error> {
+    let mut pairs = Vec::new();
+    deserializer.deserialize_map(Level {
+        path: "",
+        depth: 0,
+        pairs: &mut pairs,
+    })?;
+    let mut seen = BTreeSet::new();
+    if let Some((twice, _)) = pairs.iter().find(|(key, _)| !seen.insert(key)) {
+        return Err(D::Error::custom(format!("{} is set twice", excerpt(twice))));
+    }
+    Ok(pairs)
 }
 
 /// The nesting limit. No key has more parts, and deeper tables could overflow the stack.

@@ -28,7 +28,27 @@ impl ConsumerConfig {
         prefix: &str,
         variables: impl IntoIterator<Item = (N, V)>,
     ) -> Result<Self, ConfigErrors> {
-        let mut config = Self::default();
+        Self::default().read_env(prefix, variables)
+    }
+
+    /// Overrides this configuration with a source like that of [`from_env`](Self::from_env). After
+    /// [`librdkafka`](Self::librdkafka), it is read in that dialect.
+    ///
+    /// # Errors
+    /// As `from_env`.
+    pub fn with_env<N: AsRef<OsStr>, V: AsRef<OsStr>>(
+        self,
+        prefix: &str,
+        variables: impl IntoIterator<Item = (N, V)>,
+    ) -> Result<Self, ConfigErrors> {
+        self.with_source(|empty| empty.read_env(prefix, variables))
+    }
+
+    fn read_env<N: AsRef<OsStr>, V: AsRef<OsStr>>(
+        mut self,
+        prefix: &str,
+        variables: impl IntoIterator<Item = (N, V)>,
+    ) -> Result<Self, ConfigErrors> {
         let mut errors = ConfigErrors::new();
         for (name, value) in variables {
             let Some(name) = name.as_ref().to_str() else {
@@ -36,10 +56,10 @@ impl ConsumerConfig {
             };
             if let Some(suffix) = name.strip_prefix(prefix) {
                 let key = suffix.to_ascii_lowercase().replace('_', ".");
-                errors.extend(config.insert_variable(name, &key, value.as_ref()).err());
+                errors.extend(self.insert_variable(name, &key, value.as_ref()).err());
             }
         }
-        config.finish(errors)
+        self.finish(errors)
     }
 
     fn insert_variable(

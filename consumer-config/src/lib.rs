@@ -67,7 +67,8 @@ use key::Slot;
 /// Sources are layered with [`overridden_by`](Self::overridden_by).
 ///
 /// A key that only librdkafka has selects librdkafka's defaults `isolation.level=read_committed` and
-/// `allow.auto.create.topics=false`, except in [`from_env`](Self::from_env).
+/// `allow.auto.create.topics=false`, except in [`from_env`](Self::from_env). [`librdkafka`](Self::librdkafka) selects
+/// that dialect whatever the keys.
 ///
 /// `Debug` and serde show only those defaults and the keys that were set, and no password or key material at all: a
 /// configuration written and read back lacks its secrets.
@@ -116,7 +117,7 @@ impl ConsumerConfig {
     /// configuration is then unchanged.
     pub fn set(&mut self, key: &str, value: &str) -> Result<(), ConfigError> {
         self.insert(key, value)?;
-        self.source.is_librdkafka |= dialect::is_librdkafka_only(key);
+        self.source.dialect.notice(key);
         self.resolve();
         Ok(())
     }
@@ -128,17 +129,35 @@ impl ConsumerConfig {
     pub fn from_pairs<K: AsRef<str>, V: AsRef<str>>(
         pairs: impl IntoIterator<Item = (K, V)>,
     ) -> Result<Self, ConfigErrors> {
+        Self::default().read_pairs(pairs)
+    }
+
+    /// Overrides this configuration with a source like that of [`from_pairs`](Self::from_pairs). After
+    /// [`librdkafka`](Self::librdkafka), it is read in that dialect.
+    ///
+    /// # Errors
+    /// As `from_pairs`.
+    pub fn with_pairs<K: AsRef<str>, V: AsRef<str>>(
+        self,
+        pairs: impl IntoIterator<Item = (K, V)>,
+    ) -> Result<Self, ConfigErrors> {
+        self.with_source(|empty| empty.read_pairs(pairs))
+    }
+
+    fn read_pairs<K: AsRef<str>, V: AsRef<str>>(
+        mut self,
+        pairs: impl IntoIterator<Item = (K, V)>,
+    ) -> Result<Self, ConfigErrors> {
         let pairs = Vec::from_iter(pairs);
-        let mut config = Self::default();
-        config.source.is_librdkafka = pairs
-            .iter()
-            .any(|(key, _)| dialect::is_librdkafka_only(key.as_ref()));
+        for (key, _) in &pairs {
+            self.source.dialect.notice(key.as_ref());
+        }
         let mut errors = ConfigErrors::new();
         let rejected = pairs
             .iter()
-            .filter_map(|(key, value)| config.insert(key.as_ref(), value.as_ref()).err());
+            .filter_map(|(key, value)| self.insert(key.as_ref(), value.as_ref()).err());
         errors.extend(rejected.take(error::MOST_COLLECTED));
-        config.finish(errors)
+        self.finish(errors)
     }
 
     /// Checks for missing keys, conflicts between keys and unavailable features, and returns the warnings.

@@ -22,6 +22,19 @@ impl ConsumerConfig {
     /// # Errors
     /// The errors in the syntax and the values, up to 1000. An unknown key that may be part of a secret is reported by its line number.
     pub fn from_properties(text: &str) -> Result<Self, ConfigErrors> {
+        Self::default().read_properties(text)
+    }
+
+    /// Overrides this configuration with a source like that of [`from_properties`](Self::from_properties). After
+    /// [`librdkafka`](Self::librdkafka), it is read in that dialect.
+    ///
+    /// # Errors
+    /// As `from_properties`.
+    pub fn with_properties(self, text: &str) -> Result<Self, ConfigErrors> {
+        self.with_source(|empty| empty.read_properties(text))
+    }
+
+    fn read_properties(mut self, text: &str) -> Result<Self, ConfigErrors> {
         // A continued JAAS entry may have a line `debug=true`, which is not librdkafka's key.
         let may_be_literal =
             |key: &str, value: &str| !dialect::needs_jvm(key) && is_free_text(key, value);
@@ -30,14 +43,14 @@ impl ConsumerConfig {
                 .flatten()
                 .any(|entry| test(&entry.key))
         };
-        let is_librdkafka = has_key(dialect::is_librdkafka_only);
-        let is_all_literal = is_librdkafka && !has_key(dialect::needs_jvm);
+        for entry in syntax::parse(text, may_be_literal).flatten() {
+            self.source.dialect.notice(&entry.key);
+        }
+        let is_all_literal = self.source.dialect.is_librdkafka() && !has_key(dialect::needs_jvm);
         let mut entries = syntax::parse(text, |key, value| {
             (is_all_literal || dialect::is_librdkafka_only(key)) && is_free_text(key, value)
         });
 
-        let mut config = Self::default();
-        config.source.is_librdkafka = is_librdkafka;
         let mut errors = ConfigErrors::new();
         let mut preceding = Preceding::Plain;
         while errors.as_slice().len() < MOST_COLLECTED {
@@ -62,7 +75,7 @@ impl ConsumerConfig {
                 preceding.note_unknown(entry.first_line, None);
                 continue;
             }
-            errors.extend(config.insert_entry(&entry, &mut preceding).err());
+            errors.extend(self.insert_entry(&entry, &mut preceding).err());
             if is_cut_off(&entry.value) {
                 let detail =
                     "the value ends at its first line; end each line but the last with \\n\\";
@@ -82,7 +95,7 @@ impl ConsumerConfig {
                 };
             }
         }
-        config.finish(errors)
+        self.finish(errors)
     }
 
     fn insert_entry(

@@ -1,6 +1,7 @@
 //! Rules that involve several keys or the build: required keys, conflicts and missing features.
 
 use super::compat::kerberos::NO_KERBEROS;
+use super::dialect::Dialect;
 use super::error::{ConfigError, ConfigErrors, ConfigWarning};
 use super::feature::Feature;
 use super::key::{self, Field, Slot};
@@ -94,7 +95,9 @@ fn check_security(config: &ConsumerConfig, errors: &mut ConfigErrors) {
         missing("security.protocol", feature, &["PLAINTEXT"]);
     }
     for (key, feature) in given_for_security(config) {
-        missing(key, feature, &[]);
+        if !is_unused(config, feature) {
+            missing(key, feature, &[]);
+        }
     }
     if protocol.uses_sasl()
         && config.sasl_mechanism() == SaslMechanism::Gssapi
@@ -106,6 +109,19 @@ fn check_security(config: &ConsumerConfig, errors: &mut ConfigErrors) {
             accepted: &[],
         });
     }
+}
+
+/// Programs for librdkafka set token keys whatever the mechanism. A provider that this build lacks still fails when it
+/// is selected.
+fn is_unused(config: &ConsumerConfig, feature: Feature) -> bool {
+    feature == Feature::Tokens
+        && !feature.is_built()
+        && config.source.dialect == Dialect::Librdkafka
+}
+
+pub(super) fn unused_token_keys(config: &ConsumerConfig) -> impl Iterator<Item = &'static str> {
+    given_for_security(config)
+        .filter_map(|(key, feature)| is_unused(config, feature).then_some(key))
 }
 
 /// The TLS and SASL keys that were set to a value other than the default.

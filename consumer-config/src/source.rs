@@ -17,8 +17,7 @@ const PRECEDENCE: (&str, &str) = ("socket.timeout.ms", "request.timeout.ms");
 /// The state of the source that is being read.
 #[derive(Clone, Default)]
 pub(super) struct Source {
-    /// Whether this or an earlier source set a key that only librdkafka has.
-    pub(super) is_librdkafka: bool,
+    pub(super) dialect: dialect::Dialect,
     /// Whether a source set a key of librdkafka that does not select its defaults.
     pub(super) resembles_librdkafka: bool,
     /// The fields whose value comes from a legacy key.
@@ -91,7 +90,7 @@ fn trim(value: &str) -> &str {
 impl ConsumerConfig {
     /// Adds an entry to the current source. Placeholders wait for [`Self::resolve`].
     pub(super) fn insert(&mut self, name: &str, value: &str) -> Result<(), ConfigError> {
-        let (key, text) = (key::find(name)?, trim(value));
+        let (key, text) = (key::find(self.source.dialect.translate(name))?, trim(value));
         match key.slot {
             _ if key.name == providers::KEY => self.source.providers.set(name, text)?,
             Slot::Nowhere { .. } if let Some((family, rest)) = compat::registry::family(name) => {
@@ -107,6 +106,7 @@ impl ConsumerConfig {
                 {
                     self.findings.remove(key.name);
                 } else {
+                    let status = self.source.dialect.status_of(key.name).unwrap_or(status);
                     self.skip_or_reject(key, name, status, accepted)?;
                 }
             }
@@ -193,7 +193,8 @@ impl ConsumerConfig {
                 convert(text.parse().map_err(|_| invalid(None))?).to_string()
             }
             _ if *target == "bootstrap.servers"
-                && (self.source.is_librdkafka || dialect::is_librdkafka_only(key.name)) =>
+                && (self.source.dialect.is_librdkafka()
+                    || dialect::is_librdkafka_only(key.name)) =>
             {
                 dialect::with_default_ports(text)
             }
@@ -367,7 +368,7 @@ impl ConsumerConfig {
         self.source.providers.override_with(&later.source.providers);
         self.source.refresh.override_with(later.source.refresh);
         self.source.resembles_librdkafka |= later.source.resembles_librdkafka;
-        self.source.is_librdkafka |= later.source.is_librdkafka;
+        self.source.dialect = self.source.dialect.max(later.source.dialect);
         self.apply_dialect();
         self
     }
@@ -380,14 +381,17 @@ impl ConsumerConfig {
     }
 
     pub(super) fn source_warnings(&self) -> impl Iterator<Item = ConfigWarning> {
-        let is_isolation_chosen = self.source.is_librdkafka || self.is_given("isolation.level");
+        let is_isolation_chosen =
+            self.source.dialect.is_librdkafka() || self.is_given("isolation.level");
         let isolation = (self.source.resembles_librdkafka && !is_isolation_chosen)
             .then_some(ConfigWarning::DefaultIsolationLevel);
         let findings = self.findings.values().filter_map(|finding| match finding {
             Finding::Warning(warning) => Some(warning.clone()),
             Finding::Error(_) => None,
         });
-        let keys = Vec::from_iter(self.skipped.iter().cloned());
+        let mut keys = Vec::from_iter(self.skipped.iter().cloned());
+        keys.extend(super::rules::unused_token_keys(self).map(str::to_owned));
+        keys.sort_unstable();
         let skipped = (!keys.is_empty()).then_some(ConfigWarning::Skipped { keys });
         findings.chain(isolation).chain(skipped)
     }

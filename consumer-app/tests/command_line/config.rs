@@ -84,6 +84,24 @@ fn settings_come_from_a_file_too() {
 }
 
 #[test]
+fn the_librdkafka_flag_selects_that_dialect_for_files_and_options() {
+    let broker = Broker::with_records("t", 1, 1);
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("client.properties");
+    let setting = "enable.sasl.oauthbearer.unsecure.jwt=true";
+    std::fs::write(&path, setting).unwrap();
+    for source in [["--config", path.to_str().unwrap()], ["-X", setting]] {
+        let mut words = vec!["consume", "-b", &broker.address, "-t", "t", "-e"];
+        words.extend(source);
+        assert_eq!(run(&words).code, Some(2));
+        words.push("--librdkafka");
+        let ended = run(&words);
+        assert_eq!(ended.code, Some(0), "{}", ended.stderr);
+        assert_eq!(ended.stdout, b"0\n");
+    }
+}
+
+#[test]
 fn f076_usage_errors_are_explained_and_exit_with_code_2() {
     for (words, part) in [
         (vec!["consume", "-t", "t"], "bootstrap.servers: missing"),

@@ -130,3 +130,81 @@ fn keys_adopted_from_librdkafka_warn_once_about_the_isolation_level() {
         assert_eq!(layered(sources).validate().unwrap(), expected, "{sources}");
     }
 }
+
+#[test]
+fn the_chosen_dialect_applies_to_every_source() {
+    let base = ConsumerConfig::librdkafka;
+    let pairs = [
+        ("bootstrap.servers", "a"),
+        ("sasl.oauthbearer.config", "secret"),
+    ];
+    let variables =
+        pairs.map(|(key, value)| (format!("K_{}", key.replace('.', "_").to_uppercase()), value));
+    for config in [
+        base().with_pairs(pairs).unwrap(),
+        base()
+            .with_properties(
+                &pairs
+                    .map(|(key, value)| format!("{key}={value}\n"))
+                    .concat(),
+            )
+            .unwrap(),
+        base().with_env("K_", variables).unwrap(),
+        base()
+            .with_table(serde_json::Value::from_iter(pairs))
+            .unwrap(),
+    ] {
+        let expected = serde_json::json!({
+            "bootstrap.servers": "a:9092",
+            "isolation.level": "read_committed",
+            "allow.auto.create.topics": "false",
+            "partition.assignment.strategy": "range,roundrobin",
+            "partitioner": "consistent_random",
+        });
+        assert_eq!(serde_json::to_value(&config).unwrap(), expected);
+        let warnings = config.validate().unwrap();
+        assert!(
+            matches!(&warnings[..], [ConfigWarning::Skipped { keys, .. }] if *keys == [pairs[1].0])
+        );
+    }
+}
+
+#[test]
+fn a_guessed_dialect_keeps_the_partitioner_and_rejects_token_keys() {
+    let mut config = layered("queued.min.messages=1 compression.codec=lz4");
+    assert_eq!(
+        (config.partitioner(), config.compression_type()),
+        (None, None)
+    );
+    assert!(config.set("sasl.oauthbearer.config", "a").is_err());
+}
+
+#[test]
+fn unsigned_tokens_are_skipped_only_if_the_consumer_needs_none() {
+    use consumer_app::sasl::{TokenFuture, TokenSource};
+    struct Tokens;
+    impl TokenSource for Tokens {
+        fn token(&self) -> TokenFuture<'_> {
+            Box::pin(std::future::pending())
+        }
+    }
+    run(async {
+        let broker = broker_with(&[1]);
+        let plain = || {
+            crate::support::builder(&broker)
+                .config(&ConsumerConfig::librdkafka())
+                .set("enable.sasl.oauthbearer.unsecure.jwt", "true")
+                .set("sasl.mechanism", "OAUTHBEARER")
+                .set("group.protocol", "consumer")
+        };
+        let sasl = || plain().set("security.protocol", "SASL_PLAINTEXT");
+        plain().spawn_local().unwrap();
+        sasl()
+            .set("sasl.oauthbearer.token.endpoint.url", "https://a.invalid")
+            .token_source(Tokens)
+            .spawn_local()
+            .unwrap();
+        let error = sasl().spawn_local().unwrap_err().to_string();
+        assert!(error.contains("OAUTHBEARER needs tokens"), "{error}");
+    });
+}

@@ -186,7 +186,7 @@ fn keys_without_effect_accept_only_their_neutral_values() {
         for value in values(accepted) {
             let config = with(key, value).unwrap_or_else(|error| panic!("{key}={value}: {error}"));
             let mut defaults = ConsumerConfig::default();
-            defaults.source.is_librdkafka = crate::dialect::is_librdkafka_only(key);
+            defaults.source.dialect.notice(key);
             defaults.apply_dialect();
             assert_eq!(config, defaults, "{key}={value}");
         }

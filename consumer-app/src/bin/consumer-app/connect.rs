@@ -27,6 +27,9 @@ pub(super) struct Connection {
     /// Read settings from environment variables, such as KAFKA_BOOTSTRAP_SERVERS; PREFIX replaces KAFKA_. Overrides --config.
     #[arg(long, value_name = "PREFIX", num_args = 0..=1, default_missing_value = "KAFKA_")]
     env: Option<String>,
+    /// Read all settings as librdkafka does, and use its defaults, such as isolation.level=read_committed.
+    #[arg(long)]
+    librdkafka: bool,
 }
 
 /// Splits `KEY=VALUE`. A clap parser would print a rejected argument, which may contain a password.
@@ -102,16 +105,17 @@ impl Connection {
         for (key, value) in &command.defaults {
             builder = builder.set(key, value);
         }
-        let mut config = self
-            .config
-            .as_deref()
-            .map(file::read)
-            .transpose()?
-            .unwrap_or_default();
+        let mut config = match self.librdkafka {
+            true => ConsumerConfig::librdkafka(),
+            false => ConsumerConfig::default(),
+        };
+        if let Some(path) = &self.config {
+            config = file::read(config, path)?;
+        }
         if let Some(prefix) = &self.env {
-            let variables = ConsumerConfig::from_env(prefix, std::env::vars_os())
+            config = config
+                .with_env(prefix, std::env::vars_os())
                 .map_err(|errors| WrongUsage(format!("--env: {errors}")))?;
-            config = config.overridden_by(&variables);
         }
         let mut names_group = config.group_id().is_some();
         builder = builder.config(&config);

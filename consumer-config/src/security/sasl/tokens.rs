@@ -6,6 +6,7 @@ use kafka_wire::sasl::TokenSource;
 use tracing::warn;
 
 use super::{JAAS, LoginModule, MECHANISM, module, unusable};
+use crate::dialect::Dialect;
 use crate::sasl::kinds::Handler;
 use crate::{ConfigError, ConsumerConfig, SaslMechanism};
 
@@ -75,7 +76,10 @@ pub(in crate::security) fn source(
         warn_of_unused_credentials(config);
     }
     if let Some(custom) = custom {
-        if handler != Handler::Default {
+        // librdkafka uses the endpoint only with `sasl.oauthbearer.method=oidc`.
+        if key == ENDPOINT && config.source.dialect == Dialect::Librdkafka {
+            warn!(target: LOG, "{key} has no effect on a custom token source");
+        } else if handler != Handler::Default {
             return Err(unusable(
                 key,
                 "selects a built-in token provider; remove it, or the call to ConsumerBuilder::token_source",

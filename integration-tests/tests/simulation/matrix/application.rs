@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use consumer_app::processor::ProcessorError;
-use consumer_app::{Consumer, ConsumerBuilder, OffsetReset};
+use consumer_app::{Consumer, ConsumerBuilder, ConsumerConfig, OffsetReset};
 
 pub(super) use self::processor::route_name;
 use super::axes::{Api, Client, Group, Identity, Life, Load, Start, Topic};
@@ -58,6 +58,7 @@ fn builder(process: &Arc<Process>) -> ConsumerBuilder {
         .set("metadata.max.age.ms", &millis(6 * SECOND));
     builder = match scenario.client {
         Client::Plain => builder,
+        Client::Librdkafka => builder.config(&ConsumerConfig::librdkafka()),
         Client::Partitioner => builder.set("partitioner", "consistent"),
     };
     if scenario.life == Life::Ready {
@@ -92,7 +93,9 @@ fn builder(process: &Arc<Process>) -> ConsumerBuilder {
                 &millis(scenario.transaction_timeout()),
             );
     }
-    let builder = builder.set("isolation.level", "read_committed");
+    if scenario.client != Client::Librdkafka {
+        builder = builder.set("isolation.level", "read_committed");
+    }
     let assignor = match scenario.group {
         Group::Range => "range",
         Group::Cooperative => "cooperative-sticky",

@@ -56,6 +56,8 @@ axes! {
         Plain,
         /// `partitioner=consistent`, and outputs whose keys select their partitions.
         Partitioner,
+        /// `ConsumerConfig::librdkafka()` supplies the isolation level and the partitioner.
+        Librdkafka,
     }
     order: Order { Key, Partition, Unordered, }
     controls: Controls {

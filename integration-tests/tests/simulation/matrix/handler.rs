@@ -224,7 +224,9 @@ impl Running {
                 false => (Output::to(OUTPUTS), record.input as usize),
             };
             match world.scenario.client {
-                Client::Partitioner => output.value(value).key(CRC_KEYS[partition]),
+                Client::Partitioner | Client::Librdkafka => {
+                    output.value(value).key(CRC_KEYS[partition])
+                }
                 _ => output.value(value).partition(partition as i32),
             }
         };

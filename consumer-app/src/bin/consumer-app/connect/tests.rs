@@ -296,20 +296,27 @@ fn any_file_name_and_common_encoding_is_read() {
         ] {
             let (_folder, path) = file(name, &bytes);
             assert_eq!(
-                file::read(path.as_ref()).unwrap().client_id(),
+                file::read(ConsumerConfig::default(), path.as_ref())
+                    .unwrap()
+                    .client_id(),
                 "für",
                 "{bytes:?}"
             );
         }
     }
     let (_folder, path) = file("mixed", b"# f\xfcr\nclient.id=f\xc3\xbcr");
-    assert_eq!(file::read(path.as_ref()).unwrap().client_id(), "für");
+    assert_eq!(
+        file::read(ConsumerConfig::default(), path.as_ref())
+            .unwrap()
+            .client_id(),
+        "für"
+    );
 }
 
 #[test]
 fn a_file_over_one_mebibyte_is_rejected() {
     let (_folder, path) = file("a.toml", "#".repeat(1 << 20));
-    file::read(path.as_ref()).unwrap();
+    file::read(ConsumerConfig::default(), path.as_ref()).unwrap();
     let (_folder, path) = file("a.toml", "#".repeat((1 << 20) + 1));
     assert!(usage_error(&["-F", &path]).contains("1 MiB"));
 }
