@@ -133,6 +133,12 @@ impl BufferActor {
         self
     }
 
+    /// Applies `auto.offset.reset.safe=true`.
+    #[doc(hidden)]
+    pub fn reset_safely(&mut self) {
+        self.machine.reset_safely();
+    }
+
     /// Enables end-of-partition signals. When a Fetch response or a resume shows that a partition's position is at the
     /// end of its log, the actor queues the partition in `ends` and wakes the reader.
     #[must_use]

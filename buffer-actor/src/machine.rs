@@ -108,7 +108,7 @@ use self::room::Room;
 use self::take::Reader;
 use crate::error::PartitionError;
 use crate::ids::{FetchEpoch, Lane, PartitionId, TicketId};
-use crate::model::{Ask, BufferConfig, Completed, Effect, Item, MaxWait, Origin};
+use crate::model::{Ask, BufferConfig, Completed, Effect, Item, MaxWait, Origin, ResetPolicy};
 use crate::small_map::SmallMap;
 
 /// The machine's effects, in the order in which to perform them. `D` is the type of the records, which the machine
@@ -169,6 +169,8 @@ const MIN_BACKOFF: Duration = Duration::from_millis(1);
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct BufferMachine<D> {
     config: BufferConfig,
+    /// Where a partition starts that has never had a position. `config.reset` applies to one that has lost it.
+    first_start: ResetPolicy,
     partitions: Partitions<D>,
     nodes: SmallMap<NodeId, Node>,
     /// The nodes with an idle lane for which the machine is about to try to grant a request, the longest-waiting node
@@ -220,6 +222,7 @@ impl<D> BufferMachine<D> {
     pub fn new(config: BufferConfig, seed: u64) -> Self {
         Self {
             budget: Budget::new(config.buffer_memory),
+            first_start: config.reset,
             config,
             partitions: Partitions::new(),
             nodes: SmallMap::new(),

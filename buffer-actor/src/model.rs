@@ -80,6 +80,15 @@ pub struct CommittedOffset {
     pub leader_epoch: Option<i32>,
 }
 
+impl CommittedOffset {
+    /// The result of a lookup for a partition without an offset, in a topic that is not new to the group.
+    #[doc(hidden)]
+    pub const MISSING: Self = Self {
+        offset: -2,
+        leader_epoch: None,
+    };
+}
+
 /// A partition that the planner wants to fetch from a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Candidate {

@@ -119,8 +119,8 @@ impl ConsumerConfig {
     }
 }
 
-/// Whether the key is the Java consumer's or this crate's own. The monitoring keys do not count, because applications may already
-/// have variables with similar names.
+/// Whether the key is the Java consumer's or this crate's own. The monitoring keys and the safe reset do not count, because
+/// applications may already have variables with similar names, such as `KAFKA_AUTO_OFFSET_RESET_MODE`.
 pub(super) fn is_consumer_key(key: &ConfigKey) -> bool {
     let mut others = compat::producer::KEYS
         .iter()
@@ -128,7 +128,9 @@ pub(super) fn is_consumer_key(key: &ConfigKey) -> bool {
         .chain(super::registry::KEYS)
         .chain(super::monitoring::KEYS)
         .chain(super::producer::KEYS);
-    !dialect::is_librdkafka_only(key.name) && others.all(|other| other.name != key.name)
+    key.name != "auto.offset.reset.safe"
+        && !dialect::is_librdkafka_only(key.name)
+        && others.all(|other| other.name != key.name)
 }
 
 fn has_effect(key: &ConfigKey) -> bool {

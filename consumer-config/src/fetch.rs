@@ -38,6 +38,10 @@ section! {
     /// Where to start in a partition without a valid position.
     "auto.offset.reset" => pub auto_offset_reset: OffsetReset = Reset, OffsetReset::Latest;
 
+    /// Whether `latest` and `by_duration` apply only to a topic for which the group has no offsets. Any other partition without a
+    /// valid position starts at the log start.
+    "auto.offset.reset.safe" => pub auto_offset_reset_safe: bool = LibrdkafkaFlag, false;
+
     /// `read_committed` hides records of open and aborted transactions. It is the default for a librdkafka configuration.
     "isolation.level" => pub isolation_level: IsolationLevel
         = OneOf::<IsolationLevel>::in_any_case(), IsolationLevel::ReadUncommitted;

@@ -158,6 +158,12 @@ impl CoordinatorActor {
         self
     }
 
+    /// Applies `auto.offset.reset.safe=true`.
+    #[doc(hidden)]
+    pub fn reset_safely(&mut self) {
+        self.machine.reset_safely();
+    }
+
     /// Makes the actor request a refresh from the metadata actor when a commit finds that a topic may have been deleted
     /// or recreated.
     #[must_use]

@@ -52,6 +52,7 @@ mod ownership;
 mod parts;
 mod report;
 mod requests;
+mod safe_reset;
 #[cfg(test)]
 mod tests;
 mod write_back;
@@ -203,6 +204,10 @@ impl CoordinatorMachine {
     /// Makes handovers from now on wait for a rebalance listener.
     pub(crate) const fn attach_listener(&mut self) {
         self.config.has_listener = true;
+    }
+
+    pub(crate) fn reset_safely(&mut self) {
+        self.committed.safe_reset = Some(safe_reset::SafeReset::default());
     }
 
     /// The request that takes the member out of the group if the actor panics, and where to send it.

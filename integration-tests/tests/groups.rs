@@ -24,6 +24,7 @@ mod groups {
     pub(crate) mod restarts;
     pub(crate) mod resume;
     pub(crate) mod revoked;
+    pub(crate) mod safe_reset;
     pub(crate) mod service;
     pub(crate) mod share;
     pub(crate) mod share_faults;

@@ -13,6 +13,7 @@ use crate::messages::{
     CommittedFound, EpochsEnd, IdChange, LeadersChanged, PositionsFound, ReportError,
     TopicIdChanged, TopicsRecreated, WakeReader,
 };
+use crate::model::CommittedOffset;
 
 impl BufferActor {
     /// Copies each partition's topic id from the metadata in `cluster` to its shared state. If an id has changed, the
@@ -107,7 +108,11 @@ impl Handler<CommittedFound> for BufferActor {
     fn handle(&mut self, mut message: CommittedFound, ctx: &mut Context<Self>) {
         for (id, _, found) in &mut message.0 {
             if let Some(state) = self.state(*id) {
-                found.take_if(|found| self.shared.is_stale_commit(state.name(), found.offset));
+                if found
+                    .is_some_and(|found| self.shared.is_stale_commit(state.name(), found.offset))
+                {
+                    *found = Some(CommittedOffset::MISSING);
+                }
                 if let Some(found) = found.filter(|found| found.offset >= 0) {
                     state.inherit_commit(found.offset);
                 }

@@ -30,7 +30,7 @@ impl<D> BufferMachine<D> {
             self.unassign(id);
         }
         self.forget_unassigned();
-        let reset = self.reset_position();
+        let reset = self.first_position();
         let added = self
             .partitions
             .insert_all(new.into_iter().map(|(name, start)| {

@@ -47,7 +47,7 @@ impl<D> BufferMachine<D> {
         found: impl IntoIterator<Item = (PartitionId, FetchEpoch, Option<CommittedOffset>)>,
         effects: &mut Effects<D>,
     ) {
-        let reset = self.reset_position();
+        let (first, reset) = (self.first_position(), self.reset_position());
         for (id, epoch, committed) in found {
             let Some(partition) = self.partitions.get_mut(id) else {
                 continue;
@@ -75,7 +75,10 @@ impl<D> BufferMachine<D> {
                     self.check_partition(id);
                 }
                 None => {
-                    partition.position = reset;
+                    partition.position = match committed {
+                        Some(CommittedOffset::MISSING) => reset,
+                        _ => first,
+                    };
                     self.begin(now, id, effects);
                     self.notice_data(now, id, effects);
                 }

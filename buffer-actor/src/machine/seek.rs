@@ -147,8 +147,23 @@ impl<D> BufferMachine<D> {
         }
     }
 
+    /// Makes a partition that loses its position resume at the log start, unless the policy is to report an error.
+    pub(crate) fn reset_safely(&mut self) {
+        if self.config.reset != ResetPolicy::None {
+            self.config.reset = ResetPolicy::Earliest;
+        }
+    }
+
     pub(super) const fn reset_position(&self) -> Position {
-        match self.config.reset {
+        Self::position_by(self.config.reset)
+    }
+
+    pub(super) const fn first_position(&self) -> Position {
+        Self::position_by(self.first_start)
+    }
+
+    const fn position_by(policy: ResetPolicy) -> Position {
+        match policy {
             ResetPolicy::Earliest => Position::Wanted(ResetTo::Earliest),
             ResetPolicy::Latest => Position::Wanted(ResetTo::Latest),
             ResetPolicy::Since(age) => Position::Wanted(ResetTo::Since(age)),

@@ -73,6 +73,9 @@ impl<R: Route> Wiring<R> {
         if !config.enable_auto_offset_store() {
             actor.store_offsets_manually();
         }
+        if config.auto_offset_reset_safe() {
+            actor.reset_safely();
+        }
         context.run(actor.watched(self.vital("coordinator")));
         Ok(port)
     }
@@ -90,6 +93,9 @@ impl<R: Route> Wiring<R> {
         let config = settings::buffer(config, self.plan.policy);
         let (memory, shared) = (ports.memory.clone(), ports.shared.clone());
         let mut actor = BufferActor::new(config, fastrand::u64(..), memory, shared, neighbours);
+        if self.plan.config.auto_offset_reset_safe() {
+            actor.reset_safely();
+        }
         if let Some(ends) = &ports.ends {
             actor = actor.reporting_ends(ends.clone());
         }

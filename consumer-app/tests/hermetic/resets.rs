@@ -1,5 +1,6 @@
 //! `auto.offset.reset`: where reading starts, and what happens when an offset is out of range.
 
+mod safe;
 mod topic_ids;
 
 use std::time::Duration;

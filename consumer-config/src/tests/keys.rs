@@ -17,6 +17,7 @@ share.acquire.mode | record_limit | batch_optimized | exact ~ ∅
 compression.type | | x |
 max.request.size | | x |
 partitioner | | x |
+auto.offset.reset.safe | false | true | latest
 transaction.timeout.ms | | x |
 transactional.id | | x |
 schema.registry.url | | x -> [hidden] |

@@ -5,6 +5,7 @@
 //! positions for the buffer, and one result per call. The caller must call `expire` and `act` after each input and at
 //! the time that `due` returns.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
@@ -14,6 +15,7 @@ use kafka_wire::WireError;
 
 use super::context::{Context, Retry};
 use super::finder::rejection_error;
+use super::safe_reset::{self, SafeReset};
 use crate::error::GroupError;
 use crate::model::{
     CallId, Effect, Fetched, Identity, OffsetAndMetadata, Request, RequestId, Response,
@@ -28,6 +30,7 @@ pub(super) struct CommittedOffsets {
     /// Whether the last OffsetFetch request was for all of the group's partitions. Such requests alternate with
     /// requests for listed partitions, so that a partition that keeps failing cannot starve a call for all offsets.
     was_for_all: bool,
+    pub(super) safe_reset: Option<SafeReset>,
 }
 
 #[derive(Debug)]
@@ -44,6 +47,8 @@ struct Wanted {
     /// request was sent, the response is not used for it, because it could predate the last commit of the partition's
     /// previous owner.
     is_requested: bool,
+    /// The partition has no offset, so its requests include its topic's other partitions.
+    needs_siblings: bool,
 }
 
 #[derive(Debug)]
@@ -78,6 +83,7 @@ impl CommittedOffsets {
         let wanted = Wanted {
             epoch,
             name,
+            needs_siblings: false,
             is_requested: false,
         };
         self.positions.insert(partition, wanted);
@@ -122,7 +128,14 @@ impl CommittedOffsets {
         }
         let positions = self.positions.values().map(|wanted| &wanted.name);
         let calls = self.calls.iter().flat_map(|call| &call.missing);
-        let partitions: BTreeSet<TopicPartition> = positions.chain(calls).cloned().collect();
+        let uncommitted = self
+            .positions
+            .values()
+            .filter(|wanted| wanted.needs_siblings);
+        let siblings =
+            safe_reset::siblings(uncommitted.map(|wanted| &wanted.name), context.cluster);
+        let partitions: BTreeSet<TopicPartition> =
+            positions.chain(calls).cloned().chain(siblings).collect();
         let any_wants_all = self.calls.iter().any(|call| call.wants_all);
         if partitions.is_empty() && !any_wants_all {
             return;
@@ -226,6 +239,7 @@ impl CommittedOffsets {
     fn found(&mut self, fetched: &Fetched, context: &mut Context<'_>) -> bool {
         let mut again = false;
         let mut positions = Vec::new();
+        let committed_topics = LazyCell::new(|| safe_reset::committed_topics(fetched));
         self.positions
             .retain(|partition, wanted| match fetched.get(&wanted.name) {
                 _ if !wanted.is_requested => true,
@@ -235,10 +249,18 @@ impl CommittedOffsets {
                     true
                 }
                 Some(Ok(offset)) => {
-                    let committed = offset.as_ref().map(|offset| CommittedOffset {
+                    let mut committed = offset.as_ref().map(|offset| CommittedOffset {
                         offset: offset.offset,
                         leader_epoch: offset.leader_epoch,
                     });
+                    if let Some(safe_reset) = &mut self.safe_reset {
+                        let is_added = safe_reset.observe(&wanted.name, context.cluster);
+                        if is_added || committed_topics.contains(wanted.name.topic()) {
+                            committed.get_or_insert(CommittedOffset::MISSING);
+                        } else if !std::mem::replace(&mut wanted.needs_siblings, true) {
+                            return true;
+                        }
+                    }
                     positions.push((*partition, wanted.epoch, committed));
                     false
                 }

@@ -64,7 +64,10 @@ fn builder(process: &Arc<Process>) -> ConsumerBuilder {
     if scenario.life == Life::Ready {
         builder = builder.ready_when_caught_up(true);
     }
-    if scenario.start == Start::Resumed {
+    if scenario.start == Start::ResumedSafely {
+        builder = builder.set("auto.offset.reset.safe", "true");
+    }
+    if scenario.start != Start::NewGroup {
         builder = builder.auto_offset_reset(OffsetReset::Latest);
     } else if !scenario.api.is_share() {
         builder = builder.auto_offset_reset(OffsetReset::Earliest);

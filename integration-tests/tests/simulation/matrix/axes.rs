@@ -50,6 +50,8 @@ axes! {
         NewGroup,
         /// The group has committed offsets, and `auto.offset.reset` is `latest`, which turns a lost offset into lost records.
         Resumed,
+        /// The same with `auto.offset.reset.safe`.
+        ResumedSafely,
     }
     /// Settings that must change no promise.
     client: Client {
@@ -208,7 +210,7 @@ pub(super) fn rules() -> Vec<Rule> {
         Rule::refused(share_processor, of([Order::Partition]), "a share group delivers in no order"),
         Rule::refused(of([Stream]), of([Controls::HandlerTimeout]), "handler_timeout cannot cancel the work of a stream"),
         Rule::refused(share, of([Life::Ready]), "a share group does not report the ends of its partitions"),
-        Rule::refused(share, of([Start::Resumed]), "set share.auto.offset.reset on the share group"),
+        Rule::refused(share, of([Start::Resumed, Start::ResumedSafely]), "set share.auto.offset.reset on the share group"),
 
         // Only a processor has these settings.
         Rule::meaningless(plain, routes),

@@ -162,8 +162,9 @@ fn may_be_passed_over(history: &History, record: &Record) -> Option<Limit> {
     // Under `latest` a member keeps its position in a recreated topic, and may commit it before a Fetch shows it to be out of range.
     let is_handled = record.finish.is_some();
     if is_early
-        && scenario.start == Start::Resumed
-        && (was_overtaken || has_new_log && (is_unseen || is_handled))
+        && scenario.start != Start::NewGroup
+        && (was_overtaken && scenario.start == Start::Resumed
+            || has_new_log && (is_unseen || is_handled))
     {
         Some(Limit::ResetToLatest)
     } else {

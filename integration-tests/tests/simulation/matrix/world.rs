@@ -89,7 +89,7 @@ impl World {
             world
                 .broker
                 .configure_share_group(GROUP, config.lock_duration(Duration::from_secs(15)));
-        } else if scenario.start == Start::Resumed {
+        } else if scenario.start != Start::NewGroup {
             for input in Input::ALL {
                 (world
                     .broker
