@@ -139,7 +139,8 @@ impl<'a> Intake<'a> {
             .order
             .unwrap_or_default()
         {
-            Order::Key => Some(OrderKey::new(record.key().map_or(0, |key| {
+            Order::NonNullKey if record.key().is_none() => None,
+            Order::NonNullKey | Order::Key => Some(OrderKey::new(record.key().map_or(0, |key| {
                 let mut hasher = self.hasher.build_hasher();
                 hasher.write(key);
                 hasher.finish()

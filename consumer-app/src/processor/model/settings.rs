@@ -41,6 +41,8 @@ pub enum Order {
     Partition,
     /// None.
     Unordered,
+    /// Records with the same key. Records with a null key are unordered; an empty key is a key.
+    NonNullKey,
 }
 
 /// The action after a record's last failed attempt.

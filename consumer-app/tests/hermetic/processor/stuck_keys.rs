@@ -242,3 +242,31 @@ fn the_stuck_records_that_retention_has_left_are_delivered() {
         });
     }
 }
+
+#[test]
+fn non_null_key_order_holds_only_the_records_of_a_stuck_key_also_after_a_restart() {
+    run(async {
+        let broker = broker(1);
+        let [null, empty] = [ProducerRecord::new("v"), ProducerRecord::new("v").key("")];
+        broker
+            .produce("t", 0, [null, empty].into_iter().cycle().take(6))
+            .unwrap();
+        for (stuck, expected) in [(0..2, vec![2, 4]), (0..0, vec![0, 1, 3, 5])] {
+            let (processor, (calls, handled)) = (
+                processor(&broker).order(consumer_app::processor::Order::NonNullKey),
+                std::sync::mpsc::channel(),
+            );
+            let running = processor
+                .shutdown_on(sleep(SECOND * 20))
+                .run(move |record: Delivery| {
+                    let is_stuck = stuck.contains(&record.offset());
+                    if !is_stuck {
+                        calls.send(record.offset()).unwrap();
+                    }
+                    hang_if(is_stuck)
+                });
+            running.await.unwrap();
+            assert_eq!(Vec::from_iter(handled.try_iter()), expected);
+        }
+    });
+}

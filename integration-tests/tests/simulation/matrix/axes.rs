@@ -61,7 +61,7 @@ axes! {
         /// `ConsumerConfig::librdkafka()` supplies the isolation level and the partitioner.
         Librdkafka,
     }
-    order: Order { Key, Partition, Unordered, }
+    order: Order { Key, Partition, Unordered, NonNullKey, }
     controls: Controls {
         None,
         RateLimit,
@@ -207,7 +207,7 @@ pub(super) fn rules() -> Vec<Rule> {
         Rule::refused(of([ShareRun]), routes, "a share group cannot acquire records for one route"),
         Rule::refused(share_processor, of([Subscription::Pattern]), "a share group cannot subscribe to a pattern"),
         Rule::refused(share_processor, jobs, "until_end and redrive need a consumer group"),
-        Rule::refused(share_processor, of([Order::Partition]), "a share group delivers in no order"),
+        Rule::refused(share_processor, of([Order::Partition, Order::NonNullKey]), "a share group delivers in no order"),
         Rule::refused(of([Stream]), of([Controls::HandlerTimeout]), "handler_timeout cannot cancel the work of a stream"),
         Rule::refused(share, of([Life::Ready]), "a share group does not report the ends of its partitions"),
         Rule::refused(share, of([Start::Resumed, Start::ResumedSafely]), "set share.auto.offset.reset on the share group"),

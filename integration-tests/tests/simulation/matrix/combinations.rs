@@ -44,7 +44,7 @@ fn features() -> Vec<(&'static str, Vec<Values>)> {
     vec![
         ("retries, rate limits, dead letters", vec![of([RateLimit, RetryFor, Breaker, BreakerAndRetryFor, Pause]), of([LetterSink, Skip, Stop])]),
         ("`handler_timeout`", vec![of([Controls::HandlerTimeout])]),
-        ("`Order::Partition`", vec![of([Order::Partition])]),
+        ("`Order::Partition`", vec![of([Order::Partition, Order::NonNullKey])]),
         ("patterns", vec![of([Subscription::Pattern])]),
         ("routes", vec![of([Subscription::RouteNames, Subscription::RoutePatterns, Subscription::RouteBoth])]),
         ("`until_end`, `redrive`", vec![of([Life::Job, Life::JobOfThree, Life::Redrive])]),

@@ -39,7 +39,7 @@ const MUTATIONS: [Mutation; 8] = [
         promise: 3,
         file: "consumer-app/src/processor/driver/intake.rs",
         original: "Order::Key => Some(",
-        replacement: "Order::Key if MUTATED => None, Order::Key => Some(",
+        replacement: "Order::Key if MUTATED => None, Order::NonNullKey | Order::Key => Some(",
         within: "handler=Flaky",
     },
     // A job ends when its own partitions are finished.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use test_broker::{BatchBuilder, ProducerRecord};
 
-use super::axes::{Keys, Life, Load, Scenario};
+use super::axes::{Keys, Life, Load, Order, Scenario};
 use super::history::{Input, Record, RecordId};
 use super::world::World;
 
@@ -192,6 +192,12 @@ impl World {
         match (input, keys) {
             (Input::Troubled, Keys::Hot) if offset % 10 == 9 => Some(offset as u32),
             (Input::Troubled, Keys::Hot) => Some(0),
+            // This order treats the two kinds of records differently, so one partition has both.
+            (Input::Troubled, Keys::Null)
+                if self.scenario.order == Order::NonNullKey && offset % 2 == 0 =>
+            {
+                Some(offset as u32 % KEYS)
+            }
             (Input::Troubled, Keys::Null) => None,
             _ => Some(offset as u32 % KEYS),
         }

@@ -167,6 +167,7 @@ fn configure(process: &Arc<Process>, processor: Processor) -> Processor {
     };
     processor = match scenario.order {
         Order::Key => processor,
+        Order::NonNullKey => processor.order(processor::Order::NonNullKey),
         Order::Partition => processor.order(processor::Order::Partition),
         Order::Unordered => processor.order(processor::Order::Unordered),
     };

@@ -14,12 +14,15 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
     if scenario.order == Order::Unordered || scenario.api.is_share() {
         return;
     }
-    let is_by_key = scenario.order == Order::Key && scenario.api.is_processor();
+    let is_by_key = scenario.order != Order::Partition && scenario.api.is_processor();
     let mut previous: BTreeMap<_, (&Record, Effect)> = BTreeMap::new();
     for record in &history.records {
         let Some(&last) = record.effects.last() else {
             continue;
         };
+        if scenario.order == Order::NonNullKey && record.key.is_none() {
+            continue;
+        }
         // What has been deleted cannot be written again.
         let lane = (
             record.input,
