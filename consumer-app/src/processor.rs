@@ -53,7 +53,7 @@ pub use self::model::error::{BoxError, Failure, Outage, Permanent, ProcessorErro
 pub use self::model::metrics::{
     HandlerTime, ProcessorMetrics, RouteMetrics, TransactionMetrics, UnfinishedRecord,
 };
-pub use self::model::output::{Output, UnwritableTopic};
+pub use self::model::output::{IntoTopic, Output, UnwritableTopic};
 pub use self::model::settings::Order;
 use self::model::settings::{FOREVER, GroupKind, LastResort};
 use self::model::topics::Topics;

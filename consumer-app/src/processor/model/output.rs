@@ -68,11 +68,37 @@ pub(crate) enum InvalidOutput {
     Timestamp,
 }
 
+/// A topic's name for [`Output::to`]: a `&String`, or anything that converts into `Arc<str>`, such as `&str` and `String`.
+///
+/// The compiler infers `Via`, which keeps the two implementations apart.
+pub trait IntoTopic<Via> {
+    /// The name.
+    fn into_topic(self) -> Arc<str>;
+}
+
+impl<T: Into<Arc<str>>> IntoTopic<Arc<str>> for T {
+    fn into_topic(self) -> Arc<str> {
+        self.into()
+    }
+}
+
+impl IntoTopic<String> for &String {
+    fn into_topic(self) -> Arc<str> {
+        self.as_str().into()
+    }
+}
+
 impl Output {
     /// A record for `topic`, on the consumer's cluster.
-    pub fn to(topic: impl Into<Arc<str>>) -> Self {
+    ///
+    /// ```
+    /// # use consumer_app::processor::Output;
+    /// let topic = String::from("invoices");
+    /// assert_eq!(Output::to(&topic), Output::to("invoices"));
+    /// ```
+    pub fn to<Via>(topic: impl IntoTopic<Via>) -> Self {
         Self {
-            topic: topic.into(),
+            topic: topic.into_topic(),
             partition: None,
             timestamp: None,
             key: None,
