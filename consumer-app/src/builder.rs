@@ -34,6 +34,9 @@ pub struct ConsumerBuilder {
     tokens: Option<Arc<dyn TokenSource>>,
     policy: Policy,
     membership: Membership,
+    /// Whether it comes from the module `testing`.
+    #[cfg(feature = "test-util")]
+    pub(crate) is_for_test: bool,
 }
 
 impl ConsumerBuilder {

@@ -55,9 +55,21 @@ pub fn share_builder(broker: &TestBroker, group: &str) -> ConsumerBuilder {
 }
 
 fn connected(broker: &TestBroker) -> ConsumerBuilder {
-    Consumer::builder()
+    let mut builder = Consumer::builder();
+    builder.is_for_test = true;
+    builder
         .bootstrap_servers(&broker.bootstrap_servers())
         .connector(Arc::new(Pipe::new(broker)))
+}
+
+/// Whether Tokio's clock stands still while the real one advances.
+#[expect(clippy::disallowed_methods, reason = "compares the two clocks")]
+pub(crate) fn is_clock_paused() -> bool {
+    let (before, real) = (actor_kit::now(), std::time::Instant::now());
+    while real.elapsed().is_zero() {
+        std::hint::spin_loop();
+    }
+    actor_kit::now() == before
 }
 
 /// Connects to a [`TestBroker`] in memory. Connections to unknown addresses and stopped nodes are refused.

@@ -91,6 +91,13 @@ impl<S> Processor<S> {
         if let Some(rule) = self.settings.violation(self.workers.len()) {
             return Err(ProcessorError::InvalidSetting(rule));
         }
+        #[cfg(feature = "test-util")]
+        if self.builder.is_for_test && !self.settings.is_local && crate::testing::is_clock_paused()
+        {
+            return Err(ProcessorError::InvalidSetting(
+                "the consumer's thread cannot share a paused clock; call local() on the processor, and run the test with testing::run",
+            ));
+        }
         let runtime = Handle::try_current().map_err(cannot_start)?;
         let processor = self.handle();
         // The application's listener may block, which must not delay heartbeats. Outputs keep the actors' thread busy enough.

@@ -199,3 +199,12 @@ fn commits_continue_while_a_handler_blocks_the_runtime() {
         .unwrap();
     assert_eq!(committed(&broker, 0), 10);
 }
+
+#[test]
+fn a_test_on_the_paused_clock_is_advised_to_call_local() {
+    run(async {
+        let builder = consumer_app::testing::builder(&broker(1)).group_id("g");
+        let error = builder.processor(["t"]).run(succeed).await.unwrap_err();
+        assert!(error.to_string().contains("call local()"), "{error}");
+    });
+}
