@@ -131,7 +131,12 @@ pub(crate) fn handle(
 ) -> Step {
     match request {
         Request::ApiVersions(request) => {
-            respond(context, &api_versions::handle(cluster, context, &request))
+            // The response of v5 is that of v4.
+            frame(
+                context.correlation_id,
+                context.version.min(4),
+                &api_versions::handle(cluster, context, &request),
+            )
         }
         Request::Metadata(request) => {
             respond(context, &metadata::handle(cluster, context, &request))

@@ -1,5 +1,6 @@
 //! Decodes requests after the wire guard has validated their counts and lengths.
 
+mod api_versions;
 mod offset_commit;
 mod share;
 mod summary;
@@ -7,17 +8,17 @@ mod txn_offset_commit;
 
 use bytes::Bytes;
 use kafka_protocol::messages::{
-    AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, ApiKey, ApiVersionsRequest,
-    ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, CreateTopicsRequest,
-    DeleteTopicsRequest, DescribeGroupsRequest, EndTxnRequest, FetchRequest,
-    FindCoordinatorRequest, GetTelemetrySubscriptionsRequest, HeartbeatRequest,
-    InitProducerIdRequest, JoinGroupRequest, LeaveGroupRequest, ListGroupsRequest,
-    ListOffsetsRequest, MetadataRequest, OffsetCommitRequest, OffsetFetchRequest,
-    OffsetForLeaderEpochRequest, ProduceRequest, PushTelemetryRequest, SaslAuthenticateRequest,
-    SaslHandshakeRequest, ShareGroupHeartbeatRequest, SyncGroupRequest,
+    AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, ApiKey, ConsumerGroupDescribeRequest,
+    ConsumerGroupHeartbeatRequest, CreateTopicsRequest, DeleteTopicsRequest, DescribeGroupsRequest,
+    EndTxnRequest, FetchRequest, FindCoordinatorRequest, GetTelemetrySubscriptionsRequest,
+    HeartbeatRequest, InitProducerIdRequest, JoinGroupRequest, LeaveGroupRequest,
+    ListGroupsRequest, ListOffsetsRequest, MetadataRequest, OffsetCommitRequest,
+    OffsetFetchRequest, OffsetForLeaderEpochRequest, ProduceRequest, PushTelemetryRequest,
+    SaslAuthenticateRequest, SaslHandshakeRequest, ShareGroupHeartbeatRequest, SyncGroupRequest,
 };
 use kafka_protocol::protocol::Decodable;
 
+pub(crate) use api_versions::ApiVersions;
 pub(crate) use offset_commit::COMMIT_BY_TOPIC_ID;
 pub(crate) use share::{ShareFetchOptions, ShareRequest};
 pub(crate) use txn_offset_commit::{TXN_COMMIT_BY_TOPIC_ID, TxnOffsetCommit};
@@ -28,7 +29,7 @@ use crate::wire::{Malformed, check};
 /// A decoded request of a supported API.
 #[derive(Debug)]
 pub(crate) enum Request {
-    ApiVersions(ApiVersionsRequest),
+    ApiVersions(ApiVersions),
     Metadata(MetadataRequest),
     CreateTopics(CreateTopicsRequest),
     DeleteTopics(DeleteTopicsRequest),
@@ -70,7 +71,7 @@ impl Request {
     pub(crate) fn decode(api: ApiKey, version: i16, body: Bytes) -> Result<Self, Malformed> {
         check(api, version, &body)?;
         Ok(match api {
-            ApiKey::ApiVersions => Self::ApiVersions(decoded(body, version)?),
+            ApiKey::ApiVersions => Self::ApiVersions(ApiVersions::decode(body, version)?),
             ApiKey::Metadata => Self::Metadata(decoded(body, version)?),
             ApiKey::CreateTopics => Self::CreateTopics(decoded(body, version)?),
             ApiKey::DeleteTopics => Self::DeleteTopics(decoded(body, version)?),

@@ -2,10 +2,11 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::api_versions_response::{
     ApiVersion, FinalizedFeatureKey, SupportedFeatureKey,
 };
-use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse};
+use kafka_protocol::messages::{ApiKey, ApiVersionsResponse};
 
 use super::{RequestContext, Versions, text};
 use crate::cluster::Cluster;
+use crate::request::ApiVersions;
 
 const TRANSACTION_VERSION: &str = "transaction.version";
 /// The first version that lists features (KIP-584).
@@ -16,7 +17,7 @@ const FEATURES_FROM_ZERO: i16 = 4;
 pub(super) fn handle(
     cluster: &Cluster,
     context: &RequestContext,
-    request: &ApiVersionsRequest,
+    request: &ApiVersions,
 ) -> ApiVersionsResponse {
     let response = ApiVersionsResponse::default().with_throttle_time_ms(context.throttle_ms);
     if let Some(forced) = context.forced_at_top() {
@@ -28,6 +29,14 @@ pub(super) fn handle(
     ];
     if context.version >= 3 && !software.into_iter().all(|text| is_software_text(text)) {
         return response.with_error_code(ResponseError::InvalidRequest.code());
+    }
+    match (request.cluster.as_deref(), request.node) {
+        (None, None) => {}
+        (Some(id), Some(node)) if id == cluster.id && node == context.node => {}
+        (Some(_), Some(_)) => {
+            return response.with_error_code(ResponseError::RebootstrapRequired.code());
+        }
+        _ => return response.with_error_code(ResponseError::InvalidRequest.code()),
     }
     let offered = cluster.settings.versions.offered();
     let level = cluster.settings.transactions.version;

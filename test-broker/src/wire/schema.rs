@@ -319,7 +319,15 @@ static SASL_HANDSHAKE: Layout = layout(i16::MAX, &[field(Shape::Text)]);
 static SASL_AUTHENTICATE: Layout = layout(2, &[field(Shape::Blob)]);
 
 // The fields are: client software name and version.
-static API_VERSIONS: Layout = layout(3, &[since(Shape::Text, 3), since(Shape::Text, 3)]);
+static API_VERSIONS: Layout = layout(
+    3,
+    &[
+        since(Shape::Text, 3),
+        since(Shape::Text, 3),
+        since(Shape::Text, 5),
+        since(INT32, 5),
+    ],
+);
 
 // The fields are: topics {id, name}, allow auto creation, include cluster operations, include topic operations.
 static METADATA: Layout = layout(

@@ -43,7 +43,7 @@ const OFFERED: [(i16, i16, i16); 29] = [
     (15, 0, 6),
     (16, 0, 5),
     (17, 0, 1),
-    (18, 0, 4),
+    (18, 0, 5),
     (19, 2, 7),
     (20, 1, 6),
     (22, 0, 5),
@@ -114,7 +114,7 @@ async fn a_future_version_gets_a_version_0_response() {
         5
     );
     let response = ApiVersionsResponse::decode(&mut body, 0).expect("version 0");
-    assert_eq!(offered(&response), [(18, 0, 4)]);
+    assert_eq!(offered(&response), [(18, 0, 5)]);
 }
 
 #[tokio::test]
