@@ -10,7 +10,7 @@ use super::bootstrap::BootstrapServers;
 use super::choice::{MetadataRecoveryStrategy, SecurityProtocol};
 use super::key::{ConfigKey, Field, KindInfo, Slot};
 use super::kind::{
-    Kind, LibrdkafkaFlag, Number, OneOf, OrMinusOne, Protocol, Servers, Shown, Span, Text,
+    Flag, Kind, LibrdkafkaFlag, Number, OneOf, OrMinusOne, Protocol, Servers, Shown, Span, Text,
     shown_by_copy,
 };
 use super::section::{returned, section};
@@ -83,6 +83,10 @@ section! {
     /// What happens when none of the known brokers can be reached (KIP-899).
     "metadata.recovery.strategy" => pub metadata_recovery_strategy: MetadataRecoveryStrategy
         = OneOf::<MetadataRecoveryStrategy>::in_any_case(), MetadataRecoveryStrategy::Rebootstrap;
+
+    /// Whether brokers since Kafka 4.4 reject a connection that was meant for another node or cluster, so that the client bootstraps
+    /// again (KIP-1242). It needs `metadata.recovery.strategy=rebootstrap`.
+    "metadata.cluster.check.enable" => pub metadata_cluster_check_enable: bool = Flag, false;
 
     /// Time without metadata before the client reconnects through `bootstrap.servers` (KIP-1102).
     "metadata.recovery.rebootstrap.trigger.ms" => pub metadata_recovery_rebootstrap_trigger: Duration

@@ -29,7 +29,7 @@ use std::sync::Arc;
 use kafka_wire::connect::{Adaptive, Authenticated, Connect};
 use kafka_wire::sasl::TokenSource;
 
-use crate::{ConfigError, ConfigErrors, ConsumerConfig};
+use crate::{ConfigError, ConfigErrors, ConsumerConfig, MetadataRecoveryStrategy};
 
 /// Returns a connector that encrypts and authenticates the connections of `connector` within the setup timeout. Reads
 /// the files that the configuration names.
@@ -53,11 +53,16 @@ pub fn secured(
             Err(error) => errors.push(error),
         }
     }
-    let adaptive = Adaptive::new(
+    let mut adaptive = Adaptive::new(
         connector,
         config.socket_connection_setup_timeout(),
         config.socket_connection_setup_timeout_max(),
     );
+    if config.metadata_cluster_check_enable()
+        && config.metadata_recovery_strategy() == MetadataRecoveryStrategy::Rebootstrap
+    {
+        adaptive.check_cluster();
+    }
     connector = Arc::new(adaptive.with_request_timeout(config.request_timeout()));
     errors.into_result(connector)
 }

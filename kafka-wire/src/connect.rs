@@ -4,6 +4,7 @@
 
 mod adaptive;
 mod authenticated;
+mod cluster_check;
 mod meter;
 mod refusal;
 mod rotation;
@@ -13,6 +14,9 @@ pub mod tls;
 
 pub use adaptive::{Adaptive, SetupHistory};
 pub use authenticated::Authenticated;
+#[doc(hidden)]
+pub use cluster_check::ClusterCheck;
+pub(super) use cluster_check::Expected;
 #[doc(hidden)]
 pub use meter::Meter;
 pub use refusal::Refusal;

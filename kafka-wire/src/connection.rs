@@ -86,6 +86,9 @@ impl Connection {
                 &mut writer,
                 client_id,
                 params.api_versions,
+                history
+                    .cluster_check()
+                    .and_then(|check| check.expected(&peer)),
                 &mut next_correlation_id,
             );
             let versions = timeout(params.request_timeout, negotiating)
@@ -122,6 +125,11 @@ impl Connection {
             Ok(Err(error)) => error,
             Err(_) => timed_out(step.name(), params.timeout),
         };
+        if error.is_misrouted()
+            && let Some(check) = history.cluster_check()
+        {
+            check.rejection.notify_one();
+        }
         let disconnected = matches!(
             error,
             WireError::ClosedAtOnce { .. } | WireError::Lost { .. }

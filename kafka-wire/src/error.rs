@@ -301,6 +301,7 @@ impl WireError {
             | Self::Correlation { .. }
             | Self::ShutDown { .. } => true,
             Self::Rejected { code, .. } if *code == ErrorCode::UNKNOWN_SERVER_ERROR => true,
+            Self::Refused { .. } if self.is_misrouted() => true,
             Self::Refused { code, .. } | Self::Rejected { code, .. } => code.is_retriable(),
             Self::Authentication { reason, .. } => reason.is_retriable(),
             Self::FrameLength { .. }
@@ -312,5 +313,16 @@ impl WireError {
             | Self::UnsupportedVersion { .. }
             | Self::Unguarded { .. } => false,
         }
+    }
+
+    /// Whether the address leads to another node or cluster than the metadata names (KIP-1242).
+    pub(crate) const fn is_misrouted(&self) -> bool {
+        matches!(
+            self,
+            Self::Refused {
+                code: ErrorCode::REBOOTSTRAP_REQUIRED,
+                ..
+            }
+        )
     }
 }

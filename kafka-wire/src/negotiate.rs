@@ -4,13 +4,14 @@ mod librdkafka_mock;
 #[cfg(test)]
 mod tests;
 
+use super::connect::Expected;
 use super::cursor::Cursor;
 use super::error::WireError;
 use super::frame::{FrameReader, FrameWriter};
 use super::guard;
 use super::header::{self, RequestHeader};
 use super::malformed::Malformed;
-use bytes::Bytes;
+use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse};
 use kafka_protocol::protocol::{Decodable, Message, StrBytes, VersionRange};
 use kafka_types::{ErrorCode, Peer};
@@ -21,6 +22,9 @@ use tokio::io::{AsyncRead, AsyncWrite};
 const SOFTWARE_NAME: &str = "consumer-app";
 /// The version that is sent with [`SOFTWARE_NAME`].
 const SOFTWARE_VERSION: &str = env!("CARGO_PKG_VERSION");
+
+/// The version that names the expected broker. kafka-protocol lacks it; its response is that of v4.
+const CLUSTER_CHECK_SINCE: i16 = 5;
 
 /// The API versions that a broker reported when the connection was opened. For librdkafka's mock cluster, those that it
 /// cannot parse are left out.
@@ -121,6 +125,7 @@ pub(super) async fn negotiate<R, W>(
     writer: &mut FrameWriter<W>,
     client_id: &str,
     mut version: i16,
+    expected: Option<Expected>,
     next_correlation_id: &mut i32,
 ) -> Result<ApiVersionsMap, WireError>
 where
@@ -129,6 +134,9 @@ where
 {
     let peer = reader.peer().clone();
     let ours = ApiVersionsRequest::VERSIONS;
+    if expected.is_some() && version == ours.max {
+        version = CLUSTER_CHECK_SINCE;
+    }
     loop {
         let correlation_id = *next_correlation_id;
         *next_correlation_id = correlation_id.wrapping_add(1);
@@ -136,15 +144,21 @@ where
             correlation_id,
             client_id,
         };
-        let request = request(version);
-        header::append_request(
-            &peer,
-            ApiKey::ApiVersions,
-            version,
-            header,
-            &request,
-            writer.queue(),
-        )?;
+        let (api, out) = (ApiKey::ApiVersions, writer.queue());
+        match expected.as_ref().filter(|_| version == CLUSTER_CHECK_SINCE) {
+            Some(expected) => header::append_body::<ApiVersionsRequest>(
+                &peer,
+                api,
+                version,
+                header,
+                out,
+                |out| {
+                    encode_checked(expected, out);
+                    Ok(())
+                },
+            )?,
+            None => header::append_request(&peer, api, version, header, &request(version), out)?,
+        }
         writer.flush().await?;
         let body = read_response(reader, correlation_id).await;
         let body = body.map_err(|error| match error {
@@ -185,6 +199,15 @@ fn request(version: i16) -> ApiVersionsRequest {
     request
         .with_client_software_name(StrBytes::from_static_str(SOFTWARE_NAME))
         .with_client_software_version(StrBytes::from_static_str(SOFTWARE_VERSION))
+}
+
+fn encode_checked(expected: &Expected, out: &mut BytesMut) {
+    for text in [SOFTWARE_NAME, SOFTWARE_VERSION, &expected.cluster] {
+        header::put_length(out, text.len());
+        out.put_slice(text.as_bytes());
+    }
+    out.put_i32(expected.node);
+    out.put_u8(header::NO_TAGS);
 }
 
 /// The size limit for responses during connection setup, which are all small.
@@ -246,6 +269,7 @@ fn decode(peer: &Peer, version: i16, body: Bytes) -> Result<Outcome, WireError> 
             });
         }
     }
+    let version = version.min(ApiVersionsResponse::VERSIONS.max);
     let mut body = guard::admit(&guard::API_VERSIONS, version, body).map_err(malformed)?;
     let decoded = ApiVersionsResponse::decode(&mut body, version);
     decoded

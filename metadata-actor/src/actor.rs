@@ -272,6 +272,10 @@ impl MetadataActor {
 
 impl Actor for MetadataActor {
     type Context = Context<Self>;
+
+    fn started(&mut self, ctx: &mut Context<Self>) {
+        self.watch_rejections(ctx);
+    }
 }
 
 impl Drop for MetadataActor {

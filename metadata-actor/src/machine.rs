@@ -303,6 +303,12 @@ impl MetadataMachine {
         self.stale(now, effects);
     }
 
+    /// Requests metadata from a bootstrap server, because a broker's address leads to another broker.
+    pub(super) fn misrouted(&mut self, now: Instant, effects: &mut Vec<Effect>) {
+        self.refresh.prefer_bootstrap();
+        self.stale(now, effects);
+    }
+
     /// Starts the application's request for the partition count of a topic.
     pub(super) fn count_partitions(
         &mut self,

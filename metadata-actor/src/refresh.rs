@@ -29,6 +29,9 @@ pub(super) struct Refresh {
     tried: HashSet<Address>,
     /// The addresses that may be down, which are tried last.
     suspects: HashSet<Address>,
+    /// Until the next response, an address of both a broker and a bootstrap server counts as the latter. As a broker's, it
+    /// would never pass the check of a replaced cluster.
+    prefers_bootstrap: bool,
     /// The number of consecutive rounds (passes over all addresses) in which no broker responded.
     failed_rounds: u32,
     /// When the oldest Metadata request since the last successful response was sent.
@@ -70,6 +73,7 @@ impl Refresh {
             not_before: None,
             tried: HashSet::new(),
             suspects: HashSet::new(),
+            prefers_bootstrap: false,
             failed_rounds: 0,
             waiting_since: None,
             incomplete_responses: 0,
@@ -87,6 +91,10 @@ impl Refresh {
     /// Marks an address as possibly down. It is tried last until any broker responds.
     pub(super) fn suspect(&mut self, address: Address) {
         self.suspects.insert(address);
+    }
+
+    pub(super) const fn prefer_bootstrap(&mut self) {
+        self.prefers_bootstrap = true;
     }
 
     /// Returns how many rounds (passes over all addresses) have failed since the last Metadata response.
@@ -132,7 +140,7 @@ impl Refresh {
         // Addresses that may be down move to the end. The sort is stable, so the other addresses keep their round-robin
         // order.
         candidates.sort_by_key(|peer| self.suspects.contains(&peer.address));
-        if overdue {
+        if overdue || self.prefers_bootstrap {
             candidates.sort_by_key(|peer| peer.node.is_some());
         }
         let peer = candidates.into_iter().next()?;
@@ -168,6 +176,7 @@ impl Refresh {
         self.waiting_since = None;
         self.tried.clear();
         self.suspects.clear();
+        self.prefers_bootstrap = false;
         self.turn = self.turn.wrapping_add(1);
         self.incomplete_responses = if is_complete {
             0

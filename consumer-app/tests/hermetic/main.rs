@@ -5,6 +5,7 @@ mod addresses;
 mod bad_input;
 mod batches;
 mod close;
+mod cluster_check;
 mod config_values;
 mod connections;
 mod corruption;

@@ -17,8 +17,6 @@ const NO_REVERSE_LOOKUP: KeyStatus = KeyStatus::Refused(
 );
 const INSIDE: KeyStatus = KeyStatus::Refused("internal to the Java client; remove it");
 const METRICS: KeyStatus = KeyStatus::Skipped("read `Consumer::metrics` instead");
-const CLUSTER_CHECK: KeyStatus =
-    KeyStatus::NotYet("sending the expected cluster and node id to brokers");
 const IO_THREADS: KeyStatus = KeyStatus::NotYet("multiple I/O threads");
 
 const BYTES_OR_TEXT: &[&str] = &[
@@ -84,13 +82,6 @@ pub(crate) static KEYS: &[ConfigKey] = &[
         &["use_all_dns_ips", "default"],
         NO_REVERSE_LOOKUP,
         "DNS lookup mode; all addresses are tried in turn.",
-    ),
-    row(
-        "metadata.cluster.check.enable",
-        "boolean",
-        &["false"],
-        CLUSTER_CHECK,
-        "Whether brokers reject misrouted connections.",
     ),
     row(
         "metrics.sample.window.ms",

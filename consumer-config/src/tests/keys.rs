@@ -17,6 +17,7 @@ share.acquire.mode | record_limit | batch_optimized | exact ~ ∅
 compression.type | | x |
 max.request.size | | x |
 partitioner | | x |
+metadata.cluster.check.enable | false | true | 1
 auto.offset.reset.safe | false | true | latest
 transaction.timeout.ms | | x |
 transactional.id | | x |
@@ -106,7 +107,6 @@ config.providers.file.class | | com.example.Vault ~ ∅
 security.providers | ∅ | com.example.Provider
 bootstrap.resolve.timeout.ms | 0 |
 client.dns.lookup | use_all_dns_ips | resolve_canonical_bootstrap_servers_only
-metadata.cluster.check.enable | false | true
 metrics.sample.window.ms | 30000 |
 metrics.num.samples | 2 |
 metrics.recording.level | INFO |

@@ -9,7 +9,7 @@ use kafka_protocol::messages::ApiVersionsRequest;
 use kafka_protocol::protocol::Message;
 use tokio::time::Instant;
 
-use super::{Connect, ConnectFuture};
+use super::{ClusterCheck, Connect, ConnectFuture};
 use crate::Address;
 use crate::sasl::{Credentials, Provider};
 
@@ -28,6 +28,12 @@ impl Adaptive {
     pub fn new(below: Arc<dyn Connect>, timeout: Duration, max_timeout: Duration) -> Self {
         let history = SetupHistory::new(timeout, max_timeout);
         Self { below, history }
+    }
+
+    /// Applies `metadata.cluster.check.enable=true`.
+    #[doc(hidden)]
+    pub fn check_cluster(&mut self) {
+        self.history.cluster_check = Some(Arc::default());
     }
 
     /// Also limits the ApiVersions exchange to `request.timeout.ms`, as the Java client does.
@@ -68,6 +74,7 @@ impl Connect for Adaptive {
 pub struct SetupHistory {
     initial: AttemptParams,
     max_timeout: Duration,
+    cluster_check: Option<Arc<ClusterCheck>>,
     /// The parameters of each peer's next attempt, and the time of its last failure.
     peers: Mutex<HashMap<Address, (AttemptParams, Instant)>>,
 }
@@ -98,8 +105,15 @@ impl SetupHistory {
                 api_versions: ApiVersionsRequest::VERSIONS.max,
             },
             max_timeout: max_timeout.max(timeout),
+            cluster_check: None,
             peers: Mutex::default(),
         }
+    }
+
+    /// The expected cluster, if connections are checked.
+    #[doc(hidden)]
+    pub const fn cluster_check(&self) -> Option<&Arc<ClusterCheck>> {
+        self.cluster_check.as_ref()
     }
 
     pub(crate) fn params(&self, address: &Address) -> AttemptParams {

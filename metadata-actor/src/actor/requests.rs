@@ -11,6 +11,7 @@ use kafka_protocol::messages::{
 };
 use kafka_types::Peer;
 use kafka_wire::WireError;
+use kafka_wire::connect::ClusterCheck;
 use kafka_wire::control::Link;
 use tracing::{info, warn};
 
@@ -27,7 +28,23 @@ const SLOW_RESPONSE: Duration = Duration::from_secs(5);
 /// A response with more topics is decoded and merged in separate steps, between which a heartbeat can be sent.
 const MANY_TOPICS: usize = 1_000;
 
+fn cluster_check(options: &Options) -> Option<&Arc<ClusterCheck>> {
+    options.connector.setup_history()?.cluster_check()
+}
+
 impl MetadataActor {
+    /// Bootstraps again whenever a connection of any actor has reached the wrong broker (KIP-1242).
+    pub(super) fn watch_rejections(&self, ctx: &mut Context<Self>) {
+        let Some(check) = cluster_check(&self.options).cloned() else {
+            return;
+        };
+        let rejected = async move { check.rejected().await };
+        ctx.spawn(wrap_future::<_, Self>(rejected).map(|(), actor, ctx| {
+            actor.run(ctx, |machine, now, effects| machine.misrouted(now, effects));
+            actor.watch_rejections(ctx);
+        }));
+    }
+
     pub(super) fn send_metadata(
         &mut self,
         peer: Peer,
@@ -187,12 +204,15 @@ async fn request_metadata(
     let response = client
         .call_version(version, &request, options.request_timeout)
         .await?;
-    let api = ApiKey::Metadata;
+    let (api, cluster) = (ApiKey::Metadata, response.cluster_id.clone());
     let view = codec::view(response, topics, version).map_err(|code| WireError::Rejected {
         peer,
         api,
         code,
     })?;
+    if let Some(check) = cluster_check(options) {
+        check.learn(cluster.as_deref());
+    }
     if view.topics.len() > MANY_TOPICS {
         tokio::task::yield_now().await;
     }

@@ -60,6 +60,7 @@ axes! {
         Partitioner,
         /// `ConsumerConfig::librdkafka()` supplies the isolation level and the partitioner.
         Librdkafka,
+        ClusterCheck,
     }
     order: Order { Key, Partition, Unordered, NonNullKey, }
     controls: Controls {
