@@ -326,6 +326,11 @@ pub enum ConfigWarning {
         "SASL PLAIN over SASL_PLAINTEXT sends the password unencrypted; use SASL_SSL or a SCRAM mechanism"
     )]
     PasswordInTheOpen,
+    /// `enable.ssl.certificate.verification` is `false`, which needs the Cargo feature `tls-insecure`.
+    #[error(
+        "enable.ssl.certificate.verification is false, so anyone on the network path can impersonate a broker and read credentials; put the broker's certificate or its CA in ssl.ca.location instead"
+    )]
+    CertificatesNotVerified,
 }
 
 /// Cuts a value after its first `=`: a lost line break may have appended another entry, with a secret.

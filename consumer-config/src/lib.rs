@@ -40,6 +40,7 @@ mod source;
 mod tests;
 mod tls;
 mod tokens;
+mod verification;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -90,6 +91,8 @@ pub struct ConsumerConfig {
     monitoring: monitoring::Monitoring,
     producer: producer::Producer,
     tls: tls::Tls,
+    /// It has no key in a section, because most builds reject it.
+    verifies_certificates: Option<bool>,
     sasl: sasl::Sasl,
     kerberos: kerberos::Kerberos,
     tokens: tokens::Tokens,
@@ -189,7 +192,9 @@ impl ConsumerConfig {
             .filter(|key| self.is_given(key.name) || self.has_librdkafka_default(key.name))
             .filter_map(|key| match &key.slot {
                 Slot::Field(field) => (field.write)(self).map(|value| (key, value)),
-                _ => None,
+                _ => self
+                    .verifies_certificates
+                    .map(|value| (key, value.to_string())),
             })
     }
 }

@@ -180,5 +180,14 @@ fn warnings(config: &ConsumerConfig) -> Vec<ConfigWarning> {
     let cleartext = (protocol == SecurityProtocol::SaslPlaintext
         && config.sasl_mechanism() == SaslMechanism::Plain)
         .then_some(ConfigWarning::PasswordInTheOpen);
-    ignored.chain(above).chain(idle).chain(cleartext).collect()
+    ignored
+        .chain(above)
+        .chain(idle)
+        .chain(cleartext)
+        .chain(
+            config
+                .skips_verification()
+                .then_some(ConfigWarning::CertificatesNotVerified),
+        )
+        .collect()
 }

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::compat::java::BYTES_ONLY;
 use super::error::{ConfigError, ConfigErrors, ConfigWarning};
 use super::key::{self, ConfigKey, KeyStatus, Slot};
-use super::{ConsumerConfig, Secret, compat, dialect, providers};
+use super::{ConsumerConfig, Secret, compat, dialect, providers, verification};
 
 /// librdkafka has both keys, so their values may differ. The first has the meaning that the second has here.
 const PRECEDENCE: (&str, &str) = ("socket.timeout.ms", "request.timeout.ms");
@@ -93,6 +93,12 @@ impl ConsumerConfig {
         let (key, text) = (key::find(self.source.dialect.translate(name))?, trim(value));
         match key.slot {
             _ if key.name == providers::KEY => self.source.providers.set(name, text)?,
+            _ if name == verification::KEY
+                && let Some(verifies) = verification::parse(text) =>
+            {
+                self.verifies_certificates = Some(verifies);
+                self.given.insert(key.name);
+            }
             Slot::Nowhere { .. } if let Some((family, rest)) = compat::registry::family(name) => {
                 self.registry_families
                     .insert((family, rest.to_owned()), Secret::new(text));
@@ -364,6 +370,10 @@ impl ConsumerConfig {
         }
         self.registry_families
             .extend(later.registry_families.clone());
+        if later.verifies_certificates.is_some() {
+            self.verifies_certificates = later.verifies_certificates;
+            self.given.insert(verification::KEY);
+        }
         self.skipped.extend(later.skipped.iter().cloned());
         self.source.providers.override_with(&later.source.providers);
         self.source.refresh.override_with(later.source.refresh);

@@ -22,8 +22,8 @@ pub(crate) static KEYS: &[ConfigKey] = &[
     rejected(
         "enable.ssl.certificate.verification",
         &["true", "t", "1"],
-        "certificates are always verified; put the broker's certificate or its CA in ssl.ca.location, and set \
-         ssl.endpoint.identification.algorithm=none if it names another host",
+        "put the broker's certificate or its CA in ssl.ca.location, and set ssl.endpoint.identification.algorithm=none if it \
+         names another host; only the Cargo feature `tls-insecure` accepts false",
     ),
     rejected("ssl.ca.certificate.stores", &["", "Root"], "only the system's root store is read; export the certificates to ssl.ca.location"),
     rejected("ssl.sigalgs.list", NONE, PROVIDER),

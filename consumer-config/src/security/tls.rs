@@ -133,6 +133,10 @@ impl Settings {
                 == EndpointIdentification::Https,
         };
         let mut builder = TlsConnect::builder(options).identities(self.keys.identities(config)?);
+        #[cfg(feature = "tls-insecure")]
+        if config.skips_verification() {
+            builder = builder.without_verification();
+        }
         if let Some(crls) = &self.crls {
             builder = builder.revocation_lists(crls.parse(store::revocation_lists)?);
         }

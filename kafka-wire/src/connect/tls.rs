@@ -163,6 +163,7 @@ impl TlsConnect {
             crls: Vec::new(),
             groups: Vec::new(),
             provider: SuppliedProvider::NONE,
+            verifies: true,
         }
     }
 
@@ -213,9 +214,17 @@ pub struct TlsConnectBuilder {
     crls: Vec<CertificateRevocationListDer<'static>>,
     groups: Vec<String>,
     provider: SuppliedProvider,
+    verifies: bool,
 }
 
 impl TlsConnectBuilder {
+    /// Accepts any certificate for any host, so that anyone on the network path can impersonate a broker.
+    #[cfg(feature = "tls-insecure")]
+    pub const fn without_verification(mut self) -> Self {
+        self.verifies = false;
+        self
+    }
+
     /// Adds client certificates. A broker receives the first one from a CA that it accepts, preferably an unexpired one, or none.
     pub fn identities(mut self, identities: impl IntoIterator<Item = Identity>) -> Self {
         self.identities.extend(identities);
@@ -270,7 +279,10 @@ impl TlsConnectBuilder {
         let provider = suites::provider(self.provider.get(), &options.cipher_suites, &self.groups)?;
         let algorithms = provider.signature_verification_algorithms;
         let verifier = BrokerVerifier {
-            trust: Trust::new(options.trusted, &self.crls, algorithms.all)?,
+            trust: self
+                .verifies
+                .then(|| Trust::new(options.trusted, &self.crls, algorithms.all))
+                .transpose()?,
             algorithms,
             checks_names: options.checks_names,
         };

@@ -39,6 +39,7 @@ impl TrustStore {
                 key: TRUST_STORE,
                 advice: "required when ssl.truststore.password is set",
             }),
+            None if config.skips_verification() => Ok(Self::System(Vec::new())),
             None => store::system_roots()
                 .map(Self::System)
                 .map_err(|reason| unusable(TRUST_STORE, reason)),

@@ -16,7 +16,8 @@ use super::trust::{Path, Presented, Trust};
 
 #[derive(Debug)]
 pub(super) struct BrokerVerifier {
-    pub(super) trust: Trust,
+    /// `None` accepts any certificate.
+    pub(super) trust: Option<Trust>,
     pub(super) algorithms: WebPkiSupportedAlgorithms,
     pub(super) checks_names: bool,
 }
@@ -30,12 +31,15 @@ impl ServerCertVerifier for BrokerVerifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
+        let Some(trust) = &self.trust else {
+            return Ok(ServerCertVerified::assertion());
+        };
         let chain = Presented {
             leaf,
             parsed: Certificate::parse(leaf),
             intermediates,
         };
-        let path = self.trust.verify(&chain, now)?;
+        let path = trust.verify(&chain, now)?;
         if self.checks_names {
             verify_host(&chain, &path, host)?;
         }
