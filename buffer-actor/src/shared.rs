@@ -1,6 +1,7 @@
 //! State that other threads read without a message: each partition's positions and pause flag, and a change counter. It
 //! serves monitoring, and lets the reader check whether its records are stale. Fetch decisions never depend on it.
 
+mod age;
 mod end;
 mod jump;
 mod lease;

@@ -3,6 +3,7 @@
 //! [`ConsumerHandle::health`] is for probes and [`ConsumerHandle::snapshot`] for diagnosis. Both read the consumer's own state
 //! and send no request to a broker. All types here implement [`serde::Serialize`]. See `docs/guide/health.md`.
 
+mod age;
 mod assess;
 mod catch_up;
 mod partition;
@@ -14,6 +15,7 @@ mod snapshot;
 mod standstill;
 mod verdict;
 
+pub(crate) use self::age::Ages;
 pub use self::partition::{PartitionSnapshot, PartitionStatus};
 pub(crate) use self::processor::ErrorText;
 pub use self::processor::{BlockingRecord, ProcessorSnapshot, RouteSnapshot};

@@ -57,6 +57,7 @@ pub use self::model::output::{IntoTopic, Output, UnwritableTopic};
 pub use self::model::settings::Order;
 use self::model::settings::{FOREVER, GroupKind, LastResort};
 use self::model::topics::Topics;
+pub(crate) use self::model::wall_clock;
 use crate::ConsumerBuilder;
 
 impl ConsumerBuilder {

@@ -167,6 +167,15 @@ impl Records {
         self.chunks.push(chunk);
     }
 
+    /// The timestamp of the first record since `mark`.
+    pub(crate) fn timestamp_at(&self, mark: Mark) -> Option<i64> {
+        Some(
+            RecordsIter::over(&self.chunks[mark.chunks..])
+                .next()?
+                .timestamp(),
+        )
+    }
+
     /// Saves the current length.
     pub(crate) const fn mark(&self) -> Mark {
         Mark {

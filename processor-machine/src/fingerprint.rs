@@ -10,6 +10,11 @@ use sha2::{Digest, Sha256};
 pub trait Keyed: Debug + Send + Sync {
     /// The raw key; `None` if it is null.
     fn key(&self) -> Option<&[u8]>;
+
+    /// The milliseconds since 1970, for reports.
+    fn timestamp(&self) -> Option<i64> {
+        None
+    }
 }
 
 /// The first 128 bits of a key's SHA-256. It is part of the [commit metadata](crate::commit_metadata), so it can never change.

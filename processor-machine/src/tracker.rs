@@ -346,6 +346,10 @@ impl Tracker {
         Some((*offset, record.since))
     }
 
+    pub(crate) fn oldest_timestamp(&self) -> Option<i64> {
+        self.unfinished.first()?.1.record.as_ref()?.timestamp()
+    }
+
     /// How many finished records it remembers.
     #[cfg(test)]
     pub(crate) const fn remembered(&self) -> usize {

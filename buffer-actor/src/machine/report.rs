@@ -8,6 +8,7 @@ use super::partition::{Partition, Position, Validity};
 use super::{BufferMachine, Reason};
 use crate::error::PartitionError;
 use crate::ids::PartitionId;
+use crate::model::{Completed, Item};
 
 /// The diagnostic report sets `keeps_failing` for a partition after this many consecutive Fetch errors. An ordinary
 /// leader change causes fewer.
@@ -69,6 +70,23 @@ pub struct FetchReport {
 }
 
 impl<D> BufferMachine<D> {
+    /// The partitions with buffered or leased records, each with its first fetch that is not leased.
+    pub(crate) fn next_fetches(
+        &self,
+    ) -> impl Iterator<Item = (PartitionId, Option<&Completed<D>>)> {
+        let buffered = self
+            .partitions
+            .iter()
+            .filter(|(_, partition)| partition.is_buffered());
+        buffered.map(|(id, partition)| {
+            let next = partition.queue.iter().find_map(|item| match item {
+                Item::Data(completed) => Some(completed),
+                Item::Error(_) => None,
+            });
+            (id, next)
+        })
+    }
+
     pub(crate) fn fetch_report(&self, id: PartitionId) -> Option<FetchReport> {
         let partition = self.partitions.get(id)?;
         let reason = match (self.reason(id)?, self.holder(partition)) {

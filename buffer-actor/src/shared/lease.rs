@@ -63,7 +63,7 @@ impl PartitionState {
         self.lease().take()
     }
 
-    fn lease(&self) -> MutexGuard<'_, Option<Completed<FetchedRecords>>> {
+    pub(super) fn lease(&self) -> MutexGuard<'_, Option<Completed<FetchedRecords>>> {
         self.lease.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

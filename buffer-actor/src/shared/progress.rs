@@ -6,6 +6,7 @@
 
 use std::ops::Range;
 
+use super::age::Dates;
 use super::settled::Entry;
 use super::topic_id::TopicIds;
 use super::unstored::Unstored;
@@ -26,6 +27,7 @@ pub(super) struct Progress {
     uncommitted: Range<i64>,
     store: Store,
     pub(super) unstored: Unstored,
+    pub(super) dates: Dates,
     /// The first offsets of batches that the application received undecoded and has not finished decoding. Automatic
     /// commits do not pass them, because such a batch may still prove corrupt.
     undecoded: Vec<i64>,
@@ -70,6 +72,7 @@ impl Progress {
             uncommitted: 0..0,
             store: Store::Automatic,
             unstored: Unstored::NONE,
+            dates: Dates::new(),
             undecoded: Vec::new(),
             is_blocked: false,
             has_foreign_epochs: false,
@@ -101,6 +104,7 @@ impl Progress {
             processed: offset,
             leader_epoch,
         };
+        self.dates = Dates::new();
         self.undecoded.clear();
         self.is_blocked = false;
         self.has_foreign_epochs = false;
@@ -158,6 +162,30 @@ impl Progress {
         }
     }
 
+    pub(super) fn next_unprocessed(&self) -> Option<i64> {
+        match self.store {
+            Store::Automatic => self.processed_end(),
+            Store::Manual(_) => match self.unstored.first() {
+                // `commit_offsets` stores nothing.
+                Some(first) if !self.uncommitted.is_empty() => {
+                    Some(first.max(self.uncommitted.start))
+                }
+                _ => self.offsets.given,
+            },
+        }
+    }
+
+    #[inline]
+    pub(super) fn date_position(&mut self, timestamp: Option<i64>) {
+        if let Some((position, timestamp)) = self.offsets.given.zip(timestamp) {
+            self.dates.note(
+                position,
+                timestamp,
+                self.next_unprocessed().unwrap_or(position),
+            );
+        }
+    }
+
     pub(super) fn position(&self) -> Option<CommittedOffset> {
         Some(CommittedOffset {
             offset: self.offsets.given?,
@@ -177,10 +205,24 @@ impl PartitionState {
         leader_epoch: Option<i32>,
         records_end: Option<i64>,
     ) -> bool {
+        self.deliver_dated(epoch, next, leader_epoch, records_end, [None; 2])
+    }
+
+    /// Like [`deliver`](Self::deliver), with the timestamps of the first delivered record and of the one that follows.
+    #[doc(hidden)]
+    pub fn deliver_dated(
+        &self,
+        epoch: FetchEpoch,
+        next: i64,
+        leader_epoch: Option<i32>,
+        records_end: Option<i64>,
+        [first, following]: [Option<i64>; 2],
+    ) -> bool {
         let mut progress = self.lock();
         if epoch < progress.offsets.data_epoch || progress.is_revoked || progress.is_blocked {
             return false;
         }
+        progress.date_position(first);
         if let Some(end) = records_end {
             if progress.uncommitted.is_empty() {
                 progress.uncommitted.start = progress.offsets.given.unwrap_or(0);
@@ -190,6 +232,7 @@ impl PartitionState {
         }
         progress.offsets.given = Some(next);
         progress.offsets.leader_epoch = leader_epoch;
+        progress.date_position(following);
         progress.entry.change();
         progress.store_markers();
         true

@@ -50,6 +50,8 @@ pub struct PartitionSnapshot {
     /// includes the records that are being processed, and those after a stuck one. Until the group has an offset, and after a
     /// seek back, it counts from the first uncommitted record. `None` without a group.
     pub committed_lag: Option<i64>,
+    /// The age in seconds of the next unprocessed record, by its timestamp; 0 when there is none.
+    pub lag_seconds: Option<f64>,
     /// Bytes that are prefetched.
     pub buffered_bytes: u64,
 }
@@ -216,6 +218,7 @@ impl PartitionSnapshot {
             high_watermark,
             lag: lag_of(position),
             committed_lag: lag_of(backlog_start.filter(|_| reports.group.is_some())),
+            lag_seconds: reports.ages.seconds(state),
             buffered_bytes: fetch.buffered_bytes,
         }
     }

@@ -36,6 +36,9 @@ pub(crate) const STALL: Duration = Duration::from_secs(30);
 /// A processor, which reports on the records that polls have returned and its handlers have not finished.
 pub(crate) trait Handlers: Send + Sync {
     fn report(&self) -> HandlerReport;
+
+    /// The offset and the timestamp of the partition's lowest unfinished record.
+    fn next_unfinished(&self, name: &TopicPartition) -> Option<(i64, Option<i64>)>;
 }
 
 #[derive(Debug, Default)]
@@ -102,6 +105,10 @@ impl Registry {
         lanes.push(lane.downgrade());
     }
 
+    pub(super) fn handlers(&self) -> Option<Arc<dyn Handlers>> {
+        self.handlers.get()?.upgrade()
+    }
+
     pub(crate) fn set_handlers(&self, handlers: &Arc<impl Handlers + 'static>) {
         let handlers = Arc::downgrade(handlers);
         self.handlers.get_or_init(|| handlers);
@@ -161,6 +168,7 @@ pub(super) struct Reports {
     pub(super) now: Instant,
     pub(super) mode: Mode,
     pub(super) read_limit: ReadLimit,
+    pub(super) ages: super::Ages,
     pub(super) has_partition_streams: bool,
     pub(super) stuck_streams: BTreeMap<TopicPartition, Stuck>,
     /// The time since consumption began.
@@ -205,7 +213,7 @@ impl Reports {
         let share = ports.share_report().await?;
         // A lane may stop at any time.
         let lanes = lanes.into_iter().filter_map(|report| report.ok()?);
-        let handlers = ports.registry.handlers.get().and_then(Weak::upgrade);
+        let handlers = ports.registry.handlers();
         let now = actor_kit::now();
         let active = status
             .active_since()
@@ -220,6 +228,7 @@ impl Reports {
             now,
             mode: status.mode(),
             read_limit,
+            ages: super::Ages::new(&ports.registry, read_limit),
             has_partition_streams: ports.streams.is_in_use(),
             stuck_streams: ports.streams.stuck().clone(),
             active,

@@ -137,6 +137,7 @@ pub(super) fn partitions(reports: &Reports) -> impl Iterator<Item = PartitionSna
                 high_watermark: None,
                 lag: None,
                 committed_lag: None,
+                lag_seconds: None,
                 buffered_bytes: 0,
             }
         })

@@ -242,6 +242,7 @@ function partitionRow(partition, barKey, maxLag) {
     cell("", badge(tone, label(partition.status))),
     cell("wide muted", partition.detail ?? reason),
     ...["lag", "committed_lag"].map(lagCell),
+    cell("number", partition.lag_seconds ? duration(1000 * partition.lag_seconds) : number(partition.lag_seconds)),
     ...["rate", "committed", "position", "fetch_position", "high_watermark"].map((key) => cell("number", number(partition[key]))),
     cell("number", bytes(partition.buffered_bytes)),
     cell("number", partition.broker ?? "–"),

@@ -18,6 +18,7 @@ use super::network::{NetworkMetrics, NetworkStats};
 use crate::config::ConsumerConfig;
 use crate::error::Result;
 use crate::facade::{Ports, read_limit};
+use crate::health::{Ages, Registry};
 
 /// A snapshot of a consumer's metrics; [`iter`](Self::iter) yields them under the Java client's names. Totals cover the
 /// consumer's lifetime, and *recent* values the last 30 to 60 s, as in Java.
@@ -93,6 +94,8 @@ pub struct PartitionMetrics {
     /// Offsets from the group's committed offset to that end, at least 0. Until the group has an offset, and after a seek
     /// back, it counts from the first uncommitted record. `None` without a group, and while either is unknown.
     pub committed_lag: Option<i64>,
+    /// The age in seconds of the next unprocessed record, by its timestamp; 0 when there is none.
+    pub lag_seconds: Option<f64>,
     /// Offsets from the log start to the position, at least 0. `None` while either is unknown.
     pub lead: Option<i64>,
     /// The id of the follower that serves fetches, if any (KIP-392).
@@ -104,7 +107,13 @@ pub struct PartitionMetrics {
 }
 
 impl PartitionMetrics {
-    fn read(state: &PartitionState, limit: ReadLimit, has_group: bool, now: Instant) -> Self {
+    fn read(
+        state: &PartitionState,
+        limit: ReadLimit,
+        has_group: bool,
+        ages: &Ages,
+        now: Instant,
+    ) -> Self {
         let committed = state.backlog_start().filter(|_| has_group);
         let position = state.offsets().given;
         let start = state.log_start_offset();
@@ -113,6 +122,7 @@ impl PartitionMetrics {
         Self {
             lag: position.and_then(|offset| state.lag_from(offset, limit)),
             committed_lag: committed.and_then(|offset| state.lag_from(offset, limit)),
+            lag_seconds: ages.seconds(state),
             lead: lead.map(|position| position.saturating_sub(start).max(0)),
             preferred_read_replica: state.read_replica().map(|node| node.0),
             recent_lag: recent.lag,
@@ -152,6 +162,7 @@ impl Ports {
             stats: Arc::clone(&self.stats),
             network: Arc::clone(&self.network),
             shared: self.shared.clone(),
+            registry: Arc::clone(&self.registry),
             application: self.application.clone(),
         };
         let buffer = self.buffer.send(GetStatus);
@@ -183,6 +194,7 @@ struct Sources {
     stats: Arc<FetchStats>,
     network: Arc<NetworkStats>,
     shared: SharedState,
+    registry: Arc<Registry>,
     application: ApplicationStats,
 }
 
@@ -197,6 +209,7 @@ impl Sources {
         let fetch = self.stats.counts();
         let (topics, expired) = self.shared.consumed_at(now);
         let (network, nodes) = self.network.read(now);
+        let ages = Ages::new(&self.registry, self.read_limit);
         let partitions = self.shared.all().into_iter();
         Metrics {
             client_id: self.client_id,
@@ -225,8 +238,13 @@ impl Sources {
                 .collect(),
             partitions: partitions
                 .map(|state| {
-                    let metrics =
-                        PartitionMetrics::read(&state, self.read_limit, group.is_some(), now);
+                    let metrics = PartitionMetrics::read(
+                        &state,
+                        self.read_limit,
+                        group.is_some(),
+                        &ages,
+                        now,
+                    );
                     (state.name().clone(), metrics)
                 })
                 .collect(),

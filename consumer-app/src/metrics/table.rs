@@ -375,6 +375,7 @@ static DEFINITIONS: &[MetricDefinition] = &[
     java(CONSUMER, "network-io-total", Counter, "messages", "Requests plus responses.", Client(|m| Some((m.network.requests + m.network.responses) as f64))),
     java(CONSUMER, "network-io-rate", Gauge, "messages/s", "Rate per second.", Client(|m| Some(m.network.request_size.frequency() + m.network.response_size.frequency()))),
 
+    own("records-lag-seconds", Gauge, "seconds", "The age of the next unprocessed record; 0 when there is none.", Partition(|p| p.lag_seconds)),
     own("records-committed-lag", Gauge, "records", "High watermark (last stable offset under `read_committed`) minus the group's committed offset, so it includes the records being processed. Absent without a group.", Partition(|p| p.committed_lag.map(|lag| lag as f64))),
     own("fetch-requests-total", Counter, "requests", "Fetch requests sent.", Client(|m| Some(m.fetch_requests as f64))),
     own("session-touches-total", Counter, "requests", "Requests that only kept a fetch session alive.", Client(|m| Some(m.session_touches as f64))),

@@ -244,11 +244,19 @@ impl Part {
         let allowed = *allowance;
         let step = self.read(records, allowance, decoder, memory);
         if self.position > before {
-            self.delivered = self.state.deliver(
+            let following = self
+                .batch
+                .as_ref()
+                .and_then(|open| open.batch.records_from(open.cursor).next());
+            self.delivered = self.state.deliver_dated(
                 self.completed.epoch,
                 self.position,
                 self.leader_epoch,
                 self.records_end.take(),
+                [
+                    records.timestamp_at(mark),
+                    following.map(|record| record.timestamp()),
+                ],
             );
             if !self.delivered {
                 records.truncate(mark);
@@ -361,9 +369,11 @@ impl Part {
         } else {
             self.leader_epoch
         };
-        self.delivered = self
-            .state
-            .give(self.completed.epoch, self.completed.next, leader_epoch);
+        let Completed { epoch, next, .. } = self.completed;
+        let timestamps = [self.completed.timestamp_at(self.position), None];
+        self.delivered =
+            self.state
+                .deliver_dated(epoch, next, leader_epoch, Some(next), timestamps);
     }
 
     /// Transfers the undecoded rest to the application, so that its memory counts as held.

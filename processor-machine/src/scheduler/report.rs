@@ -106,6 +106,15 @@ impl<T> Scheduler<T> {
         })
     }
 
+    /// The offset and the timestamp of the partition's lowest unfinished record.
+    pub fn next_unfinished(&self, name: &TopicPartition) -> Option<(i64, Option<i64>)> {
+        let tracker = self.partitions[*self.by_name.get(name)?]
+            .assigned
+            .tracker
+            .as_ref()?;
+        Some((tracker.oldest()?.0, tracker.oldest_timestamp()))
+    }
+
     /// Takes time in proportion to the number of partitions.
     pub fn report(&self, now: Instant) -> Report {
         let partitions = || self.by_name.values().map(|id| (*id, &self.partitions[*id]));

@@ -104,6 +104,11 @@ impl StuckWatch {
 }
 
 impl Handlers for StuckWatch {
+    fn next_unfinished(&self, name: &TopicPartition) -> Option<(i64, Option<i64>)> {
+        self.shared
+            .with_quietly(|state| state.scheduler.next_unfinished(name))
+    }
+
     fn report(&self) -> HandlerReport {
         let metrics = self.shared.metrics();
         let now = actor_kit::now();

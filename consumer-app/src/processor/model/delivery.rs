@@ -36,6 +36,10 @@ impl Received {
 }
 
 impl Keyed for Received {
+    fn timestamp(&self) -> Option<i64> {
+        Some(self.record.as_record().timestamp())
+    }
+
     fn key(&self) -> Option<&[u8]> {
         self.record.as_record().key()
     }

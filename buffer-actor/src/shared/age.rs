@@ -1,0 +1,146 @@
+//! The timestamps from which the age of a partition's next unprocessed record is derived.
+//!
+//! A poll notes at most two timestamps per partition, and a report that of the next buffered batch. An offset between
+//! two of them takes the earlier one.
+
+use std::time::Duration;
+
+use record_batch::{TimestampType, entries};
+use smallvec::SmallVec;
+
+use super::PartitionState;
+use crate::model::Completed;
+use crate::records::FetchedRecords;
+
+/// With more unprocessed polls, every second timestamp is dropped.
+const MAX_DATES: usize = 32;
+
+#[derive(Debug)]
+pub(super) struct Dates {
+    /// Ascending offsets, each with the timestamp of the first record from there on.
+    known: SmallVec<[(i64, i64); 2]>,
+    /// The offset that the latest report has found waiting, and the time of the first report that did.
+    waiting: Option<(i64, i64)>,
+}
+
+impl Dates {
+    pub(super) const fn new() -> Self {
+        Self {
+            known: SmallVec::new_const(),
+            waiting: None,
+        }
+    }
+
+    /// Adds a timestamp, and drops those that only offsets below `unprocessed` would take.
+    #[inline]
+    pub(super) fn note(&mut self, offset: i64, timestamp: i64, unprocessed: i64) {
+        if unprocessed >= offset {
+            self.known.clear();
+        } else {
+            self.make_room(offset, unprocessed);
+        }
+        self.known.push((offset, timestamp));
+    }
+
+    fn make_room(&mut self, offset: i64, unprocessed: i64) {
+        let first = self.before(unprocessed).map_or(0, |(first, _)| first);
+        self.known
+            .retain(|(known, _)| (first..offset).contains(known));
+        if self.known.len() >= MAX_DATES {
+            let mut keeps = false;
+            self.known.retain(|_| {
+                keeps = !keeps;
+                keeps
+            });
+        }
+    }
+
+    fn before(&self, offset: i64) -> Option<(i64, i64)> {
+        self.known
+            .iter()
+            .copied()
+            .rfind(|(known, _)| *known <= offset)
+    }
+}
+
+impl Completed<FetchedRecords> {
+    /// The timestamp with which the batch at `position` begins, according to its header.
+    #[doc(hidden)]
+    pub fn timestamp_at(&self, position: i64) -> Option<i64> {
+        let mut headers = entries(&self.data.bytes).map_while(|entry| Some(*entry.ok()?.header()));
+        let header = headers.find(|header| !header.is_before(position))?;
+        let is_replaced = header.timestamp_type() == TimestampType::LogAppendTime
+            || header.delete_horizon().is_some();
+        Some(if is_replaced {
+            header.max_timestamp()
+        } else {
+            header.base_timestamp()
+        })
+    }
+}
+
+impl PartitionState {
+    /// Notes the timestamp at the position from the lease or else from `queued`, unless a poll has noted it.
+    pub(crate) fn date_position(&self, queued: Option<&Completed<FetchedRecords>>) {
+        let leased = self.lease().clone();
+        let mut progress = self.lock();
+        let Some(position) = progress.offsets.given else {
+            return;
+        };
+        if progress
+            .dates
+            .before(position)
+            .is_some_and(|(known, _)| known == position)
+        {
+            return;
+        }
+        let mut fetches = leased.iter().chain(queued);
+        let next = fetches.find(|fetch| {
+            self.is_valid(fetch.epoch) && (fetch.from..fetch.next).contains(&position)
+        });
+        progress.date_position(next.and_then(|fetch| fetch.timestamp_at(position)));
+    }
+
+    /// The offset of the next record that the application has not processed or, if it stores offsets, not stored.
+    #[doc(hidden)]
+    pub fn next_unprocessed(&self) -> Option<i64> {
+        self.lock().next_unprocessed()
+    }
+
+    /// The age at `now` of the record that waits at `offset`. The caller may know its `timestamp`. Both times are in
+    /// milliseconds since 1970.
+    ///
+    /// The age is at least the time since the first call for this offset, so it also grows for a record that is not
+    /// fetched yet, or whose timestamp is missing or in the future.
+    #[doc(hidden)]
+    pub fn age_at(&self, offset: i64, timestamp: Option<i64>, now: i64) -> Duration {
+        let progress = &mut *self.lock();
+        let is_delivered = Some(offset) < progress.offsets.given;
+        let dates = &mut progress.dates;
+        let noted = dates
+            .before(offset)
+            .filter(|(known, _)| is_delivered || *known == offset);
+        let timestamp = timestamp
+            .or(noted.map(|(_, timestamp)| timestamp))
+            .filter(|timestamp| *timestamp >= 0);
+        dates.waiting.take_if(|(waiting, _)| *waiting != offset);
+        let (_, noticed) = *dates.waiting.get_or_insert((offset, now));
+        let since = timestamp.map_or(noticed, |timestamp| timestamp.min(noticed));
+        Duration::from_millis(now.saturating_sub(since).try_into().unwrap_or(0))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stuck_offset_keeps_its_timestamp_in_bounded_memory() {
+        let mut dates = Dates::new();
+        for offset in (0..10_000).step_by(10) {
+            dates.note(offset, offset + 1, offset.min(25));
+            assert!(dates.known.len() <= MAX_DATES);
+        }
+        assert_eq!((dates.before(19), dates.before(25)), (None, Some((20, 21))));
+    }
+}
