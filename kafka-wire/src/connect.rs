@@ -102,4 +102,8 @@ pub trait Connect: Send + Sync {
     fn meter(&self, _peer: &Peer) -> Option<Arc<dyn Meter>> {
         None
     }
+
+    /// Reports a failed attempt to connect, negotiate and authenticate.
+    #[doc(hidden)]
+    fn setup_failed(&self, _peer: &Peer) {}
 }

@@ -137,6 +137,7 @@ impl Connection {
         if disconnected && step == SetupStep::ApiVersions {
             params.lower_api_versions();
         }
+        connector.setup_failed(&peer);
         history.failed(&peer.address, params);
         Err(error)
     }

@@ -54,6 +54,8 @@ pub struct PartitionSnapshot {
     pub lag_seconds: Option<f64>,
     /// Bytes that are prefetched.
     pub buffered_bytes: u64,
+    /// Offsets that are prefetched. Like the lag, they include markers, aborted records and gaps.
+    pub buffered_records: u64,
 }
 
 /// Why a partition is or is not advancing. It is displayed and serialised in snake case.
@@ -220,6 +222,10 @@ impl PartitionSnapshot {
             committed_lag: lag_of(backlog_start.filter(|_| reports.group.is_some())),
             lag_seconds: reports.ages.seconds(state),
             buffered_bytes: fetch.buffered_bytes,
+            buffered_records: fetch
+                .position
+                .zip(position)
+                .map_or(0, |(fetched, next)| fetched.max(next).abs_diff(next)),
         }
     }
 }

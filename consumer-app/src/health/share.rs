@@ -138,6 +138,7 @@ pub(super) fn partitions(reports: &Reports) -> impl Iterator<Item = PartitionSna
                 lag: None,
                 committed_lag: None,
                 lag_seconds: None,
+                buffered_records: 0,
                 buffered_bytes: 0,
             }
         })

@@ -21,6 +21,10 @@ pub struct NetworkMetrics {
     pub connections_opened: u64,
     /// Connections that were closed, by either side.
     pub connections_closed: u64,
+    /// Attempts to connect that failed or timed out, including those that failed in TLS or SASL.
+    pub connections_failed: u64,
+    /// Requests whose connection closed before their response began, as after a timeout.
+    pub requests_failed: u64,
     /// Requests sent.
     pub requests: u64,
     /// Responses received.
@@ -49,6 +53,8 @@ impl NetworkMetrics {
         Self {
             connections_opened: self.connections_opened + other.connections_opened,
             connections_closed: self.connections_closed + other.connections_closed,
+            connections_failed: self.connections_failed + other.connections_failed,
+            requests_failed: self.requests_failed + other.requests_failed,
             requests: self.requests + other.requests,
             responses: self.responses + other.responses,
             bytes_sent: self.bytes_sent + other.bytes_sent,
@@ -94,6 +100,8 @@ impl Series {
 struct Node {
     opened: Series,
     closed: Series,
+    connections_failed: u64,
+    requests_failed: u64,
     requests: Series,
     responses: Series,
     latency: Samples,
@@ -104,6 +112,8 @@ impl Node {
         NetworkMetrics {
             connections_opened: self.opened.count,
             connections_closed: self.closed.count,
+            connections_failed: self.connections_failed,
+            requests_failed: self.requests_failed,
             requests: self.requests.count,
             responses: self.responses.count,
             bytes_sent: self.requests.sum,
@@ -166,6 +176,10 @@ impl Connect for Metered {
         self.below.negotiated(versions);
     }
 
+    fn setup_failed(&self, peer: &Peer) {
+        lock(lock(&self.stats.0).entry(peer.node).or_default()).connections_failed += 1;
+    }
+
     fn meter(&self, peer: &Peer) -> Option<Arc<dyn Meter>> {
         let node = Arc::clone(lock(&self.stats.0).entry(peer.node).or_default());
         lock(&node).opened.record(actor_kit::now(), 1);
@@ -212,7 +226,9 @@ impl Meter for ConnectionMeter {
 
 impl Drop for ConnectionMeter {
     fn drop(&mut self) {
-        lock(&self.node).closed.record(actor_kit::now(), 1);
+        let mut node = lock(&self.node);
+        node.closed.record(actor_kit::now(), 1);
+        node.requests_failed += lock(&self.in_flight).len() as u64;
     }
 }
 

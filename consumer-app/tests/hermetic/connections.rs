@@ -478,3 +478,25 @@ fn b044_a_disconnect_during_any_api_loses_no_record() {
         assert!(hits.into_inner() > 40);
     });
 }
+
+#[test]
+fn failed_connections_and_requests_are_counted_for_their_broker() {
+    run(async {
+        let broker = crate::support::broker_of(2, 1);
+        broker.move_leader("t", 0, 2).unwrap();
+        broker.inject(
+            test_broker::Fault::close()
+                .on(test_broker::ApiKey::Fetch)
+                .times(1),
+        );
+        let mut consumer = crate::support::reader_of(&broker, 1, &[]).await;
+        crate::support::poll(&mut consumer).await;
+        let node = consumer.metrics().await.unwrap().nodes[&2];
+        assert_eq!((node.requests_failed, node.connections_failed), (1, 0));
+        broker.kill_node(2).await.unwrap();
+        crate::support::poll(&mut consumer).await;
+        let metrics = consumer.metrics().await.unwrap();
+        assert!(metrics.nodes[&2].connections_failed > 0);
+        assert_eq!(metrics.nodes[&1].connections_failed, 0);
+    });
+}

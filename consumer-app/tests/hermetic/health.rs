@@ -292,7 +292,7 @@ fn a_snapshot_serialises_positions_and_sessions_without_a_request() {
             "topic": "t", "partition": 0, "status": "consuming", "detail": null, "broker": 1,
             "committed": 3, "oldest_unfinished": null, "position": 6, "fetch_position": 10,
             "log_start_offset": 0, "last_stable_offset": 10, "high_watermark": 10, "lag": 4, "committed_lag": 7,
-            "lag_seconds": snapshot.partitions[0].lag_seconds.unwrap(), "buffered_bytes": buffered,
+            "lag_seconds": snapshot.partitions[0].lag_seconds.unwrap(), "buffered_bytes": buffered, "buffered_records": 4,
         });
         assert_eq!(json["partitions"], json!([partition]));
         assert_eq!(json["health"], json!({"status": "healthy", "problems": []}));
