@@ -178,6 +178,7 @@ pub use buffer_actor::Policy;
 #[doc = include_str!("../../docs/guide/getting-started.md")]
 #[doc = include_str!("../../docs/guide/health.md")]
 #[doc = include_str!("../../docs/guide/inspector.md")]
+#[doc = include_str!("../../docs/guide/migrating.md")]
 #[doc = include_str!("../../docs/guide/operations.md")]
 #[doc = include_str!("../../docs/guide/partition-streams.md")]
 #[doc = include_str!("../../docs/guide/processor.md")]
