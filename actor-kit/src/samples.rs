@@ -71,8 +71,13 @@ impl Samples {
             Some(window) if now < window.end => {
                 window.count += 1;
                 window.sum += value;
-                window.min = window.min.min(value);
-                window.max = window.max.max(value);
+                // A fetch records a dozen values, and `f64::min` would check each for NaN.
+                if value < window.min {
+                    window.min = value;
+                }
+                if value > window.max {
+                    window.max = value;
+                }
             }
             newest => {
                 let former = newest.replace(Window {
