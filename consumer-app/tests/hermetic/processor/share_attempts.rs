@@ -210,3 +210,21 @@ fn a_quota_is_reported_and_drops_no_record() {
     });
     assert!(log.contains("throttled a ShareFetch"), "{log}");
 }
+
+/// Acquiring whole batches for fast handlers would spend an attempt of every record in them.
+#[test]
+fn a_crash_after_many_fast_calls_spends_only_the_attempts_of_running_calls() {
+    run(async {
+        let (broker, calls) = (broker(1), Journal::default());
+        (0..10).for_each(|_| append(&broker, 0, 0..500, 1));
+        let started = calls.clone();
+        let task = spawn_local(worker(&broker).local().run(move |record: Delivery| {
+            started.add(&record);
+            hang_if(record.offset() >= 3_100)
+        }));
+        until(|| calls.len() == 3_116).await;
+        task.abort();
+        sleep(SECOND * 60).await;
+        assert_eq!(attempts(&broker), calls.len());
+    });
+}
