@@ -176,6 +176,7 @@ pub use buffer_actor::Policy;
 #[doc = include_str!("../../docs/guide/exactly-once.md")]
 #[doc = include_str!("../../docs/guide/flow-control.md")]
 #[doc = include_str!("../../docs/guide/getting-started.md")]
+#[doc = include_str!("../../docs/guide/groups-and-rebalancing.md")]
 #[doc = include_str!("../../docs/guide/health.md")]
 #[doc = include_str!("../../docs/guide/inspector.md")]
 #[doc = include_str!("../../docs/guide/migrating.md")]
