@@ -143,6 +143,20 @@ impl<T> Brake<T> {
         self.retries.remove(&key)
     }
 
+    /// Takes the retry that was admitted first. It visits one entry for each number of failures.
+    fn take_oldest_retry(&mut self) -> Option<Batch<T>> {
+        let firsts = std::iter::successors(self.retries.keys().next(), |(failures, _)| {
+            Some(
+                self.retries
+                    .range((failures.checked_add(1)?, 0)..)
+                    .next()?
+                    .0,
+            )
+        });
+        let key = *firsts.min_by_key(|(_, sequence)| sequence)?;
+        self.retries.remove(&key)
+    }
+
     pub(super) fn take_retry_if(
         &mut self,
         is_wanted: impl Fn(&Batch<T>) -> bool,
@@ -247,6 +261,13 @@ impl<T> Scheduler<T> {
             }
         };
         brake.earned = (brake.earned + earned).min(MAX_SAVED_RETRIES * SUCCESSES_PER_RETRY);
+        // The oldest record holds back the commit. It has also failed most often, so the rotation would reach it last.
+        if purpose == Purpose::Retry
+            && let Some(batch) = brake.take_oldest_retry()
+        {
+            brake.earned -= SUCCESSES_PER_RETRY;
+            partition.queue.push_retry(batch);
+        }
         // The older records may use up the new credit without a success. The next probe then follows at once.
         if purpose == Purpose::Probe {
             (brake.probes, brake.took_newest_probe) = (brake.probes.max(1), false);
