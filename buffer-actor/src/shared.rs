@@ -14,7 +14,7 @@ mod unstored;
 mod notices;
 
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Instant;
 
 use dashmap::DashMap;
@@ -27,7 +27,7 @@ use kafka_types::NodeId;
 
 pub use self::jump::{Jump, JumpCause};
 pub use self::lease::SharedLease;
-use self::progress::Progress;
+use self::progress::{Markers, Progress};
 pub use self::settled::Stamp;
 use self::unstored::Unstored;
 use crate::consumed::{Consumed, ConsumedByTopic, Portion};
@@ -263,6 +263,7 @@ struct Inner {
     revoked: DashMap<TopicPartition, Arc<PartitionState>>,
     index: Arc<Mutex<settled::Index>>,
     stores_manually: AtomicBool,
+    markers: OnceLock<Markers>,
     /// Offsets that this consumer committed before their topic was deleted and recreated. If a later lookup returns
     /// such an offset, it is ignored.
     stale_commits: DashMap<TopicPartition, i64>,
@@ -379,6 +380,12 @@ impl SharedState {
         }
     }
 
+    /// Makes commits stop at the stored offset, before any transaction markers. Call it before the first assignment.
+    #[doc(hidden)]
+    pub fn leave_markers_uncommitted(&self) {
+        self.0.markers.get_or_init(|| Markers::Left);
+    }
+
     /// All assigned partitions, in no order.
     pub fn all(&self) -> Vec<Arc<PartitionState>> {
         self.0
@@ -437,6 +444,9 @@ impl SharedState {
     pub(crate) fn insert(&self, state: Arc<PartitionState>) {
         if self.0.stores_manually.load(Ordering::Relaxed) {
             state.store_manually();
+        }
+        if let Some(markers) = self.0.markers.get() {
+            state.lock().markers = *markers;
         }
         self.list(&state);
         if let Some(replaced) = self.0.partitions.insert(state.name.clone(), state) {

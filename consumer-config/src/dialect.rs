@@ -217,6 +217,13 @@ impl ConsumerConfig {
         Ok(self.overridden_by(&read(empty)?))
     }
 
+    /// Whether commits stop at the application's stored offsets, before any transaction markers, as librdkafka's do.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn leaves_markers_uncommitted(&self) -> bool {
+        self.source.dialect == Dialect::Librdkafka
+    }
+
     /// The dialect's defaults. A mere guess must not move keys or partitions.
     fn dialect_defaults(&self) -> impl Iterator<Item = (&'static str, &'static str)> + use<> {
         let dialect = self.source.dialect;

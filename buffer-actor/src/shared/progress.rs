@@ -26,6 +26,7 @@ pub(super) struct Progress {
     /// Delivered records that no acknowledged commit covers.
     uncommitted: Range<i64>,
     store: Store,
+    pub(super) markers: Markers,
     pub(super) unstored: Unstored,
     pub(super) dates: Dates,
     /// The first offsets of batches that the application received undecoded and has not finished decoding. Automatic
@@ -58,6 +59,14 @@ enum Store {
     Manual(Option<CommittedOffset>),
 }
 
+/// What a commit of a stored offset does with the transaction markers and aborted records that follow it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Markers {
+    Passed,
+    /// They stay uncommitted, as with librdkafka.
+    Left,
+}
+
 impl Progress {
     pub(super) const fn new() -> Self {
         Self {
@@ -71,6 +80,7 @@ impl Progress {
             is_revoked: false,
             uncommitted: 0..0,
             store: Store::Automatic,
+            markers: Markers::Passed,
             unstored: Unstored::NONE,
             dates: Dates::new(),
             undecoded: Vec::new(),
@@ -148,6 +158,7 @@ impl Progress {
     fn store_markers(&mut self) {
         if let (Store::Manual(_), Some(position)) = (self.store, self.position())
             && self.unstored.pass_markers(position.offset)
+            && self.markers == Markers::Passed
         {
             self.store = Store::Manual(Some(position));
         }

@@ -72,6 +72,9 @@ impl<R: Route> Wiring<R> {
             .reporting_stale_metadata(route.to(&ports.metadata));
         if !config.enable_auto_offset_store() {
             actor.store_offsets_manually();
+            if config.leaves_markers_uncommitted() {
+                ports.shared.leave_markers_uncommitted();
+            }
         }
         if config.auto_offset_reset_safe() {
             actor.reset_safely();

@@ -15,7 +15,8 @@ impl ConsumerHandle {
     /// Marks `record` and all earlier records of its partition as processed, like rdkafka's `store_offset_from_message`. The next
     /// commit, automatic or manual, carries the offset after it. Requires `enable.auto.offset.store=false`. Sends no request and does
     /// not allocate. The last call for a partition wins, so store its records in order. Once the last delivered record
-    /// is stored, commits also pass the transaction markers and aborted records after it.
+    /// is stored, commits also pass the transaction markers and aborted records after it, except under
+    /// [`ConsumerConfig::librdkafka`](crate::ConsumerConfig::librdkafka).
     ///
     /// ```no_run
     /// # async fn example(mut consumer: consumer_app::Consumer) -> consumer_app::Result<()> {
@@ -122,6 +123,7 @@ impl ConsumerHandle {
         };
         let next = state
             .as_ref()
+            .filter(|_| !self.config.leaves_markers_uncommitted())
             .map_or(next, |state| state.after_markers(next));
         self.store(partition, state, next).map(|()| next)
     }

@@ -39,6 +39,7 @@ limits! {
     ChosenDelay = "chosen-delay",
     OwnLoop = "own-loop",
     MetadataFull = "metadata-full",
+    LibrdkafkaMarkers = "librdkafka-markers",
 }
 
 const PAGE: &str = include_str!("../../../../docs/limits.md");

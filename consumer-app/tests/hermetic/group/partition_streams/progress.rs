@@ -1,5 +1,6 @@
 //! Readiness, the lag and commits agree on which records of a stream are processed.
 
+use consumer_app::ConsumerConfig;
 use consumer_app::health::PartitionStatus;
 use test_broker::{BatchBuilder, TestBroker};
 
@@ -113,12 +114,23 @@ fn stored_offsets_pass_markers_and_aborted_records_but_no_unstored_record() {
 
 #[test]
 fn a_poll_loop_commits_the_markers_after_a_stored_or_committed_record() {
+    check_the_commit_after_a_transaction(&ConsumerConfig::default(), 2);
+}
+
+#[test]
+fn librdkafkas_dialect_leaves_those_markers_uncommitted() {
+    check_the_commit_after_a_transaction(&ConsumerConfig::librdkafka(), 1);
+}
+
+fn check_the_commit_after_a_transaction(dialect: &ConsumerConfig, expected: i64) {
     for commits in [false, true] {
         run(async {
             let broker = broker(1);
             begin(&broker, 0);
             end(&broker, 1, true);
-            let builder = storing(&broker).set("enable.auto.commit", &(!commits).to_string());
+            let builder = storing(&broker)
+                .config(dialect)
+                .set("enable.auto.commit", &(!commits).to_string());
             let mut consumer = builder.spawn_local().unwrap();
             consumer.subscribe(["t"]).await.unwrap();
             let records = poll(&mut consumer).await;
@@ -129,7 +141,24 @@ fn a_poll_loop_commits_the_markers_after_a_stored_or_committed_record() {
                 consumer.store_offset(&record).unwrap();
             }
             sleep(COMMITS).await;
-            assert_eq!(committed(&broker, 0), Some(2));
+            assert_eq!(committed(&broker, 0), Some(expected));
+            assert!(
+                consumer
+                    .poll(Duration::from_secs(600))
+                    .await
+                    .unwrap()
+                    .is_empty()
+            );
+            assert_eq!(committed(&broker, 0), Some(expected));
+            assert!(
+                consumer
+                    .snapshot()
+                    .await
+                    .unwrap()
+                    .health
+                    .problems
+                    .is_empty()
+            );
         });
     }
 }

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use super::{Breach, Findings, is_owed, may_be_passed_over};
-use crate::matrix::axes::{LastResort, Life};
+use crate::matrix::axes::{Api, Client, LastResort, Life, Load};
 use crate::matrix::history::{EXTRA, History, Input, Process, Record, View};
 use crate::matrix::limits::Limit;
 use crate::matrix::world::{MAX_BACKOFF, SECOND};
@@ -160,6 +160,11 @@ fn lag_reaches_zero(history: &History, findings: &mut Findings) {
     let Some(sample) = history.samples_in(history.settled..Duration::MAX).first() else {
         return;
     };
+    // The commits have passed every record, so only markers and aborted records can remain.
+    let scenario = history.scenario;
+    let leaves_markers = (scenario.api, scenario.client, scenario.load)
+        == (Api::StoringStreams, Client::Librdkafka, Load::Transactional);
+    let limit = leaves_markers.then_some(Limit::LibrdkafkaMarkers);
     for input in Input::ALL
         .into_iter()
         .filter(|input| history.is_subscribed(*input))
@@ -167,7 +172,7 @@ fn lag_reaches_zero(history: &History, findings: &mut Findings) {
         if sample.of(input).committed != sample.of(input).end {
             findings.add(
                 Breach::LagRemains,
-                None,
+                limit,
                 format_args!("all is processed, and {input:?} has {:?}", sample.of(input)),
             );
         }
@@ -179,7 +184,7 @@ fn lag_reaches_zero(history: &History, findings: &mut Findings) {
     {
         findings.add(
             Breach::LagRemains,
-            None,
+            limit,
             format_args!(
                 "all is processed, and the lag is {}",
                 view.snapshot.committed_lag
