@@ -189,7 +189,12 @@ impl<T> Scheduler<T> {
             _ if breaker.is_open() => Blame::Outage,
             _ => Blame::Record,
         };
-        if blame != Blame::Undecided {
+        // Filtered records return first, before any failure can cast doubt on them.
+        let is_unproven = blame == Blame::Record
+            && work.call.records == 1
+            && work.call.contact == Contact::Likely
+            && breaker.last_proof < work.first.first_failure;
+        if blame != Blame::Undecided && !is_unproven {
             return blame;
         }
         // A commit keeps the deadline but not the breaker, so after a restart the other partitions' records must get time to arrive.
@@ -201,7 +206,7 @@ impl<T> Scheduler<T> {
         let grace = route.retry_for.unwrap_or_default().min(GRACE);
         match last {
             Some(Last::Deadline) if received.is_some_and(|at| now < at + grace) => Blame::Undecided,
-            Some(_) if route.fresh + route.first_attempts > 0 => Blame::Undecided,
+            Some(_) if !is_unproven && route.fresh + route.first_attempts > 0 => Blame::Undecided,
             _ => Blame::Record,
         }
     }
