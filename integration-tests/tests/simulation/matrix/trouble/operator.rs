@@ -91,7 +91,12 @@ pub(in crate::matrix) async fn remedy(stage: &Stage) {
                     .filter(|record| record.offset == stuck.offset);
                 let rank = |record: &&Record| {
                     let is_kept = world.scenario.api.is_share() && record.deleted.is_some();
-                    (record.calls > 0 && record.finish.is_none(), is_kept)
+                    let has_existed = record.deleted.is_none_or(|at| at + stuck.age > world.now());
+                    (
+                        has_existed || is_kept,
+                        record.calls > 0 && record.finish.is_none(),
+                        is_kept,
+                    )
                 };
                 let id = same.max_by_key(rank)?.id;
                 Some((id, stuck))
