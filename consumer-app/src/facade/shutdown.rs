@@ -46,7 +46,10 @@ impl Actor for FacadeActor {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Context<Self>) {
-        self.watch_log_ends(ctx);
+        // Actix also starts an actor that is dropped before its first poll, which can happen outside the runtime.
+        if tokio::runtime::Handle::try_current().is_ok() {
+            self.watch_log_ends(ctx);
+        }
     }
 }
 

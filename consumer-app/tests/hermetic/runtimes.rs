@@ -252,3 +252,21 @@ async fn spawn_local_outside_a_local_set_is_an_error() {
         assert!(error.to_string().contains("LocalSet"), "{error}");
     }
 }
+
+/// Tokio catches a panic in a task that it drops, so only the hook sees it.
+#[test]
+fn actors_that_never_ran_are_dropped_without_a_panic() {
+    use crate::support::{broker, builder, run};
+    thread_local!(static PANICS: std::cell::Cell<u32> = const { std::cell::Cell::new(0) });
+    let previous = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        PANICS.set(PANICS.get() + 1);
+        previous(panic);
+    }));
+    run(async {
+        let broker = broker(1);
+        let _plain = builder(&broker).spawn_local().unwrap();
+        let _member = builder(&broker).group_id("g").spawn_local().unwrap();
+    });
+    assert_eq!(PANICS.get(), 0);
+}
