@@ -90,7 +90,7 @@ pub(crate) fn warn_of_java_partitioners(config: &ConsumerConfig) {
     for key in ["partitioner.class", "partitioner.ignore.keys"] {
         if skips(config, key) {
             warn!(
-                "{key} is not applied, so outputs may go to other partitions than those of a Java producer; set partitioner, or call Output::partition"
+                "{key} is not applied, so outputs may go to other partitions than those of a Java producer; choose them with Output::partition"
             );
         }
     }

@@ -23,7 +23,7 @@ pub(crate) static KEYS: &[ConfigKey] = &[
         "enable.ssl.certificate.verification",
         &["true", "t", "1"],
         "put the broker's certificate or its CA in ssl.ca.location, and set ssl.endpoint.identification.algorithm=none if it \
-         names another host; only the Cargo feature `tls-insecure` accepts false",
+         names another host; this build lacks the Cargo feature `tls-insecure`",
     ),
     rejected("ssl.ca.certificate.stores", &["", "Root"], "only the system's root store is read; export the certificates to ssl.ca.location"),
     rejected("ssl.sigalgs.list", NONE, PROVIDER),
