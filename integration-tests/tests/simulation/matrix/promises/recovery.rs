@@ -11,7 +11,7 @@ use super::{Breach, Findings, is_owed};
 use crate::matrix::axes::{
     Broker, Group, Identity, LastResort, Life, Subscription, Topic, Unwritable,
 };
-use crate::matrix::history::{Call, EXTRA, End, History, Input, Process};
+use crate::matrix::history::{Call, EXTRA, End, History, Input, Process, Record};
 use crate::matrix::limits::Limit;
 use crate::matrix::traffic::BURST;
 use crate::matrix::world::{LETTERS, TROUBLED_OUTPUTS};
@@ -110,6 +110,10 @@ fn judge(
             scenario.topic,
             Topic::Recreated | Topic::InputMissing | Topic::InputLeaderless
         );
+    let is_uncommittable = |record: &Record| {
+        scenario.cannot_commit(record.outputs)
+            && text.contains(&format!("at offset {}:", record.offset))
+    };
     Some(match error {
         ProcessorError::RecordFailed {
             partition, offset, ..
@@ -136,6 +140,7 @@ fn judge(
             && is_commit
             && (is_disturbed
                 || has_lost_locks
+                || history.records.iter().any(is_uncommittable)
                 || scenario.topic.blocks_outputs()
                 || scenario.topic.blocks_letters()) =>
         {
