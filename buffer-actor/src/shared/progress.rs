@@ -177,7 +177,7 @@ impl Progress {
         match self.store {
             Store::Automatic => self.processed_end(),
             Store::Manual(_) => match self.unstored.first() {
-                // `commit_offsets` stores nothing.
+                // An acknowledged commit can be ahead of the stored offset.
                 Some(first) if !self.uncommitted.is_empty() => {
                     Some(first.max(self.uncommitted.start))
                 }

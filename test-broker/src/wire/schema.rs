@@ -318,7 +318,7 @@ static SASL_HANDSHAKE: Layout = layout(i16::MAX, &[field(Shape::Text)]);
 // The only field is the mechanism's message.
 static SASL_AUTHENTICATE: Layout = layout(2, &[field(Shape::Blob)]);
 
-// The fields are: client software name and version.
+// The fields are: client software name and version, cluster id, node id.
 static API_VERSIONS: Layout = layout(
     3,
     &[
