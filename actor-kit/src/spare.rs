@@ -1,18 +1,18 @@
 //! An empty vector that keeps its allocation from one event to the next.
 
-use std::hash::{Hash, Hasher};
+use crate::Derived;
 
 /// A larger vector is freed. Its allocation is cheap beside the work on its entries, and no budget covers it.
 const MAX_BYTES: usize = 16 << 10;
 
 /// Keeps a small vector's allocation for reuse. All spares are equal, so they do not distinguish a machine's states.
-#[derive(Debug, Clone)]
-pub struct Spare<T>(Vec<T>);
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub struct Spare<T>(Derived<Vec<T>>);
 
 impl<T> Spare<T> {
     /// Creates a spare without an allocation.
     pub const fn new() -> Self {
-        Self(Vec::new())
+        Self(Derived(Vec::new()))
     }
 
     /// Returns an empty vector with room for at least `capacity` entries.
@@ -21,7 +21,7 @@ impl<T> Spare<T> {
         if self.0.capacity() < capacity {
             return Vec::with_capacity(capacity);
         }
-        std::mem::take(&mut self.0)
+        std::mem::take(&mut *self.0)
     }
 
     /// Drops the entries of `used`, and keeps its allocation if that is the more useful one.
@@ -29,7 +29,7 @@ impl<T> Spare<T> {
     pub fn put(&mut self, mut used: Vec<T>) {
         if used.capacity() > self.0.capacity() && used.capacity() * size_of::<T>() <= MAX_BYTES {
             used.clear();
-            self.0 = used;
+            *self.0 = used;
         }
     }
 }
@@ -38,18 +38,6 @@ impl<T> Default for Spare<T> {
     fn default() -> Self {
         Self::new()
     }
-}
-
-impl<T> PartialEq for Spare<T> {
-    fn eq(&self, _: &Self) -> bool {
-        true
-    }
-}
-
-impl<T> Eq for Spare<T> {}
-
-impl<T> Hash for Spare<T> {
-    fn hash<H: Hasher>(&self, _: &mut H) {}
 }
 
 #[cfg(test)]
