@@ -40,12 +40,7 @@ impl<K: Hash + Eq + Clone, V> Cache<K, V> {
     where
         K: Borrow<Q>,
     {
-        let values = &mut self.lock().values;
-        // Most records have the schema of the one before, and a comparison is cheaper than a keyed hash.
-        match values.peek_mru() {
-            Some((latest, value)) if latest.borrow() == key => Some(Arc::clone(value)),
-            _ => values.get(key).map(Arc::clone),
-        }
+        self.lock().values.get(key).map(Arc::clone)
     }
 
     /// If the caller that runs `load` is cancelled, a waiting one takes over.
