@@ -1,5 +1,6 @@
 //! One leased completed fetch. It is read batch by batch, and decoded only as far as the poll needs.
 
+mod allowance;
 mod room;
 
 use std::sync::Arc;
@@ -18,6 +19,7 @@ use record_batch::{
     TransactionFilter, Verdict, entries, scan,
 };
 
+pub(super) use self::allowance::Allowance;
 pub(super) use self::room::Room;
 use crate::error::Error;
 use crate::records::{Chunk, Mark, Records, Span};
@@ -84,43 +86,6 @@ pub(super) struct Undecoded {
 impl Drop for Undecoded {
     fn drop(&mut self) {
         self.state.end_decode(self.epoch, self.from);
-    }
-}
-
-/// The limits on the rest of a poll.
-#[derive(Clone, Copy)]
-pub(super) struct Allowance {
-    /// The number of records that may still be delivered.
-    pub(super) records: usize,
-    /// The number of batches that may still be decompressed although the budget is full.
-    pub(super) overdraws: usize,
-    /// Whether to copy small batches out of their response, because the application held much memory before this poll.
-    /// This poll's own records do not count as held.
-    pub(super) copies: bool,
-    /// Whether a batch was left compressed because the budget was full.
-    pub(super) lacked_memory: bool,
-    /// The caller's memory for copies of the records, if it has a limit.
-    pub(super) room: Option<Room>,
-}
-
-impl Allowance {
-    #[inline]
-    fn spend(&mut self, chunk: &Chunk) {
-        self.records = self.records.saturating_sub(chunk.len());
-        if let Some(room) = &mut self.room {
-            room.spend(chunk);
-        }
-    }
-
-    /// Spends one overdraft to decompress a batch beyond the budget. Returns `false` if none is left.
-    const fn overdraw(&mut self) -> bool {
-        let may = self.overdraws > 0;
-        if may {
-            self.overdraws -= 1;
-        } else {
-            self.lacked_memory = true;
-        }
-        may
     }
 }
 
