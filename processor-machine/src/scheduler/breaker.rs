@@ -6,7 +6,7 @@
 //! would keep each other from becoming dead letters.
 //!
 //! A handler that filters records succeeds during an outage too. It can [say so](Contact::None). Even if it does not, successes that
-//! return at once stop counting while they alternate with failures that had to wait.
+//! return at once stop counting while they alternate with failures that had to wait, and while every call that waits fails.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -36,6 +36,10 @@ const DOUBT_PER_FAILURE: u16 = 3;
 
 /// Immediate successes are ignored from the first value, and the doubt is capped at the second.
 const DOUBT: (u16, u16) = (6, 768);
+
+/// Immediate successes are also ignored while this many records have failed after a wait, and no call that waited has succeeded. Failing
+/// records block their keys, so a backlog can have any number of filtered records after the last failure.
+const UNPROVEN: u8 = 2 * RECORDS as u8;
 
 /// A partition and a key in it.
 type Key = (usize, OrderKey);
@@ -83,6 +87,8 @@ pub(super) struct Breaker {
     doubt: u16,
     /// The immediate successes that no failure has followed yet.
     unpaired: u8,
+    /// The records whose first attempt has failed after a wait since `last_proof`, and that were not given up.
+    unproven: u8,
     /// The success that ended the latest long outage.
     recovery: u64,
 }
@@ -124,7 +130,8 @@ impl Breaker {
     /// Filtered records return before the failures beside them do, so their successes are doubted in hindsight too. A few failures among
     /// many successes do not cause that, or poison records at the end of a log would wait for good.
     fn last_evidence(&self) -> u64 {
-        match self.doubt >= DOUBT.0 && 2 * self.doubt > u16::from(self.unpaired) {
+        let is_doubted = self.doubt >= DOUBT.0 && 2 * self.doubt > u16::from(self.unpaired);
+        match is_doubted || self.unproven >= UNPROVEN {
             true => self.last_proof,
             false => self.last_success,
         }
@@ -138,6 +145,7 @@ impl Breaker {
                 _ => DOUBT.1,
             };
             self.unpaired = self.unpaired.saturating_sub(1);
+            self.unproven = self.unproven.saturating_add(1);
             self.doubt = (self.doubt + DOUBT_PER_FAILURE).min(most);
         }
     }
@@ -151,10 +159,10 @@ impl Breaker {
                     self.doubt.saturating_sub(1),
                     self.unpaired.saturating_add(1),
                 );
-                self.doubt < DOUBT.0
+                self.doubt < DOUBT.0 && self.unproven < UNPROVEN
             }
             Contact::Unlikely | Contact::Likely => {
-                (self.doubt, self.unpaired) = (0, 0);
+                (self.doubt, self.unpaired, self.unproven) = (0, 0, 0);
                 self.last_proof = self.last_proof.max(call.number);
                 true
             }
@@ -207,7 +215,11 @@ impl<T> Scheduler<T> {
         match last {
             Some(Last::Deadline) if received.is_some_and(|at| now < at + grace) => Blame::Undecided,
             Some(_) if !is_unproven && route.fresh + route.first_attempts > 0 => Blame::Undecided,
-            _ => Blame::Record,
+            Some(_) => {
+                breaker.unproven = breaker.unproven.saturating_sub(1);
+                Blame::Record
+            }
+            None => Blame::Record,
         }
     }
 
