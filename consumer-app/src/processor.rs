@@ -49,7 +49,9 @@ pub use self::model::dead_letter::{DeadLetter, DeadLetterSink};
 pub use self::model::delivery::Delivery;
 #[cfg(feature = "test-util")]
 pub use self::model::delivery_builder::DeliveryBuilder;
-pub use self::model::error::{BoxError, Failure, Outage, Permanent, ProcessorError, RetryAfter};
+pub use self::model::error::{
+    BoxError, Failure, Outage, Overloaded, Permanent, ProcessorError, RetryAfter,
+};
 pub use self::model::metrics::{
     HandlerTime, ProcessorMetrics, RouteMetrics, TransactionMetrics, UnfinishedRecord,
 };

@@ -64,6 +64,7 @@
 //! | question | type | files in `src` |
 //! |---|---|---|
 //! | Why does a call not start? A new reason is a new variant; its file lists the steps | [`Wait`] | `scheduler/wait.rs` |
+//! | How many calls may run at once? | [`Strain`] | `scheduler/route.rs`, `scheduler/adaptive.rs` |
 //! | Which records does a call get? | [`Work`] | `scheduler/dispatch.rs`, `queue.rs`; for a sink `scheduler/sink.rs` |
 //! | What follows a failed call? | [`Verdict`] | `scheduler/verdict.rs`, `scheduler/breaker.rs`, `scheduler/outage.rs` |
 //! | How many records may a partition take? | [`Quota`] | `scheduler/admission.rs`, `budget.rs`, `scheduler/pauses.rs` |
@@ -98,10 +99,10 @@ pub use planner::{
 };
 pub use queue::{Job, OrderKey};
 pub use scheduler::{
-    Arrival, Chain, Contact, Control, Cut, Drain, Fault, Finish, Intent, Limits, Lookup,
+    Arrival, Chain, Contact, Control, Cut, Drain, Fault, Finish, Floor, Intent, Limits, Lookup,
     MAX_ROUTES, Mark, Next, OldestRecord, Outcome, Oversized, Progress, Quota, Rate, RecordResult,
     Remains, Report, Retry, RouteId, RouteLimits, RouteReport, RouteSet, Scheduler, Selection,
-    Shortage, SlowPartitions, Source, Staged, Stop, Sweep, Verdict, Wait, Withdrawal, Work,
+    Shortage, SlowPartitions, Source, Staged, Stop, Strain, Sweep, Verdict, Wait, Withdrawal, Work,
     WriteLimits, output_bytes,
 };
 pub use tracker::{Checkpoint, Commit, Position, Receipt, Tracker};

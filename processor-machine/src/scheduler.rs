@@ -8,6 +8,7 @@
 //! ready record goes first, which advances the committed offset and keeps a busy key running. A [sink]'s writes span partitions.
 //! Calls that return at once run [solo].
 
+mod adaptive;
 mod admission;
 mod breaker;
 mod census;
@@ -44,6 +45,7 @@ use actor_kit::Jitter;
 use kafka_types::TopicPartition;
 use slab::Slab;
 
+pub use self::adaptive::{Floor, Strain};
 use self::admission::Overdraft;
 pub use self::admission::{Arrival, Oversized, Quota};
 use self::census::Census;
@@ -364,6 +366,7 @@ impl<T> Scheduler<T> {
         Call {
             wants_workers,
             is_solo: false,
+            is_slow: false,
             partitions: 1,
             contact: Contact::Likely,
             route: id,
@@ -410,6 +413,9 @@ impl<T> Scheduler<T> {
             route.solo.end(call.number);
             let duration = now.saturating_duration_since(call.started);
             route.returned(duration, now);
+            if let Some(adaptive) = &route.adaptive {
+                call.is_slow = adaptive.is_slow(duration);
+            }
             self.handler_time.add(duration);
         }
     }
@@ -428,6 +434,7 @@ impl<T> Scheduler<T> {
         self.dispatch.call_ended(self, call, outcome, now);
         if outcome == Outcome::Succeeded {
             self.call_succeeded(call, now);
+            self.adapt_to_success(call, now);
         } else {
             self.waited(call.route);
         }

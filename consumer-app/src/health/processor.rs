@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
+use processor_machine::Strain;
 use producer_actor::RetriedError;
 use serde::Serialize;
 
@@ -74,6 +75,8 @@ pub struct RouteSnapshot {
     pub running: usize,
     /// The limit on those calls.
     pub concurrency: usize,
+    /// The maximum of an adaptive limit, or else the same.
+    pub max_concurrency: usize,
     /// Whether the application has paused it.
     pub is_paused: bool,
     /// Whether its circuit breaker is open.
@@ -125,6 +128,7 @@ impl ProcessorSnapshot {
             name: route.name.clone(),
             running: route.running,
             concurrency: route.concurrency,
+            max_concurrency: route.max_concurrency,
             is_paused: route.is_paused,
             is_breaker_open: route.is_breaker_open,
         });
@@ -150,7 +154,7 @@ impl ProcessorSnapshot {
 /// A restart would end a pause and reset a breaker, so neither may fail liveness.
 pub(super) fn problems(reports: &Reports) -> impl Iterator<Item = Problem> {
     let handlers = &reports.handlers;
-    let subject = |is_affected: fn(&RouteMetrics) -> bool| {
+    let subject = |is_affected: &dyn Fn(&RouteMetrics) -> bool| {
         let routes = handlers.metrics.as_ref()?.routes.iter();
         let affected = routes.filter(|route| is_affected(route));
         let names: Vec<_> = affected.map(|route| route.name.as_str()).collect();
@@ -161,14 +165,29 @@ pub(super) fn problems(reports: &Reports) -> impl Iterator<Item = Problem> {
             _ => Some(format!("the routes {}", abridged(&names, ROUTES_SHOWN))),
         }
     };
-    let breaker = subject(|route| route.is_breaker_open).map(|subject| {
+    let breaker = subject(&|route| route.is_breaker_open).map(|subject| {
         let message =
             format!("the circuit breaker is open for {subject}; probes test for recovery");
         Problem::new(ProblemKind::BreakerOpen, Degraded, message)
     });
-    let pause = subject(|route| route.is_paused).map(|subject| {
+    let pause = subject(&|route| route.is_paused).map(|subject| {
         let message = format!("the application has paused {subject}");
         Problem::new(ProblemKind::Paused, Degraded, message)
+    });
+    let strain = |route: &RouteMetrics| {
+        Some(
+            route
+                .floor
+                .filter(|floor| reports.now >= floor.since + GRACE)?
+                .cause,
+        )
+    };
+    let mut routes = handlers.metrics.iter().flat_map(|metrics| &metrics.routes);
+    let floor = routes.find_map(strain).and_then(|cause| {
+        Some(at_floor(
+            &subject(&|route| strain(route) == Some(cause))?,
+            cause,
+        ))
     });
     let transactions =
         (handlers.metrics.as_ref()).and_then(|metrics| metrics.transactions.as_ref());
@@ -197,10 +216,23 @@ pub(super) fn problems(reports: &Reports) -> impl Iterator<Item = Problem> {
     breaker
         .into_iter()
         .chain(pause)
+        .chain(floor)
         .chain(aborts)
         .chain(stall)
         .chain(unavailable)
         .chain(failing_writes(handlers).filter(|_| transactions.is_none()))
+}
+
+fn at_floor(subject: &str, cause: Strain) -> Problem {
+    let cause = match cause {
+        Strain::Slow(target) => format!(
+            "most calls take longer than {target:?}; check the dependency, or raise the call time of adaptive_concurrency"
+        ),
+        Strain::TimedOut => "calls exceed handler_timeout".to_owned(),
+        _ => "the handler keeps returning Overloaded".to_owned(),
+    };
+    let message = format!("the concurrency of {subject} stays at 1, because {cause}");
+    Problem::new(ProblemKind::ConcurrencyAtMinimum, Degraded, message)
 }
 
 /// Names the topic that keeps a record from finishing although its handler has returned.

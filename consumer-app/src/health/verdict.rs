@@ -100,6 +100,8 @@ pub enum ProblemKind {
     WritesFailing,
     /// A share session has kept failing for 20 s, although it works in between. Each failure can spend delivery attempts.
     ShareSessionsFailing,
+    /// The adaptive concurrency of the processor or of one of its routes has stayed at 1 for 5 s.
+    ConcurrencyAtMinimum,
 }
 
 impl Health {

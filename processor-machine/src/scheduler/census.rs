@@ -101,14 +101,7 @@ mod tests {
             source: Source::ShareGroup,
         };
         let (base, max) = (Duration::from_secs(1), Duration::from_secs(1));
-        let route = RouteLimits {
-            concurrency: 4,
-            backoff: Backoff { base, max },
-            max_attempts: 3,
-            retry_for: None,
-            rate: None,
-            has_breaker: false,
-        };
+        let route = RouteLimits::new(4, Backoff { base, max });
         Scheduler::new(limits, [route], Jitter::new(1))
     }
 

@@ -230,7 +230,7 @@ impl<T> Scheduler<T> {
         };
         let conditions = Conditions {
             share: self.budget.share(),
-            slots: self.routes.iter().map(|route| route.concurrency).sum(),
+            slots: self.routes.iter().map(Route::max_concurrency).sum(),
             stopped: routes(Route::is_stopped),
             is_overdraft_stalled,
         };

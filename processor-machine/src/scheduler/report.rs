@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use kafka_types::TopicPartition;
 
 use super::breaker::Breaker;
-use super::{RouteId, Scheduler, Work};
+use super::{Floor, RouteId, Scheduler, Work};
 use crate::handler_time::HandlerTime;
 use crate::tracker::Tracker;
 
@@ -55,6 +55,10 @@ pub struct OldestRecord {
 pub struct RouteReport {
     /// Its slots.
     pub concurrency: usize,
+    /// The most slots that an adaptive limit allows, or else the same.
+    pub max_concurrency: usize,
+    /// Set while an adaptive limit stays at 1.
+    pub floor: Option<Floor>,
     /// The slots in use.
     pub running: usize,
     /// Whether the application has paused it.
@@ -140,6 +144,8 @@ impl<T> Scheduler<T> {
             .enumerate()
             .map(|(index, route)| RouteReport {
                 concurrency: route.concurrency,
+                max_concurrency: route.max_concurrency(),
+                floor: route.adaptive.as_ref().and_then(|limit| limit.floor(now)),
                 running: route.running,
                 is_paused: route.is_paused(),
                 is_breaker_open: self.is_breaker_open(RouteId(index)),

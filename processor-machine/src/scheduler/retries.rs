@@ -64,7 +64,7 @@ impl<T> Scheduler<T> {
             job.has_delay = matches!(retry, Retry::After(_));
             self.set_in_outage(id, job, outcome == Outcome::Outage && job.holds_key);
         }
-        if outcome == Outcome::Outage {
+        if matches!(outcome, Outcome::Outage | Outcome::Overloaded) {
             return self.retry_at(due, id, batch);
         }
         for mut job in batch.into_jobs() {

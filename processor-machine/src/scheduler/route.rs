@@ -4,10 +4,12 @@ use std::time::{Duration, Instant};
 
 use actor_kit::Backoff;
 
+use super::adaptive::{Adaptive, Ended, Strain};
 use super::breaker::Breaker;
 use super::rate::{Limiter, Rate};
 use super::solo::Solo;
 use super::turns::Turns;
+use super::work::Call;
 use super::{Scheduler, Wait};
 
 /// The most routes of a processor. [`RouteSet`] is a `u64` with one bit per route.
@@ -74,8 +76,10 @@ impl Iterator for RouteSet {
 #[derive(Debug, Clone, Copy)]
 #[non_exhaustive]
 pub struct RouteLimits {
-    /// Its slots.
+    /// Its slots, or the most that an adaptive limit allows.
     pub concurrency: usize,
+    /// The highest acceptable median call time, if the number of slots adapts to it.
+    pub target_call_time: Option<Duration>,
     /// The delays between a record's attempts.
     pub backoff: Backoff,
     /// The attempts per record, including the first.
@@ -93,6 +97,7 @@ impl RouteLimits {
     pub const fn new(concurrency: usize, backoff: Backoff) -> Self {
         Self {
             concurrency,
+            target_call_time: None,
             backoff,
             max_attempts: u32::MAX,
             retry_for: None,
@@ -110,7 +115,7 @@ pub enum Control {
     Pause,
     /// Ends a pause and a hold.
     Resume,
-    /// Changes the number of slots.
+    /// Changes the number of slots, or the maximum of an adaptive limit.
     Concurrency(usize),
     /// Changes or removes the rate limit.
     Rate(Option<Rate>),
@@ -136,7 +141,9 @@ impl Hold {
 
 #[derive(Debug)]
 pub(super) struct Route {
+    /// Its slots at present.
     pub(super) concurrency: usize,
+    pub(super) adaptive: Option<Box<Adaptive>>,
     pub(super) backoff: Backoff,
     pub(super) max_attempts: u32,
     pub(super) retry_for: Option<Duration>,
@@ -168,8 +175,13 @@ pub(super) struct Route {
 
 impl Route {
     pub(super) fn new(limits: RouteLimits) -> Self {
+        let adaptive =
+            (limits.target_call_time).map(|target| Adaptive::new(target, limits.concurrency));
         Self {
-            concurrency: limits.concurrency,
+            concurrency: adaptive
+                .as_ref()
+                .map_or(limits.concurrency, Adaptive::limit),
+            adaptive: adaptive.map(Box::new),
             backoff: limits.backoff,
             max_attempts: limits.max_attempts,
             retry_for: limits.retry_for,
@@ -189,6 +201,24 @@ impl Route {
             last_call: 0,
             solo: Solo::default(),
         }
+    }
+
+    pub(super) fn max_concurrency(&self) -> usize {
+        (self.adaptive.as_deref()).map_or(self.concurrency, Adaptive::maximum)
+    }
+
+    /// Changes an adaptive limit, and the slots with it. Returns `None` if the slots are fixed.
+    #[inline]
+    fn adapt<R>(&mut self, change: impl FnOnce(&mut Adaptive) -> R) -> Option<R> {
+        let adaptive = self.adaptive.as_mut()?;
+        let result = change(adaptive);
+        self.concurrency = adaptive.limit();
+        Some(result)
+    }
+
+    fn set_concurrency(&mut self, calls: usize) {
+        self.concurrency = calls;
+        self.adapt(|adaptive| adaptive.set_maximum(calls));
     }
 
     pub(super) const fn is_paused(&self) -> bool {
@@ -248,7 +278,7 @@ impl<T> Scheduler<T> {
                 Control::Resume => {
                     (route.pauses, route.hold) = ((route.pauses.0 && scope.is_none(), false), None)
                 }
-                Control::Concurrency(calls) => route.concurrency = calls,
+                Control::Concurrency(calls) => route.set_concurrency(calls),
                 Control::Rate(rate) => Limiter::update(&mut route.limiter, rate),
             }
         }
@@ -257,7 +287,29 @@ impl<T> Scheduler<T> {
     /// The tasks that the route needs for its calls. There are spare ones, since a task can be busy without a slot.
     pub fn workers(&self, route: RouteId) -> usize {
         let route = &self.routes[route.0];
-        route.concurrency.min(2 * route.busiest)
+        route.max_concurrency().min(2 * route.busiest)
+    }
+
+    const fn ended(&self, call: &Call, now: Instant) -> Ended {
+        Ended {
+            number: call.number,
+            latest: self.calls,
+            at: now,
+        }
+    }
+
+    /// Reports a successful call, which has just returned its slot, to an adaptive limit.
+    #[inline]
+    pub(super) fn adapt_to_success(&mut self, call: &Call, now: Instant) {
+        let (ended, route) = (self.ended(call, now), &mut self.routes[call.route.0]);
+        let running = route.running + 1;
+        route.adapt(|adaptive| adaptive.succeeded(ended, call.is_slow, running));
+    }
+
+    /// Reports a call that has failed under load to an adaptive limit. Returns whether a lower limit is the remedy.
+    pub(super) fn adapt_to_strain(&mut self, call: &Call, cause: Strain, now: Instant) -> bool {
+        let (ended, route) = (self.ended(call, now), &mut self.routes[call.route.0]);
+        route.adapt(|adaptive| adaptive.strained(ended, cause)) == Some(true)
     }
 
     /// The calls that pauses, holds and rate limits allow now, whether or not they have slots.

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use super::breaker::{Blame, Last};
 use super::route::Hold;
-use super::{Outcome, Retry, Scheduler, Work};
+use super::{Outcome, Retry, Scheduler, Strain, Work};
 use crate::wall_time::WallTime;
 
 /// The cause with which the handler has marked its error.
@@ -27,6 +27,8 @@ pub struct Fault<'a> {
     pub mark: Option<Mark>,
     /// The time until the retry, if the handler has chosen it.
     pub delay: Option<Duration>,
+    /// Set if the failure suggests that too many calls are running.
+    pub strain: Option<Strain>,
     /// When it occurred, for [`RouteLimits::retry_for`](super::RouteLimits::retry_for).
     pub at: WallTime,
 }
@@ -43,6 +45,7 @@ impl<'a> Fault<'a> {
             text,
             mark,
             delay,
+            strain: None,
             at,
         }
     }
@@ -66,6 +69,8 @@ pub enum Next {
     Backoff,
     /// The handler has reported an outage, so the call uses no attempt.
     Outage,
+    /// The handler has reported an overload, and the route's limit has fallen. The call uses no attempt.
+    Overloaded,
     /// The circuit breaker takes the failure for an outage.
     BreakerOpen,
     /// The records of the batch are retried one by one.
@@ -83,6 +88,8 @@ impl<T> Scheduler<T> {
     pub fn failed(&mut self, mut work: Work<T>, fault: Fault<'_>, now: Instant) -> Verdict<T> {
         self.returned(&mut work, now);
         self.note_error(&work, fault.text);
+        let is_relieved =
+            (fault.strain).is_some_and(|cause| self.adapt_to_strain(&work.call, cause, now));
         let time_left = self.time_left(&work, fault.at);
         let attempt = work.first.failures.saturating_add(1);
         let is_spent = fault.mark == Some(Mark::Permanent)
@@ -119,6 +126,9 @@ impl<T> Scheduler<T> {
             (None, _) => Retry::Backoff,
         };
         let (next, outcome) = match blame {
+            Blame::Outage if fault.mark.is_some() && is_relieved => {
+                (Next::Overloaded, Outcome::Overloaded)
+            }
             Blame::Outage if fault.mark.is_some() => (Next::Outage, Outcome::Outage),
             Blame::Outage => (Next::BreakerOpen, Outcome::Outage),
             _ if work.len() > 1 => (self.dispatch.after_failed_batch(), Outcome::Failed),

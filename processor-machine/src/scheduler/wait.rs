@@ -46,7 +46,7 @@ pub enum Wait {
     Hold(Instant),
     /// A rate limit allows the next call at this time, if that is known yet.
     RateLimit(Option<Instant>),
-    /// All slots of the route are taken.
+    /// All slots of the route are taken. An adaptive limit changes their number.
     Slots,
     /// The route's calls are so short that they run one after another.
     Solo,
@@ -64,7 +64,7 @@ pub enum Intent {
     Pause,
     /// A sink's batch is filling.
     Batch,
-    /// Calls are ending, and a rate limit or a sink's batches make the partitions queue for them.
+    /// Calls are ending, and a rate limit, an adaptive limit or a sink's batches make the partitions queue for them.
     Turn,
 }
 
@@ -257,6 +257,7 @@ impl<T> Scheduler<T> {
         let id = *self.by_name.get(name)?;
         let (partition, route) = (&self.partitions[id], self.route_of(id));
         let is_limited = route.limiter.is_some()
+            || route.adaptive.is_some()
             || self.limiter.is_some()
             || self.dispatch.makes_partitions_queue();
         let is_paced = is_limited && route.calls_are_ending(now);

@@ -37,6 +37,8 @@ pub(super) struct Call {
     pub(super) stage: Stage,
     pub(super) is_metered: bool,
     pub(super) is_solo: bool,
+    /// The handler has taken longer than the route's [adaptive](super::adaptive) target.
+    pub(super) is_slow: bool,
     pub(super) wants_workers: bool,
     pub(super) retry: Retry,
     pub(super) contact: Contact,
@@ -107,6 +109,8 @@ pub enum Outcome {
     Unavailable,
     /// No record is at fault, so the call is retried whole.
     Outage,
+    /// The same, but the route's lower limit is the remedy, so the call is no evidence of an outage.
+    Overloaded,
     /// The call ended without a result. It is retried after the longest backoff, or in a sink's next write.
     Abandoned,
 }

@@ -94,6 +94,7 @@ impl Model {
         };
         let route = RouteLimits {
             concurrency: rng.usize(1..8),
+            target_call_time: None,
             backoff: Backoff {
                 base: Duration::from_millis(1),
                 max: Duration::from_millis(50),

@@ -1,7 +1,7 @@
 //! Carries out the scheduler's verdict on a failed call: a retry, a skip, a dead letter or a stop.
 
 use processor_machine::{Fault, Finish, Mark, Next};
-use tracing::warn;
+use tracing::{debug, warn};
 
 use super::named::errors_by_index;
 use super::{Attempt, span};
@@ -32,7 +32,8 @@ impl Attempt {
             }
         }
         let (error, at) = (summary(&failure), self.shared.settings.wall_time());
-        let fault = Fault::new(&error, failure.mark(), failure.delay(), at);
+        let mut fault = Fault::new(&error, failure.mark(), failure.delay(), at);
+        fault.strain = failure.strain();
         let Some(work) = self.work.take() else { return };
         let verdict = self.shared.with(|state| {
             let verdict = state.scheduler.failed(work, fault, actor_kit::now());
@@ -43,6 +44,8 @@ impl Attempt {
         match verdict.next {
             Next::GiveUp => self.give_up(failure, &error),
             Next::Outage => self.log_outage(&error, UNTIL_OUTAGE_ENDS),
+            // An adaptive limit keeps testing the capacity, so this is normal operation.
+            Next::Overloaded => debug!(error, "handler is overloaded; retrying with backoff"),
             Next::BreakerOpen => self.log_outage(
                 &error,
                 "the circuit breaker is open; retrying with backoff until a call succeeds",

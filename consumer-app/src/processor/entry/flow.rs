@@ -22,6 +22,27 @@ impl<S> Processor<S> {
         self
     }
 
+    /// Adapts the number of simultaneous calls to what the handler's dependency can take, up to [`concurrency`](Self::concurrency).
+    /// `call_time` is the highest acceptable median time of a successful call, and must exceed that of an unloaded one.
+    ///
+    /// The limit starts at 4, and rises while all its slots are in use. It falls when most calls take longer than `call_time`, when a
+    /// call exceeds [`handler_timeout`](Self::handler_timeout), and when the handler returns
+    /// [`Overloaded`](crate::processor::Overloaded). [`run_sink`](Self::run_sink) rejects this setting.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # fn example(builder: consumer_app::ConsumerBuilder) {
+    /// let processor = builder
+    ///     .processor(["orders"])
+    ///     .concurrency(1000)
+    ///     .adaptive_concurrency(Duration::from_millis(50));
+    /// # }
+    /// ```
+    pub const fn adaptive_concurrency(mut self, call_time: Duration) -> Self {
+        self.settings.policy.target_call_time = Some(call_time);
+        self
+    }
+
     /// Retries a record for `duration` after its first failure, instead of the default five attempts. If
     /// [`max_attempts`](Self::max_attempts) is set too, the first limit that is reached applies.
     ///

@@ -99,6 +99,12 @@ impl Route {
         self
     }
 
+    /// See [`Processor::adaptive_concurrency`]. Each route has its own limit.
+    pub const fn adaptive_concurrency(mut self, call_time: Duration) -> Self {
+        self.settings.policy.target_call_time = Some(call_time);
+        self
+    }
+
     /// A limit for this route, in addition to [the processor's](Processor::rate_limit).
     pub fn rate_limit(mut self, calls: u32, period: Duration) -> Self {
         self.settings.rate = rate(calls, period);

@@ -6,7 +6,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use processor_machine::Mark;
+use processor_machine::{Mark, Strain};
 
 use super::settings::FOREVER;
 use crate::{Error, TopicPartition};
@@ -131,6 +131,14 @@ impl Failure {
         Some(self.find::<Marked>()?.mark)
     }
 
+    /// Whether the failure suggests that too many calls are running.
+    pub(crate) fn strain(&self) -> Option<Strain> {
+        match self {
+            Self::TimedOut(_) => Some(Strain::TimedOut),
+            _ => self.find::<Marked>()?.strain,
+        }
+    }
+
     /// The delay that the handler has chosen.
     pub(crate) fn delay(&self) -> Option<Duration> {
         let of_outage = self.find::<Marked>().and_then(|marked| marked.delay);
@@ -221,6 +229,36 @@ impl Outage {
     }
 }
 
+/// Marks an error by which the dependency rejects a call for lack of capacity, such as HTTP status 429 or 503. It lowers the limit of
+/// [`adaptive_concurrency`](crate::processor::Processor::adaptive_concurrency), and the record is retried with backoff without using an
+/// attempt. At a limit of 1, and without that setting, it counts as an [`Outage`]. It is recognised like [`Permanent`].
+///
+/// ```
+/// use consumer_app::processor::{BoxError, Overloaded};
+///
+/// fn check(status: u16) -> Result<(), BoxError> {
+///     match status {
+///         200 => Ok(()),
+///         429 | 503 => Err(Overloaded::new(format!("status {status}")).into()),
+///         _ => Err(format!("status {status}").into()),
+///     }
+/// }
+/// ```
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+#[non_exhaustive]
+pub struct Overloaded(#[source] Marked);
+
+impl Overloaded {
+    /// Wraps an error or a message.
+    pub fn new(error: impl Into<BoxError>) -> Self {
+        Self(Marked {
+            strain: Some(Strain::Overloaded),
+            ..Marked::new(error.into(), Mark::Outage)
+        })
+    }
+}
+
 /// An ordinary failure whose retry follows after `delay` instead of the backoff. Other keys continue; to hold them too, use
 /// [`Outage::retry_after`]. If the delay ends after the deadline of [`retry_for`](crate::processor::Processor::retry_for), this attempt is the last.
 /// It is recognised like [`Permanent`].
@@ -253,12 +291,17 @@ struct Marked {
     error: BoxError,
     mark: Mark,
     delay: Option<Duration>,
+    strain: Option<Strain>,
 }
 
 impl Marked {
     fn new(error: BoxError, mark: Mark) -> Self {
-        let delay = None;
-        Self { error, mark, delay }
+        Self {
+            error,
+            mark,
+            delay: None,
+            strain: None,
+        }
     }
 }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 pub use processor_machine::HandlerTime;
-use processor_machine::{Finish, Report};
+use processor_machine::{Finish, Floor, Report};
 
 use crate::{Error, TopicPartition};
 
@@ -73,6 +73,8 @@ impl ProcessorMetrics {
             .map(|(route, name)| RouteMetrics {
                 name,
                 concurrency: route.concurrency,
+                max_concurrency: route.max_concurrency,
+                floor: route.floor,
                 running: route.running,
                 is_paused: route.is_paused,
                 is_breaker_open: route.is_breaker_open,
@@ -125,8 +127,11 @@ pub struct TransactionMetrics {
 pub struct RouteMetrics {
     /// The route's topic or pattern.
     pub name: String,
-    /// Its slots.
+    /// Its slots. With [`adaptive_concurrency`](crate::processor::Processor::adaptive_concurrency), that is the current limit.
     pub concurrency: usize,
+    /// The maximum of an adaptive limit, or else the same.
+    pub max_concurrency: usize,
+    pub(crate) floor: Option<Floor>,
     /// The slots in use.
     pub running: usize,
     /// Whether it is paused.

@@ -83,6 +83,7 @@ pub(crate) enum Guarantee {
 pub(crate) struct Policy {
     pub(crate) order: Option<Order>,
     pub(crate) concurrency: Option<usize>,
+    pub(crate) target_call_time: Option<Duration>,
     pub(crate) max_attempts: Option<u32>,
     pub(crate) retry_for: Option<Duration>,
     pub(crate) backoff: Option<Backoff>,
@@ -110,6 +111,7 @@ impl Policy {
         }
         self.order = self.order.or(processor.order);
         self.concurrency = self.concurrency.or(processor.concurrency);
+        self.target_call_time = self.target_call_time.or(processor.target_call_time);
         self.backoff = self.backoff.or(processor.backoff);
         self.handler_timeout = self.handler_timeout.or(processor.handler_timeout);
         self.has_breaker |= processor.has_breaker;
@@ -158,6 +160,10 @@ impl Policy {
                 TOPIC_NAME_RULE,
             ),
             (is_concurrency(self.concurrency()), CONCURRENCY_RULE),
+            (
+                self.target_call_time != Some(Duration::ZERO),
+                "the call time of adaptive_concurrency must not be zero",
+            ),
             (self.max_attempts() > 0, "max_attempts must be at least 1"),
             (
                 self.retry_for != Some(Duration::ZERO),
@@ -195,6 +201,7 @@ impl RouteSettings {
     pub(crate) fn limits(&self) -> RouteLimits {
         let mut limits = RouteLimits::new(self.policy.concurrency(), self.policy.backoff());
         limits.rate = self.rate;
+        limits.target_call_time = self.policy.target_call_time;
         limits.max_attempts = self.policy.max_attempts();
         limits.retry_for = self.policy.retry_for;
         limits.has_breaker = self.policy.has_breaker;
@@ -405,6 +412,9 @@ impl Settings {
             (.., Handler | Stream | Routes | Transform) if self.batch_bytes.is_some() => {
                 Some("max_batch_bytes applies only to run_sink")
             }
+            (.., Sink { .. }) if self.policy.target_call_time.is_some() => Some(
+                "adaptive_concurrency cannot judge a sink's writes, whose time depends on their size; use concurrency, or run_batches",
+            ),
             (GroupKind::Consumer, ..) => None,
             (GroupKind::Share, ExactlyOnce | ExactlyOnceInOrder, _) => Some(
                 "a share group cannot acknowledge records in a transaction; exactly_once needs a consumer group",

@@ -76,6 +76,11 @@ axes! {
         /// The processor is paused and resumed while one of its routes is paused.
         BothPauses,
     }
+    slots: Slots {
+        Fixed,
+        /// `adaptive_concurrency`, and a handler that reports an outage of all keys as `Overloaded`.
+        Adaptive,
+    }
     last_resort: LastResort {
         LetterTopic,
         LetterSink,
@@ -210,6 +215,7 @@ pub(super) fn rules() -> Vec<Rule> {
         Rule::refused(share_processor, jobs, "until_end and redrive need a consumer group"),
         Rule::refused(share_processor, of([Order::Partition, Order::NonNullKey]), "a share group delivers in no order"),
         Rule::refused(of([Stream]), of([Controls::HandlerTimeout]), "handler_timeout cannot cancel the work of a stream"),
+        Rule::refused(of([Sink, ShareSink]), of([Slots::Adaptive]), "adaptive_concurrency cannot judge a sink's writes"),
         Rule::refused(share, of([Life::Ready]), "a share group does not report the ends of its partitions"),
         Rule::refused(share, of([Start::Resumed, Start::ResumedSafely]), "set share.auto.offset.reset on the share group"),
 
@@ -219,6 +225,7 @@ pub(super) fn rules() -> Vec<Rule> {
         Rule::meaningless(plain, not([Order::Key])),
         Rule::meaningless(plain, not([Controls::None])),
         Rule::meaningless(plain, not([LastResort::LetterTopic])),
+        Rule::meaningless(plain, of([Slots::Adaptive])),
         Rule::meaningless(plain, letters),
         Rule::meaningless(plain, of([Handler::RetryAfter])),
         Rule::meaningless(plain, of([Remedy::Skip, Remedy::DeadLetter])),

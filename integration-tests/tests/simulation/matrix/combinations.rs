@@ -9,7 +9,7 @@ use tokio::runtime::Builder;
 use tokio::task::LocalSet;
 
 use super::axes::{
-    AXES, Api, Controls, LastResort, Life, Order, Scenario, Start, Subscription, rules,
+    AXES, Api, Controls, LastResort, Life, Order, Scenario, Slots, Start, Subscription, rules,
 };
 use super::generator;
 use super::scenario::{Rule, Value, Values, of};
@@ -20,19 +20,21 @@ const YES: &str = "yes";
 const REFUSED: &str = "refused";
 const ABSENT: &str = "–";
 
-const COLUMNS: [(&str, &[Api]); 7] = [
+const COLUMNS: [(&str, &[Api]); 9] = [
     (
         "`poll`, partition streams",
         &[Api::Poll, Api::Streams, Api::StoringStreams],
     ),
     ("`run`", &[Api::Run]),
-    ("`run_batches`, `run_sink`", &[Api::Batches, Api::Sink]),
+    ("`run_batches`", &[Api::Batches]),
+    ("`run_sink`", &[Api::Sink]),
     (
         "`run_transform`",
         &[Api::Transform, Api::ExactlyOnce, Api::ExactlyOnceInOrder],
     ),
     ("`stream`", &[Api::Stream]),
-    ("share processor", &[Api::ShareRun, Api::ShareSink]),
+    ("share `run`", &[Api::ShareRun]),
+    ("share `run_sink`", &[Api::ShareSink]),
     ("share consumer", &[Api::SharePoll]),
 ];
 
@@ -44,6 +46,7 @@ fn features() -> Vec<(&'static str, Vec<Values>)> {
     vec![
         ("retries, rate limits, dead letters", vec![of([RateLimit, RetryFor, Breaker, BreakerAndRetryFor, Pause]), of([LetterSink, Skip, Stop])]),
         ("`handler_timeout`", vec![of([Controls::HandlerTimeout])]),
+        ("`adaptive_concurrency`", vec![of([Slots::Adaptive])]),
         ("`Order::Partition`", vec![of([Order::Partition, Order::NonNullKey])]),
         ("patterns", vec![of([Subscription::Pattern])]),
         ("routes", vec![of([Subscription::RouteNames, Subscription::RoutePatterns, Subscription::RouteBoth])]),

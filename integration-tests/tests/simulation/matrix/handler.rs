@@ -4,11 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use consumer_app::processor::{
-    BadRecords, BoxError, DeadLetter, DeadLetterSink, Outage, Output, Permanent, RetryAfter,
+    BadRecords, BoxError, DeadLetter, DeadLetterSink, Outage, Output, Overloaded, Permanent,
+    RetryAfter,
 };
 use tokio::time::sleep;
 
-use super::axes::{Client, Controls, Handler, Load, Topic};
+use super::axes::{Client, Controls, Handler, Load, Slots, Topic};
 use super::director::TROUBLE;
 use super::history::{Call, Effect, Finish, History, Input, Record, RecordId};
 use super::members::Process;
@@ -32,6 +33,7 @@ enum Verdict {
     Error,
     Permanent,
     Outage,
+    Overloaded,
     RetryAfter(Duration),
 }
 
@@ -42,6 +44,7 @@ impl Verdict {
             Self::Error => Some("rejected".into()),
             Self::Permanent => Some(Permanent::new("malformed").into()),
             Self::Outage => Some(Outage::new("unavailable").into()),
+            Self::Overloaded => Some(Overloaded::new("too many requests").into()),
             Self::RetryAfter(delay) => Some(RetryAfter::new("locked", delay).into()),
         }
     }
@@ -89,6 +92,8 @@ fn verdict(history: &mut History, victims: &mut Victims, id: RecordId, now: Dura
     let mut is_victim = |most| is_troubled && is_among(&mut victims.of_handler, most, id);
     let outage = if scenario.controls.has_breaker() {
         Verdict::Error
+    } else if scenario.slots == Slots::Adaptive {
+        Verdict::Overloaded
     } else {
         Verdict::Outage
     };
@@ -279,7 +284,8 @@ impl Running {
             .filter(|(_, verdict)| verdict.is_failure())
         {
             history.calls[self.call].failed.push(*id);
-            history.records[*id].failures += u32::from(*verdict != Verdict::Outage);
+            history.records[*id].failures +=
+                u32::from(!matches!(verdict, Verdict::Outage | Verdict::Overloaded));
             if let Verdict::RetryAfter(delay) = verdict {
                 history.calls[self.call].delayed = Some((*id, world.now() + *delay));
             }

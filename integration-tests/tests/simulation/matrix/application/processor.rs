@@ -12,7 +12,7 @@ use tokio::task::spawn_local;
 
 use super::{pattern, topics};
 use crate::matrix::axes::{
-    Api, Controls, Handler, LastResort, Life, Order, Subscription, Unwritable,
+    Api, Controls, Handler, LastResort, Life, Order, Slots, Subscription, Unwritable,
 };
 use crate::matrix::handler::{LetterTable, Running, is_filtered};
 use crate::matrix::history::SIDE;
@@ -153,6 +153,9 @@ fn configure(process: &Arc<Process>, processor: Processor) -> Processor {
     // One write at a time is a sink's default.
     if !scenario.api.is_sink() {
         processor = processor.concurrency(CONCURRENCY);
+    }
+    if scenario.slots == Slots::Adaptive {
+        processor = processor.adaptive_concurrency(SECOND);
     }
     processor = match scenario.api {
         Api::ExactlyOnce => processor.exactly_once(),
