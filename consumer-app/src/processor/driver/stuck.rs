@@ -47,11 +47,17 @@ impl StuckWatch {
             quiet_intervals = quiet_intervals.saturating_add(1);
             let (mut next, mut stuck) = (Intervals::new(), Vec::new());
             for record in self.shared.metrics().oldest_unfinished {
-                if self.intent(&record.partition).is_some() {
-                    continue;
-                }
                 let id = (record.partition.clone(), record.offset);
-                let intervals = self.intervals().get(&id).map_or(0, |count| count + 1);
+                let counted = self.intervals().get(&id).copied();
+                let intervals = match self.intent(&record.partition) {
+                    None => counted.map_or(0, |count| count + 1),
+                    // A record that queues between two failures has not advanced, so it keeps its count.
+                    Some(Intent::Turn) => {
+                        next.extend(counted.map(|count| (id, count)));
+                        continue;
+                    }
+                    Some(_) => continue,
+                };
                 next.insert(id, intervals);
                 if intervals >= STUCK_INTERVALS {
                     stuck.push(record);
