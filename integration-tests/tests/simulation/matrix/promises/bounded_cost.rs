@@ -3,6 +3,7 @@
 
 use consumer_app::health::RebalanceKind;
 
+use super::recovery::stops_at;
 use super::{Breach, Findings};
 use crate::matrix::axes::{Handler, Identity, Load, Member};
 use crate::matrix::handler::FAN_OUT_BYTES;
@@ -31,8 +32,9 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
         }
     }
 
+    // Each process that a record stops has had to find out for itself that the outputs cannot be written.
     let outputs: usize = (history.records_of(Input::Troubled))
-        .map(|record| record.effects.len().max(1) * record.outputs)
+        .map(|record| record.effects.len().max(stops_at(history, record)).max(1) * record.outputs)
         .sum();
     // Each transaction adds at most one marker.
     let written = totals.output_entries.saturating_sub(totals.transactions);

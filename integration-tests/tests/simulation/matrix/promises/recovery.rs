@@ -49,6 +49,12 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
                 ),
             );
         }
+    } else if history
+        .records
+        .iter()
+        .any(|record| stops_for_good(history, record))
+    {
+        // The trouble never ends, so there is no recovery to judge.
     } else if let Some(record) = history
         .records
         .iter()
@@ -66,6 +72,24 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
     if history.scenario.life == Life::Ready {
         standbys_stay_ready(history, findings);
     }
+}
+
+/// Whether no transaction can commit the record, and the application has chosen that it stops each process.
+fn stops_for_good(history: &History, record: &Record) -> bool {
+    is_owed(history, record) && stops_at(history, record) > 0
+}
+
+/// The processes that have stopped because no transaction can commit the record.
+pub(super) fn stops_at(history: &History, record: &Record) -> usize {
+    if !history.scenario.cannot_commit(record.outputs) {
+        return 0;
+    }
+    let ends = history.processes.iter().flat_map(|process| &process.end);
+    let names_it = |end: &End| {
+        matches!(end, End::Failed(ProcessorError::RecordFailed { partition, offset, .. })
+            if (partition.topic(), partition.partition(), *offset) == (record.input.topic(), record.input.partition(), record.offset))
+    };
+    ends.filter(|(_, end)| names_it(end)).count()
 }
 
 /// Under KIP-848 the broker resolves the pattern, and notices a new ACL only after ten minutes.
