@@ -24,6 +24,7 @@ limits! {
     RecreatedInput = "recreated-input",
     ShareDeliveries = "share-delivery-limit",
     ShareLastDeliveries = "share-last-deliveries",
+    ShareTurns = "share-turns",
     ShareQuota = "share-quota",
     FormerOwner = "former-owner",
     InputDenied = "input-denied",

@@ -136,6 +136,15 @@ fn exception(history: &History, input: Input, window: &Range<Duration>) -> Optio
             && record.is_open_at(window.start)
             && history.calls.iter().any(is_tried)
     };
+    // The other partitions have filled a response each, and this one's turn follows.
+    let has_turn_soon = || {
+        let (turn, length) = (window.end..window.end + INTERVAL, window.end - window.start);
+        let calls = |during: Range<Duration>| {
+            (history.calls.iter()).filter(move |call| during.contains(&call.started))
+        };
+        calls(window.clone()).count() as u64 >= length.as_secs()
+            && calls(turn).any(|call| history.records[call.records[0]].input == input)
+    };
     if scenario.api.is_share() && scenario.broker == Broker::Quota {
         Some(Limit::ShareQuota)
     } else if is_classic
@@ -147,6 +156,8 @@ fn exception(history: &History, input: Input, window: &Range<Duration>) -> Optio
         && 2 * samples.iter().filter(has_last_delivery).count() > samples.len()
     {
         Some(Limit::ShareLastDeliveries)
+    } else if scenario.api == Api::SharePoll && scenario.broker == Broker::Slow && has_turn_soon() {
+        Some(Limit::ShareTurns)
     } else if history.records.iter().any(is_timing_out) {
         Some(Limit::TransactionTimesOut)
     } else if scenario.topic == Topic::InputDenied
