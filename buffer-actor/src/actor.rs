@@ -4,6 +4,7 @@ mod cluster;
 mod lanes;
 mod position;
 pub(crate) mod report;
+mod sizing;
 mod watch;
 
 use std::collections::BTreeMap;

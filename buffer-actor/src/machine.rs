@@ -74,6 +74,7 @@ mod reserve;
 mod room;
 mod seek;
 mod session_view;
+mod sizing;
 mod skip;
 mod take;
 #[cfg(test)]
@@ -171,6 +172,7 @@ pub struct BufferMachine<D> {
     config: BufferConfig,
     /// Where a partition starts that has never had a position. `config.reset` applies to one that has lost it.
     first_start: ResetPolicy,
+    sizing: sizing::Sizing,
     partitions: Partitions<D>,
     nodes: SmallMap<NodeId, Node>,
     /// The nodes with an idle lane for which the machine is about to try to grant a request, the longest-waiting node
@@ -223,6 +225,7 @@ impl<D> BufferMachine<D> {
         Self {
             budget: Budget::new(config.buffer_memory),
             first_start: config.reset,
+            sizing: sizing::Sizing::Configured,
             config,
             partitions: Partitions::new(),
             nodes: SmallMap::new(),

@@ -382,3 +382,10 @@ impl Throttled {
         Self { node, until }
     }
 }
+
+/// From the next [`Assign`] on, makes each partition's fetches small enough for those of all partitions to fit in the budget. It suits
+/// a reader that leaves the records of many partitions waiting.
+#[derive(Debug, Clone, Copy, Default, Message)]
+#[rtype(result = "()")]
+#[non_exhaustive]
+pub struct DivideBudget {}

@@ -46,6 +46,7 @@ impl<D> BufferMachine<D> {
         if gone.is_empty() && added.is_empty() {
             return;
         }
+        self.resize_fetches();
         effects.push(Effect::Assignment {
             added,
             removed: gone,

@@ -12,7 +12,7 @@ use crate::model::Ask;
 /// After paused partitions' records were evicted for lack of memory, their fetch size is reduced to `buffer.memory`
 /// divided by the number of partitions and by this number. Each partition then has room for four fetches: two buffered,
 /// one leased and one in flight.
-const FETCHES_PER_SHARE: u64 = 4;
+pub(super) const FETCHES_PER_SHARE: u64 = 4;
 /// When a paused partition's fetch size is reduced to save memory, it stays at about `max.partition.fetch.bytes`
 /// divided by this number, or more.
 const MAX_REDUCTION: u64 = 16;
