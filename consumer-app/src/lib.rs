@@ -171,6 +171,7 @@ pub use buffer_actor::Policy;
 #[doc = include_str!("../../README.md")]
 #[doc = include_str!("../../docs/guide/authentication.md")]
 #[doc = include_str!("../../docs/guide/configuration-files.md")]
+#[doc = include_str!("../../docs/guide/delays-and-concurrency.md")]
 #[doc = include_str!("../../docs/guide/delivery-guarantees.md")]
 #[doc = include_str!("../../docs/guide/errors-and-shutdown.md")]
 #[doc = include_str!("../../docs/guide/exactly-once.md")]

@@ -310,7 +310,7 @@ impl<S> Processor<S> {
         self
     }
 
-    /// Replaces the clock of retry deadlines, for simulations in which each host's tokio clock has its own origin.
+    /// Replaces the clock of retry deadlines and delays, for simulations in which each host's tokio clock has its own origin.
     #[doc(hidden)]
     pub fn wall_clock(mut self, now: fn() -> SystemTime) -> Self {
         self.settings.wall_clock = Some(now);

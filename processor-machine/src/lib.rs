@@ -68,6 +68,7 @@
 //! | Which records does a call get? | [`Work`] | `scheduler/dispatch.rs`, `queue.rs`; for a sink `scheduler/sink.rs` |
 //! | What follows a failed call? | [`Verdict`] | `scheduler/verdict.rs`, `scheduler/breaker.rs`, `scheduler/outage.rs` |
 //! | How many records may a partition take? | [`Quota`] | `scheduler/admission.rs`, `budget.rs`, `scheduler/pauses.rs` |
+//! | Which of them are old enough? | [`Due`] | `scheduler/delay.rs` |
 //! | Which partitions does a round, a review or a commit visit? | [`Sweep`] | `scheduler/changes.rs`, `scheduler/rounds.rs`, `scheduler/waiters.rs` |
 //! | What still starts before a partition is handed back? | [`Drain`] | `scheduler/drain.rs` |
 //! | What may be committed? | [`Tracker`] | `tracker.rs`, `commit_metadata.rs` |
@@ -99,11 +100,11 @@ pub use planner::{
 };
 pub use queue::{Job, OrderKey};
 pub use scheduler::{
-    Arrival, Chain, Contact, Control, Cut, Drain, Fault, Finish, Floor, Intent, Limits, Lookup,
-    MAX_ROUTES, Mark, Next, OldestRecord, Outcome, Oversized, Progress, Quota, Rate, RecordResult,
-    Remains, Report, Retry, RouteId, RouteLimits, RouteReport, RouteSet, Scheduler, Selection,
-    Shortage, SlowPartitions, Source, Staged, Stop, Strain, Sweep, Verdict, Wait, Withdrawal, Work,
-    WriteLimits, output_bytes,
+    Arrival, Chain, Contact, Control, Cut, Drain, Due, Fault, Finish, Floor, Intent, Limits,
+    Lookup, MAX_ROUTES, Mark, Next, OldestRecord, Outcome, Oversized, Progress, Quota, Rate,
+    RecordResult, Remains, Report, Retry, RouteId, RouteLimits, RouteReport, RouteSet, Scheduler,
+    Selection, Shortage, SlowPartitions, Source, Staged, Stop, Strain, Sweep, Verdict, Wait,
+    Withdrawal, Work, WriteLimits, output_bytes,
 };
 pub use tracker::{Checkpoint, Commit, Position, Receipt, Tracker};
 pub use wall_time::WallTime;

@@ -13,6 +13,7 @@ mod admission;
 mod breaker;
 mod census;
 mod changes;
+mod delay;
 mod dispatch;
 mod drain;
 mod ends;
@@ -51,6 +52,7 @@ pub use self::admission::{Arrival, Oversized, Quota};
 use self::census::Census;
 use self::changes::Changes;
 pub use self::changes::Sweep;
+pub use self::delay::Due;
 use self::dispatch::{Dispatch, PerPartition};
 use self::drain::{Closing, Life};
 pub use self::drain::{Drain, Stop};
@@ -154,6 +156,8 @@ pub struct Scheduler<T: 'static> {
     backoffs: Backoffs<T>,
     /// When each topic in an outage is probed next.
     rounds: BTreeSet<(Instant, usize)>,
+    /// When the next record of each [delayed](delay) partition is due.
+    delayed: BTreeSet<(Instant, usize)>,
     jitter: Jitter,
     budget: Budget,
     gates: Gates,
@@ -212,6 +216,7 @@ impl<T> Scheduler<T> {
             collector,
             backoffs: Backoffs::default(),
             rounds: BTreeSet::new(),
+            delayed: BTreeSet::new(),
             jitter,
             budget: Budget::new(limits.bytes, &[]),
             gates: Gates::default(),
@@ -280,6 +285,7 @@ impl<T> Scheduler<T> {
                     self.closing.remove(&(closing, id));
                 }
                 self.set_backlog(id, Backlog::None);
+                self.set_delayed(id, None);
                 discarded.extend(self.partitions[id].revoke().map(|job| (id, job)));
                 self.prune_stage(id);
                 self.refresh(id);

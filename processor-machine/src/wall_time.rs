@@ -1,4 +1,4 @@
-//! A time that another process can read, for retry deadlines.
+//! A time that another process can read, for retry deadlines and the timestamps of records.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -22,6 +22,12 @@ impl WallTime {
     pub fn of(time: SystemTime) -> Self {
         let since_epoch = time.duration_since(UNIX_EPOCH).unwrap_or_default();
         Self(since_epoch.as_nanos().min(i64::MAX as u128) as u64)
+    }
+
+    /// `None` before 1970.
+    pub(crate) fn before(self, duration: Duration) -> Option<Self> {
+        let nanos = u64::try_from(duration.as_nanos()).ok()?;
+        self.0.checked_sub(nanos).map(Self)
     }
 
     /// Zero if `earlier` is later.

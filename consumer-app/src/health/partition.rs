@@ -93,6 +93,8 @@ pub enum PartitionStatus {
     BrokerUnavailable,
     /// Any other error, such as a corrupt batch or an offset out of range.
     Failing,
+    /// The next record waits for the processor's [delay](crate::processor::Processor::delay).
+    Delayed,
 }
 
 impl PartitionStatus {
@@ -113,6 +115,7 @@ impl PartitionStatus {
         Self::Unauthorized,
         Self::BrokerUnavailable,
         Self::Failing,
+        Self::Delayed,
     ];
 
     /// Whether a fault stops the partition, as opposed to flow control or a lack of records.
@@ -175,6 +178,7 @@ impl fmt::Display for PartitionStatus {
             Self::Unauthorized => "unauthorized",
             Self::BrokerUnavailable => "broker_unavailable",
             Self::Failing => "failing",
+            Self::Delayed => "delayed",
         })
     }
 }
@@ -264,6 +268,7 @@ impl Evidence<'_> {
             .or_else(|| self.held_back())
             .or_else(|| self.fault())
             .or_else(|| self.changing_faults())
+            .or_else(|| self.delayed())
             .unwrap_or_else(|| self.flow())
     }
 
@@ -276,11 +281,18 @@ impl Evidence<'_> {
     fn held_back(&self) -> Option<Diagnosis> {
         match self.unfinished {
             Some(record) if record.is_partition_full => Some((PartitionStatus::HandlersBusy, None)),
-            _ => self
-                .state
-                .is_paused()
-                .then_some((PartitionStatus::Paused, None)),
+            // The processor pauses a delayed partition whose memory another one needs.
+            _ if self.state.is_paused() => self.delayed().or(Some((PartitionStatus::Paused, None))),
+            _ => None,
         }
+    }
+
+    fn delayed(&self) -> Option<Diagnosis> {
+        let rest = self.reports.handlers.delayed.get(self.state.name())?;
+        Some(PartitionStatus::Delayed.because(format_args!(
+            "the next record is due in {} s",
+            rest.as_secs()
+        )))
     }
 
     fn fault(&self) -> Option<Diagnosis> {

@@ -77,6 +77,8 @@ pub struct RouteSnapshot {
     pub concurrency: usize,
     /// The maximum of an adaptive limit, or else the same.
     pub max_concurrency: usize,
+    /// With a delay, the seconds until the next record is due; `None` if none is waiting.
+    pub next_due_seconds: Option<f64>,
     /// Whether the application has paused it.
     pub is_paused: bool,
     /// Whether its circuit breaker is open.
@@ -129,6 +131,7 @@ impl ProcessorSnapshot {
             running: route.running,
             concurrency: route.concurrency,
             max_concurrency: route.max_concurrency,
+            next_due_seconds: route.next_due.map(|rest| rest.as_secs_f64()),
             is_paused: route.is_paused,
             is_breaker_open: route.is_breaker_open,
         });

@@ -44,6 +44,8 @@ pub(crate) trait Handlers: Send + Sync {
 #[derive(Debug, Default)]
 pub(crate) struct HandlerReport {
     pub(crate) unfinished: BTreeMap<TopicPartition, Unfinished>,
+    /// The partitions whose next record is not due, each with the time until it is.
+    pub(crate) delayed: BTreeMap<TopicPartition, Duration>,
     /// Whether the processor has no room for more records.
     pub(crate) is_saturated: bool,
     pub(crate) is_stopping: bool,

@@ -22,6 +22,7 @@ const STATUSES = {
   open_transaction: { tone: "wait" },
   handlers_busy: { tone: "wait", reason: "waiting for handlers to finish" },
   paused: { tone: "idle", reason: "paused by the application" },
+  delayed: { tone: "idle" },
   starting: { tone: "idle", reason: "waiting for the position or the first response" },
   consuming: { tone: "active" },
   caught_up: { tone: "good" },
@@ -179,6 +180,7 @@ function routeStates(routes) {
   const states = [
     routes.some((route) => route.is_breaker_open) && badge("bad", "Breaker open"),
     routes.some((route) => route.is_paused) && badge("wait", routes.every((route) => route.is_paused) ? "Paused" : "Partly paused"),
+    routes.some((route) => route.next_due_seconds != null) && badge("idle", "Delayed"),
   ].filter(Boolean);
   return states.length ? states : [badge("good", "Running")];
 }
@@ -208,6 +210,8 @@ function renderProcessor(processor) {
     ["Dead letters", number(processor.dead_letters), `${number(processor.skipped)} skipped`, processor.dead_letters && "bad"],
     ["Handler time", callMs == null ? "–" : callMs < 1 ? "< 1 ms" : duration(callMs), "mean of recent calls"],
   ];
+  const dues = routes.map((route) => route.next_due_seconds).filter((seconds) => seconds != null);
+  if (dues.length) counts.push(["Next due", duration(Math.min(...dues) * 1000), "until a delayed record starts"]);
   if (processor.transactions) {
     const { commits, aborts, fenced, consecutive_aborts } = processor.transactions;
     counts.push(["Transactions", number(commits), `${number(aborts)} aborted, ${number(fenced)} fenced`, consecutive_aborts && "wait"]);

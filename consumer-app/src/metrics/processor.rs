@@ -40,6 +40,7 @@ pub(crate) fn series(metrics: &ProcessorMetrics) -> impl Iterator<Item = Series<
         [
             ("calls-running", Gauge, "Handler calls that are running.", route.running as f64),
             ("concurrency", Gauge, "The limit on simultaneous calls.", route.concurrency as f64),
+            ("next-due-seconds", Gauge, "Time until the next delayed record is due; 0 if none is waiting.", route.next_due.unwrap_or_default().as_secs_f64()),
             ("paused", Gauge, "1 while the application has paused it, otherwise 0.", f64::from(route.is_paused)),
             ("breaker-open", Gauge, "1 while the circuit breaker is open, otherwise 0.", f64::from(route.is_breaker_open)),
         ]

@@ -58,6 +58,9 @@ pub(crate) trait Sink {
         bytes: u64,
     ) -> bool;
 
+    /// Reports the record at which the partition stops, because its quota does not include it as due.
+    fn undue(&mut self, partition: &PartitionState, record: Record<'_>);
+
     /// Reports that the partition has no more leased records.
     fn exhausted(&mut self, partition: &PartitionState);
 
@@ -239,6 +242,7 @@ impl Reader {
             room: Some(Room {
                 bytes: quota.bytes,
                 overhead: S::RECORD_OVERHEAD,
+                due: quota.due,
             }),
         };
         let (mut has_delivered, mut has_overdrawn) = (false, false);
@@ -266,6 +270,11 @@ impl Reader {
                 // Only one batch may exceed the budget, so the other partitions must release theirs.
                 self.close_batches();
                 allowance.overdraws = 1;
+            } else if let Some(record) = allowance.room.and_then(|room| part.undue(room)) {
+                if part.is_valid() {
+                    sink.undue(part.state(), record);
+                }
+                return (step, has_delivered);
             } else if let Some((record, bytes)) =
                 allowance.room.and_then(|room| part.oversized(room))
                 && part.is_valid()

@@ -6,6 +6,7 @@ mod breaker;
 mod commit_failures;
 mod commits;
 mod dead_letters;
+mod delays;
 mod entry_points;
 mod exactly_once;
 mod failures;

@@ -16,7 +16,7 @@ use kafka_types::TopicPartition;
 use super::changes::List;
 use super::rounds::Backlog;
 use super::route::Route;
-use super::{Scheduler, Source, Wait};
+use super::{Due, Scheduler, Source, Wait};
 use crate::fingerprint::Keyed;
 use crate::queue::{Job, OrderKey, UNLIMITED};
 use crate::tracker::{Position, Receipt};
@@ -29,6 +29,8 @@ pub struct Quota {
     pub records: usize,
     /// The memory that those records may take.
     pub bytes: u64,
+    /// The records that it may take, if the caller has set this from [`Scheduler::due`].
+    pub due: Option<Due>,
 }
 
 /// A polled record.
@@ -243,6 +245,7 @@ impl<T> Scheduler<T> {
         Some(Quota {
             records: self.limits.poll_records.max(self.limits.batch_size),
             bytes: reserved + pool / 2,
+            due: None,
         })
     }
 
@@ -283,6 +286,7 @@ impl<T> Scheduler<T> {
         partition.assigned.last_error = None;
         self.revision += 1;
         self.prune_stage(id);
+        self.reset_delay(id, is_rewind);
         if is_rewind {
             self.reset_end(id);
         }

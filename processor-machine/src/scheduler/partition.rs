@@ -7,6 +7,7 @@ use kafka_types::TopicPartition;
 
 use super::admission::Deferred;
 use super::census::Counted;
+use super::delay::Delay;
 use super::drain::Closing;
 use super::ends::End;
 use super::gates::{Debt, Gate};
@@ -82,6 +83,7 @@ pub(super) struct Assigned {
     /// It is being handed back, so it takes no more records, and a sink writes those that it has without waiting.
     pub(super) is_draining: bool,
     pub(super) end: End,
+    pub(super) delay: Delay,
     /// The offset and the error of its lowest failing record.
     pub(super) last_error: Option<(i64, String)>,
     pub(super) backlog: Backlog,
@@ -148,7 +150,13 @@ impl<T> Partition<T> {
     /// Whether it takes records when it has room.
     #[inline]
     pub(super) fn is_reading(&self) -> bool {
-        self.assigned.is_open && !self.assigned.is_draining && self.may_read()
+        self.assigned.is_open && !self.assigned.is_draining && self.may_read() && !self.is_delayed()
+    }
+
+    /// Whether its next record is not due yet.
+    #[inline]
+    pub(super) const fn is_delayed(&self) -> bool {
+        self.assigned.delay.until.is_some()
     }
 
     #[inline]

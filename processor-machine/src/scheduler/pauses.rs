@@ -193,6 +193,7 @@ impl<T> Scheduler<T> {
             } else if partition.jobs + partition.stage.count() == 0
                 && !self.route_of(id).is_stopped()
                 && !is_in_backoff
+                && !partition.is_delayed()
                 && !is_overdraft_stalled
             {
                 // The overdraft goes round the partitions that have a lease, so one that waits for it must keep its own.
@@ -326,8 +327,14 @@ impl<T> Scheduler<T> {
     /// Whether the memory that the partition occupies in the buffer should go to the starved ones.
     fn holds_up(&self, id: usize, starved: &Starved, now: Instant) -> bool {
         let partition = &self.partitions[id];
-        if partition.batch_bytes > self.limits.bytes / LARGE_BATCH {
+        let due = partition.assigned.delay.until;
+        let waits_long = due.is_some_and(|due| due >= now + STALL);
+        if partition.batch_bytes > self.limits.bytes / LARGE_BATCH && !waits_long {
             return starved.is_urgent;
+        }
+        // A delayed partition frees its memory only as fast as its records were produced, however fast its calls are.
+        if due.is_some() {
+            return starved.fastest.is_some() || !starved.untried_topics.is_empty();
         }
         // One long call does not make a partition slow.
         let silence = partition.silence(now);

@@ -59,6 +59,8 @@ pub struct RouteReport {
     pub max_concurrency: usize,
     /// Set while an adaptive limit stays at 1.
     pub floor: Option<Floor>,
+    /// The time until the first of its delayed partitions continues.
+    pub next_due: Option<Duration>,
     /// The slots in use.
     pub running: usize,
     /// Whether the application has paused it.
@@ -138,6 +140,11 @@ impl<T> Scheduler<T> {
                 last_error: self.last_error(&partition.name, offset).map(str::to_owned),
             })
         });
+        let mut next_due = vec![None; self.routes.len()];
+        for (until, id) in &self.delayed {
+            let route = self.partitions[*id].route;
+            next_due[route.0].get_or_insert(until.saturating_duration_since(now));
+        }
         let routes = self
             .routes
             .iter()
@@ -146,6 +153,7 @@ impl<T> Scheduler<T> {
                 concurrency: route.concurrency,
                 max_concurrency: route.max_concurrency(),
                 floor: route.adaptive.as_ref().and_then(|limit| limit.floor(now)),
+                next_due: next_due[index],
                 running: route.running,
                 is_paused: route.is_paused(),
                 is_breaker_open: self.is_breaker_open(RouteId(index)),

@@ -94,7 +94,12 @@ impl<T> Scheduler<T> {
     pub fn next_retry(&self) -> Option<Instant> {
         let retry = self.backoffs.0.keys().next().map(|(due, _)| *due);
         let round = self.rounds.first().map(|(due, _)| *due);
-        earlier(earlier(retry, round), self.next_wait_end())
+        let next = earlier(earlier(retry, round), self.next_wait_end());
+        // Every access to the scheduler passes here, and few have a delay.
+        if self.delayed.is_empty() {
+            return next;
+        }
+        earlier(next, self.delayed.first().map(|(due, _)| *due))
     }
 
     /// Ends the backoffs and other waits that are due, and probes the topics that are in an outage.
@@ -111,6 +116,7 @@ impl<T> Scheduler<T> {
             self.refresh(id);
         }
         self.begin_rounds(now);
+        self.end_delays(now);
         for route in 0..self.routes.len() {
             self.end_waits(RouteId(route), now);
             self.routes[route].solo.check(now);

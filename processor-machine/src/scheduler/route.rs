@@ -80,6 +80,8 @@ pub struct RouteLimits {
     pub concurrency: usize,
     /// The highest acceptable median call time, if the number of slots adapts to it.
     pub target_call_time: Option<Duration>,
+    /// The least time from a record's timestamp to its first call.
+    pub delay: Option<Duration>,
     /// The delays between a record's attempts.
     pub backoff: Backoff,
     /// The attempts per record, including the first.
@@ -98,6 +100,7 @@ impl RouteLimits {
         Self {
             concurrency,
             target_call_time: None,
+            delay: None,
             backoff,
             max_attempts: u32::MAX,
             retry_for: None,
@@ -144,6 +147,7 @@ pub(super) struct Route {
     /// Its slots at present.
     pub(super) concurrency: usize,
     pub(super) adaptive: Option<Box<Adaptive>>,
+    pub(super) delay: Option<Duration>,
     pub(super) backoff: Backoff,
     pub(super) max_attempts: u32,
     pub(super) retry_for: Option<Duration>,
@@ -182,6 +186,7 @@ impl Route {
                 .as_ref()
                 .map_or(limits.concurrency, Adaptive::limit),
             adaptive: adaptive.map(Box::new),
+            delay: limits.delay,
             backoff: limits.backoff,
             max_attempts: limits.max_attempts,
             retry_for: limits.retry_for,

@@ -32,6 +32,8 @@ pub enum Wait {
     Closed,
     /// The partition has no record to start, or only those that are ordered after a running call.
     NoRecord,
+    /// The partition's next record is not due yet.
+    Delay,
     /// Outputs fill the partition's memory until a transaction commits.
     Commit,
     /// Outputs or dead letters that Kafka has yet to acknowledge fill the partition's memory.
@@ -78,6 +80,7 @@ impl Wait {
             | Self::Unconfirmed
             | Self::Closed
             | Self::NoRecord
+            | Self::Delay
             | Self::Commit
             | Self::SideWrites
             | Self::Backoff
@@ -97,6 +100,7 @@ impl Wait {
             Self::Unconfirmed
             | Self::Closed
             | Self::NoRecord
+            | Self::Delay
             | Self::Commit
             | Self::SideWrites
             | Self::Backoff
@@ -117,6 +121,7 @@ impl Wait {
             | Self::Unconfirmed
             | Self::Closed
             | Self::NoRecord
+            | Self::Delay
             | Self::Commit
             | Self::SideWrites
             | Self::Backoff
@@ -135,6 +140,7 @@ impl Wait {
             Self::Unconfirmed
             | Self::Closed
             | Self::NoRecord
+            | Self::Delay
             | Self::Commit
             | Self::SideWrites
             | Self::Backoff
@@ -198,6 +204,8 @@ impl<T> Scheduler<T> {
             Some(Wait::Outage)
         } else if partition.running == 0 && partition.jobs > 0 {
             Some(Wait::Backoff)
+        } else if partition.jobs == 0 && partition.is_delayed() {
+            Some(Wait::Delay)
         } else {
             Some(Wait::NoRecord)
         }

@@ -95,6 +95,7 @@ impl Model {
         let route = RouteLimits {
             concurrency: rng.usize(1..8),
             target_call_time: None,
+            delay: None,
             backoff: Backoff {
                 base: Duration::from_millis(1),
                 max: Duration::from_millis(50),

@@ -8,9 +8,9 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use buffer_actor::PartitionState;
+use buffer_actor::{PartitionState, ReadLimit};
 use futures_util::future::Either;
-use processor_machine::{Arrival, OrderKey, Oversized, Position, Shortage};
+use processor_machine::{Arrival, OrderKey, Oversized, Position, Shortage, Sweep, WallTime};
 use record_batch::{PackedRecord, Record};
 use tokio::time::sleep;
 use tracing::warn;
@@ -39,6 +39,8 @@ pub(crate) struct Intake<'a> {
     has_backlog: bool,
     /// The buffer's current wait for memory, and when it was first seen.
     shortage: Option<(u64, Instant)>,
+    /// Spaces out the looks at the log ends; `None` unless a route has a delay.
+    delays: Option<Sweep>,
     /// In a redrive, the latest letter's original partition.
     last_origin: Option<TopicPartition>,
     has_reported_missing_origin: bool,
@@ -53,6 +55,7 @@ impl<'a> Intake<'a> {
             next_review: actor_kit::now(),
             has_backlog: false,
             shortage: None,
+            delays: shared.settings.has_delay().then(Sweep::default),
             last_origin: None,
             has_reported_missing_origin: false,
         }
@@ -112,10 +115,23 @@ impl<'a> Intake<'a> {
             partition
                 .is_none_or(|state| state.is_paused() || state.is_at_end(read_limit) == Some(true))
         };
-        self.has_backlog = self.shared.with(|State { scheduler, .. }| {
-            scheduler.review(now, shortage, is_caught_up);
-            scheduler.has_backlog()
-        });
+        self.has_backlog = self.shared.with(
+            |State {
+                 scheduler,
+                 assignments,
+                 ..
+             }| {
+                if (self.delays.as_mut()).is_some_and(|sweep| sweep.is_due(assignments.len())) {
+                    scheduler.see_log_ends(|name| log_end(&*ports.shared.get(name)?), now);
+                }
+                scheduler.review(now, shortage, is_caught_up);
+                scheduler.has_backlog()
+            },
+        );
+    }
+
+    fn times(&self) -> (Instant, WallTime) {
+        (actor_kit::now(), self.shared.settings.wall_time())
     }
 
     fn origin(&mut self, letter: Record<'_>, partition: &TopicPartition) -> Option<Box<Origin>> {
@@ -186,14 +202,20 @@ impl Sink for Intake<'_> {
         }
         self.has_backlog = true;
         let name = partition.name();
+        let times = self.delays.is_some().then(|| self.times());
         self.shared.with_quietly(|state| {
             // A new partition has no tracker yet, which would miss the jump.
             if !state.assignments.contains_key(name) {
                 return Demand::Skip;
             }
             follow_jump(state, partition);
+            let due = times
+                .and_then(|(now, wall)| state.scheduler.due(name, log_end(partition), now, wall));
             match state.scheduler.quota(name, batch_bytes) {
-                Some(quota) => Demand::Take(quota),
+                Some(mut quota) => {
+                    quota.due = due;
+                    Demand::Take(quota)
+                }
                 None if state.scheduler.park(name) => Demand::Park,
                 None => Demand::Skip,
             }
@@ -249,6 +271,13 @@ impl Sink for Intake<'_> {
         verdict == Oversized::Deliver
     }
 
+    fn undue(&mut self, partition: &PartitionState, record: Record<'_>) {
+        let (offset, timestamp, (now, wall)) = (record.offset(), record.timestamp(), self.times());
+        self.shared.with_quietly(|state| {
+            (state.scheduler).delay(partition.name(), offset, timestamp, now, wall)
+        });
+    }
+
     fn exhausted(&mut self, partition: &PartitionState) {
         self.shared
             .with_quietly(|state| state.scheduler.exhausted(partition.name()));
@@ -258,6 +287,11 @@ impl Sink for Intake<'_> {
         self.shared
             .with_quietly(|state| state.scheduler.end_round());
     }
+}
+
+/// A record of an open transaction exists already, so its delay can begin.
+fn log_end(partition: &PartitionState) -> Option<i64> {
+    partition.known_end(ReadLimit::HighWatermark)
 }
 
 /// The change applies before the next poll. It fails only for a partition that has just been revoked, but then as a whole.

@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::future::{Pending, pending};
 use std::sync::Arc;
 
+use buffer_actor::messages::DivideBudget;
 use processor_machine::Stop;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::mpsc::UnboundedReceiver;
@@ -125,6 +126,9 @@ impl<S> Processor<S> {
                 (Member::Share(Box::new(consumer)), &Acknowledgements)
             }
             Group::Consumer(commits) => {
+                if self.settings.has_delay() {
+                    handle.ports.buffer.do_send(DivideBudget::default());
+                }
                 topics::subscribe(&handle, &self.settings.routes).await?;
                 (Member::Consumer(Box::new(consumer), commits), commits)
             }

@@ -140,6 +140,10 @@ impl Handlers for StuckWatch {
         });
         HandlerReport {
             unfinished: unfinished.collect(),
+            delayed: self.shared.with(|state| {
+                let delayed = state.scheduler.delayed(now);
+                delayed.map(|(name, rest)| (name.clone(), rest)).collect()
+            }),
             is_saturated: self.shared.with(|state| state.scheduler.is_saturated()),
             is_stopping: self.shared.stopping.initialized(),
             metrics: Some(metrics),

@@ -43,6 +43,23 @@ impl<S> Processor<S> {
         self
     }
 
+    /// Starts no call for a record before its timestamp plus `delay`. A partition waits at its first record that is not due, without
+    /// using a slot or an attempt. It needs a consumer group.
+    ///
+    /// If a timestamp is missing or in the future, the delay counts from when this member first saw that the record exists. The
+    /// topic's retention must exceed the delay.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # fn example(builder: consumer_app::ConsumerBuilder) {
+    /// let processor = builder.processor(["reminders"]).delay(Duration::from_secs(3600));
+    /// # }
+    /// ```
+    pub fn delay(mut self, delay: Duration) -> Self {
+        self.settings.policy.delay = Some(delay.min(FOREVER));
+        self
+    }
+
     /// Retries a record for `duration` after its first failure, instead of the default five attempts. If
     /// [`max_attempts`](Self::max_attempts) is set too, the first limit that is reached applies.
     ///

@@ -105,6 +105,12 @@ impl Route {
         self
     }
 
+    /// See [`Processor::delay`]. `Duration::ZERO` exempts the route from the processor's delay.
+    pub fn delay(mut self, delay: Duration) -> Self {
+        self.settings.policy.delay = Some(delay.min(FOREVER));
+        self
+    }
+
     /// A limit for this route, in addition to [the processor's](Processor::rate_limit).
     pub fn rate_limit(mut self, calls: u32, period: Duration) -> Self {
         self.settings.rate = rate(calls, period);

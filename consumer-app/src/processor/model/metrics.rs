@@ -75,6 +75,7 @@ impl ProcessorMetrics {
                 concurrency: route.concurrency,
                 max_concurrency: route.max_concurrency,
                 floor: route.floor,
+                next_due: route.next_due,
                 running: route.running,
                 is_paused: route.is_paused,
                 is_breaker_open: route.is_breaker_open,
@@ -132,6 +133,8 @@ pub struct RouteMetrics {
     /// The maximum of an adaptive limit, or else the same.
     pub max_concurrency: usize,
     pub(crate) floor: Option<Floor>,
+    /// With a [delay](crate::processor::Processor::delay), the time until the next record is due; `None` if none is waiting.
+    pub next_due: Option<Duration>,
     /// The slots in use.
     pub running: usize,
     /// Whether it is paused.

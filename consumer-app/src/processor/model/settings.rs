@@ -84,6 +84,7 @@ pub(crate) struct Policy {
     pub(crate) order: Option<Order>,
     pub(crate) concurrency: Option<usize>,
     pub(crate) target_call_time: Option<Duration>,
+    pub(crate) delay: Option<Duration>,
     pub(crate) max_attempts: Option<u32>,
     pub(crate) retry_for: Option<Duration>,
     pub(crate) backoff: Option<Backoff>,
@@ -112,6 +113,7 @@ impl Policy {
         self.order = self.order.or(processor.order);
         self.concurrency = self.concurrency.or(processor.concurrency);
         self.target_call_time = self.target_call_time.or(processor.target_call_time);
+        self.delay = self.delay.or(processor.delay);
         self.backoff = self.backoff.or(processor.backoff);
         self.handler_timeout = self.handler_timeout.or(processor.handler_timeout);
         self.has_breaker |= processor.has_breaker;
@@ -123,6 +125,11 @@ impl Policy {
 
     pub(crate) fn concurrency(&self) -> usize {
         self.concurrency.unwrap_or(16)
+    }
+
+    /// A route overrides the processor's delay with zero.
+    fn delay(&self) -> Option<Duration> {
+        self.delay.filter(|delay| !delay.is_zero())
     }
 
     pub(crate) fn max_attempts(&self) -> u32 {
@@ -202,6 +209,7 @@ impl RouteSettings {
         let mut limits = RouteLimits::new(self.policy.concurrency(), self.policy.backoff());
         limits.rate = self.rate;
         limits.target_call_time = self.policy.target_call_time;
+        limits.delay = self.policy.delay();
         limits.max_attempts = self.policy.max_attempts();
         limits.retry_for = self.policy.retry_for;
         limits.has_breaker = self.policy.has_breaker;
@@ -277,6 +285,10 @@ impl Settings {
             .iter()
             .map(|route| route.policy.concurrency())
             .sum()
+    }
+
+    pub(crate) fn has_delay(&self) -> bool {
+        (self.routes.iter()).any(|route| route.policy.delay().is_some())
     }
 
     pub(crate) fn policy_of(&self, route: RouteId) -> &Policy {
@@ -434,6 +446,10 @@ impl Settings {
                 (
                     !self.is_bounded,
                     "a share group has no position that could reach an end; until_end and redrive need a consumer group",
+                ),
+                (
+                    self.policy.delay().is_none(),
+                    "a share group's record would spend its lock and its delivery attempts while it waits; delay needs a consumer group",
                 ),
             ]),
         }

@@ -1,4 +1,4 @@
-//! Reads the time that commits store for retry deadlines.
+//! Reads the time that commits store for retry deadlines, and with which delays compare timestamps.
 
 use std::sync::OnceLock;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};

@@ -1,6 +1,7 @@
-//! Reading for a caller that copies records into limited memory.
+//! Reading for a caller that copies records into limited memory, and may take only those that are due.
 
 use bytes::Bytes;
+use processor_machine::Due;
 use record_batch::{Record, RunLimits};
 
 use super::Part;
@@ -12,11 +13,17 @@ pub(in crate::reader) struct Room {
     pub(in crate::reader) bytes: u64,
     /// The memory that each record takes besides its encoded size.
     pub(in crate::reader) overhead: u64,
+    /// Reading stops at the first record that this does not include.
+    pub(in crate::reader) due: Option<Due>,
 }
 
 impl Room {
     const fn cost(self, records: usize, bytes: usize) -> u64 {
         records as u64 * self.overhead + bytes as u64
+    }
+
+    fn is_due(self, record: Record<'_>) -> bool {
+        (self.due).is_none_or(|due| due.includes(record.offset(), record.timestamp()))
     }
 
     pub(super) fn spend(&mut self, chunk: &Chunk) {
@@ -25,8 +32,11 @@ impl Room {
     }
 
     /// A run cannot be split, so it must be certain to fit: its data and its overhead each get half of the room. Returns the part of
-    /// `batches` that it may cover.
+    /// `batches` that it may cover, which is none if a record may not be due.
     pub(super) fn limit_run(self, limits: &mut RunLimits, batches: &Bytes) -> Bytes {
+        if self.due.is_some() {
+            return Bytes::new();
+        }
         let half = usize::try_from(self.bytes / 2).unwrap_or(usize::MAX);
         limits.records = limits.records.min(half / self.overhead.max(1) as usize);
         limits.buffer_bytes = limits.buffer_bytes.min(half);
@@ -35,8 +45,25 @@ impl Room {
 }
 
 impl Part {
-    /// How many records of the open batch to take. A decompressed batch that fits is taken whole, which frees its buffer.
+    /// How many records of the open batch to take.
     pub(super) fn fitting(&self, room: Room, most: usize) -> usize {
+        let affordable = self.affordable(room, most);
+        let (Some(opened), Some(_)) = (&self.batch, room.due) else {
+            return affordable;
+        };
+        let records = opened.batch.records_from(opened.cursor).take(affordable);
+        records.take_while(|record| room.is_due(*record)).count()
+    }
+
+    /// The next record of the open batch, if it is not due.
+    pub(in crate::reader) fn undue(&self, room: Room) -> Option<Record<'_>> {
+        let opened = room.due.and(self.batch.as_ref())?;
+        let record = opened.batch.records_from(opened.cursor).next()?;
+        (!room.is_due(record)).then_some(record)
+    }
+
+    /// A decompressed batch that fits is taken whole, which frees its buffer.
+    fn affordable(&self, room: Room, most: usize) -> usize {
         let Some(opened) = &self.batch else { return 0 };
         let (from, end) = (opened.cursor, opened.batch.end());
         let left = end.index() - from.index();

@@ -81,6 +81,7 @@ axes! {
         /// `adaptive_concurrency`, and a handler that reports an outage of all keys as `Overloaded`.
         Adaptive,
     }
+    timing: Timing { AtOnce, Delayed, }
     last_resort: LastResort {
         LetterTopic,
         LetterSink,
@@ -216,6 +217,7 @@ pub(super) fn rules() -> Vec<Rule> {
         Rule::refused(share_processor, of([Order::Partition, Order::NonNullKey]), "a share group delivers in no order"),
         Rule::refused(of([Stream]), of([Controls::HandlerTimeout]), "handler_timeout cannot cancel the work of a stream"),
         Rule::refused(of([Sink, ShareSink]), of([Slots::Adaptive]), "adaptive_concurrency cannot judge a sink's writes"),
+        Rule::refused(share_processor, of([Timing::Delayed]), "delay needs a consumer group"),
         Rule::refused(share, of([Life::Ready]), "a share group does not report the ends of its partitions"),
         Rule::refused(share, of([Start::Resumed, Start::ResumedSafely]), "set share.auto.offset.reset on the share group"),
 
@@ -226,6 +228,7 @@ pub(super) fn rules() -> Vec<Rule> {
         Rule::meaningless(plain, not([Controls::None])),
         Rule::meaningless(plain, not([LastResort::LetterTopic])),
         Rule::meaningless(plain, of([Slots::Adaptive])),
+        Rule::meaningless(plain, of([Timing::Delayed])),
         Rule::meaningless(plain, letters),
         Rule::meaningless(plain, of([Handler::RetryAfter])),
         Rule::meaningless(plain, of([Remedy::Skip, Remedy::DeadLetter])),

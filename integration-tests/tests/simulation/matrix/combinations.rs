@@ -9,7 +9,8 @@ use tokio::runtime::Builder;
 use tokio::task::LocalSet;
 
 use super::axes::{
-    AXES, Api, Controls, LastResort, Life, Order, Scenario, Slots, Start, Subscription, rules,
+    AXES, Api, Controls, LastResort, Life, Order, Scenario, Slots, Start, Subscription, Timing,
+    rules,
 };
 use super::generator;
 use super::scenario::{Rule, Value, Values, of};
@@ -47,6 +48,7 @@ fn features() -> Vec<(&'static str, Vec<Values>)> {
         ("retries, rate limits, dead letters", vec![of([RateLimit, RetryFor, Breaker, BreakerAndRetryFor, Pause]), of([LetterSink, Skip, Stop])]),
         ("`handler_timeout`", vec![of([Controls::HandlerTimeout])]),
         ("`adaptive_concurrency`", vec![of([Slots::Adaptive])]),
+        ("`delay`", vec![of([Timing::Delayed])]),
         ("`Order::Partition`", vec![of([Order::Partition, Order::NonNullKey])]),
         ("patterns", vec![of([Subscription::Pattern])]),
         ("routes", vec![of([Subscription::RouteNames, Subscription::RoutePatterns, Subscription::RouteBoth])]),

@@ -76,6 +76,7 @@ pub(super) struct Record {
     pub(super) input: Input,
     pub(super) offset: i64,
     pub(super) key: Option<u32>,
+    pub(super) written: Duration,
     /// When it was written, or its transaction committed. `None` in an open or aborted transaction.
     pub(super) committed: Option<Duration>,
     /// When retention or an operator removed it.

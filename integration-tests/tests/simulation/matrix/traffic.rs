@@ -154,6 +154,7 @@ impl World {
                 input,
                 offset,
                 key,
+                written: self.now(),
                 committed: producer.is_none().then(|| self.now()),
                 deleted: None,
                 outputs: shape.outputs,
@@ -178,6 +179,7 @@ impl World {
             .unwrap()
             .log_end_offset;
         let (_, epoch) = self.broker.leader(topic, partition).unwrap();
+        let batch = batch.timestamp(self.now().as_millis() as i64);
         let bytes = batch.base_offset(end).leader_epoch(epoch).build();
         self.broker.append_raw(topic, partition, &bytes).unwrap();
         self.history().totals.produced_bytes += bytes.len() as u64;

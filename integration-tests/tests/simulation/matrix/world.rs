@@ -1,8 +1,9 @@
 //! The broker, the clock and the history of one run, and the settings on which its parts agree.
 
+use std::cell::Cell;
 use std::fmt::Display;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use test_broker::{Clock, ShareGroupConfig, ShareOffsetReset, TestBroker};
 use tokio::time::{Instant, sleep};
@@ -29,6 +30,8 @@ pub(super) const DRAIN_TIMEOUT: Duration = Duration::from_secs(15);
 pub(super) const MAX_BACKOFF: Duration = Duration::from_secs(12);
 pub(super) const RETENTION: Duration = Duration::from_secs(60);
 pub(super) const RETRY_FOR: Duration = Duration::from_secs(20);
+/// It exceeds the time between two records, so a partition with traffic always has one that is not due.
+pub(super) const DELAY: Duration = Duration::from_secs(3);
 pub(super) const CONCURRENCY: usize = 16;
 /// Calls per second, under a rate limit.
 pub(super) const RATE: u32 = 20;
@@ -39,10 +42,19 @@ pub(super) const MAX_REQUEST_BYTES: usize = 65_536;
 /// How long a slow broker takes for each write.
 pub(super) const SLOW_WRITE: Duration = Duration::from_millis(500);
 
+thread_local! {
+    /// The start of the run on this thread.
+    static START: Cell<Instant> = Cell::new(Instant::now());
+}
+
+/// The clock of the records' timestamps. Like the broker's, it starts at 1970.
+pub(super) fn wall_time() -> SystemTime {
+    UNIX_EPOCH + START.get().elapsed()
+}
+
 pub(super) struct World {
     pub(super) scenario: Scenario,
     pub(super) broker: TestBroker,
-    start: Instant,
     history: Mutex<History>,
 }
 
@@ -70,10 +82,10 @@ impl World {
             Cluster::KeyMetadata => builder.offset_metadata_max_bytes(104),
             Cluster::ShortMetadata => builder.offset_metadata_max_bytes(20),
         };
+        START.set(Instant::now());
         let world = Self {
             scenario,
             broker: builder.start_in_memory().unwrap(),
-            start: Instant::now(),
             history: Mutex::new(History::new(scenario)),
         };
         for topic in [MAIN, SIDE, EXTRA, LATE, TROUBLED_OUTPUTS, OUTPUTS, LETTERS] {
@@ -117,7 +129,7 @@ impl World {
     }
 
     pub(super) fn now(&self) -> Duration {
-        self.start.elapsed()
+        START.get().elapsed()
     }
 
     pub(super) fn history(&self) -> MutexGuard<'_, History> {

@@ -12,13 +12,15 @@ use tokio::task::spawn_local;
 
 use super::{pattern, topics};
 use crate::matrix::axes::{
-    Api, Controls, Handler, LastResort, Life, Order, Slots, Subscription, Unwritable,
+    Api, Controls, Handler, LastResort, Life, Order, Slots, Subscription, Timing, Unwritable,
 };
 use crate::matrix::handler::{LetterTable, Running, is_filtered};
 use crate::matrix::history::SIDE;
 use crate::matrix::members::Process;
 use crate::matrix::traffic::{ORIGIN, id_of};
-use crate::matrix::world::{CONCURRENCY, DRAIN_TIMEOUT, LETTERS, RATE, RETRY_FOR, SECOND};
+use crate::matrix::world::{
+    CONCURRENCY, DELAY, DRAIN_TIMEOUT, LETTERS, RATE, RETRY_FOR, SECOND, wall_time,
+};
 
 const BATCH_RECORDS: usize = 20;
 
@@ -153,6 +155,9 @@ fn configure(process: &Arc<Process>, processor: Processor) -> Processor {
     // One write at a time is a sink's default.
     if !scenario.api.is_sink() {
         processor = processor.concurrency(CONCURRENCY);
+    }
+    if scenario.timing == Timing::Delayed {
+        processor = processor.delay(DELAY).wall_clock(wall_time);
     }
     if scenario.slots == Slots::Adaptive {
         processor = processor.adaptive_concurrency(SECOND);

@@ -6,9 +6,11 @@ use consumer_app::processor::ProcessorError;
 
 use super::recovery::is_chosen_stop;
 use super::{Breach, Findings};
-use crate::matrix::axes::{Broker, Controls, Handler, LastResort, Life, Member, Topic, Unwritable};
+use crate::matrix::axes::{
+    Broker, Controls, Handler, LastResort, Life, Member, Timing, Topic, Unwritable,
+};
 use crate::matrix::history::{Call, End, Finish, History, Input, Pause};
-use crate::matrix::world::{CONCURRENCY, RATE, RETRY_FOR, SECOND};
+use crate::matrix::world::{CONCURRENCY, DELAY, RATE, RETRY_FOR, SECOND};
 
 pub(super) fn check(history: &History, findings: &mut Findings) {
     let scenario = history.scenario;
@@ -71,6 +73,13 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
             broken(&format_args!(
                 "process {process} starts a call for {topic} at {at:?}, during a pause"
             ));
+        }
+        let mut records = call.records.iter().map(|id| &history.records[*id]);
+        if scenario.timing == Timing::Delayed
+            && let Some(record) =
+                records.find(|record| at.as_millis() < (record.written + DELAY).as_millis())
+        {
+            broken(&format_args!("{record} starts at {at:?}, before it is due"));
         }
         let earlier = by_process.entry(process).or_default();
         if scenario.controls == Controls::RateLimit
