@@ -38,7 +38,7 @@ need_openssl() {
 quick=(
     codecs::b018_b076_a_million_records_zstd records::b0 transactions::b0 gaps:: offsets::b103 quota::
     leaders::b030 elections::b113 elections::b025 recreated::
-    commit_loop:: processor::java_reads mixed::our_member resume:: safe_reset:: share:: static_members:: pattern::b153 join_errors::
+    commit_loop:: processor::java_reads mixed::our_member overload:: resume:: safe_reset:: share:: static_members:: pattern::b153 join_errors::
     each_sasl_mechanism wrong_password_or_ca mtls_requires repeated_reauthentication
     oracle::b150
 )

@@ -18,6 +18,7 @@ mod groups {
     pub(crate) mod member;
     pub(crate) mod migration;
     pub(crate) mod mixed;
+    pub(crate) mod overload;
     pub(crate) mod pattern;
     pub(crate) mod processor;
     pub(crate) mod replays;

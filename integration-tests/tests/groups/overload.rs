@@ -1,0 +1,112 @@
+//! Delayed handling by Kafka's timestamps, and adaptive concurrency against an HTTP server that responds with 429.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use anyhow::Result;
+use axum::Router;
+use axum::http::StatusCode;
+use consumer_app::processor::{BoxError, Delivery, Order, Overloaded};
+use integration_tests::kafka::ProduceSpec;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Semaphore;
+use tokio::time::{sleep, timeout};
+
+use super::member::{LIMIT, builder};
+use super::shared::KAFKA;
+
+const CAPACITY: usize = 50;
+
+/// What the server has done.
+#[derive(Default)]
+struct Counts {
+    served: AtomicU64,
+    rejected: AtomicU64,
+    /// The sum of the requests in progress at the start of each served one, including it.
+    load: AtomicU64,
+}
+
+/// Serves up to [`CAPACITY`] requests at once.
+async fn serve(counts: Arc<Counts>) -> Result<SocketAddr> {
+    let listener = TcpListener::bind("127.0.0.1:0").await?;
+    let (address, slots) = (listener.local_addr()?, Arc::new(Semaphore::new(CAPACITY)));
+    let respond = move || async move {
+        let Ok(_slot) = slots.try_acquire() else {
+            counts.rejected.fetch_add(1, Relaxed);
+            return StatusCode::TOO_MANY_REQUESTS;
+        };
+        counts
+            .load
+            .fetch_add((CAPACITY - slots.available_permits()) as u64, Relaxed);
+        sleep(Duration::from_millis(20)).await;
+        counts.served.fetch_add(1, Relaxed);
+        StatusCode::OK
+    };
+    tokio::spawn(axum::serve(listener, Router::new().fallback(respond)).into_future());
+    Ok(address)
+}
+
+async fn get(server: SocketAddr) -> Result<(), BoxError> {
+    let (mut stream, mut response) = (TcpStream::connect(server).await?, String::new());
+    stream.write_all(b"GET / HTTP/1.0\r\n\r\n").await?;
+    stream.read_to_string(&mut response).await?;
+    match response.split(' ').nth(1) {
+        Some("200") => Ok(()),
+        Some("429") => Err(Overloaded::new("429 Too Many Requests").into()),
+        _ => Err(response.into()),
+    }
+}
+
+#[tokio::test]
+async fn few_calls_are_rejected_by_a_server_with_limited_capacity() -> Result<()> {
+    const RECORDS: u64 = 20_000;
+    let (topic, counts) = ("overload", Arc::new(Counts::default()));
+    KAFKA.create_topic(topic, 4, 1, &[])?;
+    KAFKA.produce(ProduceSpec::new(topic, RECORDS))?;
+    let server = serve(Arc::clone(&counts)).await?;
+    // No call misses this target on a busy machine, so only the rejections lower the limit. A spent attempt would stop the job.
+    let job = builder(&KAFKA, topic, &[])
+        .processor([topic])
+        .order(Order::Unordered)
+        .until_end();
+    let job = job
+        .concurrency(1_000)
+        .adaptive_concurrency(LIMIT)
+        .max_attempts(1);
+    timeout(LIMIT, job.run(move |_| get(server))).await??;
+    let (served, rejected) = (counts.served.load(Relaxed), counts.rejected.load(Relaxed));
+    let load = counts.load.load(Relaxed) as f64 / served as f64;
+    println!(
+        "served {served} with a mean of {load:.1} of {CAPACITY} slots in use, and rejected {rejected}"
+    );
+    assert_eq!(served, RECORDS);
+    assert!((1..=RECORDS / 50).contains(&rejected));
+    Ok(())
+}
+
+#[tokio::test]
+async fn no_call_precedes_its_timestamp_plus_the_delay() -> Result<()> {
+    const RECORDS: u64 = 2_000;
+    const DELAY: Duration = Duration::from_secs(10);
+    let (topic, calls) = ("delayed", Arc::new(AtomicU64::new(0)));
+    KAFKA.create_topic(topic, 4, 1, &[("message.timestamp.type", "LogAppendTime")])?;
+    KAFKA.produce(ProduceSpec::new(topic, RECORDS))?;
+    let job = builder(&KAFKA, topic, &[])
+        .processor([topic])
+        .delay(DELAY)
+        .until_end()
+        .max_attempts(1);
+    let own = Arc::clone(&calls);
+    let handle = move |record: Delivery| {
+        own.fetch_add(1, Relaxed);
+        let due = UNIX_EPOCH + Duration::from_millis(record.timestamp().cast_unsigned()) + DELAY;
+        // The error says by how much the call is early.
+        std::future::ready(SystemTime::now().duration_since(due).map(drop))
+    };
+    timeout(LIMIT, job.run(handle)).await??;
+    assert_eq!(calls.load(Relaxed), RECORDS);
+    Ok(())
+}
