@@ -202,8 +202,10 @@ impl<T> Scheduler<T> {
                 && partition.assigned.backlog != Backlog::None
                 && !self.wants_records(id)
             {
+                let is_delayed_long = partition.assigned.delay.until >= Some(now + STALL);
                 let has_stalled = (self.is_full(id) && partition.silence(now) >= STALL)
-                    || (shortage.is_some() && self.is_held_by_failures(id, now));
+                    || (shortage.is_some()
+                        && (is_delayed_long || self.is_held_by_failures(id, now)));
                 let holds_up = |starved| self.holds_up(id, starved, now);
                 if has_stalled || starved.as_ref().is_some_and(holds_up) {
                     self.reviews.has_relieved |= starved.is_some() && !partition.assigned.is_paused;
@@ -327,13 +329,11 @@ impl<T> Scheduler<T> {
     /// Whether the memory that the partition occupies in the buffer should go to the starved ones.
     fn holds_up(&self, id: usize, starved: &Starved, now: Instant) -> bool {
         let partition = &self.partitions[id];
-        let due = partition.assigned.delay.until;
-        let waits_long = due.is_some_and(|due| due >= now + STALL);
-        if partition.batch_bytes > self.limits.bytes / LARGE_BATCH && !waits_long {
+        if partition.batch_bytes > self.limits.bytes / LARGE_BATCH {
             return starved.is_urgent;
         }
         // A delayed partition frees its memory only as fast as its records were produced, however fast its calls are.
-        if due.is_some() {
+        if partition.is_delayed() {
             return starved.fastest.is_some() || !starved.untried_topics.is_empty();
         }
         // One long call does not make a partition slow.
