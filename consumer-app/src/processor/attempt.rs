@@ -342,6 +342,13 @@ impl Attempt {
         }
     }
 
+    /// Whether this is a sink's write of which only deleted topics are cancelled, so that its result counts for the others.
+    fn outlasts_deletion(&self) -> bool {
+        let first = std::iter::once(&*self.first.received.assignment);
+        let mut all = first.chain(self.other_assignments());
+        self.has_existing_topic() && all.all(|one| one.is_deleted() || !one.is_cancelled())
+    }
+
     fn has_existing_topic(&self) -> bool {
         !self.first.received.assignment.is_deleted()
             || self.other_assignments().any(|other| !other.is_deleted())

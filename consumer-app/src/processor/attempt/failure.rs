@@ -15,7 +15,7 @@ pub(super) const UNTIL_OUTAGE_ENDS: &str = "retrying with backoff until the outa
 impl Attempt {
     pub(crate) fn fail(mut self, mut failure: Failure) {
         span::failed(&self.span, &failure);
-        if self.is_cancelled() {
+        if self.is_cancelled() && !self.outlasts_deletion() {
             return;
         }
         if let EntryPoint::Sink { .. } = self.shared.settings.entry_point
