@@ -67,6 +67,8 @@ pub(super) struct Adaptive {
     round: Round,
     /// The latest call that started before the latest decrease. Calls up to it reflect the earlier limit.
     last_stale_call: u64,
+    /// Whether a call has succeeded since the latest decrease.
+    has_succeeded: bool,
     floor: Option<Floor>,
 }
 
@@ -76,6 +78,7 @@ pub(super) struct Ended {
     pub(super) number: u64,
     /// The number of the latest call that has started.
     pub(super) latest: u64,
+    pub(super) is_retry: bool,
     pub(super) at: Instant,
 }
 
@@ -88,6 +91,7 @@ impl Adaptive {
             phase: Phase::Searching,
             round: Round::default(),
             last_stale_call: 0,
+            has_succeeded: false,
             floor: None,
         }
     }
@@ -114,6 +118,7 @@ impl Adaptive {
 
     /// Counts a successful call. `running` includes it.
     pub(super) fn succeeded(&mut self, call: Ended, is_slow: bool, running: usize) {
+        self.has_succeeded = true;
         if call.number <= self.last_stale_call {
             return;
         }
@@ -137,7 +142,8 @@ impl Adaptive {
 
     /// Counts a call that has failed under load. Returns `false` if the limit can fall no further.
     pub(super) fn strained(&mut self, call: Ended, cause: Strain) -> bool {
-        if call.number <= self.last_stale_call {
+        // A record that keeps failing beside successes must not take the slots of all others.
+        if call.number <= self.last_stale_call || (call.is_retry && self.has_succeeded) {
             return true;
         }
         let can_fall = self.limit > 1;
@@ -152,7 +158,7 @@ impl Adaptive {
         };
         self.limit = (self.limit - step).max(1);
         (self.round, self.last_stale_call) = (Round::default(), call.latest);
-        self.phase = Phase::Tracking;
+        (self.phase, self.has_succeeded) = (Phase::Tracking, false);
         if self.limit == 1 {
             // This is more likely an outage than the capacity, and single steps would take too long to recover from it.
             self.phase = Phase::Searching;
@@ -182,7 +188,12 @@ mod tests {
         fn next(&mut self) -> Ended {
             self.1 += 1;
             let (number, latest, at) = (self.1, self.1, actor_kit::now());
-            Ended { number, latest, at }
+            Ended {
+                number,
+                latest,
+                at,
+                is_retry: false,
+            }
         }
 
         /// Returns the limit after a round whose first `slow` calls miss the target.
@@ -220,7 +231,15 @@ mod tests {
         let (mut adaptive, at) = (Adaptive::new(TARGET, 100), actor_kit::now());
         for number in 1..=4 {
             let latest = 4;
-            assert!(adaptive.strained(Ended { number, latest, at }, Strain::TimedOut));
+            assert!(adaptive.strained(
+                Ended {
+                    number,
+                    latest,
+                    at,
+                    is_retry: false
+                },
+                Strain::TimedOut
+            ));
         }
         assert_eq!(adaptive.limit(), 2);
     }

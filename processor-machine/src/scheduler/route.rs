@@ -9,7 +9,7 @@ use super::breaker::Breaker;
 use super::rate::{Limiter, Rate};
 use super::solo::Solo;
 use super::turns::Turns;
-use super::work::Call;
+use super::work::{Call, Purpose};
 use super::{Scheduler, Wait};
 
 /// The most routes of a processor. [`RouteSet`] is a `u64` with one bit per route.
@@ -295,10 +295,11 @@ impl<T> Scheduler<T> {
         route.max_concurrency().min(2 * route.busiest)
     }
 
-    const fn ended(&self, call: &Call, now: Instant) -> Ended {
+    fn ended(&self, call: &Call, now: Instant) -> Ended {
         Ended {
             number: call.number,
             latest: self.calls,
+            is_retry: call.purpose == Purpose::Retry,
             at: now,
         }
     }

@@ -260,6 +260,23 @@ fn ordinary_errors_and_their_backoffs_neither_raise_nor_lower_the_limit() {
 }
 
 #[test]
+fn records_that_are_always_rejected_do_not_stop_the_others() {
+    run(async {
+        let broker = backlog(8_000);
+        let service = Service::start(adaptive(member(&broker)), async |record| {
+            sleep(CALL).await;
+            match record.offset() < 800 && record.offset() % 20 == 0 {
+                true => Err(Overloaded::new("429 for this tenant").into()),
+                false => Ok(()),
+            }
+        });
+        until(|| service.journal.len() > 0).await;
+        sleep(SECOND * 20).await;
+        assert_eq!(service.journal.len(), 8_000 - 40);
+    });
+}
+
+#[test]
 fn timeouts_lower_the_limit_and_use_attempts() {
     run(async {
         let broker = with_dead_letters(keyed(1, 10, 10));
