@@ -47,7 +47,7 @@ impl<S> Processor<S> {
     /// using a slot or an attempt. It needs a consumer group.
     ///
     /// If a timestamp is missing or in the future, the delay counts from when this member first saw that the record exists. The
-    /// topic's retention must exceed the delay.
+    /// topic's retention must exceed the delay, which is at most 365 days; a longer one is shortened to that.
     ///
     /// ```
     /// # use std::time::Duration;
