@@ -50,6 +50,15 @@ impl Alarm {
     }
 }
 
+/// Returns the earlier of two optional deadlines.
+#[inline]
+pub fn earlier(one: Option<Instant>, other: Option<Instant>) -> Option<Instant> {
+    match (one, other) {
+        (Some(one), Some(other)) => Some(one.min(other)),
+        _ => one.or(other),
+    }
+}
+
 /// Calls `ring` when `sleep` ends. Actix polls all of an actor's futures after every message, so unlike the future of
 /// `run_later`, this one registers with Tokio's timer only once.
 struct Timer<A: Actor> {

@@ -16,6 +16,8 @@ pub mod testing;
 mod vital;
 
 pub use alarm::Alarm;
+#[doc(hidden)]
+pub use alarm::earlier;
 pub use backoff::{Backoff, Jitter};
 pub use command::{Command, Commands};
 pub use cursor::Cursor;

@@ -14,7 +14,7 @@ use std::time::Instant;
 
 use actix::{Actor, ActorContext, AsyncContext, Context, Handler, Message, Recipient};
 use actor_kit::relay::Post;
-use actor_kit::{Alarm, Command, Cursor, Stop, Vital};
+use actor_kit::{Alarm, Command, Cursor, Stop, Vital, earlier};
 use kafka_types::{ClusterSnapshot, ErrorCode, NodeId, TopicPartition};
 use tokio::sync::oneshot;
 use tracing::{debug, error, warn};
@@ -220,13 +220,8 @@ impl BufferActor {
         self.watchdog.arm(now, self.machine.is_assigned());
         self.expected_reader.timeout(now);
         let expected = self.expected_reader.poll_timeout();
-        let next = [
-            self.machine.poll_timeout(),
-            self.watchdog.poll_timeout(),
-            expected,
-        ];
-        self.alarm
-            .set(next.into_iter().flatten().min(), ctx, Self::ring);
+        let next = earlier(self.machine.poll_timeout(), self.watchdog.poll_timeout());
+        self.alarm.set(earlier(next, expected), ctx, Self::ring);
         let may_wait = self.machine.take_would_wait();
         self.shared.takes().end_event(expected.filter(|_| may_wait))
     }

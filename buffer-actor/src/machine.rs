@@ -96,7 +96,7 @@ pub use report::{FetchFailures, FetchReport};
 pub use truncated::TruncatedBatch;
 pub use unasked::Unasked;
 
-use actor_kit::{Derived, Jitter, Spare};
+use actor_kit::{Derived, Jitter, Spare, earlier};
 use kafka_types::NodeId;
 
 use self::budget::Budget;
@@ -369,15 +369,8 @@ impl<D> BufferMachine<D> {
     pub fn poll_timeout(&self) -> Option<Instant> {
         let backoff = self.backoffs.first().map(|&(at, _)| at);
         let replica = self.replicas.first().map(|&(at, _)| at);
-        [
-            backoff,
-            replica,
-            self.memory_queue.deadline(),
-            self.reader.deadline(),
-        ]
-        .into_iter()
-        .flatten()
-        .min()
+        let waits = earlier(self.memory_queue.deadline(), self.reader.deadline());
+        earlier(earlier(backoff, replica), waits)
     }
 
     /// Handles the deadlines that have passed: backoffs, preferred replicas, responses that wait for memory, and the

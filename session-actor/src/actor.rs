@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use actix::{Actor, ActorContext, AsyncContext, Context, Handler, Recipient};
 use actor_kit::relay::Post;
-use actor_kit::{Alarm, Spare};
+use actor_kit::{Alarm, Spare, earlier};
 use buffer_actor::messages::{FetchDone, MemoryDecision, NeedMemory, Throttled};
 use buffer_actor::{FetchedRecords, Lane, Memory, Outcome, Ticket};
 use kafka_types::{NodeId, Peer};
@@ -258,7 +258,7 @@ impl SessionActor {
             .stalls
             .as_ref()
             .and_then(|(stalls, _)| stalls.poll_timeout());
-        let next = self.machine.poll_timeout().into_iter().chain(stall).min();
+        let next = earlier(self.machine.poll_timeout(), stall);
         self.alarm.set(next, ctx, Self::on_alarm);
     }
 

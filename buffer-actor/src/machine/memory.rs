@@ -38,6 +38,7 @@ pub(super) enum Admission {
 }
 
 impl MemoryQueue {
+    #[inline]
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.waiting.iter().map(|reply| reply.deadline).min()
     }

@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use actor_kit::Derived;
+use actor_kit::{Derived, earlier};
 
 use super::partition::Partition;
 use super::{BufferMachine, Effects};
@@ -76,7 +76,7 @@ impl StillHeld {
 impl Reader {
     pub(super) fn deadline(&self) -> Option<Instant> {
         let parked = self.parked.as_ref().map(|parked| parked.until);
-        parked.into_iter().chain(self.data_notice_due).min()
+        earlier(parked, self.data_notice_due)
     }
 
     pub(super) const fn is_waiting(&self) -> bool {
