@@ -2,6 +2,7 @@
 
 mod cluster;
 mod lanes;
+mod outbox;
 mod position;
 pub(crate) mod report;
 mod sizing;
@@ -15,10 +16,11 @@ use std::time::Instant;
 use actix::{Actor, ActorContext, AsyncContext, Context, Handler, Message, Recipient};
 use actor_kit::relay::Post;
 use actor_kit::{Alarm, Command, Cursor, Stop, Vital, earlier};
-use kafka_types::{ClusterSnapshot, ErrorCode, NodeId, TopicPartition};
+use kafka_types::{ClusterSnapshot, ErrorCode, TopicPartition};
 use tokio::sync::oneshot;
-use tracing::{debug, error, warn};
+use tracing::{debug, warn};
 
+use self::outbox::Outbox;
 use crate::depletion::Depletion;
 use crate::ids::{PartitionId, TakeId, TicketId};
 use crate::machine::{BufferMachine, NotAssigned};
@@ -27,7 +29,7 @@ use crate::messages::{
     Abandoned, Assign, AssignmentChanged, Block, Granted, LookUp, LookUpCommitted, MemoryDecision,
     MemoryReleased, MetadataStale, Pause, ReadFrom, ReaderGone, Reserve, Take, Withdraw,
 };
-use crate::model::{BufferConfig, Effect, Item, Lookup, LookupCommitted, TakeRequest};
+use crate::model::{BufferConfig, Effect, Item, TakeRequest};
 use crate::records::{FetchedRecords, LeasedError, LeasedItem};
 use crate::shared::{EndWatch, PartitionState, SharedState};
 use crate::small_map::SmallMap;
@@ -72,6 +74,7 @@ pub struct BufferActor {
     /// For each partition whose position is being looked up, the channels of the callers that wait for that position.
     awaited: BTreeMap<TopicPartition, Vec<oneshot::Sender<i64>>>,
     effects: Vec<Effect<FetchedRecords>>,
+    outbox: Outbox,
     alarm: Alarm,
     watchdog: Watchdog,
     vital: Vital,
@@ -116,6 +119,7 @@ impl BufferActor {
             sessions: BTreeMap::new(),
             awaited: BTreeMap::new(),
             effects: Vec::new(),
+            outbox: Outbox::default(),
             alarm: Alarm::default(),
             vital: Vital::default(),
             ends: None,
@@ -250,16 +254,13 @@ impl BufferActor {
     }
 
     fn perform(&mut self, now: Instant, effects: &mut Vec<Effect<FetchedRecords>>) {
-        let mut lookups: Vec<Lookup> = Vec::new();
-        let mut committed: Vec<LookupCommitted> = Vec::new();
-        let mut redirected: Vec<(PartitionId, Option<NodeId>)> = Vec::new();
         let mut end_reached = false;
         for effect in effects.drain(..) {
             match effect {
                 Effect::Granted(grant) => {
                     // The planner must receive messages in the order in which the machine produced them. So the read
                     // replica changes collected so far are sent before this grant.
-                    self.redirect(std::mem::take(&mut redirected));
+                    self.outbox.send_redirects(&self.neighbours);
                     let Some(abandoned) = &self.abandoned else {
                         continue;
                     };
@@ -268,8 +269,8 @@ impl BufferActor {
                 }
                 Effect::Assignment { added, removed } => self.reassign(now, added, removed),
                 Effect::Answer(id, lease) => self.answer(now, id, lease.items),
-                Effect::Lookup(lookup) => lookups.push(lookup),
-                Effect::LookupCommitted(lookup) => committed.push(lookup),
+                Effect::Lookup(lookup) => self.outbox.lookups.push(lookup),
+                Effect::LookupCommitted(lookup) => self.outbox.committed.push(lookup),
                 Effect::RefreshMetadata(name) => {
                     self.neighbours.metadata_stale.post(MetadataStale(name));
                 }
@@ -316,7 +317,7 @@ impl BufferActor {
                     if let Some(state) = self.state(partition) {
                         state.set_read_replica(replica);
                     }
-                    redirected.push((partition, replica));
+                    self.outbox.redirects.push((partition, replica));
                 }
                 Effect::Truncated { name, offset, end } => {
                     warn!(
@@ -336,19 +337,7 @@ impl BufferActor {
                 }
             }
         }
-        self.redirect(redirected);
-        if !lookups.is_empty() {
-            self.neighbours.look_up.post(LookUp(lookups));
-        }
-        if !committed.is_empty() {
-            match &self.neighbours.look_up_committed {
-                Some(coordinator) => coordinator.post(LookUpCommitted(committed)),
-                None => error!(
-                    partitions = committed.len(),
-                    "cannot look up committed offsets without group.id"
-                ),
-            }
-        }
+        self.outbox.send(&self.neighbours);
         if end_reached {
             self.machine.wake_reader(effects);
             self.perform(now, effects);
@@ -357,12 +346,6 @@ impl BufferActor {
 
     fn check_end(&self, state: &Arc<PartitionState>) -> bool {
         self.ends.as_ref().is_some_and(|ends| ends.check(state))
-    }
-
-    fn redirect(&self, partitions: Vec<(PartitionId, Option<NodeId>)>) {
-        if !partitions.is_empty() {
-            self.neighbours.read_from.post(ReadFrom(partitions));
-        }
     }
 
     fn reassign(
