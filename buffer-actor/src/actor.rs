@@ -24,7 +24,7 @@ use self::outbox::Outbox;
 use crate::depletion::Depletion;
 use crate::ids::{PartitionId, TakeId, TicketId};
 use crate::machine::{BufferMachine, NotAssigned};
-use crate::memory::Memory;
+use crate::memory::{Claims, Memory};
 use crate::messages::{
     Abandoned, Assign, AssignmentChanged, Block, Granted, LookUp, LookUpCommitted, MemoryDecision,
     MemoryReleased, MetadataStale, Pause, ReadFrom, ReaderGone, Reserve, Take, Withdraw,
@@ -60,6 +60,7 @@ pub struct Neighbours {
 pub struct BufferActor {
     machine: BufferMachine<FetchedRecords>,
     memory: Memory,
+    claims: Claims,
     shared: SharedState,
     neighbours: Neighbours,
     /// The latest cluster metadata, from which the partitions get their topic ids.
@@ -108,6 +109,7 @@ impl BufferActor {
             memory_limit: config.buffer_memory,
             watchdog: Watchdog::new(config.unasked_limit),
             machine: BufferMachine::new(config, seed),
+            claims: Claims::new(&memory),
             memory,
             shared,
             neighbours,

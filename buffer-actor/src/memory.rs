@@ -14,6 +14,7 @@ use actor_kit::relay::Post;
 use bytes::Bytes;
 
 use self::idle::{IdleBuffers, MAPPED, deallocate};
+pub(crate) use self::kept::Claims;
 pub use self::kept::{Claim, lend};
 pub use self::opened::BatchBuffers;
 pub use self::reply::ReplyBuffer;

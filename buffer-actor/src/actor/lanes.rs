@@ -17,7 +17,7 @@ impl Handler<FetchDone> for BufferActor {
         }
         self.machine.spare_changes.put(attachment.changes.take(0));
         if let Outcome::Reply(replies) = &mut message.outcome {
-            let claim = self.memory.claim(message.received);
+            let claim = self.claims.claim(message.received);
             for fetched in replies
                 .iter_mut()
                 .filter_map(|reply| reply.fetched.as_mut())

@@ -2,7 +2,7 @@
 //! them.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 
@@ -12,13 +12,24 @@ use crate::shared::PartitionState;
 /// A guard that counts bytes as still needed by the consumer, because their records are buffered or not fully
 /// delivered. After its last clone is dropped, any of those bytes that remain allocated count as held by the
 /// application.
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 pub struct Claim(Arc<Claimed>);
 
 #[derive(Debug)]
 struct Claimed {
     bytes: u64,
+    /// The number of guards. The `Arc`'s own count may also include a [`Claims`].
+    guards: AtomicUsize,
     shared: Arc<Shared>,
+}
+
+impl Claimed {
+    /// Counts the bytes as needed, and returns their first guard.
+    fn begin(self: Arc<Self>) -> Claim {
+        self.guards.store(1, Ordering::Relaxed);
+        self.shared.claimed.fetch_add(self.bytes, Ordering::Relaxed);
+        Claim(self)
+    }
 }
 
 impl Claim {
@@ -28,9 +39,49 @@ impl Claim {
     }
 }
 
-impl Drop for Claimed {
+impl Clone for Claim {
+    #[inline]
+    fn clone(&self) -> Self {
+        self.0.guards.fetch_add(1, Ordering::Relaxed);
+        Self(Arc::clone(&self.0))
+    }
+}
+
+impl Drop for Claim {
+    #[inline]
     fn drop(&mut self) {
-        self.shared.claimed.fetch_sub(self.bytes, Ordering::Relaxed);
+        if self.0.guards.fetch_sub(1, Ordering::AcqRel) == 1 {
+            (self.0.shared.claimed).fetch_sub(self.0.bytes, Ordering::Relaxed);
+        }
+    }
+}
+
+/// Creates the claims on successive responses. A claim reuses the allocation of the previous one if that has ended.
+#[derive(Debug)]
+pub(crate) struct Claims(Arc<Claimed>);
+
+impl Claims {
+    pub(crate) fn new(memory: &Memory) -> Self {
+        Self(memory.0.unclaimed(0))
+    }
+
+    /// Like [`Memory::claim`].
+    pub(crate) fn claim(&mut self, bytes: u64) -> Claim {
+        match Arc::get_mut(&mut self.0) {
+            Some(ended) => ended.bytes = bytes,
+            None => self.0 = self.0.shared.unclaimed(bytes),
+        }
+        Arc::clone(&self.0).begin()
+    }
+}
+
+impl Shared {
+    fn unclaimed(self: &Arc<Self>, bytes: u64) -> Arc<Claimed> {
+        Arc::new(Claimed {
+            bytes,
+            guards: AtomicUsize::new(0),
+            shared: Arc::clone(self),
+        })
     }
 }
 
@@ -38,11 +89,7 @@ impl Memory {
     /// Counts `bytes` of the memory in use as needed by the consumer, rather than as held by the application, until the
     /// returned guard is dropped.
     pub fn claim(&self, bytes: u64) -> Claim {
-        self.0.claimed.fetch_add(bytes, Ordering::Relaxed);
-        Claim(Arc::new(Claimed {
-            bytes,
-            shared: Arc::clone(&self.0),
-        }))
+        self.0.unclaimed(bytes).begin()
     }
 
     /// The bytes that the application holds. A single record keeps its whole response or batch, because they are one
@@ -119,6 +166,20 @@ mod tests {
         assert!(memory.is_much_kept());
         drop(record);
         assert_eq!(memory.kept(), 0);
+    }
+
+    #[test]
+    fn successive_claims_end_independently() {
+        let memory = Memory::new(1000);
+        let _response = memory.seal_reply(vec![0; 600]);
+        let mut claims = Claims::new(&memory);
+        let (first, second) = (claims.claim(100), claims.claim(200));
+        assert_eq!((first.bytes(), memory.kept()), (100, 300));
+        drop(second);
+        let third = claims.claim(400);
+        assert_eq!((third.bytes(), memory.kept()), (400, 100));
+        drop((first, third));
+        assert_eq!(memory.kept(), 600);
     }
 
     #[test]
