@@ -15,7 +15,7 @@ use actix::{Actor, ActorContext, AsyncContext, Context, Handler, Recipient};
 use actor_kit::relay::Post;
 use actor_kit::{Alarm, Spare, earlier};
 use buffer_actor::messages::{FetchDone, MemoryDecision, NeedMemory, Throttled};
-use buffer_actor::{FetchedRecords, Lane, Memory, Outcome, Ticket};
+use buffer_actor::{FetchedRecords, Lane, Memory, Outcome, PartitionReply, Ticket};
 use kafka_types::{NodeId, Peer};
 use kafka_wire::WireError;
 use kafka_wire::connect::Connect;
@@ -211,28 +211,30 @@ impl SessionActor {
         }
     }
 
-    /// Updates `Stalls`, which tracks how long Fetch requests have been failing, from an effect of the state machine.
-    /// The effect shows whether the lane begins to wait for the broker, stops waiting or has received a response.
-    fn track(&mut self, now: Instant, effect: &Effect<FetchedRecords>) {
+    /// Records in `Stalls` that the lane begins to wait for the broker, which may take `max_wait`.
+    fn begin_waiting(&mut self, now: Instant, max_wait: Duration) {
+        if let Some((stalls, _)) = &mut self.stalls {
+            stalls.waiting(now, max_wait);
+        }
+    }
+
+    const fn stop_waiting(&mut self) {
+        if let Some((stalls, _)) = &mut self.stalls {
+            stalls.stop_waiting();
+        }
+    }
+
+    /// Records an accepted response in `Stalls`, and reports recoveries and stalled partitions to the metadata actor.
+    fn track_response(&mut self, now: Instant, replies: &[PartitionReply<FetchedRecords>]) {
         let Some((stalls, recipient)) = &mut self.stalls else {
             return;
         };
-        match effect {
-            Effect::Connect | Effect::Authenticate => stalls.waiting(now, Duration::ZERO),
-            Effect::Send(request) => stalls.waiting(now, request.max_wait),
-            Effect::Read | Effect::Skip | Effect::NeedMore(..) | Effect::Idle(_) => {
-                stalls.stop_waiting()
-            }
-            Effect::Done(_, Outcome::Reply(replies), _) => {
-                if let Some(report) = stalls.succeeded() {
-                    recipient.post(report);
-                }
-                let was_requested = |partition| self.machine.session().asked(partition).is_some();
-                if let Some(report) = stalls.responded(now, replies, was_requested) {
-                    recipient.post(report);
-                }
-            }
-            _ => {}
+        if let Some(report) = stalls.succeeded() {
+            recipient.post(report);
+        }
+        let was_requested = |partition| self.machine.session().asked(partition).is_some();
+        if let Some(report) = stalls.responded(now, replies, was_requested) {
+            recipient.post(report);
         }
     }
 
@@ -250,7 +252,6 @@ impl SessionActor {
     fn conclude(&mut self, now: Instant, ctx: &mut Context<Self>) {
         let mut effects = std::mem::take(&mut self.effects);
         for effect in effects.drain(..) {
-            self.track(now, &effect);
             self.perform(now, effect, ctx);
         }
         self.effects = effects;
@@ -270,16 +271,30 @@ impl SessionActor {
 
     fn perform(&mut self, now: Instant, effect: Effect<FetchedRecords>, ctx: &mut Context<Self>) {
         match effect {
-            Effect::Connect => self.connect(ctx),
-            Effect::Authenticate => self.authenticate(ctx),
+            Effect::Connect => {
+                self.begin_waiting(now, Duration::ZERO);
+                self.connect(ctx);
+            }
+            Effect::Authenticate => {
+                self.begin_waiting(now, Duration::ZERO);
+                self.authenticate(ctx);
+            }
             Effect::Send(request) => {
+                self.begin_waiting(now, request.max_wait);
                 self.send(now, &request, ctx);
                 self.machine.recycle(request.plan);
             }
-            Effect::Read => self.read_body(ctx),
-            Effect::Skip => self.skip_body(ctx),
+            Effect::Read => {
+                self.stop_waiting();
+                self.read_body(ctx);
+            }
+            Effect::Skip => {
+                self.stop_waiting();
+                self.skip_body(ctx);
+            }
             Effect::Disconnect => self.disconnect(ctx),
             Effect::NeedMore(ticket, more) => {
+                self.stop_waiting();
                 self.neighbours.need_memory.post(NeedMemory {
                     ticket,
                     more,
@@ -287,6 +302,9 @@ impl SessionActor {
                 });
             }
             Effect::Done(id, outcome, received) => {
+                if let Outcome::Reply(replies) = &outcome {
+                    self.track_response(now, replies);
+                }
                 if let Some(ticket) = self.ticket.take_if(|ticket| ticket.id() == id) {
                     self.neighbours.done.relay(FetchDone {
                         ticket,
@@ -295,11 +313,14 @@ impl SessionActor {
                     });
                 }
             }
-            Effect::Idle(session) => self.neighbours.idle.relay(LaneIdle {
-                node: self.node,
-                lane: self.lane,
-                session,
-            }),
+            Effect::Idle(session) => {
+                self.stop_waiting();
+                self.neighbours.idle.relay(LaneIdle {
+                    node: self.node,
+                    lane: self.lane,
+                    session,
+                });
+            }
             Effect::Unavailable => {
                 self.report_failure();
                 self.neighbours.unavailable.post(LaneUnavailable {
