@@ -6,8 +6,10 @@ use super::malformed::{Malformed, Problem};
 /// leaves the slice and no unchecked size reaches an allocation.
 #[derive(Debug, Clone)]
 pub(super) struct Cursor<'a> {
-    bytes: &'a [u8],
-    at: usize,
+    /// The bytes that are not read yet.
+    rest: &'a [u8],
+    /// The position in the message at which `rest` ends.
+    end: usize,
     message: &'static str,
     version: i16,
     flexible: bool,
@@ -22,8 +24,8 @@ impl<'a> Cursor<'a> {
         flexible: bool,
     ) -> Self {
         Self {
-            bytes,
-            at: 0,
+            rest: bytes,
+            end: bytes.len(),
             message,
             version,
             flexible,
@@ -31,11 +33,11 @@ impl<'a> Cursor<'a> {
     }
 
     pub(super) fn position(&self) -> usize {
-        self.at
+        self.end - self.rest.len()
     }
 
     pub(super) fn left(&self) -> usize {
-        self.bytes.len() - self.at
+        self.rest.len()
     }
 
     pub(super) fn version(&self) -> i16 {
@@ -66,28 +68,25 @@ impl<'a> Cursor<'a> {
         needed: usize,
         field: &'static str,
     ) -> Result<&'a [u8], Malformed> {
-        let Some((taken, _)) = self.rest().split_at_checked(needed) else {
+        let Some((taken, rest)) = self.rest.split_at_checked(needed) else {
             return Err(self.ended(needed, field));
         };
-        self.at += needed;
+        self.rest = rest;
         Ok(taken)
     }
 
     fn array<const N: usize>(&mut self, field: &'static str) -> Result<[u8; N], Malformed> {
-        let Some(taken) = self.rest().first_chunk() else {
+        let Some((taken, rest)) = self.rest.split_first_chunk() else {
             return Err(self.ended(N, field));
         };
-        self.at += N;
+        self.rest = rest;
         Ok(*taken)
     }
 
-    fn rest(&self) -> &'a [u8] {
-        &self.bytes[self.at..]
-    }
-
+    #[cold]
     fn ended(&self, needed: usize, field: &'static str) -> Malformed {
         let left = self.left();
-        self.fault(self.at, field, Problem::Ended { needed, left })
+        self.fault(self.position(), field, Problem::Ended { needed, left })
     }
 
     pub(super) fn i8(&mut self, field: &'static str) -> Result<i8, Malformed> {
@@ -113,9 +112,9 @@ impl<'a> Cursor<'a> {
     /// Most counts and all empty lists of tagged fields take one byte, for which a call would cost more than the read.
     #[inline(always)]
     pub(super) fn unsigned_varint(&mut self, field: &'static str) -> Result<u32, Malformed> {
-        match self.bytes.get(self.at) {
-            Some(&byte) if byte < 0x80 => {
-                self.at += 1;
+        match self.rest.split_first() {
+            Some((&byte, rest)) if byte < 0x80 => {
+                self.rest = rest;
                 Ok(byte.into())
             }
             _ => self.long_varint(field),
@@ -124,7 +123,7 @@ impl<'a> Cursor<'a> {
 
     #[inline(never)]
     fn long_varint(&mut self, field: &'static str) -> Result<u32, Malformed> {
-        let position = self.at;
+        let position = self.position();
         let mut value = 0;
         for shift in [0, 7, 14, 21, 28] {
             let [byte] = self.array(field)?;
@@ -140,13 +139,13 @@ impl<'a> Cursor<'a> {
     }
 
     /// Reads the count of an array whose entries take at least `least` bytes each; `None` for null.
-    #[inline]
+    #[inline(always)]
     pub(super) fn count(
         &mut self,
         least: usize,
         field: &'static str,
     ) -> Result<Option<usize>, Malformed> {
-        let position = self.at;
+        let position = self.position();
         let Some(claimed) = self.claim_i32(field)? else {
             return Ok(None);
         };
@@ -167,7 +166,7 @@ impl<'a> Cursor<'a> {
 
     /// Reads a string without checking that it is UTF-8; `None` for null.
     pub(super) fn string(&mut self, field: &'static str) -> Result<Option<&'a [u8]>, Malformed> {
-        let position = self.at;
+        let position = self.position();
         let claimed = if self.flexible {
             self.unsigned_varint(field)?.checked_sub(1)
         } else {
@@ -184,20 +183,19 @@ impl<'a> Cursor<'a> {
 
     /// Reads a byte array or a records field; `None` for null.
     pub(super) fn bytes(&mut self, field: &'static str) -> Result<Option<&'a [u8]>, Malformed> {
-        let position = self.at;
+        let position = self.position();
         let claimed = self.claim_i32(field)?;
         self.content(position, claimed, field)
     }
 
     /// Reads the size of a tagged field and returns a cursor over its content. `self` skips the content.
     pub(super) fn section(&mut self, field: &'static str) -> Result<Self, Malformed> {
-        let position = self.at;
+        let position = self.position();
         let claimed = self.unsigned_varint(field)?;
-        let start = self.at;
-        self.content(position, Some(claimed), field)?;
+        let content = self.content(position, Some(claimed), field)?;
         Ok(Self {
-            bytes: &self.bytes[..self.at],
-            at: start,
+            rest: content.unwrap_or_default(),
+            end: self.position(),
             ..*self
         })
     }
@@ -205,7 +203,7 @@ impl<'a> Cursor<'a> {
     /// Reads the number of tagged fields at the end of a structure in a flexible version.
     #[inline]
     pub(super) fn tags(&mut self) -> Result<u32, Malformed> {
-        let position = self.at;
+        let position = self.position();
         let claimed = self.unsigned_varint("tagged fields")?;
         let left = self.left();
         // A tagged field takes at least one byte each for its tag and its size.
@@ -225,32 +223,37 @@ impl<'a> Cursor<'a> {
     }
 
     /// Skips a structure's tagged fields. Does nothing in a version that is not flexible.
-    #[inline]
+    #[inline(always)]
     pub(super) fn skip_tags(&mut self) -> Result<(), Malformed> {
         if self.flexible {
             for _ in 0..self.tags()? {
-                self.unsigned_varint("tag")?;
-                self.section("tagged field")?;
+                self.skip_tag()?;
             }
         }
         Ok(())
+    }
+
+    #[cold]
+    fn skip_tag(&mut self) -> Result<(), Malformed> {
+        self.unsigned_varint("tag")?;
+        self.section("tagged field").map(drop)
     }
 
     /// Fails if any bytes remain.
     pub(super) fn finish(&self, field: &'static str) -> Result<(), Malformed> {
         match self.left() {
             0 => Ok(()),
-            left => Err(self.fault(self.at, field, Problem::Trailing { left })),
+            left => Err(self.fault(self.position(), field, Problem::Trailing { left })),
         }
     }
 
     /// Reads the declared size of an array or byte array; `None` for null.
-    #[inline]
+    #[inline(always)]
     fn claim_i32(&mut self, field: &'static str) -> Result<Option<u32>, Malformed> {
         if self.flexible {
             return Ok(self.unsigned_varint(field)?.checked_sub(1));
         }
-        let position = self.at;
+        let position = self.position();
         match self.i32(field)? {
             -1 => Ok(None),
             claimed => u32::try_from(claimed)
