@@ -130,6 +130,33 @@ pub enum EncodeError {
     TooLong(#[from] TooLong),
 }
 
+/// Consecutive fixed-size fields. They are appended together, because each append to a `BytesMut` checks its capacity.
+struct Fields {
+    /// The longest run is a partition's.
+    bytes: [u8; 32],
+    len: usize,
+}
+
+impl Fields {
+    const fn new() -> Self {
+        Self {
+            bytes: [0; 32],
+            len: 0,
+        }
+    }
+
+    #[inline]
+    fn put<const N: usize>(&mut self, field: [u8; N]) {
+        self.bytes[self.len..self.len + N].copy_from_slice(&field);
+        self.len += N;
+    }
+
+    #[inline]
+    fn append_to(&self, out: &mut BytesMut) {
+        out.extend_from_slice(&self.bytes[..self.len]);
+    }
+}
+
 struct Encoder<'o> {
     out: &'o mut BytesMut,
     version: i16,
@@ -142,17 +169,19 @@ impl Encoder<'_> {
         partitions: impl Iterator<Item = FetchPartition<'p>> + Clone,
         forgotten: impl Iterator<Item = ForgottenPartition<'p>> + Clone,
     ) -> Result<(), EncodeError> {
+        let mut fields = Fields::new();
         if self.version <= REPLICA_ID_UNTIL {
-            self.out.put_i32(CONSUMER);
+            fields.put(CONSUMER.to_be_bytes());
         }
-        self.out.put_i32(request.max_wait_ms);
-        self.out.put_i32(request.min_bytes);
-        self.out.put_i32(request.max_bytes);
-        self.out.put_i8(request.isolation_level as i8);
+        fields.put(request.max_wait_ms.to_be_bytes());
+        fields.put(request.min_bytes.to_be_bytes());
+        fields.put(request.max_bytes.to_be_bytes());
+        fields.put([request.isolation_level as u8]);
         if self.version >= SESSIONS_SINCE {
-            self.out.put_i32(request.session_id);
-            self.out.put_i32(request.session_epoch);
+            fields.put(request.session_id.to_be_bytes());
+            fields.put(request.session_epoch.to_be_bytes());
         }
+        fields.append_to(self.out);
         self.topics(partitions, |partition| partition.topic, Self::partition)?;
         if self.version >= SESSIONS_SINCE {
             self.topics(
@@ -171,18 +200,20 @@ impl Encoder<'_> {
     }
 
     fn partition(&mut self, partition: &FetchPartition<'_>) {
-        self.out.put_i32(partition.partition);
+        let mut fields = Fields::new();
+        fields.put(partition.partition.to_be_bytes());
         if self.version >= LEADER_EPOCH_SINCE {
-            self.out.put_i32(partition.current_leader_epoch);
+            fields.put(partition.current_leader_epoch.to_be_bytes());
         }
-        self.out.put_i64(partition.fetch_offset);
+        fields.put(partition.fetch_offset.to_be_bytes());
         if self.version >= FLEXIBLE_SINCE {
-            self.out.put_i32(NOT_A_REPLICA);
+            fields.put(NOT_A_REPLICA.to_be_bytes());
         }
         if self.version >= LOG_START_SINCE {
-            self.out.put_i64(NOT_A_REPLICA.into());
+            fields.put(i64::from(NOT_A_REPLICA).to_be_bytes());
         }
-        self.out.put_i32(partition.partition_max_bytes);
+        fields.put(partition.partition_max_bytes.to_be_bytes());
+        fields.append_to(self.out);
         self.no_tags();
     }
 
