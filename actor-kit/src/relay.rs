@@ -94,6 +94,7 @@ impl<M: Message<Result = ()> + Send + 'static> Post<M> for Recipient<M> {
     }
 }
 
+#[inline]
 fn host_of(mailbox: MailboxId) -> Option<Rc<Host>> {
     if PHASE.get() == Phase::Outside {
         return None;
@@ -101,6 +102,7 @@ fn host_of(mailbox: MailboxId) -> Option<Rc<Host>> {
     HOSTS.with_borrow(|hosts| hosts.all.get(&mailbox).cloned())
 }
 
+#[inline]
 fn next_due() -> Option<Rc<Host>> {
     HOSTS.with_borrow_mut(|hosts| hosts.due.pop())
 }
@@ -172,6 +174,7 @@ impl Host {
         })
     }
 
+    #[inline]
     fn enqueue(self: Rc<Self>, slot: usize) {
         let mut occupied = self.occupied.borrow_mut();
         occupied.push_back(slot);
