@@ -152,7 +152,8 @@ pub(crate) struct Mark {
 /// dropped.
 #[derive(Debug, Clone, Default)]
 pub struct Records {
-    chunks: Vec<Chunk>,
+    /// At the log end, a poll returns one chunk.
+    chunks: SmallVec<[Chunk; 1]>,
     len: usize,
     bytes: usize,
     next_offsets: SmallVec<[(Arc<PartitionState>, CommittedOffset); 1]>,
@@ -177,7 +178,7 @@ impl Records {
     }
 
     /// Saves the current length.
-    pub(crate) const fn mark(&self) -> Mark {
+    pub(crate) fn mark(&self) -> Mark {
         Mark {
             chunks: self.chunks.len(),
             len: self.len,
@@ -312,7 +313,7 @@ impl Records {
     pub(crate) fn into_partition(self, partition: TopicPartition) -> PartitionRecords {
         PartitionRecords {
             partition,
-            chunks: self.chunks,
+            chunks: self.chunks.into_vec(),
             _held: self.held,
         }
     }
