@@ -87,6 +87,8 @@ pub(crate) struct Reader {
     /// The leased records and errors that are not delivered yet. The least recently served partition is first.
     parts: VecDeque<Leased>,
     parked: Parked,
+    /// A finished part, whose allocation the next one reuses.
+    spare_part: Option<Box<Part>>,
     /// The parts at the front of `parts` that await their turn in a suspended round.
     turns_left: usize,
     /// The value of the shared change counter when the reader last applied changes.
@@ -160,6 +162,7 @@ impl Reader {
             received: 0,
             parts: VecDeque::new(),
             parked: Parked::default(),
+            spare_part: None,
             turns_left: 0,
             seen_changes: 0,
             failures: Failures::default(),
@@ -449,7 +452,13 @@ impl Reader {
             self.parts.push_front(match item {
                 LeasedItem::Data { state, completed } => {
                     let part = Part::new(state, completed, self.options.isolation_level);
-                    Leased::Part(Box::new(part))
+                    Leased::Part(match self.spare_part.take() {
+                        Some(mut spare) => {
+                            *spare = part;
+                            spare
+                        }
+                        None => Box::new(part),
+                    })
                 }
                 LeasedItem::Error(error) => Leased::Error(error),
             });
@@ -530,7 +539,10 @@ impl Reader {
                         passed_over += 1;
                     }
                     match step {
-                        Step::Finished => {}
+                        Step::Finished => {
+                            part.forget_bytes();
+                            self.spare_part = Some(part);
+                        }
                         Step::More => self.parts.push_back(Leased::Part(part)),
                         Step::Unreadable { fresh } => {
                             if fresh {

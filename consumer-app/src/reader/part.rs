@@ -357,8 +357,10 @@ impl Part {
         }
     }
 
-    /// Frees the bytes after a corrupt batch, because the application may not seek for a long time.
-    fn forget_bytes(&mut self) {
+    /// Frees the bytes of a part that delivers nothing more but may be kept for a long time: it is finished, or has
+    /// stopped at a corrupt batch.
+    pub(super) fn forget_bytes(&mut self) {
+        self.batch = None;
         self.shared = None;
         self.completed.data = FetchedRecords {
             bytes: Bytes::new(),
