@@ -1,6 +1,6 @@
 //! Keeps the trackers in step with the consumer's position.
 
-use buffer_actor::PartitionState;
+use buffer_actor::{JumpCause, PartitionState};
 
 use super::{Shared, State};
 use crate::TopicPartition;
@@ -11,6 +11,10 @@ pub(crate) fn follow_jump(state: &mut State, partition: &PartitionState) -> bool
         return true;
     };
     let Some(to) = jump.to else { return false };
+    // Kafka has deleted the group's offset with the former topic, so the position must be committed even if it has the same value.
+    if jump.cause == JumpCause::NewTopic {
+        state.commits.stored.remove(partition.name());
+    }
     state
         .scheduler
         .follow(partition.name(), to.into(), jump.cause);
