@@ -63,6 +63,8 @@ pub(super) struct Adaptive {
     target: Duration,
     maximum: usize,
     limit: usize,
+    /// The highest limit so far.
+    peak: usize,
     phase: Phase,
     round: Round,
     /// The latest call that started before the latest decrease. Calls up to it reflect the earlier limit.
@@ -88,6 +90,7 @@ impl Adaptive {
             target,
             maximum,
             limit: INITIAL.min(maximum),
+            peak: INITIAL.min(maximum),
             phase: Phase::Searching,
             round: Round::default(),
             last_stale_call: 0,
@@ -98,6 +101,10 @@ impl Adaptive {
 
     pub(super) const fn limit(&self) -> usize {
         self.limit
+    }
+
+    pub(super) fn peak(&self) -> usize {
+        self.peak.min(self.maximum)
     }
 
     pub(super) const fn maximum(&self) -> usize {
@@ -137,6 +144,7 @@ impl Adaptive {
                 Phase::Tracking => self.limit.div_ceil(STEPS.0),
             };
             (self.limit, self.floor) = (self.maximum.min(self.limit + step), None);
+            self.peak = self.peak.max(self.limit);
         }
     }
 

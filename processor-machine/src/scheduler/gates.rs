@@ -98,9 +98,10 @@ impl<T> Scheduler<T> {
         })
     }
 
-    /// Whether the pool is overdrawn by less than the outputs of `concurrency` calls.
+    /// Whether the pool is overdrawn by less than the outputs of `concurrency` calls. A lower adaptive limit does not undo what the
+    /// earlier calls have overdrawn, and must not close the gates of all partitions.
     fn may_overdraw(&self, id: usize) -> bool {
-        let calls = self.route_of(id).concurrency as u64;
+        let calls = self.route_of(id).peak_concurrency() as u64;
         self.budget.pool_overdrawn() < self.gates.largest.saturating_mul(calls)
     }
 

@@ -212,6 +212,11 @@ impl Route {
         (self.adaptive.as_deref()).map_or(self.concurrency, Adaptive::maximum)
     }
 
+    /// The most slots that it has had, as far as an adaptive limit has changed them.
+    pub(super) fn peak_concurrency(&self) -> usize {
+        (self.adaptive.as_deref()).map_or(self.concurrency, Adaptive::peak)
+    }
+
     /// Changes an adaptive limit, and the slots with it. Returns `None` if the slots are fixed.
     #[inline]
     fn adapt<R>(&mut self, change: impl FnOnce(&mut Adaptive) -> R) -> Option<R> {
