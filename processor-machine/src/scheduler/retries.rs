@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use super::route::earlier;
+use actor_kit::earlier;
+
 use super::{Outcome, Retry, RouteId, Scheduler};
 use crate::queue::Batch;
 

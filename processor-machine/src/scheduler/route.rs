@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use actor_kit::Backoff;
+use actor_kit::{Backoff, earlier};
 
 use super::adaptive::{Adaptive, Ended, Strain};
 use super::breaker::Breaker;
@@ -379,13 +379,5 @@ impl<T> Scheduler<T> {
             next = earlier(next, route.solo.next_check());
         }
         next
-    }
-}
-
-#[inline]
-pub(super) fn earlier(one: Option<Instant>, other: Option<Instant>) -> Option<Instant> {
-    match (one, other) {
-        (Some(one), Some(other)) => Some(one.min(other)),
-        _ => one.or(other),
     }
 }

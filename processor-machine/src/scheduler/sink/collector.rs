@@ -7,9 +7,10 @@ use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::time::{Duration, Instant};
 
+use actor_kit::earlier;
+
 use crate::scheduler::Scheduler;
 use crate::scheduler::partition::Partition;
-use crate::scheduler::route::earlier;
 
 /// The shared batches that may precede each write of the other tracks, which leaves healthy partitions most of their rate.
 const SHARED_STREAK: u8 = 2;
