@@ -156,7 +156,9 @@ impl<T> Scheduler<T> {
                 next_due: next_due[index],
                 running: route.running,
                 is_paused: route.is_paused(),
-                is_breaker_open: self.is_breaker_open(RouteId(index)),
+                // A breaker outlasts the revocation of its route's partitions, but then it holds nothing back.
+                is_breaker_open: self.is_breaker_open(RouteId(index))
+                    && (self.topics.iter()).any(|(_, topic)| topic.route.0 == index),
             });
         Report {
             running: self.running_records,
