@@ -268,7 +268,6 @@ impl Evidence<'_> {
             .or_else(|| self.held_back())
             .or_else(|| self.fault())
             .or_else(|| self.changing_faults())
-            .or_else(|| self.delayed())
             .unwrap_or_else(|| self.flow())
     }
 
@@ -386,6 +385,10 @@ impl Evidence<'_> {
         }
         let is_queued = (self.unfinished)
             .is_some_and(|record| record.intent == Some(Intent::Turn) && record.age >= STALL);
+        // The records that are due matter more than the next one.
+        if let Some(delayed) = self.delayed().filter(|_| !is_queued) {
+            return delayed;
+        }
         if is_queued || may_have_records && reports.handlers.is_saturated {
             return (PartitionStatus::HandlersBusy, None);
         }
