@@ -87,6 +87,14 @@ pub(super) struct Size {
     pub(super) reserved: u64,
 }
 
+impl LaneState {
+    /// The lane's reservation, if the machine must try to grant it.
+    fn due(&self) -> Option<&Standing> {
+        let standing = self.standing.as_ref().filter(|_| self.ticket.is_none());
+        standing.filter(|standing| self.check || standing.wait == Wait::Budget)
+    }
+}
+
 impl Node {
     fn new(candidates: Candidates) -> Self {
         Self {
@@ -128,11 +136,8 @@ impl Node {
             .any(|lane| lane.ticket.is_some() || lane.standing.is_some())
     }
 
-    /// The lane's reservation, if the machine must try to grant it.
-    fn due(&self, lane: Lane) -> Option<&Standing> {
-        let state = &self.lanes[lane as usize];
-        let standing = state.standing.as_ref().filter(|_| state.ticket.is_none());
-        standing.filter(|standing| state.check || standing.wait == Wait::Budget)
+    fn is_due(&self) -> bool {
+        self.lanes.iter().any(|lane| lane.due().is_some())
     }
 
     fn check(&mut self) {
@@ -247,11 +252,11 @@ impl<D> BufferMachine<D> {
         let mut scarce = !self.memory_queue.is_empty()
             || self.serve_rooms(effects)
             || self.serve_passed_over(effects);
-        for lane in Lane::ALL {
+        self.propagate_changes();
+        if self.nodes.values().any(Node::is_due) {
+            self.settle_lane(Lane::Session, &mut scarce, effects);
             self.propagate_changes();
-            if self.nodes.values().any(|node| node.due(lane).is_some()) {
-                self.settle_lane(lane, &mut scarce, effects);
-            }
+            self.settle_lane(Lane::Quick, &mut scarce, effects);
         }
         #[cfg(debug_assertions)]
         self.assert_invariants();
@@ -259,7 +264,7 @@ impl<D> BufferMachine<D> {
 
     fn settle_lane(&mut self, lane: Lane, scarce: &mut bool, effects: &mut Effects<D>) {
         for (&id, node) in self.nodes.iter() {
-            if let Some(standing) = node.due(lane) {
+            if let Some(standing) = node.lanes[lane as usize].due() {
                 self.due.push((standing.order, id));
             }
         }

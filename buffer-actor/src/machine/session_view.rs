@@ -95,7 +95,6 @@ impl SessionView {
     }
 
     /// Removes the duplicates of `stale` whenever it has doubled. A partition is listed again after lane 2 has examined it.
-    #[inline]
     pub(super) fn bound_stale(&mut self) {
         if self.stale.len() > 2 * self.distinct_stale.max(32) {
             self.stale = in_order(std::mem::take(&mut self.stale));
@@ -229,19 +228,14 @@ impl<D> BufferMachine<D> {
     #[inline]
     pub(super) fn propagate_changes(&mut self) {
         while let Some(id) = self.partitions.pop_changed() {
-            self.propagate_change(id);
-        }
-    }
-
-    // Most calls of `propagate_changes` find no change, and then cost only a comparison.
-    #[inline(never)]
-    fn propagate_change(&mut self, id: PartitionId) {
-        let Some(partition) = self.partitions.get_mut_untracked(id) else {
-            return;
-        };
-        match partition.home.and_then(|home| self.nodes.get_mut(&home)) {
-            Some(home) => home.view.mark_stale(id),
-            None => *partition.changed = false,
+            let Some(partition) = self.partitions.get_mut_untracked(id) else {
+                continue;
+            };
+            let home = partition.home.and_then(|home| self.nodes.get_mut(&home));
+            match home {
+                Some(home) => home.view.mark_stale(id),
+                None => *partition.changed = false,
+            }
         }
     }
 
