@@ -160,6 +160,8 @@ pub(in crate::scheduler) struct Collector {
     pub(super) failures: u32,
     /// The writes that have met an outage since the latest success.
     pub(super) outages: u32,
+    /// The latest write with a result is one of those.
+    pub(in crate::scheduler) has_met_outage: bool,
     /// The outages that a success has ended.
     pub(super) recoveries: u32,
     /// The failed writes of [`Track::Down`] since its latest success, and the time of its next one.
@@ -185,6 +187,7 @@ impl Collector {
             shared_streak: 0,
             failures: 0,
             outages: 0,
+            has_met_outage: false,
             recoveries: 0,
             probes: (0, None),
         }

@@ -241,6 +241,9 @@ impl<T> Scheduler<T> {
     /// Delays the whole sink after a write that suggests that the whole store is failing.
     pub(super) fn pace_writes(&mut self, call: &Call, outcome: Outcome, now: Instant) {
         let collector = &mut self.collector;
+        if outcome != Outcome::Abandoned {
+            collector.has_met_outage = outcome == Outcome::Outage;
+        }
         let failures = match outcome {
             Outcome::Succeeded => {
                 collector.recoveries =
