@@ -217,6 +217,7 @@ pub(super) fn problems(reports: &Reports) -> impl Iterator<Item = Problem> {
         None => stall.or_else(|| no_commit(reports, transactions?)),
     };
     breaker
+        .or_else(|| outage(reports))
         .into_iter()
         .chain(pause)
         .chain(floor)
@@ -224,6 +225,18 @@ pub(super) fn problems(reports: &Reports) -> impl Iterator<Item = Problem> {
         .chain(stall)
         .chain(unavailable)
         .chain(failing_writes(handlers).filter(|_| transactions.is_none()))
+}
+
+/// A share group acquires nothing during an outage, so its partitions can stall without a stuck record.
+fn outage(reports: &Reports) -> Option<Problem> {
+    let time = (reports.now).saturating_duration_since(reports.handlers.outage_since?);
+    (time >= STALL).then(|| {
+        let message = format!(
+            "the handler has reported an outage for {} s, and no record has succeeded; check its dependency",
+            time.as_secs()
+        );
+        Problem::new(ProblemKind::HandlerOutage, Degraded, message)
+    })
 }
 
 fn at_floor(subject: &str, cause: Strain) -> Problem {

@@ -49,6 +49,8 @@ pub(crate) struct HandlerReport {
     /// Whether the processor has no room for more records.
     pub(crate) is_saturated: bool,
     pub(crate) is_stopping: bool,
+    /// Since when calls have met an outage, and no record has succeeded.
+    pub(crate) outage_since: Option<Instant>,
     /// `None` without a processor. It holds the handlers' errors, which must not reach a problem's message.
     pub(crate) metrics: Option<ProcessorMetrics>,
     pub(crate) transaction_wait: Option<TransactionWait>,

@@ -102,6 +102,8 @@ pub enum ProblemKind {
     ShareSessionsFailing,
     /// The adaptive concurrency of the processor or of one of its routes has stayed at 1 for 5 s.
     ConcurrencyAtMinimum,
+    /// The processor's handler has reported an outage for 30 s, and no record has succeeded meanwhile.
+    HandlerOutage,
 }
 
 impl Health {

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use processor_machine::Intent;
 use tokio::time::sleep;
@@ -14,6 +14,7 @@ use tracing::{info, warn};
 
 use crate::TopicPartition;
 use crate::health::{HandlerReport, Handlers, Unfinished};
+use crate::processor::model::metrics::ProcessorMetrics;
 use crate::processor::shared::Shared;
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
@@ -25,6 +26,15 @@ pub(crate) struct StuckWatch {
     shared: Arc<Shared>,
     /// For how many intervals each offset has been the lowest unfinished one of its partition.
     intervals: Mutex<Intervals>,
+    outage: Mutex<Option<Outage>>,
+}
+
+/// A time in which calls meet an outage and no record succeeds. Unlike the count of one record, it outlasts an operator's `skip`.
+#[derive(Clone, Copy)]
+struct Outage {
+    since: Instant,
+    /// The records that have succeeded before it.
+    succeeded: u64,
 }
 
 type Intervals = BTreeMap<(TopicPartition, i64), u32>;
@@ -35,6 +45,7 @@ impl StuckWatch {
         let watch = Arc::new(Self {
             shared: Arc::clone(shared),
             intervals: Mutex::default(),
+            outage: Mutex::default(),
         });
         shared.consumer.ports.registry.set_handlers(&watch);
         watch
@@ -46,7 +57,9 @@ impl StuckWatch {
             sleep(SAMPLE_INTERVAL).await;
             quiet_intervals = quiet_intervals.saturating_add(1);
             let (mut next, mut stuck) = (Intervals::new(), Vec::new());
-            for record in self.shared.metrics().oldest_unfinished {
+            let metrics = self.shared.metrics();
+            self.follow_outage(&metrics);
+            for record in metrics.oldest_unfinished {
                 let id = (record.partition.clone(), record.offset);
                 let counted = self.intervals().get(&id).copied();
                 let intervals = match self.intent(&record.partition) {
@@ -87,6 +100,16 @@ impl StuckWatch {
             }
             self.log_recovery();
         }
+    }
+
+    /// Returns when the current outage was first seen.
+    fn follow_outage(&self, metrics: &ProcessorMetrics) -> Option<Instant> {
+        let mut outage = self.outage.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_down = metrics.failing_keys > 0 && !metrics.oldest_unfinished.is_empty();
+        let (since, succeeded) = (actor_kit::now(), metrics.succeeded);
+        let earlier = outage.filter(|outage| outage.succeeded == succeeded);
+        *outage = is_down.then(|| earlier.unwrap_or(Outage { since, succeeded }));
+        outage.map(|outage| outage.since)
     }
 
     fn log_recovery(&self) {
@@ -146,6 +169,7 @@ impl Handlers for StuckWatch {
             }),
             is_saturated: self.shared.with(|state| state.scheduler.is_saturated()),
             is_stopping: self.shared.stopping.initialized(),
+            outage_since: self.follow_outage(&metrics),
             metrics: Some(metrics),
             transaction_wait: self.shared.transactions.wait(),
             retried_error: self.shared.retried_error(),

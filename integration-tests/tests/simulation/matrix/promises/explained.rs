@@ -155,7 +155,8 @@ fn names_a_cause(history: &History, sample: &Sample, view: &View, input: Input) 
         .iter()
         .any(|found| found.status == PartitionStatus::HandlerStuck);
     let of_handler = scenario.handler != Handler::None
-        && (is_stuck || has(ProblemKind::BreakerOpen) || has(ProblemKind::NotPolling));
+        && (is_stuck || has(ProblemKind::BreakerOpen) || has(ProblemKind::NotPolling))
+        || scenario.handler.is_full_outage() && has(ProblemKind::HandlerOutage);
     let of_topic = match scenario.topic {
         // The broker reveals only the id of such a topic.
         Topic::InputDenied if has_stale_pattern(history) && status.is_none() => {
