@@ -76,6 +76,11 @@ impl<T> Partition<T> {
     const fn untried(&self) -> usize {
         self.jobs - self.acquired.failing.records - self.acquired.on_trial
     }
+
+    /// The failing records that wait for a slot.
+    fn due_retries(&self) -> usize {
+        self.queue.len().saturating_sub(self.untried())
+    }
 }
 
 /// The partitions whose calls take much longer than another's. With equal turns at the broker, they would collect nearly all slots.
@@ -95,7 +100,7 @@ impl<T> Scheduler<T> {
         let (mut on_trial, mut waiting, mut apart, mut due_retries) = (0, 0, 0, 0);
         for (id, partition) in self.occupied() {
             on_trial += partition.acquired.on_trial;
-            due_retries += partition.queue.len().saturating_sub(partition.untried());
+            due_retries += partition.due_retries();
             match self.waits_apart(id) {
                 true => apart += partition.untried(),
                 false => waiting += partition.untried(),
@@ -194,9 +199,13 @@ impl<T> Scheduler<T> {
             || (partition.untried() > 0 && self.waits_apart(id))
     }
 
-    /// Whether the partition's untried records wait for something other than a slot.
+    /// Whether the partition's untried records wait for something other than a slot. Its due retries start before them, so after an
+    /// outage they can wait for many calls, in which another partition's records would have had their turn.
     fn waits_apart(&self, id: usize) -> bool {
-        self.partitions[id].wait == Some(Wait::SideWrites) || self.has_failed_writes(id)
+        let partition = &self.partitions[id];
+        partition.wait == Some(Wait::SideWrites)
+            || self.has_failed_writes(id)
+            || partition.due_retries() >= self.capacity()
     }
 
     /// Due retries use up a rate limit as soon as it reopens, so untried records compete with them for up to half of it.
