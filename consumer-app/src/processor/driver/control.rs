@@ -219,7 +219,8 @@ impl ProcessorHandle {
     }
 
     /// Finishes an unfinished record without handling it, and cancels its call if one is running. **The record is not delivered
-    /// again** once the next commit has succeeded. It works during a pause or an outage too.
+    /// again** once the next commit has succeeded. It works during a pause or an outage too. If a topic was recreated while a
+    /// record of it was being retried, the offset can name that record and a new one. Each call finishes one of them.
     ///
     /// With [`exactly_once`](crate::processor::Processor::exactly_once), a record is unfinished until its transaction has committed. This
     /// drops its outputs or its dead letter. If they are in the open transaction, it waits for the end of that, which may commit them.

@@ -8,7 +8,7 @@ use tokio::time::{sleep, timeout};
 use crate::matrix::application::route_name;
 use crate::matrix::axes::{Controls, Remedy};
 use crate::matrix::director::{Stage, TROUBLE};
-use crate::matrix::history::{Dismissal, Finish, Input, MAIN, Pause, Record};
+use crate::matrix::history::{Dismissal, Finish, History, Input, MAIN, Pause, Record, RecordId};
 use crate::matrix::promises::STALL;
 use crate::matrix::world::SECOND;
 
@@ -84,7 +84,7 @@ pub(in crate::matrix) async fn remedy(stage: &Stage) {
             .filter(|record| record.age >= STALL)
             .filter_map(|stuck| {
                 let input = Input::named(stuck.partition.topic(), stuck.partition.partition())?;
-                // A recreated topic has each offset again. Only a share group keeps working on the deleted topic's records.
+                // A recreated topic has each offset again. Only a share group still reports the deleted topic's records.
                 let history = world.history();
                 let same = history
                     .records_of(input)
@@ -113,6 +113,7 @@ pub(in crate::matrix) async fn remedy(stage: &Stage) {
         world.history().records[record]
             .finish
             .get_or_insert((world.now(), Finish::ByOperator));
+        let called = world.now();
         stage.is_operator_waiting.set(true);
         let result = match remedy {
             Remedy::Skip => {
@@ -127,7 +128,18 @@ pub(in crate::matrix) async fn remedy(stage: &Stage) {
             }
         };
         stage.is_operator_waiting.set(false);
+        stage.read_logs().await;
         let history = &mut *world.history();
+        let record = match lettered_predecessor(history, record, called) {
+            Some(predecessor) if remedy == Remedy::DeadLetter => {
+                if history.records[record].effects.is_empty() {
+                    history.records[record].finish = before;
+                }
+                history.records[predecessor].finish = Some((called, Finish::ByOperator));
+                predecessor
+            }
+            _ => record,
+        };
         let own = &mut history.records[record];
         if result != Ok(Ok(())) && own.effects.is_empty() && own.letters.is_empty() {
             own.finish = before;
@@ -139,4 +151,14 @@ pub(in crate::matrix) async fn remedy(stage: &Stage) {
             result: result.ok(),
         });
     }
+}
+
+/// A processor keeps retrying the records that it has received from a deleted topic, so one offset can name two records. Returns the
+/// deleted one, if the letter was written for it alone.
+fn lettered_predecessor(history: &History, id: RecordId, since: Duration) -> Option<RecordId> {
+    let own = &history.records[id];
+    let mut same = (history.records_of(own.input)).filter(|record| record.offset == own.offset);
+    let has_letter = |record: &Record| record.letters.iter().any(|at| *at >= since);
+    let found = same.find(|record| record.deleted.is_some() && has_letter(record))?;
+    (!has_letter(own)).then_some(found.id)
 }
