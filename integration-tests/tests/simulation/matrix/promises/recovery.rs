@@ -14,7 +14,7 @@ use crate::matrix::axes::{
 use crate::matrix::history::{Call, EXTRA, End, History, Input, Process, Record};
 use crate::matrix::limits::Limit;
 use crate::matrix::traffic::BURST;
-use crate::matrix::world::{LETTERS, TROUBLED_OUTPUTS};
+use crate::matrix::world::{DRAIN_TIMEOUT, LETTERS, TROUBLED_OUTPUTS};
 
 /// Without trouble, the slowest scenario needs nearly this long for the burst: one record at a time, each written to a slow broker.
 pub(in crate::matrix) const BURST_TIME: Duration = Duration::from_secs(16);
@@ -170,6 +170,8 @@ fn judge(
         {
             return None;
         }
+        // A shutdown must end in time, however many outputs the quota has yet to admit.
+        _ if is_commit && is_throttled_shutdown(history, process, &text) => return None,
         _ if is_chosen_stop(history, error) => return None,
         ProcessorError::CannotWrite(_)
             if scenario.topic.blocks_outputs() || scenario.topic.blocks_letters() =>
@@ -193,6 +195,14 @@ fn judge(
         }
         _ => (Breach::Ended, None),
     })
+}
+
+/// Whether a quota has lasted for the whole drain of a shutdown, and the error names it.
+fn is_throttled_shutdown(history: &History, process: &Process, error: &str) -> bool {
+    history.scenario.broker == Broker::Quota
+        && error.contains("a broker throttles Produce")
+        && (process.signalled)
+            .is_some_and(|at| history.broker_trouble.is_active_at(at + DRAIN_TIMEOUT))
 }
 
 /// Whether the application has chosen to stop for the unwritable topic, and the error names it, its cause and a record that needs it.
