@@ -225,6 +225,8 @@ pub(super) struct PartitionSample {
     pub(super) has_hidden_results: bool,
     /// A share group has an unfinished record whose current or next delivery is its last.
     pub(super) has_last_delivery: bool,
+    /// The offsets that a share group's broker has locked for a frozen process.
+    pub(super) frozen_locks: Vec<i64>,
     /// The working process to which the broker has assigned it; the first of them in a share group.
     pub(super) owner: Option<ProcessId>,
 }

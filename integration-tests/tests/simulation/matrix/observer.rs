@@ -69,6 +69,13 @@ impl Observer {
             problems
                 .any(|problem| matches!(problem.kind, ProblemKind::Stopping | ProblemKind::Closed))
         };
+        let is_frozen = |member_id: &str| {
+            let mut members = group.iter().flat_map(|group| &group.members);
+            let member = members.find(|member| member.member_id == member_id);
+            let process = member.and_then(|member| member.client_id.parse::<usize>().ok());
+            let frozen = process.and_then(|id| history.processes[id].frozen.as_ref());
+            frozen.is_some_and(|frozen| frozen.contains(&at))
+        };
         let partitions = Input::ALL.map(|input| {
             let (topic, index) = (input.topic(), input.partition());
             let members = group.iter().flat_map(|group| &group.members);
@@ -84,9 +91,13 @@ impl Observer {
             let mut results = ([outputs, (LETTERS, 0)].into_iter())
                 .filter_map(|(topic, index)| world.broker.offsets(topic, index).ok());
             let share = (world.scenario.api.is_share())
-                .then(|| world.broker.share_progress(GROUP, topic, index).ok());
+                .then(|| world.broker.share_progress(GROUP, topic, index).ok())
+                .flatten();
+            let locks = share.iter().flat_map(|share| &share.records);
+            let frozen_locks = locks.filter(|(_, record)| record.holder().is_some_and(is_frozen));
             PartitionSample {
-                has_last_delivery: share.flatten().is_some_and(|share| {
+                frozen_locks: frozen_locks.map(|(offset, _)| *offset).collect(),
+                has_last_delivery: share.is_some_and(|share| {
                     share.records.values().any(|record| match record.state {
                         ShareRecordState::Available => record.delivery_count == 4,
                         state => !state.is_finished() && record.delivery_count == 5,

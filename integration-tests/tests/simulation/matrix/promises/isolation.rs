@@ -69,12 +69,18 @@ fn keeps_half_its_rate(history: &History, findings: &mut Findings, input: Input)
     let undisturbed = (length.as_secs() / INTERVAL.as_secs()) as usize;
     for sample in history.samples_in(Duration::ZERO..history.settled.saturating_sub(length)) {
         let window = sample.at..sample.at + length;
+        // The broker offers a record to no other member until its lock expires.
+        let is_locked = |record: &Record| {
+            let mut samples = history.samples_in(window.clone()).iter();
+            samples.any(|sample| sample.of(input).frozen_locks.contains(&record.offset))
+        };
         let is_offered = |record: &&&Record| {
             record
                 .committed
                 .is_some_and(|at| at < window.start + length / 2)
                 && !record.is_finished_by(window.start)
                 && record.passed.is_none()
+                && !is_locked(record)
         };
         let offered = records.iter().filter(is_offered);
         let finished = offered
