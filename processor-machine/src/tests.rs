@@ -3,5 +3,6 @@
 mod commit_metadata;
 mod growth;
 mod scheduler;
+mod sink;
 mod stuck_keys;
 mod tracker;

@@ -156,9 +156,20 @@ impl<T> Queue<T> {
         while let Some(batch) = self.pop_retry() {
             batch.into_jobs().for_each(|job| self.put_back(job));
         }
+        self.acquit_if(|_| true);
+    }
+
+    /// Does that only for the suspects that the sink has not named.
+    pub(crate) fn acquit_unnamed(&mut self) {
+        self.acquit_if(|job| !job.is_isolated);
+    }
+
+    fn acquit_if(&mut self, is_acquitted: impl Fn(&Job<T>) -> bool) {
         if self.suspects() > 0 {
             for mut job in Vec::from_iter(std::iter::from_fn(|| self.take_fresh(0))) {
-                job.batch_limit = UNLIMITED;
+                if is_acquitted(&job) {
+                    job.batch_limit = UNLIMITED;
+                }
                 self.push_unclaimed(job);
             }
         }

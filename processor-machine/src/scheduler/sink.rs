@@ -57,6 +57,8 @@ impl<T> Dispatch<T> for Sink {
     ) {
         if outcome == Outcome::Succeeded {
             scheduler.written(id, call.purpose);
+        } else {
+            scheduler.failed_alone(id, call);
         }
     }
 

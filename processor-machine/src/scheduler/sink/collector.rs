@@ -80,6 +80,17 @@ pub(super) enum Failures {
     Unexplained,
 }
 
+/// What a partition's search has found.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Culprit {
+    #[default]
+    Unknown,
+    /// One record has failed alone. It explains the failed writes, so the partition's next success acquits the other suspects.
+    Found,
+    /// There may be more. Each acquittal would restart the search, so the suspects keep their parts until it ends.
+    NotAlone,
+}
+
 /// The order of the partitions in a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Due {
@@ -111,8 +122,9 @@ pub(in crate::scheduler) struct Writer {
     pub(super) is_split: bool,
     /// The start and the number of its latest batch. It queues behind the others after each, however old its backlog is.
     pub(super) served: Option<(Instant, u64)>,
-    /// Its place in the search, and the writes that it has had in that place.
+    /// Its place in the search, and its failed writes in that place.
     pub(super) search: (u64, u8),
+    pub(super) culprit: Culprit,
     entry: Entry,
 }
 
@@ -193,7 +205,7 @@ impl Collector {
         }
     }
 
-    /// Whether the latest write as a whole has met an outage.
+    /// Whether a write as a whole has met an outage since the latest success.
     pub(in crate::scheduler) const fn is_down(&self) -> bool {
         self.outages > 0
     }

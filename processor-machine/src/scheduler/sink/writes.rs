@@ -6,14 +6,15 @@
 
 use std::time::Instant;
 
-use super::collector::{Failures, Standing, Track};
+use super::collector::{Culprit, Failures, Standing, Track};
 use crate::queue::{Batch, Pick, Room, UNLIMITED};
+use crate::scheduler::partition::Partition;
 use crate::scheduler::route::Hold;
 use crate::scheduler::work::{Call, Owner, Purpose};
 use crate::scheduler::{Outcome, Retry, RouteId, Scheduler, Work};
 
-/// A partition's search continues through this many failed writes before another partition's turn. That reaches several single
-/// records, which the circuit breaker needs as evidence.
+/// While no write succeeds, a partition's search continues through this many failed ones before another partition's turn. That reaches
+/// several single records, which the circuit breaker needs as evidence.
 const SEARCH_STREAK: u8 = 16;
 
 impl<T> Scheduler<T> {
@@ -51,12 +52,6 @@ impl<T> Scheduler<T> {
 
     fn start_search(&mut self, now: Instant) -> Option<Work<T>> {
         let &(_, id) = self.collector.searches.first()?;
-        let search = &mut self.partitions[id].writer.search;
-        *search = if search.1 < SEARCH_STREAK {
-            (search.0, search.1 + 1)
-        } else {
-            (self.calls, 0)
-        };
         let mut room = self.room_of_write();
         let part = self.take_part(id, Pick::Oldest, &mut room, now)?;
         let purpose = match part.1.first.is_isolated && part.1.len() == 1 {
@@ -160,11 +155,40 @@ impl<T> Scheduler<T> {
         if std::mem::take(&mut writer.standing) == Standing::Down {
             self.collector.probes = (0, None);
         }
-        (writer.search, writer.failures) = ((self.calls, 0), Failures::None);
+        (writer.search.1, writer.failures) = (0, Failures::None);
         // A record that was named or has failed alone now succeeds, so the store was at fault, and probably for the other suspects too.
         if matches!(purpose, Purpose::Retry | Purpose::Confirmation) {
             self.partitions[id].queue.acquit();
         }
+        let Partition { writer, queue, .. } = &mut self.partitions[id];
+        if writer.culprit == Culprit::Found {
+            writer.culprit = Culprit::NotAlone;
+            queue.acquit_unnamed();
+        } else if queue.suspects() == 0 {
+            writer.culprit = Culprit::Unknown;
+        }
+    }
+
+    /// Notes that a record has failed at its first write without others.
+    pub(super) fn failed_alone(&mut self, id: usize, call: &Call) {
+        let Partition { writer, queue, .. } = &mut self.partitions[id];
+        if call.purpose == Purpose::FirstAttempt && queue.suspects() > 0 {
+            writer.culprit = match writer.culprit {
+                Culprit::Unknown => Culprit::Found,
+                Culprit::Found | Culprit::NotAlone => Culprit::NotAlone,
+            };
+        }
+    }
+
+    /// A search keeps its turn while its parts succeed, so that a partition without a faulty record soon shares writes again.
+    fn pass_search_on(&mut self, id: usize) {
+        let may_be_down = self.collector.failures > 1 || self.collector.is_down();
+        let Partition { writer, queue, .. } = &mut self.partitions[id];
+        let (place, streak) = writer.search;
+        writer.search = match may_be_down && queue.suspects() > 0 && streak < SEARCH_STREAK {
+            true => (place, streak + 1),
+            false => (self.calls, 0),
+        };
     }
 
     /// Ends all searches after a long outage. The parts of the failed writes would otherwise be written one by one. The outage
@@ -195,6 +219,12 @@ impl<T> Scheduler<T> {
             Outcome::Outage if [Failures::None, outage].contains(failures) => outage,
             _ => Failures::Unexplained,
         };
+        if call.purpose != Purpose::Retry {
+            self.pass_search_on(id);
+        }
+        if outcome == Outcome::Failed && call.records == 1 {
+            self.failed_alone(id, call);
+        }
         let limit = match outcome {
             Outcome::Named => 1,
             Outcome::Abandoned | Outcome::Unavailable => UNLIMITED,

@@ -1,0 +1,118 @@
+//! What a sink's trouble in one partition costs that partition and the others.
+
+use std::ops::Range;
+use std::time::{Duration, Instant};
+
+use actor_kit::{Backoff, Jitter};
+use kafka_types::TopicPartition;
+
+use crate::{
+    Arrival, Fault, Limits, Mark, Outcome, RecordResult, RouteId, RouteLimits, Scheduler, Source,
+    Tracker, WallTime, Work, WriteLimits,
+};
+
+/// A partition and an offset.
+type Row = (i32, i64);
+
+const BACKOFF: Duration = Duration::from_millis(10);
+
+struct Sink {
+    scheduler: Scheduler<Row>,
+    now: Instant,
+}
+
+impl Sink {
+    fn new(source: Source, batch_size: usize) -> Self {
+        let limits = Limits {
+            batch_size,
+            source,
+            writes: Some(WriteLimits::new(Duration::ZERO, u64::MAX, 0)),
+            ..Limits::new(1 << 30, 500)
+        };
+        let (base, max) = (BACKOFF, BACKOFF);
+        let route = RouteLimits::new(1, Backoff { base, max });
+        let mut scheduler = Scheduler::new(limits, [route], Jitter::new(1));
+        scheduler.assign((0..3).map(|index| (name(index), RouteId::ONLY, Tracker::default())));
+        let now = actor_kit::now();
+        Self { scheduler, now }
+    }
+
+    fn admit(&mut self, partition: i32, offsets: Range<i64>) {
+        let arrivals = offsets.map(|at| Arrival::new((partition, at), at, None, None, 100));
+        self.scheduler.admit(&name(partition), arrivals, self.now);
+    }
+
+    fn start(&mut self) -> Option<Work<Row>> {
+        self.now += 2 * BACKOFF;
+        self.scheduler.end_backoffs(self.now);
+        self.scheduler.start(RouteId::ONLY, self.now)
+    }
+
+    /// Runs the next write, which fails as a whole if it has a bad row. Returns its rows.
+    fn write(&mut self, is_bad: impl Fn(Row) -> bool) -> Option<Vec<Row>> {
+        let work = self.start()?;
+        let rows = Vec::from_iter(work.jobs().map(|job| job.record));
+        if rows.iter().copied().any(is_bad) {
+            let fault = Fault::new("bad", Some(Mark::Permanent), None, WallTime::from_nanos(0));
+            if let Some(work) = self.scheduler.failed(work, fault, self.now).given_up {
+                self.scheduler.settle(work, Outcome::GivenUp, self.now);
+            }
+        } else {
+            self.scheduler.settle(work, Outcome::Succeeded, self.now);
+        }
+        Some(rows)
+    }
+}
+
+fn name(partition: i32) -> TopicPartition {
+    TopicPartition::new("t", partition)
+}
+
+#[test]
+fn records_behind_due_retries_leave_a_share_group_room_for_other_partitions() {
+    let mut sink = Sink::new(Source::ShareGroup, 10);
+    sink.admit(0, 0..100);
+    while let Some(work) = sink.scheduler.start(RouteId::ONLY, sink.now) {
+        let mut results = vec![RecordResult::Unavailable(None); work.len()];
+        results[0] = RecordResult::Written;
+        for work in sink.scheduler.settle_each(work, results, sink.now).finished {
+            sink.scheduler.settle(work, Outcome::Succeeded, sink.now);
+        }
+    }
+    sink.write(|_| false).unwrap();
+    sink.admit(0, 100..110);
+    assert_eq!(Vec::from_iter(sink.scheduler.held_back()), [&name(0)]);
+    assert_eq!(sink.scheduler.vacancies(), 5);
+}
+
+#[test]
+fn one_bad_record_acquits_the_other_suspects() {
+    let mut sink = Sink::new(Source::Log, 64);
+    sink.admit(0, 0..64);
+    let writes = std::iter::from_fn(|| sink.write(|row| row == (0, 0)));
+    let sizes = Vec::from_iter(writes.map(|rows| rows.len()));
+    assert_eq!(sizes, [64, 32, 16, 8, 4, 2, 1, 1, 62]);
+}
+
+#[test]
+fn many_bad_records_restart_the_search_only_once() {
+    let mut sink = Sink::new(Source::Log, 256);
+    sink.admit(0, 0..256);
+    let writes = std::iter::from_fn(|| sink.write(|(_, offset)| offset % 4 == 0));
+    let rows: usize = writes.map(|rows| rows.len()).sum();
+    // A search writes each record at most once at each of its nine sizes, and the first one has ended after 512 rows.
+    assert!(rows <= 9 * 256 + 512, "{rows}");
+}
+
+#[test]
+fn a_partition_without_a_bad_record_ends_its_search_in_one_turn() {
+    let mut sink = Sink::new(Source::Log, 64);
+    for partition in 0..2 {
+        sink.admit(partition, 0..64);
+        while sink.write(|_| true).unwrap()[0].0 != partition {}
+    }
+    let writes = std::iter::from_fn(|| sink.write(|row| row == (1, 0)));
+    let mut turns = Vec::from_iter(writes.map(|rows| rows[0].0));
+    turns.dedup();
+    assert_eq!(turns, [0, 1]);
+}
