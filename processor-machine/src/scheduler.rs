@@ -506,6 +506,7 @@ impl<T> Scheduler<T> {
     fn remove(&mut self, id: usize, job: &mut Job<T>) {
         self.set_in_outage(id, job, false);
         self.end_failing(id, job);
+        self.withdraw_evidence(id, job);
         self.overdraft
             .take_if(|overdraft| overdraft.sequence == job.sequence);
         let partition = &mut self.partitions[id];

@@ -8,7 +8,7 @@
 //! A handler that filters records succeeds during an outage too. It can [say so](Contact::None). Even if it does not, successes that
 //! return at once stop counting while they alternate with failures that had to wait, and while every call that waits fails.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
 use super::work::{Call, Contact, Purpose};
@@ -37,9 +37,9 @@ const DOUBT_PER_FAILURE: u16 = 3;
 /// Immediate successes are ignored from the first value, and the doubt is capped at the second.
 const DOUBT: (u16, u16) = (6, 768);
 
-/// Immediate successes are also ignored while this many records have failed after a wait, and no call that waited has succeeded. Failing
-/// records block their keys, so a backlog can have any number of filtered records after the last failure.
-const UNPROVEN: u8 = 2 * RECORDS as u8;
+/// Immediate successes are also ignored while this many unfinished records have failed after a wait, and no call that waited has
+/// succeeded. Failing records block their keys, so a backlog can have any number of filtered records after the last failure.
+const UNPROVEN: usize = 2 * RECORDS;
 
 /// A partition and a key in it.
 type Key = (usize, OrderKey);
@@ -87,8 +87,8 @@ pub(super) struct Breaker {
     doubt: u16,
     /// The immediate successes that no failure has followed yet.
     unpaired: u8,
-    /// The records whose first attempt has failed after a wait since `last_proof`, and that were not given up.
-    unproven: u8,
+    /// The sequence numbers of the unfinished records whose first attempt has failed after a wait since `last_proof`.
+    unproven: BTreeSet<u64>,
     /// The success that ended the latest long outage.
     recovery: u64,
 }
@@ -131,13 +131,13 @@ impl Breaker {
     /// many successes do not cause that, or poison records at the end of a log would wait for good.
     fn last_evidence(&self) -> u64 {
         let is_doubted = self.doubt >= DOUBT.0 && 2 * self.doubt > u16::from(self.unpaired);
-        match is_doubted || self.unproven >= UNPROVEN {
+        match is_doubted || self.unproven.len() >= UNPROVEN {
             true => self.last_proof,
             false => self.last_success,
         }
     }
 
-    fn weigh_failure(&mut self, call: &Call) {
+    fn weigh_failure(&mut self, call: &Call, sequence: u64) {
         if call.purpose != Purpose::Retry && call.contact == Contact::Likely {
             // After a restart, only the failing records of an outage remain. The next filtered record must not count as a recovery.
             let most = match self.unpaired {
@@ -145,7 +145,7 @@ impl Breaker {
                 _ => DOUBT.1,
             };
             self.unpaired = self.unpaired.saturating_sub(1);
-            self.unproven = self.unproven.saturating_add(1);
+            self.unproven.insert(sequence);
             self.doubt = (self.doubt + DOUBT_PER_FAILURE).min(most);
         }
     }
@@ -159,10 +159,13 @@ impl Breaker {
                     self.doubt.saturating_sub(1),
                     self.unpaired.saturating_add(1),
                 );
-                self.doubt < DOUBT.0 && self.unproven < UNPROVEN
+                self.doubt < DOUBT.0 && self.unproven.len() < UNPROVEN
             }
             Contact::Unlikely | Contact::Likely => {
-                (self.doubt, self.unpaired, self.unproven) = (0, 0, 0);
+                (self.doubt, self.unpaired) = (0, 0);
+                if !self.unproven.is_empty() {
+                    self.unproven.clear();
+                }
                 self.last_proof = self.last_proof.max(call.number);
                 true
             }
@@ -190,7 +193,7 @@ impl<T> Scheduler<T> {
         let Some(breaker) = &mut route.breaker else {
             return Blame::Record;
         };
-        breaker.weigh_failure(&work.call);
+        breaker.weigh_failure(&work.call, work.first.sequence);
         // A batch is no evidence, because one record can make it fail.
         let blame = match work.call.records {
             1 => breaker.failed(work.owner.partition, &mut work.first, work.call.number, now),
@@ -215,11 +218,15 @@ impl<T> Scheduler<T> {
         match last {
             Some(Last::Deadline) if received.is_some_and(|at| now < at + grace) => Blame::Undecided,
             Some(_) if !is_unproven && route.fresh + route.first_attempts > 0 => Blame::Undecided,
-            Some(_) => {
-                breaker.unproven = breaker.unproven.saturating_sub(1);
-                Blame::Record
-            }
-            None => Blame::Record,
+            Some(_) | None => Blame::Record,
+        }
+    }
+
+    /// The record is being given up or has left the scheduler, so it blocks no key, and no retry of it can show a recovery.
+    #[inline]
+    pub(super) fn withdraw_evidence(&mut self, id: usize, job: &Job<T>) {
+        if let Some(breaker) = &mut self.routes[self.partitions[id].route.0].breaker {
+            breaker.unproven.remove(&job.sequence);
         }
     }
 

@@ -134,6 +134,7 @@ impl<T> Scheduler<T> {
             _ if work.len() > 1 => (self.dispatch.after_failed_batch(), Outcome::Failed),
             Blame::Undecided => (Next::AwaitEvidence, Outcome::Failed),
             Blame::Record if last.is_some() => {
+                self.withdraw_evidence(work.owner.partition, &work.first);
                 return Verdict {
                     next: Next::GiveUp,
                     given_up: Some(work),
