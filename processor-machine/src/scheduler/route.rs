@@ -10,7 +10,7 @@ use super::rate::{Limiter, Rate};
 use super::solo::Solo;
 use super::turns::Turns;
 use super::work::{Call, Purpose};
-use super::{Scheduler, Wait};
+use super::{Scheduler, Source, Wait};
 
 /// The most routes of a processor. [`RouteSet`] is a `u64` with one bit per route.
 pub const MAX_ROUTES: usize = u64::BITS as usize;
@@ -313,7 +313,12 @@ impl<T> Scheduler<T> {
     #[inline]
     pub(super) fn adapt_to_success(&mut self, call: &Call, now: Instant) {
         let (ended, route) = (self.ended(call, now), &mut self.routes[call.route.0]);
-        let running = route.running + 1;
+        // A share group acquires no more than its slots can take, and calls that return at once would leave them unfilled for good.
+        let acquired = match self.limits.source {
+            Source::Log => 0,
+            Source::ShareGroup => route.fresh / self.limits.batch_size,
+        };
+        let running = route.running + 1 + acquired;
         route.adapt(|adaptive| adaptive.succeeded(ended, call.is_slow, running));
     }
 
