@@ -1,6 +1,7 @@
 //! Promise 2: a graceful stop or rebalance repeats nothing if calls are shorter than the drain timeout. Exactly-once repeats no output.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use super::{Breach, Findings};
 use crate::matrix::axes::{Cluster, LastResort, Order, Topic};
@@ -89,11 +90,28 @@ fn is_beyond_metadata(history: &History, record: &Record) -> bool {
         .filter(|other| other.input == record.input && other.offset < record.offset);
     let is_hole = |other: &Record| {
         other.committed.is_some() && other.finish.is_none_or(|(at, _)| at >= handover.started)
+            || awaits_rewrite(history, other, handover.started)
     };
     let holes = Vec::from_iter(earlier.filter(|other| is_hole(other)));
     let runs = holes.chunk_by(|one, next| one.offset + 1 == next.offset);
     runs.count() > most_ranges
         && BTreeSet::from_iter(holes.iter().map(|hole| hole.key)).len() > most_keys
+}
+
+/// Whether a sink's store has last taken the record ahead of a rejected one that it is ordered after. It is then still unfinished.
+fn awaits_rewrite(history: &History, record: &Record, at: Duration) -> bool {
+    let precedes = |id: &usize| {
+        let other = &history.records[*id];
+        let is_ordered = match history.scenario.order {
+            Order::Key => other.key == record.key,
+            Order::NonNullKey => other.key == record.key && record.key.is_some(),
+            Order::Partition => true,
+            Order::Unordered => false,
+        };
+        is_ordered && other.input == record.input && other.offset < record.offset
+    };
+    let mut calls = (record.effects.iter()).map(|effect| &history.calls[effect.call]);
+    (calls.rfind(|call| call.started < at)).is_some_and(|call| call.failed.iter().any(precedes))
 }
 
 /// Whether every owner of the record could finish its calls and commit.
