@@ -11,7 +11,7 @@ use super::{Breach, Findings, is_owed};
 use crate::matrix::axes::{
     Broker, Group, Identity, LastResort, Life, Subscription, Topic, Unwritable,
 };
-use crate::matrix::history::{Call, EXTRA, End, History, Input, Process, Record};
+use crate::matrix::history::{Call, EXTRA, End, History, Input, Process, ProcessId, Record};
 use crate::matrix::limits::Limit;
 use crate::matrix::traffic::BURST;
 use crate::matrix::world::{DRAIN_TIMEOUT, LETTERS, TROUBLED_OUTPUTS};
@@ -270,18 +270,9 @@ fn has_recovered(history: &History, findings: &mut Findings, burst: Duration) {
             .records
             .iter()
             .any(|record| record.committed < Some(burst) && record.is_open_at(sample.at));
-        // A record that is still bad after an outage can be distinguished from it only then, and a sink needs several writes to find it.
-        let is_searching = history.scenario.api.is_sink()
-            && history.scenario.handler.is_full_outage()
-            && history.records.iter().any(|record| {
-                let is_found = |call: &Call| {
-                    call.records == [record.id] && call.ended.is_some_and(|at| at <= sample.at)
-                };
-                record.is_bad && record.is_open_at(sample.at) && !history.calls.iter().any(is_found)
-            });
-        let is_justified = |problem: &Problem| match problem.kind {
+        let is_justified = |problem: &Problem, process| match problem.kind {
             ProblemKind::CatchingUp => is_catching_up,
-            ProblemKind::PartitionsStalled => is_searching,
+            ProblemKind::PartitionsStalled => is_searching(history, process, sample.at),
             _ => false,
         };
         for view in sample
@@ -290,7 +281,7 @@ fn has_recovered(history: &History, findings: &mut Findings, burst: Duration) {
             .filter(|view| view.snapshot.health.status != HealthStatus::Healthy)
         {
             let health = &view.snapshot.health;
-            if !health.problems.iter().all(is_justified) {
+            if !(health.problems.iter()).all(|problem| is_justified(problem, view.process)) {
                 let is_slowed = health
                     .problems
                     .iter()
@@ -303,6 +294,26 @@ fn has_recovered(history: &History, findings: &mut Findings, burst: Duration) {
             }
         }
     }
+}
+
+/// A record that is still bad after an outage can be distinguished from it only then, and a sink needs several writes to find it.
+fn is_searching(history: &History, process: ProcessId, now: Duration) -> bool {
+    let scenario = history.scenario;
+    let is_sought = |record: &Record| {
+        let is_found =
+            |call: &Call| call.records == [record.id] && call.ended.is_some_and(|at| at <= now);
+        let mut own = (history.calls.iter())
+            .filter(|call| call.process == process && call.records.contains(&record.id));
+        // After a lost lock, two members of a share group hold the record, and each must find it.
+        let is_held = scenario.api.is_share()
+            && own.clone().any(|call| call.started <= now)
+            && own.clone().any(|call| call.ended > Some(now))
+            && !own.any(is_found);
+        is_held || record.is_open_at(now) && !history.calls.iter().any(is_found)
+    };
+    scenario.api.is_sink()
+        && scenario.handler.is_full_outage()
+        && (history.records.iter()).any(|record| record.is_bad && is_sought(record))
 }
 
 fn standbys_stay_ready(history: &History, findings: &mut Findings) {
