@@ -31,7 +31,9 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
             );
         }
     }
-    if history.scenario.life.is_job() {
+    if (history.records.iter()).any(|record| stops_for_good(history, record)) {
+        // The trouble never ends, so there is no recovery to judge, and a job's other members must keep waiting.
+    } else if history.scenario.life.is_job() {
         let unended = (history.processes.iter()).position(|process| {
             process.end.as_ref().is_none_or(|(at, _)| {
                 process
@@ -49,12 +51,6 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
                 ),
             );
         }
-    } else if history
-        .records
-        .iter()
-        .any(|record| stops_for_good(history, record))
-    {
-        // The trouble never ends, so there is no recovery to judge.
     } else if let Some(record) = history
         .records
         .iter()
