@@ -356,6 +356,8 @@ impl BufferActor {
         added: Vec<(PartitionId, TopicPartition)>,
         removed: Vec<PartitionId>,
     ) {
+        let leaving = removed.iter().filter_map(|id| self.state(*id));
+        self.shared.remember_commits(now, leaving);
         for &id in &removed {
             if let Some(Some((_, state))) = self.states.get_mut(id.slot()).map(Option::take) {
                 self.shared.remove(&state);

@@ -44,9 +44,9 @@ pub use memory::{Claim, Memory};
 pub use model::*;
 pub use policy::{Policy, UnknownPolicy};
 pub use records::{FetchedRecords, LeasedError, LeasedItem};
-pub use shared::{EndWatch, Lags, Offsets, PartitionEof, PartitionState, ReadLimit, SharedState};
 #[doc(hidden)]
-pub use shared::{Jump, JumpCause, SharedLease, Stamp};
+pub use shared::{CommitBinding, Jump, JumpCause, SharedLease, Stamp};
+pub use shared::{EndWatch, Lags, Offsets, PartitionEof, PartitionState, ReadLimit, SharedState};
 #[doc(hidden)]
 pub use take_slot::TakeSlot;
 #[doc(hidden)]

@@ -29,6 +29,7 @@ pub use self::jump::{Jump, JumpCause};
 pub use self::lease::SharedLease;
 use self::progress::{Markers, Progress};
 pub use self::settled::Stamp;
+pub use self::topic_id::CommitBinding;
 use self::unstored::Unstored;
 use crate::consumed::{Consumed, ConsumedByTopic, Portion};
 use crate::ids::FetchEpoch;
@@ -269,6 +270,7 @@ struct Inner {
     stale_commits: DashMap<TopicPartition, i64>,
     /// Whether `stale_commits` has ever had an entry. Until then, a commit saves a lookup for each partition.
     has_had_stale_commits: AtomicBool,
+    commit_evidence: Mutex<topic_id::CommitEvidence>,
     consumed: Mutex<ConsumedByTopic>,
     changes: AtomicU64,
     jumps: AtomicU64,
@@ -325,10 +327,7 @@ impl SharedState {
         }
         match (progress.offsets.given, progress.committed) {
             (Some(_), _) => progress.has_foreign_epochs = true,
-            (None, Some(offset)) => {
-                self.0.has_had_stale_commits.store(true, Ordering::Release);
-                self.0.stale_commits.insert(state.name.clone(), offset);
-            }
+            (None, Some(offset)) => self.mark_stale_commit(&state.name, offset),
             (None, None) => {}
         }
     }

@@ -33,7 +33,7 @@ use crate::assign::AssignError;
 use crate::codec::{self, Turnstile};
 use crate::config::GroupConfig;
 use crate::error::GroupError;
-use crate::holdings::{Holdings, Settlement};
+use crate::holdings::{Holdings, IdSupport, Settlement};
 use crate::lasting_failure::LastingFailure;
 use crate::machine::CoordinatorMachine;
 use crate::messages::{
@@ -375,7 +375,11 @@ impl CoordinatorActor {
         };
         let sending = call(link, turnstile, request, limit, config);
         let handle = ctx.spawn(wrap_future::<_, Self>(sending).map(
-            move |response: Result<Response, WireError>, actor, ctx| {
+            move |result: Result<(Response, IdSupport), WireError>, actor, ctx| {
+                if let (Ok((_, support)), false) = (&result, finds) {
+                    actor.holdings.note_support(*support);
+                }
+                let response = result.map(|(response, _)| response);
                 if let Some((_, link)) = actor.in_flight.remove(&id).zip(kept) {
                     actor.pool_of(connection).keep(now(), link);
                 }
@@ -414,9 +418,10 @@ async fn call(
     request: Request,
     limit: Duration,
     config: Arc<GroupConfig>,
-) -> Result<Response, WireError> {
+) -> Result<(Response, IdSupport), WireError> {
     let client = link.client().await?;
-    codec::send(client, &turnstile, request, &config, limit).await
+    let response = codec::send(client, &turnstile, request, &config, limit).await?;
+    Ok((response, IdSupport::of(client)))
 }
 
 fn no_position(partition: &TopicPartition, error: ErrorCode) -> PartitionError {

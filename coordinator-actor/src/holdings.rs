@@ -1,5 +1,6 @@
 //! Tracks the member's assigned and revoked partitions, to decide which offsets may be committed.
 
+mod binding;
 mod commits;
 mod renewals;
 
@@ -10,6 +11,8 @@ use std::time::Instant;
 use buffer_actor::{CommittedOffset, PartitionState, SharedState};
 use kafka_types::{ErrorCode, TopicPartition};
 
+use self::binding::Binding;
+pub(crate) use self::binding::{Committer, IdSupport};
 pub(crate) use self::commits::{Prepared, Settlement};
 use self::renewals::{Renewals, Tenure};
 use crate::commit::{BoundOffset, BoundOffsets, GroupOffset, Lookups};
@@ -37,6 +40,7 @@ pub(crate) struct Holdings {
     /// `PartitionsRevoked`.
     accounts: HashMap<CallId, Vec<Arc<PartitionState>>>,
     renewals: Renewals,
+    binding: Binding,
     /// When the application last committed all delivered records.
     last_call: Option<Instant>,
     /// The offsets of a classic group do not expire while it has members.
@@ -56,6 +60,7 @@ impl Holdings {
             released: BTreeMap::new(),
             accounts: HashMap::new(),
             renewals: Renewals::default(),
+            binding: Binding::default(),
             last_call: None,
             is_classic,
             stores_manually: false,
@@ -114,7 +119,8 @@ impl Holdings {
     }
 
     /// Records that the coordinator has stored these offsets.
-    pub(crate) fn acknowledge(&self, offsets: &BoundOffsets) {
+    pub(crate) fn acknowledge(&mut self, offsets: &BoundOffsets) {
+        self.note_committer(Committer::Consumer);
         for (name, offset) in offsets {
             if self.renewals.is_renewal(name, offset) {
                 continue;
@@ -209,6 +215,7 @@ impl Holdings {
 
     /// Notes that the application may commit through a transactional producer from now on.
     pub(crate) fn share_identity(&mut self) {
+        self.note_committer(Committer::Application);
         if !std::mem::replace(&mut self.renewals.is_identity_shared, true) {
             self.unsettle_all();
         }

@@ -184,6 +184,13 @@ pub struct Close {
 #[rtype(result = "GroupMetadata")]
 pub struct GetGroupMetadata;
 
+/// Processor -> Coordinator: the member's offsets are committed in transactions, with their topic ids where the brokers allow.
+#[doc(hidden)]
+#[derive(Debug, Default, Message)]
+#[rtype(result = "()")]
+#[non_exhaustive]
+pub struct UseTransactions;
+
 /// Telemetry -> Coordinator: returns the member id. Unlike [`GetGroupMetadata`], it does not announce a transactional producer.
 #[doc(hidden)]
 #[derive(Debug, Default, Message)]

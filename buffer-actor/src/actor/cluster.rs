@@ -13,7 +13,6 @@ use crate::messages::{
     CommittedFound, EpochsEnd, IdChange, LeadersChanged, PositionsFound, ReportError,
     TopicIdChanged, TopicsRecreated, WakeReader,
 };
-use crate::model::CommittedOffset;
 
 impl BufferActor {
     /// Copies each partition's topic id from the metadata in `cluster` to its shared state. If an id has changed, the
@@ -68,12 +67,21 @@ impl Handler<TopicIdChanged> for BufferActor {
             });
         let errors: Vec<_> = errors.collect();
         let shared = self.shared.clone();
-        Self::handle(self, ctx, |machine, now, effects| {
-            if machine.topic_id_changed(now, partitions.clone(), change, effects) {
+        let binding = shared.commit_binding();
+        let new = Self::handle(self, ctx, |machine, now, effects| {
+            let new = machine.topic_id_changed(now, partitions.clone(), change, binding, effects);
+            if new.may_skip {
                 shared.add_notices(errors);
                 machine.wake_reader(effects);
             }
+            new
         });
+        for state in new.resumed.iter().filter_map(|id| self.state(*id)) {
+            if new.was_read {
+                shared.distrust_released_commit(state.name());
+            }
+            state.begin_second_lookup();
+        }
         for (state, position) in positions {
             state.remember_predecessor(position);
             shared.topic_id_changed(&state);
@@ -106,13 +114,9 @@ impl Handler<CommittedFound> for BufferActor {
     type Result = ();
 
     fn handle(&mut self, mut message: CommittedFound, ctx: &mut Context<Self>) {
-        for (id, _, found) in &mut message.0 {
+        for (id, epoch, found) in &mut message.0 {
             if let Some(state) = self.state(*id) {
-                if found
-                    .is_some_and(|found| self.shared.is_stale_commit(state.name(), found.offset))
-                {
-                    *found = Some(CommittedOffset::MISSING);
-                }
+                *found = self.shared.screen_commit(state, *epoch, *found);
                 if let Some(found) = found.filter(|found| found.offset >= 0) {
                     state.inherit_commit(found.offset);
                 }

@@ -11,6 +11,18 @@ use crate::error::PartitionError;
 use crate::ids::{FetchEpoch, PartitionId};
 use crate::messages::IdChange;
 use crate::model::{CommittedOffset, Effect, Item, Lookup, ResetPolicy, Sought};
+use crate::shared::CommitBinding;
+
+/// What the caller must do after a change of a topic's id.
+#[derive(Debug)]
+pub(crate) struct NewTopicId {
+    /// The reset policy may skip records of the new topic, so the application must get an error.
+    pub(crate) may_skip: bool,
+    /// The consumer may have read the deleted topic, so the offsets that it knows from there are stale.
+    pub(crate) was_read: bool,
+    /// The partitions whose committed offsets are being looked up again, and are bound to the new topic.
+    pub(crate) resumed: Vec<PartitionId>,
+}
 
 impl<D> BufferMachine<D> {
     /// Applies the results of offset lookups. A result is ignored unless its partition still waits for it.
@@ -161,22 +173,31 @@ impl<D> BufferMachine<D> {
         self.settle(effects);
     }
 
-    /// Handles a change of the topic id of these partitions. Returns true if the reset policy may skip records of the
-    /// new topic, in which case the caller must report an error to the application.
+    /// Handles a change of the topic id of these partitions.
     pub(crate) fn topic_id_changed(
         &mut self,
         now: Instant,
-        partitions: Vec<PartitionId>,
+        mut partitions: Vec<PartitionId>,
         change: IdChange,
+        binding: CommitBinding,
         effects: &mut Effects<D>,
-    ) -> bool {
+    ) -> NewTopicId {
         let mut assigned = partitions.iter().filter_map(|id| self.partitions.get(*id));
         let was_fetched = assigned.any(|partition| partition.high_watermark >= 0);
-        if change == IdChange::AroundAssignment && !was_fetched {
-            self.look_up_commits_again(now, partitions, effects);
-            return false;
+        let is_unread = change == IdChange::AroundAssignment && !was_fetched;
+        let keeps_positions = self.config.reset == ResetPolicy::Latest;
+        // Another member may have committed to the new topic before this one learned of it, and a reset would repeat
+        // those records. But an offset that was committed by name may be one of the deleted topic, and skip records.
+        let may_resume = is_unread || (binding == CommitBinding::ById && !keeps_positions);
+        let is_at_commit = |id: &mut PartitionId| may_resume && self.is_unfetched_commit(*id);
+        let mut resumed = Vec::from_iter(partitions.extract_if(.., is_at_commit));
+        // The first lookup may have returned an offset just before the coordinator deleted it with its topic.
+        for id in &resumed {
+            self.jump_partition(now, *id, Position::Committed, None, effects);
         }
-        if self.config.reset == ResetPolicy::Latest {
+        if is_unread {
+            self.settle(effects);
+        } else if keeps_positions {
             // With `auto.offset.reset=latest` the position is kept. That skips no more records than a reset to the log
             // end would, and skips none after a failover to a standby cluster with the same offsets.
             for id in partitions {
@@ -186,29 +207,21 @@ impl<D> BufferMachine<D> {
         } else {
             self.topics_recreated(now, partitions, effects);
         }
-        matches!(
-            self.config.reset,
-            ResetPolicy::Latest | ResetPolicy::Since(_)
-        )
+        resumed.retain(|_| binding == CommitBinding::ById);
+        let may_skip = keeps_positions || matches!(self.config.reset, ResetPolicy::Since(_));
+        NewTopicId {
+            may_skip: may_skip && !is_unread,
+            was_read: !is_unread,
+            resumed,
+        }
     }
 
-    /// Looks up the committed offsets again after a topic id change, because the first lookup may have returned offsets
-    /// of the deleted topic. Partitions whose position comes from a seek or a reset are left unchanged.
-    fn look_up_commits_again(
-        &mut self,
-        now: Instant,
-        partitions: Vec<PartitionId>,
-        effects: &mut Effects<D>,
-    ) {
-        for id in partitions {
-            let partition = self.partitions.get(id);
-            if partition.is_some_and(|found| {
-                found.is_from_commit.0 || found.position == Position::Committed
-            }) {
-                self.jump_partition(now, id, Position::Committed, None, effects);
-            }
-        }
-        self.settle(effects);
+    /// Whether the partition's position is the group's offset, and no Fetch has succeeded from there.
+    fn is_unfetched_commit(&self, id: PartitionId) -> bool {
+        self.partitions.get(id).is_some_and(|partition| {
+            partition.high_watermark < 0
+                && (partition.is_from_commit.0 || partition.position == Position::Committed)
+        })
     }
 
     /// Clears the leader epochs recorded for a partition after its topic id changed, because epochs of the old topic

@@ -1,22 +1,55 @@
 //! The topic that a partition's offsets belong to (KIP-516).
 
+use std::collections::HashMap;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
 use actor_kit::Cursor;
-use kafka_types::TopicMetadata;
+use kafka_types::{TopicMetadata, TopicPartition};
 use uuid::Uuid;
 
-use super::PartitionState;
+use super::{JumpCause, PartitionState, SharedState};
+use crate::ids::FetchEpoch;
+use crate::model::CommittedOffset;
+
+/// For how long the group's offset of an unassigned partition is remembered. The metadata actor remembers its topic's
+/// id for half as long.
+const RETENTION: Duration = Duration::from_secs(600);
+
+/// What the coordinator checks before it stores an offset of this consumer's group.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum CommitBinding {
+    /// The topic's name, so a late commit can give a recreated topic an offset of the deleted one.
+    #[default]
+    ByName,
+    /// The topic's id.
+    ById,
+}
+
+/// What shows whether a committed offset belongs to a recreated topic or to the deleted one.
+#[derive(Debug, Default)]
+pub(super) struct CommitEvidence {
+    binding: CommitBinding,
+    /// The group's offset of each recently unassigned partition, with the time of the unassignment.
+    released: HashMap<TopicPartition, (i64, Instant)>,
+}
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct TopicIds {
     current: Option<Uuid>,
     /// The id of the deleted topic of the same name, and the partition's last position in that topic.
     predecessor: Option<(Uuid, i64)>,
+    /// The data epoch under which the committed offset is looked up again, after a change of the id.
+    second_lookup: Option<FetchEpoch>,
 }
 
 impl TopicIds {
     pub(super) const UNKNOWN: Self = Self {
         current: None,
         predecessor: None,
+        second_lookup: None,
     };
 }
 
@@ -54,6 +87,12 @@ impl PartitionState {
         }
     }
 
+    /// Notes that the committed offset is being looked up again, and is bound to the new topic.
+    pub(crate) fn begin_second_lookup(&self) {
+        let progress = &mut *self.lock();
+        progress.topic_ids.second_lookup = Some(progress.offsets.data_epoch);
+    }
+
     /// Remembers the old topic's id and the last `position` in it, after the topic id has changed. It does nothing if
     /// the position was kept instead of being reset.
     pub(crate) fn remember_predecessor(&self, position: Option<i64>) {
@@ -64,5 +103,74 @@ impl PartitionState {
         ) {
             progress.topic_ids.predecessor = Some(predecessor);
         }
+    }
+}
+
+impl SharedState {
+    /// Records how the group's offsets are committed.
+    #[doc(hidden)]
+    pub fn set_commit_binding(&self, binding: CommitBinding) {
+        self.evidence().binding = binding;
+    }
+
+    pub(crate) fn commit_binding(&self) -> CommitBinding {
+        self.evidence().binding
+    }
+
+    /// Remembers the group's offsets of partitions that are being unassigned.
+    pub(crate) fn remember_commits<'a>(
+        &self,
+        now: Instant,
+        states: impl Iterator<Item = &'a Arc<PartitionState>>,
+    ) {
+        let offsets = states.filter_map(|state| Some((state.name.clone(), state.group_offset()?)));
+        let offsets = Vec::from_iter(offsets.map(|(name, offset)| (name, (offset, now))));
+        if !offsets.is_empty() {
+            let released = &mut self.evidence().released;
+            released.retain(|_, (_, at)| now < *at + RETENTION);
+            released.extend(offsets);
+        }
+    }
+
+    /// Marks the offset that the partition had at its last unassignment as stale, because a coordinator deletes it only
+    /// some time after the topic.
+    pub(crate) fn distrust_released_commit(&self, name: &TopicPartition) {
+        let released = self.evidence().released.remove(name);
+        if let Some((offset, _)) = released {
+            self.mark_stale_commit(name, offset);
+        }
+    }
+
+    /// Returns the result of a lookup under `epoch` without any offset of a deleted topic.
+    pub(crate) fn screen_commit(
+        &self,
+        state: &PartitionState,
+        epoch: FetchEpoch,
+        mut found: Option<CommittedOffset>,
+    ) -> Option<CommittedOffset> {
+        if found.is_some_and(|found| self.is_stale_commit(&state.name, found.offset)) {
+            found = Some(CommittedOffset::MISSING);
+        }
+        let progress = &mut *state.lock();
+        if progress.topic_ids.second_lookup != Some(epoch) || progress.offsets.data_epoch != epoch {
+            return found;
+        }
+        progress.topic_ids.second_lookup = None;
+        if found.is_some_and(|found| found.offset >= 0) {
+            // The assignment began with this commit, so what its metadata lists as finished is true of the new topic.
+            progress.unreported_jump = Some(JumpCause::Lookup);
+        }
+        found.or(Some(CommittedOffset::MISSING))
+    }
+
+    /// Records that the group may have `offset` for the partition, although it belongs to a deleted topic.
+    #[doc(hidden)]
+    pub fn mark_stale_commit(&self, name: &TopicPartition, offset: i64) {
+        self.0.has_had_stale_commits.store(true, Ordering::Release);
+        self.0.stale_commits.insert(name.clone(), offset);
+    }
+
+    fn evidence(&self) -> MutexGuard<'_, CommitEvidence> {
+        (self.0.commit_evidence.lock()).unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -14,6 +14,7 @@ mod membership;
 mod metrics;
 mod pace;
 mod partition_streams;
+mod reassigned_topics;
 mod recreated_topics;
 mod renewal;
 mod sessions;

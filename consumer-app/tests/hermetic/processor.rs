@@ -25,6 +25,7 @@ mod outages;
 mod pipeline;
 mod positions;
 mod progress;
+mod reassigned_topics;
 mod rebalances;
 mod renewal;
 mod replays;

@@ -10,8 +10,8 @@ use tracing::{info, warn};
 use super::CoordinatorActor;
 use crate::commit::{BoundOffset, CommitOutcome};
 use crate::error::{GroupError, list};
-use crate::holdings::{Prepared, Settlement};
-use crate::messages::{AreCommitsHeld, Commit, CommitBound, Selection, ToCommit};
+use crate::holdings::{Committer, Prepared, Settlement};
+use crate::messages::{AreCommitsHeld, Commit, CommitBound, Selection, ToCommit, UseTransactions};
 use crate::model::{CallId, Effect};
 use crate::renewal::RENEWAL_TIMEOUT;
 
@@ -198,5 +198,13 @@ impl Handler<AreCommitsHeld> for CoordinatorActor {
 
     fn handle(&mut self, _: AreCommitsHeld, _: &mut Context<Self>) -> bool {
         self.machine.are_commits_held()
+    }
+}
+
+impl Handler<UseTransactions> for CoordinatorActor {
+    type Result = ();
+
+    fn handle(&mut self, _: UseTransactions, _: &mut Context<Self>) {
+        self.holdings.note_committer(Committer::Processor);
     }
 }

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actor_kit::Jitter;
+use coordinator_actor::messages::UseTransactions;
 use metadata_actor::messages::LeaderUnknown;
 use processor_machine::{Checkpoint, Ending, NextTransaction, Planner, Selection, TopicIdCheck};
 use producer_actor::{
@@ -63,6 +64,9 @@ async fn commit_until_failure(shared: &Arc<Shared>) -> Result<Infallible, Proces
         rounds,
         ..
     } = &shared.transactions;
+    if let Some(coordinator) = &shared.consumer.ports.coordinator {
+        coordinator.do_send(UseTransactions::default());
+    }
     let starting = turn.lock().await;
     until_admitted(shared).await?;
     let producer = shared.producer().await?;
