@@ -244,11 +244,8 @@ fn select(shared: &Shared, planner: &mut Planner) -> Vec<Part> {
         synchronise(shared, &partition).then_some(())?;
         shared.with(|state| {
             // The broker has accepted the stored length, and the ranges in it cannot be dropped.
-            let stored = state
-                .commits
-                .stored
-                .get(&partition)
-                .map_or(0, |stored| stored.metadata.len());
+            let stored = state.commits.stored_for(&partition, topic_id);
+            let stored = stored.map_or(0, |stored| stored.metadata.len());
             let limit = state.commits.metadata_limit(&partition).max(stored);
             let encode = |Checkpoint {
                               position, finished, ..
@@ -265,11 +262,8 @@ fn select(shared: &Shared, planner: &mut Planner) -> Vec<Part> {
                 state
                     .scheduler
                     .select(&partition, is_in_order, planner, encode)?;
-            let is_stored = state
-                .commits
-                .stored
-                .get(&partition)
-                .is_some_and(|stored| is_same(stored, &next));
+            let stored = state.commits.stored_for(&partition, topic_id);
+            let is_stored = stored.is_some_and(|stored| is_same(stored, &next));
             if selection.records.is_empty() && is_stored {
                 state.scheduler.omitted(selection);
                 return None;

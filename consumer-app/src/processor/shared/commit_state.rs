@@ -6,6 +6,7 @@ use std::time::Duration;
 use coordinator_actor::{BoundOffsets, RenewalSchedule};
 use processor_machine::MAX_METADATA_LENGTH;
 use tokio::time::Instant;
+use uuid::Uuid;
 
 use crate::{OffsetAndMetadata, TopicPartition};
 
@@ -21,8 +22,8 @@ pub(crate) struct CommitState {
     pub(crate) sent: BoundOffsets,
     /// For partitions whose metadata the broker rejected: the lowered limit, and its time.
     limits: BTreeMap<TopicPartition, (usize, Instant)>,
-    /// Under transactions, what the group has stored for each partition.
-    pub(crate) stored: BTreeMap<TopicPartition, OffsetAndMetadata>,
+    /// Under transactions, what the group has stored for each partition. An offset that a takeover has found has no topic id at first.
+    pub(crate) stored: BoundOffsets,
     pub(crate) renewal: RenewalSchedule,
     /// The consumer's count of jumps when the latest periodic commit began.
     pub(crate) jumps: u64,
@@ -34,6 +35,18 @@ impl CommitState {
         self.limits.remove(partition);
         self.stored.remove(partition);
         self.renewal.forget(partition);
+    }
+
+    /// What the group has stored for the partition of the topic `topic_id`. Kafka deletes the offsets of a former topic, also those of a
+    /// transaction whose outcome arrives after the position has jumped.
+    pub(crate) fn stored_for(
+        &mut self,
+        partition: &TopicPartition,
+        topic_id: Option<Uuid>,
+    ) -> Option<&OffsetAndMetadata> {
+        let stored = self.stored.get_mut(partition)?;
+        stored.topic_id = stored.topic_id.or(topic_id);
+        (stored.topic_id == topic_id).then_some(&stored.next)
     }
 
     /// The partitions whose limit rises with time, so that their commit can change although their records do not.

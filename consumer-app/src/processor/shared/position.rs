@@ -12,7 +12,7 @@ pub(crate) fn follow_jump(state: &mut State, partition: &PartitionState) -> bool
     };
     let Some(to) = jump.to else { return false };
     // Kafka has deleted the group's offset with the former topic, so the position must be committed even if it has the same value.
-    if jump.cause == JumpCause::NewTopic {
+    if matches!(jump.cause, JumpCause::NewTopic | JumpCause::TopicIdChange) {
         state.commits.stored.remove(partition.name());
     }
     state

@@ -5,6 +5,7 @@ use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
+use coordinator_actor::BoundOffset;
 use futures_util::future::{BoxFuture, LocalBoxFuture};
 use processor_machine::{Finish, Finished, Work};
 use producer_actor::Message;
@@ -76,7 +77,10 @@ impl Commits for Transactional {
             .filter_map(|(partition, next)| Some((partition, next?)));
         for (partition, next) in stored {
             state.scheduler.resume_commits(&partition);
-            state.commits.stored.insert(partition, next);
+            state
+                .commits
+                .stored
+                .insert(partition, BoundOffset::new(None, next));
         }
     }
 

@@ -87,7 +87,8 @@ async fn look_up(
     shared: &Shared,
     partitions: &[TopicPartition],
 ) -> Option<Vec<(TopicPartition, Option<Uuid>, OffsetAndMetadata)>> {
-    let own_copy = |partition| shared.with(|state| state.commits.stored.get(partition).cloned());
+    let own_copy =
+        |partition| shared.with(|state| Some(state.commits.stored.get(partition)?.next.clone()));
     let topic_id = |partition| Some(shared.consumer.ports.shared.owned(partition)?.topic_id());
     // A first assignment has nothing to renew.
     let stored = partitions

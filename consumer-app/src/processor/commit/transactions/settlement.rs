@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actor_kit::Backoff;
+use coordinator_actor::BoundOffset;
 use processor_machine::{Finish, Planner, Rejection, RejectionCause};
 use producer_actor::{AbortCause, TransactionError, TransientCause, WriteReport};
 use tokio::time::{Instant, sleep};
@@ -141,9 +142,9 @@ fn end(
     let (mut finished, now, has_run) = (Vec::new(), Instant::now(), !parts.is_empty());
     for Part {
         partition,
+        topic_id,
         next,
         selection,
-        ..
     } in parts
     {
         let is_owned = state.scheduler.is_owned(&selection);
@@ -169,7 +170,10 @@ fn end(
                 owned.acknowledge(next.offset);
             }
             state.commits.renewal.committed(&partition, now);
-            state.commits.stored.insert(partition, next);
+            state
+                .commits
+                .stored
+                .insert(partition, BoundOffset::new(topic_id, next));
         }
     }
     state.scheduler.end_transaction();
