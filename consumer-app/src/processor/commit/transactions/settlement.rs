@@ -10,12 +10,13 @@ use processor_machine::{Finish, Planner, Rejection, RejectionCause};
 use producer_actor::{AbortCause, TransactionError, TransientCause, WriteReport};
 use tokio::time::{Instant, sleep};
 use tracing::{debug, warn};
+use uuid::Uuid;
 
 use super::{Part, cannot_write, is_same};
-use crate::ErrorCode;
 use crate::processor::attempt::Attempt;
 use crate::processor::model::error::{Failure, Permanent, ProcessorError};
 use crate::processor::shared::{Shared, State};
+use crate::{ErrorCode, TopicPartition};
 
 const LOOKUP_BACKOFF: Backoff = Backoff {
     base: Duration::from_millis(20),
@@ -165,10 +166,7 @@ fn end(
             .for_each(|record| state.totals.count(record.how, 1));
         finished.push(state.scheduler.committed(selection));
         if is_owned {
-            // The consumer does not see a transaction's commit, and would count its lag from an older offset.
-            if let Some(owned) = shared.consumer.ports.shared.owned(&partition) {
-                owned.acknowledge(next.offset);
-            }
+            acknowledge(shared, &partition, topic_id, next.offset);
             state.commits.renewal.committed(&partition, now);
             state
                 .commits
@@ -181,6 +179,19 @@ fn end(
         count(state, error);
     }
     finished
+}
+
+/// The consumer does not see a transaction's commit. It would count its lag from an older offset, and take an offset that a deleted
+/// topic had too for that topic's.
+fn acknowledge(shared: &Shared, partition: &TopicPartition, topic_id: Option<Uuid>, offset: i64) {
+    let consumer = &shared.consumer.ports.shared;
+    let Some(owned) = consumer.owned(partition) else {
+        return;
+    };
+    if topic_id.is_none() || topic_id == owned.topic_id() {
+        consumer.committed(partition);
+        owned.acknowledge(offset);
+    }
 }
 
 pub(super) fn count(state: &mut State, error: Option<&TransactionError>) {

@@ -195,3 +195,20 @@ fn a_transaction_that_settles_after_a_recreation_does_not_hide_the_reset_positio
         assert_eq!(second.stop().await.len(), 5);
     });
 }
+
+#[test]
+fn a_rebalance_repeats_no_output_at_the_offset_that_the_deleted_topic_had() {
+    run(async {
+        let broker = versioned(2, 1, 10);
+        let builder = member(&broker).set("partition.assignment.strategy", "range");
+        let service = start(pipeline(builder), succeed);
+        complete(&broker, 1, 10).await;
+        broker.recreate_topic("t").unwrap();
+        extend(&broker, 0, 0..10);
+        until(|| committed(&broker, 0) == 10).await;
+        let consumer = service.handle.consumer().await.unwrap();
+        consumer.enforce_rebalance("test").unwrap();
+        sleep(SECOND * 30).await;
+        assert_eq!(service.stop().await.len(), 20);
+    });
+}
