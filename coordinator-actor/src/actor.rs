@@ -264,7 +264,7 @@ impl CoordinatorActor {
                 let offsets = self.holdings.looked_up(found, now);
                 self.machine.write_back(now, offsets, more);
             }
-            Effect::Acknowledged(offsets) => self.holdings.acknowledge(&offsets),
+            Effect::Acknowledged(offsets) => self.acknowledge(&offsets),
             Effect::Abandon(partitions) => self.holdings.abandon(&partitions),
             Effect::Release(partitions) => self.holdings.release(
                 &partitions,

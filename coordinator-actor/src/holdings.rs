@@ -10,6 +10,7 @@ use std::time::Instant;
 
 use buffer_actor::{CommittedOffset, PartitionState, SharedState};
 use kafka_types::{ErrorCode, TopicPartition};
+use uuid::Uuid;
 
 use self::binding::Binding;
 pub(crate) use self::binding::{Committer, IdSupport};
@@ -118,14 +119,25 @@ impl Holdings {
         states.any(|state| state.has_uncommitted())
     }
 
-    /// Records that the coordinator has stored these offsets.
-    pub(crate) fn acknowledge(&mut self, offsets: &BoundOffsets) {
+    /// Records that the coordinator has stored these offsets. `is_replaced` says whether a topic now has another id.
+    pub(crate) fn acknowledge(
+        &mut self,
+        offsets: &BoundOffsets,
+        is_replaced: impl Fn(&str, Uuid) -> bool,
+    ) {
         self.note_committer(Committer::Consumer);
         for (name, offset) in offsets {
+            // A commit by name that a recreation has overtaken is stored for the new topic.
+            let is_stale = (offset.topic_id).is_some_and(|id| is_replaced(name.topic(), id));
+            if is_stale {
+                self.shared.mark_stale_commit(name, offset.next.offset);
+            }
             if self.renewals.is_renewal(name, offset) {
                 continue;
             }
-            self.shared.committed(name);
+            if !is_stale {
+                self.shared.committed(name);
+            }
             let assigned = self.shared.get(name);
             let states = [
                 assigned.as_ref(),

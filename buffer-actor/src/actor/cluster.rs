@@ -13,6 +13,7 @@ use crate::messages::{
     CommittedFound, EpochsEnd, IdChange, LeadersChanged, PositionsFound, ReportError,
     TopicIdChanged, TopicsRecreated, WakeReader,
 };
+use crate::model::CommittedOffset;
 
 impl BufferActor {
     /// Copies each partition's topic id from the metadata in `cluster` to its shared state. If an id has changed, the
@@ -116,7 +117,13 @@ impl Handler<CommittedFound> for BufferActor {
     fn handle(&mut self, mut message: CommittedFound, ctx: &mut Context<Self>) {
         for (id, epoch, found) in &mut message.0 {
             if let Some(state) = self.state(*id) {
-                *found = self.shared.screen_commit(state, *epoch, *found);
+                let is_stale = |found: CommittedOffset| {
+                    self.shared.is_stale_commit(state.name(), found.offset)
+                };
+                if found.is_some_and(is_stale) && !self.machine.keeps_positions() {
+                    *found = Some(CommittedOffset::MISSING);
+                }
+                *found = state.end_second_lookup(*epoch, *found);
                 if let Some(found) = found.filter(|found| found.offset >= 0) {
                     state.inherit_commit(found.offset);
                 }

@@ -185,7 +185,7 @@ impl<D> BufferMachine<D> {
         let mut assigned = partitions.iter().filter_map(|id| self.partitions.get(*id));
         let was_fetched = assigned.any(|partition| partition.high_watermark >= 0);
         let is_unread = change == IdChange::AroundAssignment && !was_fetched;
-        let keeps_positions = self.config.reset == ResetPolicy::Latest;
+        let keeps_positions = self.keeps_positions();
         // Another member may have committed to the new topic before this one learned of it, and a reset would repeat
         // those records. But an offset that was committed by name may be one of the deleted topic, and skip records.
         let may_resume = is_unread || (binding == CommitBinding::ById && !keeps_positions);
@@ -214,6 +214,11 @@ impl<D> BufferMachine<D> {
             was_read: !is_unread,
             resumed,
         }
+    }
+
+    /// Whether offsets of a former topic stay in use, because the reset policy would skip at least as many records.
+    pub(crate) fn keeps_positions(&self) -> bool {
+        self.config.reset == ResetPolicy::Latest
     }
 
     /// Whether the partition's position is the group's offset, and no Fetch has succeeded from there.

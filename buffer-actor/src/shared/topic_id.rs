@@ -93,6 +93,24 @@ impl PartitionState {
         progress.topic_ids.second_lookup = Some(progress.offsets.data_epoch);
     }
 
+    /// Returns the result of a lookup under `epoch`. If the second lookup finds no offset, the reset policy applies.
+    pub(crate) fn end_second_lookup(
+        &self,
+        epoch: FetchEpoch,
+        found: Option<CommittedOffset>,
+    ) -> Option<CommittedOffset> {
+        let progress = &mut *self.lock();
+        if progress.topic_ids.second_lookup != Some(epoch) || progress.offsets.data_epoch != epoch {
+            return found;
+        }
+        progress.topic_ids.second_lookup = None;
+        if found.is_some_and(|found| found.offset >= 0) {
+            // The assignment began with this commit, so what its metadata lists as finished is true of the new topic.
+            progress.unreported_jump = Some(JumpCause::Lookup);
+        }
+        found.or(Some(CommittedOffset::MISSING))
+    }
+
     /// Remembers the old topic's id and the last `position` in it, after the topic id has changed. It does nothing if
     /// the position was kept instead of being reset.
     pub(crate) fn remember_predecessor(&self, position: Option<i64>) {
@@ -139,28 +157,6 @@ impl SharedState {
         if let Some((offset, _)) = released {
             self.mark_stale_commit(name, offset);
         }
-    }
-
-    /// Returns the result of a lookup under `epoch` without any offset of a deleted topic.
-    pub(crate) fn screen_commit(
-        &self,
-        state: &PartitionState,
-        epoch: FetchEpoch,
-        mut found: Option<CommittedOffset>,
-    ) -> Option<CommittedOffset> {
-        if found.is_some_and(|found| self.is_stale_commit(&state.name, found.offset)) {
-            found = Some(CommittedOffset::MISSING);
-        }
-        let progress = &mut *state.lock();
-        if progress.topic_ids.second_lookup != Some(epoch) || progress.offsets.data_epoch != epoch {
-            return found;
-        }
-        progress.topic_ids.second_lookup = None;
-        if found.is_some_and(|found| found.offset >= 0) {
-            // The assignment began with this commit, so what its metadata lists as finished is true of the new topic.
-            progress.unreported_jump = Some(JumpCause::Lookup);
-        }
-        found.or(Some(CommittedOffset::MISSING))
     }
 
     /// Records that the group may have `offset` for the partition, although it belongs to a deleted topic.

@@ -8,7 +8,7 @@ use tokio::sync::oneshot;
 use tracing::{info, warn};
 
 use super::CoordinatorActor;
-use crate::commit::{BoundOffset, CommitOutcome};
+use crate::commit::{BoundOffset, BoundOffsets, CommitOutcome};
 use crate::error::{GroupError, list};
 use crate::holdings::{Committer, Prepared, Settlement};
 use crate::messages::{AreCommitsHeld, Commit, CommitBound, Selection, ToCommit, UseTransactions};
@@ -48,6 +48,11 @@ impl Reply {
 }
 
 impl CoordinatorActor {
+    pub(super) fn acknowledge(&mut self, offsets: &BoundOffsets) {
+        let is_replaced = |topic: &str, id| self.machine.is_replaced(topic, id);
+        self.holdings.acknowledge(offsets, is_replaced);
+    }
+
     fn begin_commit(
         &mut self,
         selection: Selection,

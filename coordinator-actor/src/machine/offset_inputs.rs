@@ -12,6 +12,11 @@ use crate::commit::{BoundOffsets, Lookups};
 use crate::model::{CallId, Effect};
 
 impl CoordinatorMachine {
+    /// Whether the metadata has another id than `id` for the topic.
+    pub(crate) fn is_replaced(&self, topic: &str, id: uuid::Uuid) -> bool {
+        super::commits::is_replaced(topic, id, &self.cluster)
+    }
+
     /// Starts a commit for the application. It ends with an [`Effect::Committed`].
     pub(crate) fn commit(
         &mut self,

@@ -249,3 +249,24 @@ fn a_commit_succeeds_after_a_recreated_topic_was_lost_with_uncommitted_records()
         assert_nothing_skipped(&broker);
     });
 }
+
+/// The request has passed the check of the topic id, and reaches the coordinator after the member has seen the new id.
+#[test]
+fn a_commit_by_name_that_a_recreation_overtakes_does_not_undo_the_reset() {
+    each_of(&[Protocol::Eager, Protocol::Consumer], async |protocol| {
+        let broker = older_broker(1, ApiKey::OffsetCommit, 2..=9);
+        produce(&broker, 0, 10);
+        let mut consumer = manual(&broker, protocol).spawn_local().unwrap();
+        consumer.subscribe(["t"]).await.unwrap();
+        read(&mut consumer, 10).await;
+        broker.inject(Fault::delay(SECOND * 4).on(ApiKey::OffsetCommit).times(1));
+        let commit = consumer.commit();
+        sleep(SECOND / 2).await;
+        recreate(&broker);
+        drop(commit.await);
+        assert_eq!(committed(&broker, 0), Some(10));
+        consumer.enforce_rebalance("test").unwrap();
+        sleep(SECOND * 10).await;
+        assert_eq!(read(&mut consumer, 15).await, Vec::from_iter(0..15));
+    });
+}

@@ -191,6 +191,8 @@ fn acknowledge(shared: &Shared, partition: &TopicPartition, topic_id: Option<Uui
     if topic_id.is_none() || topic_id == owned.topic_id() {
         consumer.committed(partition);
         owned.acknowledge(offset);
+    } else {
+        consumer.mark_stale_commit(partition, offset);
     }
 }
 
