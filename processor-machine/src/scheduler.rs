@@ -419,7 +419,7 @@ impl<T> Scheduler<T> {
             route.solo.end(call.number);
             let duration = now.saturating_duration_since(call.started);
             route.returned(duration, now);
-            if let Some(adaptive) = &route.adaptive {
+            if let Some(adaptive) = route.adaptive() {
                 call.is_slow = adaptive.is_slow(duration);
             }
             self.handler_time.add(duration);

@@ -108,7 +108,7 @@ pub(super) struct Deferred {
 impl<T> Scheduler<T> {
     /// The fresh records that keep all handlers of a route busy until the next round.
     const fn enough(&self, route: &Route) -> usize {
-        (self.limits.batch_size).saturating_mul(2 * route.concurrency)
+        (self.limits.batch_size).saturating_mul(2 * route.concurrency())
     }
 
     /// A partition takes records while it has fewer fresh ones. A whole poll lets the copying overlap with the handling.

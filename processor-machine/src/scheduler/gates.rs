@@ -114,7 +114,7 @@ impl<T> Scheduler<T> {
     fn next_in_line(&self, id: usize) -> Option<i64> {
         let partition = &self.partitions[id];
         let tracker = (partition.assigned.tracker.as_ref()).filter(|_| self.may_overdraw(id))?;
-        let reach = (self.route_of(id).concurrency / 2).min(MAX_REACH);
+        let reach = (self.route_of(id).concurrency() / 2).min(MAX_REACH);
         partition.stage.next_in_line(tracker, reach)
     }
 

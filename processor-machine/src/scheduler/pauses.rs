@@ -95,7 +95,7 @@ struct Pressure {
 
 impl Route {
     const fn has_idle_slots(&self) -> bool {
-        self.running < self.concurrency && self.turns.is_empty()
+        self.running < self.concurrency() && self.turns.is_empty()
     }
 }
 

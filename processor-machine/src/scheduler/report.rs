@@ -150,9 +150,9 @@ impl<T> Scheduler<T> {
             .iter()
             .enumerate()
             .map(|(index, route)| RouteReport {
-                concurrency: route.concurrency,
+                concurrency: route.concurrency(),
                 max_concurrency: route.max_concurrency(),
-                floor: route.adaptive.as_ref().and_then(|limit| limit.floor(now)),
+                floor: route.adaptive().and_then(|limit| limit.floor(now)),
                 next_due: next_due[index],
                 running: route.running,
                 is_paused: route.is_paused(),

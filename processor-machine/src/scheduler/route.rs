@@ -142,11 +142,16 @@ impl Hold {
     }
 }
 
+/// What decides how many calls of a route may run at once.
+#[derive(Debug)]
+enum Slots {
+    Fixed(usize),
+    Adaptive(Adaptive),
+}
+
 #[derive(Debug)]
 pub(super) struct Route {
-    /// Its slots at present.
-    pub(super) concurrency: usize,
-    pub(super) adaptive: Option<Box<Adaptive>>,
+    slots: Slots,
     pub(super) delay: Option<Duration>,
     pub(super) backoff: Backoff,
     pub(super) max_attempts: u32,
@@ -179,13 +184,11 @@ pub(super) struct Route {
 
 impl Route {
     pub(super) fn new(limits: RouteLimits) -> Self {
-        let adaptive =
-            (limits.target_call_time).map(|target| Adaptive::new(target, limits.concurrency));
         Self {
-            concurrency: adaptive
-                .as_ref()
-                .map_or(limits.concurrency, Adaptive::limit),
-            adaptive: adaptive.map(Box::new),
+            slots: match limits.target_call_time {
+                Some(target) => Slots::Adaptive(Adaptive::new(target, limits.concurrency)),
+                None => Slots::Fixed(limits.concurrency),
+            },
             delay: limits.delay,
             backoff: limits.backoff,
             max_attempts: limits.max_attempts,
@@ -208,27 +211,44 @@ impl Route {
         }
     }
 
+    /// Its slots at present.
+    pub(super) const fn concurrency(&self) -> usize {
+        match &self.slots {
+            Slots::Fixed(calls) => *calls,
+            Slots::Adaptive(adaptive) => adaptive.limit(),
+        }
+    }
+
+    pub(super) const fn adaptive(&self) -> Option<&Adaptive> {
+        match &self.slots {
+            Slots::Fixed(_) => None,
+            Slots::Adaptive(adaptive) => Some(adaptive),
+        }
+    }
+
     pub(super) fn max_concurrency(&self) -> usize {
-        (self.adaptive.as_deref()).map_or(self.concurrency, Adaptive::maximum)
+        (self.adaptive()).map_or(self.concurrency(), Adaptive::maximum)
     }
 
     /// The most slots that it has had, as far as an adaptive limit has changed them.
     pub(super) fn peak_concurrency(&self) -> usize {
-        (self.adaptive.as_deref()).map_or(self.concurrency, Adaptive::peak)
+        (self.adaptive()).map_or(self.concurrency(), Adaptive::peak)
     }
 
-    /// Changes an adaptive limit, and the slots with it. Returns `None` if the slots are fixed.
+    /// Changes an adaptive limit. Returns `None` if the slots are fixed.
     #[inline]
     fn adapt<R>(&mut self, change: impl FnOnce(&mut Adaptive) -> R) -> Option<R> {
-        let adaptive = self.adaptive.as_mut()?;
-        let result = change(adaptive);
-        self.concurrency = adaptive.limit();
-        Some(result)
+        match &mut self.slots {
+            Slots::Fixed(_) => None,
+            Slots::Adaptive(adaptive) => Some(change(adaptive)),
+        }
     }
 
     fn set_concurrency(&mut self, calls: usize) {
-        self.concurrency = calls;
-        self.adapt(|adaptive| adaptive.set_maximum(calls));
+        match &mut self.slots {
+            Slots::Fixed(slots) => *slots = calls,
+            Slots::Adaptive(adaptive) => adaptive.set_maximum(calls),
+        }
     }
 
     pub(super) const fn is_paused(&self) -> bool {

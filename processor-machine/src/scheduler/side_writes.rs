@@ -29,7 +29,7 @@ impl<T> Scheduler<T> {
     /// The outputs of one partition's calls can exceed the budget by themselves, so one more set of calls may run beyond it.
     fn may_detach(&self, work: &Work<T>) -> bool {
         let route = &self.routes[work.call.route.0];
-        self.budget.free() > 0 || route.detached < route.concurrency
+        self.budget.free() > 0 || route.detached < route.concurrency()
     }
 
     /// Returns the call's slot while its record keeps running. Returns `false` if the memory is too full for further calls.

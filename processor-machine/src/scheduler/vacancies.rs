@@ -108,8 +108,8 @@ impl<T> Scheduler<T> {
         }
         // A due retry takes a free slot at once, so the others would never be acquired if it counted in full.
         let first_calls = route.running.min(on_trial);
-        let retries = (route.running - first_calls + due_retries).min(route.concurrency / 2);
-        let slots = route.concurrency.saturating_sub(first_calls + retries);
+        let retries = (route.running - first_calls + due_retries).min(route.concurrency() / 2);
+        let slots = route.concurrency().saturating_sub(first_calls + retries);
         let calls = slots.min(self.calls_for_untried(route, due_retries));
         let room =
             (calls.saturating_mul(batch_size)).saturating_sub(apart.min(self.capacity() / 2));
@@ -167,7 +167,7 @@ impl<T> Scheduler<T> {
                 .map(|id| &self.partitions[id])
         };
         let names = Vec::from_iter(slow().map(|found| found.name.clone()));
-        let half = self.routes[RouteId::ONLY.0].concurrency.div_ceil(2);
+        let half = self.routes[RouteId::ONLY.0].concurrency().div_ceil(2);
         let slots = half.saturating_sub(slow().map(|found| found.running).sum());
         let room = (slots.saturating_mul(self.limits.batch_size))
             .saturating_sub(slow().map(Partition::untried).sum());
@@ -220,7 +220,7 @@ impl<T> Scheduler<T> {
 
     /// The records that can run at once.
     fn capacity(&self) -> usize {
-        let concurrency = self.routes[RouteId::ONLY.0].concurrency;
+        let concurrency = self.routes[RouteId::ONLY.0].concurrency();
         concurrency.saturating_mul(self.limits.batch_size)
     }
 

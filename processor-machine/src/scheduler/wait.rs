@@ -179,7 +179,7 @@ impl<T> Scheduler<T> {
             Some(Wait::Unconfirmed)
         } else if let Some(limiter) = self.exhausted_limiter(route) {
             Some(Wait::RateLimit(limiter.reopens_at()))
-        } else if route.running >= route.concurrency {
+        } else if route.running >= route.concurrency() {
             Some(Wait::Slots)
         } else {
             None
@@ -265,7 +265,7 @@ impl<T> Scheduler<T> {
         let id = *self.by_name.get(name)?;
         let (partition, route) = (&self.partitions[id], self.route_of(id));
         let is_limited = route.limiter.is_some()
-            || route.adaptive.is_some()
+            || route.adaptive().is_some()
             || self.limiter.is_some()
             || self.dispatch.makes_partitions_queue();
         let is_paced = is_limited && route.calls_are_ending(now);
