@@ -52,7 +52,7 @@ pub use self::admission::{Arrival, Oversized, Quota};
 use self::census::Census;
 use self::changes::Changes;
 pub use self::changes::Sweep;
-pub use self::delay::Due;
+pub use self::delay::{Due, LogView};
 use self::dispatch::{Dispatch, PerPartition};
 use self::drain::{Closing, Life};
 pub use self::drain::{Drain, Stop};

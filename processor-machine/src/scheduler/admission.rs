@@ -16,7 +16,7 @@ use kafka_types::TopicPartition;
 use super::changes::List;
 use super::rounds::Backlog;
 use super::route::Route;
-use super::{Due, Scheduler, Source, Wait};
+use super::{Due, LogView, Scheduler, Source, Wait};
 use crate::fingerprint::Keyed;
 use crate::queue::{Job, OrderKey, UNLIMITED};
 use crate::tracker::{Position, Receipt};
@@ -29,7 +29,7 @@ pub struct Quota {
     pub records: usize,
     /// The memory that those records may take.
     pub bytes: u64,
-    /// The records that it may take, if the caller has set this from [`Scheduler::due`].
+    /// The records that it may take, if its route has a delay.
     pub due: Option<Due>,
 }
 
@@ -226,8 +226,17 @@ impl<T> Scheduler<T> {
     }
 
     /// Begins the turn of a partition that has leased records, and has begun a batch of `batch_bytes`.
-    pub fn quota(&mut self, name: &TopicPartition, batch_bytes: u64) -> Option<Quota> {
+    ///
+    /// # Panics
+    /// If its route has a delay and `view` is `None`. Other routes need no view, which saves reading the clocks.
+    pub fn quota(
+        &mut self,
+        name: &TopicPartition,
+        batch_bytes: u64,
+        view: Option<LogView>,
+    ) -> Option<Quota> {
         let id = *self.by_name.get(name)?;
+        let due = self.due(id, view);
         self.set_backlog(id, Backlog::Offered);
         self.changes.add(id);
         self.partitions[id].batch_bytes = batch_bytes;
@@ -245,7 +254,7 @@ impl<T> Scheduler<T> {
         Some(Quota {
             records: self.limits.poll_records.max(self.limits.batch_size),
             bytes: reserved + pool / 2,
-            due: None,
+            due,
         })
     }
 

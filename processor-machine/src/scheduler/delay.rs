@@ -20,6 +20,22 @@ const SIGHTINGS: u32 = 64;
 /// The resolution of timestamps.
 const MILLISECOND: Duration = Duration::from_millis(1);
 
+/// What the caller sees of a partition's log, and when.
+#[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
+pub struct LogView {
+    end: Option<i64>,
+    now: Instant,
+    wall: WallTime,
+}
+
+impl LogView {
+    /// A log that ends at `end`, if that is known.
+    pub const fn new(end: Option<i64>, now: Instant, wall: WallTime) -> Self {
+        Self { end, now, wall }
+    }
+}
+
 /// Selects the records of a partition that may be admitted now.
 #[derive(Debug, Clone, Copy)]
 #[non_exhaustive]
@@ -93,16 +109,11 @@ const fn millis(time: WallTime) -> i64 {
 
 impl<T> Scheduler<T> {
     /// Notes the partition's log end, and returns which records it may take; `None` if its route has no delay.
-    pub fn due(
-        &mut self,
-        name: &TopicPartition,
-        log_end: Option<i64>,
-        now: Instant,
-        wall: WallTime,
-    ) -> Option<Due> {
-        let id = *self.by_name.get(name)?;
+    pub(super) fn due(&mut self, id: usize, view: Option<LogView>) -> Option<Due> {
         let delay = self.route_of(id).delay?;
-        self.see_log_end(id, log_end, now);
+        let LogView { end, now, wall } =
+            view.expect("a route with a delay needs a view of the log");
+        self.see_log_end(id, end, now);
         let partition = &self.partitions[id];
         Some(Due {
             latest_timestamp: wall.before(delay).map_or(-1, millis),

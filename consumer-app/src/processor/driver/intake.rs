@@ -10,7 +10,9 @@ use std::time::{Duration, Instant};
 
 use buffer_actor::{PartitionState, ReadLimit};
 use futures_util::future::Either;
-use processor_machine::{Arrival, OrderKey, Oversized, Position, Shortage, Sweep, WallTime};
+use processor_machine::{
+    Arrival, LogView, OrderKey, Oversized, Position, Shortage, Sweep, WallTime,
+};
 use record_batch::{PackedRecord, Record};
 use tokio::time::sleep;
 use tracing::warn;
@@ -202,20 +204,16 @@ impl Sink for Intake<'_> {
         }
         self.has_backlog = true;
         let name = partition.name();
-        let times = self.delays.is_some().then(|| self.times());
+        let view = self.delays.is_some().then(|| self.times());
+        let view = view.map(|(now, wall)| LogView::new(log_end(partition), now, wall));
         self.shared.with_quietly(|state| {
             // A new partition has no tracker yet, which would miss the jump.
             if !state.assignments.contains_key(name) {
                 return Demand::Skip;
             }
             follow_jump(state, partition);
-            let due = times
-                .and_then(|(now, wall)| state.scheduler.due(name, log_end(partition), now, wall));
-            match state.scheduler.quota(name, batch_bytes) {
-                Some(mut quota) => {
-                    quota.due = due;
-                    Demand::Take(quota)
-                }
+            match state.scheduler.quota(name, batch_bytes, view) {
+                Some(quota) => Demand::Take(quota),
                 None if state.scheduler.park(name) => Demand::Park,
                 None => Demand::Skip,
             }
