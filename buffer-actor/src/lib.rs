@@ -45,7 +45,7 @@ pub use model::*;
 pub use policy::{Policy, UnknownPolicy};
 pub use records::{FetchedRecords, LeasedError, LeasedItem};
 #[doc(hidden)]
-pub use shared::{CommitBinding, Jump, JumpCause, SharedLease, Stamp};
+pub use shared::{CommitBinding, Jump, JumpCause, MovedEnds, SharedLease, Stamp};
 pub use shared::{EndWatch, Lags, Offsets, PartitionEof, PartitionState, ReadLimit, SharedState};
 #[doc(hidden)]
 pub use take_slot::TakeSlot;

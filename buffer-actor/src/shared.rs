@@ -5,6 +5,7 @@ mod age;
 mod end;
 mod jump;
 mod lease;
+mod moved_ends;
 mod progress;
 mod settled;
 mod topic_id;
@@ -27,6 +28,7 @@ use kafka_types::NodeId;
 
 pub use self::jump::{Jump, JumpCause};
 pub use self::lease::SharedLease;
+pub use self::moved_ends::MovedEnds;
 use self::progress::{Markers, Progress};
 pub use self::settled::Stamp;
 pub use self::topic_id::CommitBinding;
@@ -228,7 +230,7 @@ impl PartitionState {
         self.high_watermark.store(high, Ordering::Relaxed);
         self.last_stable_offset.store(stable, Ordering::Relaxed);
         self.log_start_offset.store(start, Ordering::Relaxed);
-        self.end_state().watermarks_received();
+        self.watermarks_received();
         if let Some(position) = self.offsets().given {
             // The log end is passed as -1 (unknown), so only the lead is sampled: the distance from the log start to
             // the position. The reader samples the lag, because the log end depends on the isolation level.

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use kafka_types::TopicPartition;
 
-use super::PartitionState;
+use super::{MovedEnds, PartitionState};
 
 /// The offset up to which a consumer may read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,6 +43,8 @@ pub(super) struct EndState {
     reported: Option<i64>,
     /// A Fetch response has reported the watermarks since the last call of [`PartitionState::take_fetched`].
     was_fetched: bool,
+    /// The list that the next change of the high watermark is reported to, and the watermark until then.
+    pub(super) watch: Option<(i64, MovedEnds)>,
 }
 
 impl EndState {
@@ -50,14 +52,16 @@ impl EndState {
         self.is_current = false;
         self.reported = None;
     }
-
-    pub(super) const fn watermarks_received(&mut self) {
-        self.is_current = true;
-        self.was_fetched = true;
-    }
 }
 
 impl PartitionState {
+    pub(super) fn watermarks_received(&self) {
+        let mut state = self.end_state();
+        state.is_current = true;
+        state.was_fetched = true;
+        self.report_end(&mut state);
+    }
+
     /// Whether the position has reached `limit`; `None` until a Fetch response follows the last assignment, seek or reset.
     pub fn is_at_end(&self, limit: ReadLimit) -> Option<bool> {
         let offsets = &self.lock().offsets;
@@ -92,7 +96,7 @@ impl PartitionState {
     /// [`take_fetched`](Self::take_fetched). Call it on the buffer's thread.
     #[doc(hidden)]
     pub fn refresh_end(&self, limit: ReadLimit, end: i64) {
-        let state = self.end_state();
+        let mut state = self.end_state();
         // Only a fetch can validate the position against a shorter log, which must not pass for the end of the partition.
         let is_truncated = self.current_end(&state, limit) > Some(end);
         if state.was_fetched || is_truncated {
@@ -105,6 +109,7 @@ impl PartitionState {
                 self.last_stable_offset.store(end, Ordering::Relaxed);
             }
         }
+        self.report_end(&mut state);
     }
 
     pub(super) fn end_state(&self) -> MutexGuard<'_, EndState> {

@@ -111,9 +111,9 @@ impl<T> Scheduler<T> {
     /// Notes the partition's log end, and returns which records it may take; `None` if its route has no delay.
     pub(super) fn due(&mut self, id: usize, view: Option<LogView>) -> Option<Due> {
         let delay = self.route_of(id).delay?;
-        let LogView { end, now, wall } =
+        let view @ LogView { now, wall, .. } =
             view.expect("a route with a delay needs a view of the log");
-        self.see_log_end(id, end, now);
+        self.see(id, view);
         let partition = &self.partitions[id];
         Some(Due {
             latest_timestamp: wall.before(delay).map_or(-1, millis),
@@ -122,33 +122,33 @@ impl<T> Scheduler<T> {
         })
     }
 
-    /// Notes the log ends of the delayed partitions, which may take no turn for a whole delay.
-    pub fn see_log_ends(&mut self, log_end: impl Fn(&TopicPartition) -> Option<i64>, now: Instant) {
-        for id in Vec::from_iter(self.delayed.iter().map(|(_, id)| *id)) {
-            self.see_log_end(id, log_end(&self.partitions[id].name), now);
+    /// Notes a change of a partition's log end. A delayed partition may take no turn for a whole delay.
+    pub fn see_log_end(&mut self, name: &TopicPartition, view: LogView) {
+        if let Some(id) = self.assigned_id(name) {
+            self.see(id, view);
         }
     }
 
-    fn see_log_end(&mut self, id: usize, end: Option<i64>, now: Instant) {
-        if let (Some(end), Some(delay)) = (end, self.route_of(id).delay) {
+    fn assigned_id(&self, name: &TopicPartition) -> Option<usize> {
+        let id = *self.by_name.get(name)?;
+        self.partitions[id].assigned.tracker.is_some().then_some(id)
+    }
+
+    fn see(&mut self, id: usize, view: LogView) {
+        if let (Some(end), Some(delay)) = (view.end, self.route_of(id).delay) {
             let sightings = &mut self.partitions[id].assigned.delay.sightings;
             sightings.truncate(end);
-            sightings.add(end, now, delay);
+            sightings.add(end, view.now, delay);
         }
     }
 
-    /// Stops the partition at its next record, which [`Due`] does not include, until that is due.
-    pub fn delay(
-        &mut self,
-        name: &TopicPartition,
-        offset: i64,
-        timestamp: i64,
-        now: Instant,
-        wall: WallTime,
-    ) {
-        let Some(&id) = self.by_name.get(name) else {
+    /// Stops the partition at its next record, which [`Due`] does not include, until that is due. From now on, the caller must pass
+    /// the changes of its log end to [`see_log_end`](Self::see_log_end).
+    pub fn delay(&mut self, name: &TopicPartition, offset: i64, timestamp: i64, view: LogView) {
+        let (Some(id), LogView { now, wall, .. }) = (self.assigned_id(name), view) else {
             return;
         };
+        self.see(id, view);
         let delay = self.route_of(id).delay.unwrap_or_default();
         let sightings = &mut self.partitions[id].assigned.delay.sightings;
         sightings.add(offset.saturating_add(1), now, delay);

@@ -8,11 +8,9 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use buffer_actor::{PartitionState, ReadLimit};
+use buffer_actor::{MovedEnds, PartitionState, ReadLimit};
 use futures_util::future::Either;
-use processor_machine::{
-    Arrival, LogView, OrderKey, Oversized, Position, Shortage, Sweep, WallTime,
-};
+use processor_machine::{Arrival, LogView, OrderKey, Oversized, Position, Shortage};
 use record_batch::{PackedRecord, Record};
 use tokio::time::sleep;
 use tracing::warn;
@@ -41,8 +39,8 @@ pub(crate) struct Intake<'a> {
     has_backlog: bool,
     /// The buffer's current wait for memory, and when it was first seen.
     shortage: Option<(u64, Instant)>,
-    /// Spaces out the looks at the log ends; `None` unless a route has a delay.
-    delays: Option<Sweep>,
+    /// The partitions that have been delayed, and whose log end has moved; `None` unless a route has a delay.
+    moved_ends: Option<MovedEnds>,
     /// In a redrive, the latest letter's original partition.
     last_origin: Option<TopicPartition>,
     has_reported_missing_origin: bool,
@@ -57,7 +55,7 @@ impl<'a> Intake<'a> {
             next_review: actor_kit::now(),
             has_backlog: false,
             shortage: None,
-            delays: shared.settings.has_delay().then(Sweep::default),
+            moved_ends: shared.settings.has_delay().then(MovedEnds::default),
             last_origin: None,
             has_reported_missing_origin: false,
         }
@@ -117,23 +115,30 @@ impl<'a> Intake<'a> {
             partition
                 .is_none_or(|state| state.is_paused() || state.is_at_end(read_limit) == Some(true))
         };
-        self.has_backlog = self.shared.with(
-            |State {
-                 scheduler,
-                 assignments,
-                 ..
-             }| {
-                if (self.delays.as_mut()).is_some_and(|sweep| sweep.is_due(assignments.len())) {
-                    scheduler.see_log_ends(|name| log_end(&*ports.shared.get(name)?), now);
-                }
-                scheduler.review(now, shortage, is_caught_up);
-                scheduler.has_backlog()
-            },
-        );
+        let moved = self.moved_ends.iter().flat_map(MovedEnds::take);
+        let moved = moved.filter_map(|name| Some((self.watch(&*ports.shared.get(&name)?), name)));
+        let moved = Vec::from_iter(moved);
+        self.has_backlog = self.shared.with(|State { scheduler, .. }| {
+            for (view, name) in &moved {
+                scheduler.see_log_end(name, *view);
+            }
+            scheduler.review(now, shortage, is_caught_up);
+            scheduler.has_backlog()
+        });
     }
 
-    fn times(&self) -> (Instant, WallTime) {
-        (actor_kit::now(), self.shared.settings.wall_time())
+    /// A record of an open transaction exists already, so its delay begins with the high watermark.
+    fn view(&self, partition: &PartitionState) -> LogView {
+        let end = partition.known_end(ReadLimit::HighWatermark);
+        LogView::new(end, actor_kit::now(), self.shared.settings.wall_time())
+    }
+
+    /// Like [`view`](Self::view), and makes a review see the next change of the log end.
+    fn watch(&self, partition: &PartitionState) -> LogView {
+        if let Some(moved) = &self.moved_ends {
+            moved.watch(partition);
+        }
+        self.view(partition)
     }
 
     fn origin(&mut self, letter: Record<'_>, partition: &TopicPartition) -> Option<Box<Origin>> {
@@ -204,8 +209,7 @@ impl Sink for Intake<'_> {
         }
         self.has_backlog = true;
         let name = partition.name();
-        let view = self.delays.is_some().then(|| self.times());
-        let view = view.map(|(now, wall)| LogView::new(log_end(partition), now, wall));
+        let view = self.moved_ends.is_some().then(|| self.view(partition));
         self.shared.with_quietly(|state| {
             // A new partition has no tracker yet, which would miss the jump.
             if !state.assignments.contains_key(name) {
@@ -270,9 +274,10 @@ impl Sink for Intake<'_> {
     }
 
     fn undue(&mut self, partition: &PartitionState, record: Record<'_>) {
-        let (offset, timestamp, (now, wall)) = (record.offset(), record.timestamp(), self.times());
+        let (offset, timestamp, view) =
+            (record.offset(), record.timestamp(), self.watch(partition));
         self.shared.with_quietly(|state| {
-            (state.scheduler).delay(partition.name(), offset, timestamp, now, wall)
+            (state.scheduler).delay(partition.name(), offset, timestamp, view)
         });
     }
 
@@ -285,11 +290,6 @@ impl Sink for Intake<'_> {
         self.shared
             .with_quietly(|state| state.scheduler.end_round());
     }
-}
-
-/// A record of an open transaction exists already, so its delay can begin.
-fn log_end(partition: &PartitionState) -> Option<i64> {
-    partition.known_end(ReadLimit::HighWatermark)
 }
 
 /// The change applies before the next poll. It fails only for a partition that has just been revoked, but then as a whole.
