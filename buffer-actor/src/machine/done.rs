@@ -67,6 +67,7 @@ impl<D> BufferMachine<D> {
                     self.partition_reply(now, ticket, &live, reply, effects);
                 }
                 if !live.truncated.is_empty() {
+                    self.align_fetches(&mut live.truncated);
                     self.limit_truncated(&live.truncated, received);
                 }
             }

@@ -45,6 +45,8 @@ pub(super) struct FetchLimit {
     /// How many times the reader has taken records of the partition since it was last paused or resumed.
     leases: u8,
     timing: Timing,
+    /// An offset, and the size that makes a fetch from there end [just after a batch](super::sizing).
+    aligned: (i64, u32),
 }
 
 impl FetchLimit {
@@ -53,6 +55,7 @@ impl FetchLimit {
         lookahead: 0,
         leases: 0,
         timing: Timing::Prefetch,
+        aligned: (-1, u32::MAX),
     };
 
     pub(super) const fn is_none(self) -> bool {
@@ -61,6 +64,24 @@ impl FetchLimit {
 
     pub(super) fn cap(self, full_fetch: u64) -> u64 {
         full_fetch.min(self.bytes.into())
+    }
+
+    /// The bytes to request from `offset`.
+    pub(super) fn request_size(self, offset: i64, full_fetch: u64) -> u64 {
+        match self.aligned {
+            (from, bytes) if from == offset => self.cap(full_fetch).min(bytes.into()),
+            _ => self.cap(full_fetch),
+        }
+    }
+
+    /// The fetch size, if it holds a batch of `size` bytes and does not follow the truncated batches.
+    pub(super) fn room_for(self, size: u32, full_fetch: u32) -> Option<u32> {
+        let most = self.bytes.min(full_fetch);
+        (self.lookahead == 0 && (1..=most).contains(&size)).then_some(most)
+    }
+
+    pub(super) const fn align(&mut self, offset: i64, bytes: u32) {
+        self.aligned = (offset, bytes);
     }
 
     pub(super) fn is_on_demand(self) -> bool {

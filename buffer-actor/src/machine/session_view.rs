@@ -458,8 +458,12 @@ impl<D> BufferMachine<D> {
             epoch: partition.epoch,
             offset,
             leader_epoch: partition.leader_epoch,
-            max_bytes: i32::try_from(partition.fetch_limit.cap(self.full_fetch()))
-                .unwrap_or(i32::MAX),
+            max_bytes: i32::try_from(
+                partition
+                    .fetch_limit
+                    .request_size(offset, self.full_fetch()),
+            )
+            .unwrap_or(i32::MAX),
             parked: false,
             served: partition.served,
         }

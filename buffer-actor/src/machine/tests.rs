@@ -9,6 +9,7 @@ mod growth;
 mod lanes;
 mod reading;
 mod replicas;
+mod sizing;
 mod unasked;
 mod validation;
 mod walk;

@@ -22,13 +22,13 @@ const SIBLING_DIVISOR: u32 = 4;
 /// A large batch at the end of a partition's records, of which the response has only the beginning.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct TruncatedBatch {
-    partition: PartitionId,
+    pub(super) partition: PartitionId,
     /// The bytes of the whole batches before it.
-    preceding: u32,
+    pub(super) preceding: u32,
     /// Its bytes in the response.
     present: u32,
     /// Its size according to its header, which is unverified.
-    size: u32,
+    pub(super) size: u32,
 }
 
 impl TruncatedBatch {

@@ -99,30 +99,53 @@ fn fill(
     wait: Duration,
     span: Duration,
 ) -> (usize, u64) {
-    const BYTES: usize = 4_096;
-    let count = (budgets * BUDGET) as usize / BYTES;
-    let first = millis(wall_time() + wait - HOUR);
-    let record = |index: usize| {
-        stamped(
-            first + (span.as_millis() as usize * index / count) as i64,
-            BYTES,
-        )
-    };
+    fill_with(broker, partitions, (budgets * BUDGET, &[4_096]), wait, span)
+}
+
+/// Like [`fill`], with `total` bytes in records that have the `sizes` in turn.
+fn fill_with(
+    broker: &TestBroker,
+    partitions: i32,
+    (total, sizes): (u64, &[usize]),
+    wait: Duration,
+    span: Duration,
+) -> (usize, u64) {
+    let count = total as usize / sizes.iter().sum::<usize>() * sizes.len();
+    let (first, mut bytes) = (millis(wall_time() + wait - HOUR), 0);
     for index in 0..count {
+        let size = sizes[index % sizes.len()];
+        let timestamp = first + (span.as_millis() as usize * index / count) as i64;
         broker
-            .produce("t", index as i32 % partitions, [record(index)])
+            .produce("t", index as i32 % partitions, [stamped(timestamp, size)])
             .unwrap();
+        bytes += size as u64;
     }
-    (count, (count * BYTES) as u64)
+    (count, bytes)
 }
 
 /// Also Pulsar #10169, early deliveries, and KafkaFlow #111, a membership that ends during the wait.
 #[test]
 fn a_backlog_of_a_hundred_budgets_starts_on_time_and_is_fetched_once() {
+    assert_backlog_is_prompt_and_fetched_once(6, &[4 << 10], BUDGET);
+}
+
+#[test]
+fn a_backlog_is_fetched_once_although_a_fetch_holds_only_a_few_batches() {
+    assert_backlog_is_prompt_and_fetched_once(12, &[16 << 10], 4 << 20);
+}
+
+#[test]
+fn a_backlog_is_fetched_once_although_its_few_batches_per_fetch_vary_in_size() {
+    let sizes = [16, 9, 22, 13, 20, 11, 17, 24, 8, 19, 15].map(|size| size << 10);
+    assert_backlog_is_prompt_and_fetched_once(12, &sizes, 4 << 20);
+}
+
+fn assert_backlog_is_prompt_and_fetched_once(partitions: i32, sizes: &[usize], budget: u64) {
     run_timed(async {
-        let (broker, ages) = (broker(6), Ages::default());
-        let (count, bytes) = fill(&broker, 6, 100, MINUTE * 10, MINUTE * 10);
-        let service = Service::start(delayed(small(&broker), HOUR), ages.handler());
+        let (broker, ages, span) = (broker(partitions), Ages::default(), MINUTE * 10);
+        let (count, bytes) = fill_with(&broker, partitions, (100 * budget, sizes), span, span);
+        let member = member(&broker).set("buffer.memory", &budget.to_string());
+        let service = Service::start(delayed(member, HOUR), ages.handler());
         let consumer = service.handle.consumer().await.unwrap();
         sleep(SECOND * 20).await;
         let generation = consumer.snapshot().await.unwrap().group.unwrap().generation;
@@ -135,13 +158,14 @@ fn a_backlog_of_a_hundred_budgets_starts_on_time_and_is_fetched_once() {
                 "{}",
                 snapshot.health
             );
-            assert!(snapshot.memory.used + service.handle.metrics().held_bytes <= BUDGET);
+            assert!(snapshot.memory.used + service.handle.metrics().held_bytes <= budget);
             assert_eq!(snapshot.group.unwrap().generation, generation);
         }
         assert_eq!(ages.len(), count);
         let fetched = broker.counters().record_bytes_sent as f64 / bytes as f64;
         let prompt = ages.prompt_percent(HOUR);
-        println!("{prompt} % prompt, {fetched} bytes fetched per byte");
+        let fetches = broker.requests_of(test_broker::ApiKey::Fetch).len();
+        println!("{prompt} % prompt, {fetched} bytes fetched per byte, {fetches} requests");
         assert!(prompt >= 99.0 && fetched <= 1.1);
     });
 }
