@@ -78,7 +78,7 @@ mod sizing;
 mod skip;
 mod take;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod truncated;
 mod unasked;
 mod validate;

@@ -28,7 +28,7 @@ use crate::{Backoff, Policy, TakeId};
 
 const MIB: u32 = 1 << 20;
 
-pub(super) fn config() -> BufferConfig {
+pub(crate) fn config() -> BufferConfig {
     BufferConfig {
         buffer_memory: 64 << 20,
         fetch_min_bytes: 1,
