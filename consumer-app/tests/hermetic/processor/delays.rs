@@ -1,5 +1,7 @@
 //! Delayed handling. The clock is paused, so every time is exact.
 
+mod paused_clock;
+
 use std::cell::Cell;
 use std::time::{SystemTime, UNIX_EPOCH};
 
