@@ -100,7 +100,7 @@ pub use planner::{
 };
 pub use queue::{Job, OrderKey};
 pub use scheduler::{
-    Arrival, Chain, Contact, Control, Cut, Drain, Due, Fault, Finish, Floor, Intent, Limits,
+    Arrival, Chain, Contact, Control, Cut, Drain, Due, Fault, Finish, Floor, Intent, Limits, LogId,
     LogView, Lookup, MAX_ROUTES, Mark, Next, OldestRecord, Outcome, Oversized, Progress, Quota,
     Rate, RecordResult, Remains, Report, Retry, RouteId, RouteLimits, RouteReport, RouteSet,
     Scheduler, Selection, Shortage, SlowPartitions, Source, Staged, Stop, Strain, Sweep, Verdict,

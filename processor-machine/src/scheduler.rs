@@ -52,7 +52,8 @@ pub use self::admission::{Arrival, Oversized, Quota};
 use self::census::Census;
 use self::changes::Changes;
 pub use self::changes::Sweep;
-pub use self::delay::{Due, LogView};
+use self::delay::Departed;
+pub use self::delay::{Due, LogId, LogView};
 use self::dispatch::{Dispatch, PerPartition};
 use self::drain::{Closing, Life};
 pub use self::drain::{Drain, Stop};
@@ -158,6 +159,7 @@ pub struct Scheduler<T: 'static> {
     rounds: BTreeSet<(Instant, usize)>,
     /// When the next record of each [delayed](delay) partition is due.
     delayed: BTreeSet<(Instant, usize)>,
+    departed: Departed,
     jitter: Jitter,
     budget: Budget,
     gates: Gates,
@@ -217,6 +219,7 @@ impl<T> Scheduler<T> {
             backoffs: Backoffs::default(),
             rounds: BTreeSet::new(),
             delayed: BTreeSet::new(),
+            departed: Departed::default(),
             jitter,
             budget: Budget::new(limits.bytes, &[]),
             gates: Gates::default(),
@@ -253,6 +256,7 @@ impl<T> Scheduler<T> {
             self.partitions[id].assigned.is_open = !self.is_halted();
             self.partitions[id].assigned.is_draining = false;
             self.reset_end(id);
+            self.resume_delay(id);
             self.apply_outage(id);
             self.changes.add(id);
         }
@@ -285,7 +289,7 @@ impl<T> Scheduler<T> {
                     self.closing.remove(&(closing, id));
                 }
                 self.set_backlog(id, Backlog::None);
-                self.set_delayed(id, None);
+                self.suspend_delay(id);
                 discarded.extend(self.partitions[id].revoke().map(|job| (id, job)));
                 self.prune_stage(id);
                 self.refresh(id);
@@ -312,6 +316,7 @@ impl<T> Scheduler<T> {
             id.is_some_and(|id| self.partitions[*id].assigned.tracker.is_some())
         });
         self.prune_topics();
+        self.departed.expire();
         self.budget = self.divide_budget();
     }
 

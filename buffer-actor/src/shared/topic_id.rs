@@ -39,6 +39,8 @@ pub(super) struct CommitEvidence {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct TopicIds {
     current: Option<Uuid>,
+    /// The epoch of the partition's latest known leader.
+    leader_epoch: Option<i32>,
     /// The id of the deleted topic of the same name, and the partition's last position in that topic.
     predecessor: Option<(Uuid, i64)>,
     /// The data epoch under which the committed offset is looked up again, after a change of the id.
@@ -48,6 +50,7 @@ pub(super) struct TopicIds {
 impl TopicIds {
     pub(super) const UNKNOWN: Self = Self {
         current: None,
+        leader_epoch: None,
         predecessor: None,
         second_lookup: None,
     };
@@ -75,15 +78,25 @@ impl PartitionState {
         }
     }
 
-    /// Updates the partition's topic id from the cluster metadata. If the metadata has no id for the topic, the
-    /// previous id is kept.
+    /// The [topic id](Self::topic_id), and the epoch of the partition's latest known leader.
+    #[doc(hidden)]
+    pub fn log_id(&self) -> (Option<Uuid>, Option<i32>) {
+        let ids = self.lock().topic_ids;
+        (ids.current, ids.leader_epoch)
+    }
+
+    /// Updates the partition's topic id and leader epoch from the cluster metadata. If the metadata lacks one, the
+    /// previous value is kept.
     pub(crate) fn identify(&self, topics: &mut Cursor<'_, TopicMetadata>) {
-        let known = topics.get(self.name.topic());
-        if let Some(id) = known.map(|known| known.topic.id).filter(|id| !id.is_nil()) {
-            let mut progress = self.lock();
-            if progress.topic_ids.current.replace(id) != Some(id) {
-                progress.entry.change();
-            }
+        let Some(known) = topics.get(self.name.topic()) else {
+            return;
+        };
+        let (id, mut progress) = (known.topic.id, self.lock());
+        if let Some((_, epoch)) = known.leader(self.name.partition()) {
+            progress.topic_ids.leader_epoch = Some(epoch);
+        }
+        if !id.is_nil() && progress.topic_ids.current.replace(id) != Some(id) {
+            progress.entry.change();
         }
     }
 

@@ -6,24 +6,47 @@
 //! A record's age counts from its timestamp, or from when this member first saw the log end beyond it, if that is earlier or the
 //! timestamp is missing. Counting from when it becomes the first in line would let one wrong clock cost a delay for each record.
 
-use std::collections::VecDeque;
+mod sightings;
+
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use kafka_types::TopicPartition;
 
+use self::sightings::Sightings;
 use super::Scheduler;
 use crate::wall_time::WallTime;
 
-/// A partition keeps about twice this many sightings per delay. Merging the others prolongs a delay by at most this fraction.
-const SIGHTINGS: u32 = 64;
+/// For how long the sightings of a revoked partition are kept for its return.
+const RETENTION: Duration = Duration::from_secs(24 * 3_600);
 
 /// The resolution of timestamps.
 const MILLISECOND: Duration = Duration::from_millis(1);
+
+/// While this stays the same, each offset of a partition names the same record.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LogId {
+    /// The CRC-32 of the topic's id.
+    pub(crate) topic: u32,
+    pub(crate) leader_epoch: Option<i32>,
+}
+
+impl LogId {
+    /// The log of the topic `topic_id` under its current leader.
+    pub fn new(topic_id: Option<[u8; 16]>, leader_epoch: Option<i32>) -> Self {
+        Self {
+            topic: topic_id.map_or(0, |id| crc32fast::hash(&id)),
+            leader_epoch: leader_epoch.filter(|epoch| *epoch >= 0),
+        }
+    }
+}
 
 /// What the caller sees of a partition's log, and when.
 #[derive(Debug, Clone, Copy)]
 #[non_exhaustive]
 pub struct LogView {
+    log: LogId,
     end: Option<i64>,
     now: Instant,
     wall: WallTime,
@@ -31,8 +54,13 @@ pub struct LogView {
 
 impl LogView {
     /// A log that ends at `end`, if that is known.
-    pub const fn new(end: Option<i64>, now: Instant, wall: WallTime) -> Self {
-        Self { end, now, wall }
+    pub const fn new(log: LogId, end: Option<i64>, now: Instant, wall: WallTime) -> Self {
+        Self {
+            log,
+            end,
+            now,
+            wall,
+        }
     }
 }
 
@@ -56,51 +84,27 @@ impl Due {
     }
 }
 
-/// Offsets that the log end has reached, each with a time at which it had. Both ascend.
-#[derive(Debug, Default)]
-struct Sightings(VecDeque<(i64, Instant)>);
-
-impl Sightings {
-    fn add(&mut self, end: i64, now: Instant, delay: Duration) {
-        if self.0.back().is_some_and(|(latest, _)| *latest >= end) {
-            return;
-        }
-        let before_latest = self.0.iter().nth_back(1);
-        if before_latest.is_some_and(|(_, at)| now < *at + delay / SIGHTINGS) {
-            self.0.pop_back();
-        }
-        self.0.push_back((end, now));
-        while self.0.get(1).is_some_and(|(_, at)| *at + delay <= now) {
-            self.0.pop_front();
-        }
-    }
-
-    /// Forgets the offsets beyond `end`. After a truncation, other records will have them.
-    fn truncate(&mut self, end: i64) {
-        let first_beyond = self.0.partition_point(|(seen, _)| *seen <= end);
-        self.0.truncate(first_beyond + 1);
-        if let Some((seen, _)) = self.0.get_mut(first_beyond) {
-            *seen = end;
-        }
-    }
-
-    /// The end that was seen at least one delay ago.
-    fn due_end(&self, now: Instant, delay: Duration) -> i64 {
-        let due = self.0.iter().take_while(|(_, at)| *at + delay <= now);
-        due.last().map_or(0, |(end, _)| *end)
-    }
-
-    fn seen_at(&self, offset: i64) -> Option<Instant> {
-        Some(self.0.iter().find(|(end, _)| *end > offset)?.1)
-    }
-}
-
 /// What one assignment of a partition knows about its delay.
 #[derive(Debug, Default)]
 pub(super) struct Delay {
     sightings: Sightings,
     /// When its next record is due, if that is in the future.
     pub(super) until: Option<Instant>,
+}
+
+/// The sightings of revoked partitions, so that one that returns does not begin its wait again.
+#[derive(Debug, Default)]
+pub(super) struct Departed {
+    /// Each with about the time of its revocation.
+    sightings: BTreeMap<TopicPartition, (Sightings, Instant)>,
+    /// The time of the latest view of any log.
+    now: Option<Instant>,
+}
+
+impl Departed {
+    pub(super) fn expire(&mut self) {
+        (self.sightings).retain(|_, (_, since)| self.now < Some(*since + RETENTION));
+    }
 }
 
 const fn millis(time: WallTime) -> i64 {
@@ -117,7 +121,7 @@ impl<T> Scheduler<T> {
         let partition = &self.partitions[id];
         Some(Due {
             latest_timestamp: wall.before(delay).map_or(-1, millis),
-            seen_end: partition.assigned.delay.sightings.due_end(now, delay),
+            seen_end: partition.assigned.delay.sightings.due_end(now),
             bound: partition.bound(),
         })
     }
@@ -135,10 +139,26 @@ impl<T> Scheduler<T> {
     }
 
     fn see(&mut self, id: usize, view: LogView) {
-        if let (Some(end), Some(delay)) = (view.end, self.route_of(id).delay) {
-            let sightings = &mut self.partitions[id].assigned.delay.sightings;
-            sightings.truncate(end);
-            sightings.add(end, view.now, delay);
+        if let Some(delay) = self.route_of(id).delay {
+            self.departed.now = Some(view.now);
+            (self.partitions[id].assigned.delay.sightings).see(view, delay);
+        }
+    }
+
+    /// Ends the wait of a partition that is being revoked, and keeps its sightings.
+    pub(super) fn suspend_delay(&mut self, id: usize) {
+        self.set_delayed(id, None);
+        let partition = &mut self.partitions[id];
+        let sightings = std::mem::take(&mut partition.assigned.delay.sightings);
+        if let Some(kept) = sightings.bequeath().zip(self.departed.now) {
+            (self.departed.sightings).insert(partition.name.clone(), kept);
+        }
+    }
+
+    pub(super) fn resume_delay(&mut self, id: usize) {
+        let partition = &mut self.partitions[id];
+        if let Some((sightings, _)) = self.departed.sightings.remove(&partition.name) {
+            partition.assigned.delay.sightings = sightings;
         }
     }
 
@@ -151,13 +171,13 @@ impl<T> Scheduler<T> {
         self.see(id, view);
         let delay = self.route_of(id).delay.unwrap_or_default();
         let sightings = &mut self.partitions[id].assigned.delay.sightings;
-        sightings.add(offset.saturating_add(1), now, delay);
-        let since_seen = now.saturating_duration_since(sightings.seen_at(offset).unwrap_or(now));
+        sightings.add(offset.saturating_add(1), view, delay);
         let since_stamped = u64::try_from(timestamp).map_or(Duration::ZERO, |millis| {
             wall.since(WallTime::from_nanos(millis.saturating_mul(1_000_000)))
         });
-        let rest = delay.saturating_sub(since_seen.max(since_stamped));
-        self.set_delayed(id, Some(now + rest.max(MILLISECOND)));
+        let by_stamp = now + delay.saturating_sub(since_stamped);
+        let due = (sightings.due_at(offset)).map_or(by_stamp, |due| due.min(by_stamp));
+        self.set_delayed(id, Some(due.max(now + MILLISECOND)));
         self.refresh(id);
     }
 
@@ -189,37 +209,5 @@ impl<T> Scheduler<T> {
     pub fn delayed(&self, now: Instant) -> impl Iterator<Item = (&TopicPartition, Duration)> {
         let rest = move |until: &Instant| until.saturating_duration_since(now);
         (self.delayed.iter()).map(move |(until, id)| (&self.partitions[*id].name, rest(until)))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const SECOND: Duration = Duration::from_secs(1);
-    const HOUR: Duration = Duration::from_secs(3_600);
-
-    #[test]
-    fn merged_sightings_are_few_and_never_early() {
-        let (mut sightings, start) = (Sightings::default(), actor_kit::now());
-        for second in 0..20_000 {
-            let now = start + SECOND * second;
-            sightings.add(second.into(), now, HOUR);
-            assert!(sightings.0.len() <= 2 * SIGHTINGS as usize + 2);
-            let exact = i64::from(second.saturating_sub(3_600));
-            let latest = exact - i64::from(3_600 / SIGHTINGS) - 1;
-            assert!((latest..=exact).contains(&sightings.due_end(now, HOUR)));
-        }
-    }
-
-    #[test]
-    fn offsets_that_a_truncation_has_removed_are_seen_again() {
-        let (mut sightings, start) = (Sightings::default(), actor_kit::now());
-        sightings.add(100, start, HOUR);
-        sightings.add(200, start + HOUR / 4, HOUR);
-        sightings.truncate(50);
-        sightings.add(150, start + HOUR / 2, HOUR);
-        let times = [49, 50, 150].map(|offset| sightings.seen_at(offset));
-        assert_eq!(times, [Some(start), Some(start + HOUR / 2), None]);
     }
 }

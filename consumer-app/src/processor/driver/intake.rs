@@ -10,10 +10,11 @@ use std::time::{Duration, Instant};
 
 use buffer_actor::{MovedEnds, PartitionState, ReadLimit};
 use futures_util::future::Either;
-use processor_machine::{Arrival, LogView, OrderKey, Oversized, Position, Shortage};
+use processor_machine::{Arrival, LogId, LogView, OrderKey, Oversized, Position, Shortage};
 use record_batch::{PackedRecord, Record};
 use tokio::time::sleep;
 use tracing::warn;
+use uuid::Uuid;
 
 use crate::facade::read_limit;
 use crate::processor::model::assignment::Assignment;
@@ -129,8 +130,10 @@ impl<'a> Intake<'a> {
 
     /// A record of an open transaction exists already, so its delay begins with the high watermark.
     fn view(&self, partition: &PartitionState) -> LogView {
+        let (topic_id, leader_epoch) = partition.log_id();
+        let log = LogId::new(topic_id.map(Uuid::into_bytes), leader_epoch);
         let end = partition.known_end(ReadLimit::HighWatermark);
-        LogView::new(end, actor_kit::now(), self.shared.settings.wall_time())
+        LogView::new(log, end, actor_kit::now(), self.shared.settings.wall_time())
     }
 
     /// Like [`view`](Self::view), and makes a review see the next change of the log end.

@@ -1,0 +1,88 @@
+//! Records with a missing or future timestamp, whose partition moves more often than the delay.
+
+use test_broker::ApiKey;
+
+use super::super::pipeline::{cluster, start};
+use super::*;
+
+const DELAY: Duration = Duration::from_secs(600);
+
+/// The timestamps for a record that is written at the given time: none, a year ahead, and half a delay ahead.
+const STAMPS: [fn(i64) -> i64; 3] = [|_| -1, |now| now + 31_536_000_000, |now| now + 300_000];
+
+/// The value is the time of the write.
+fn write(broker: &TestBroker, stamp: fn(i64) -> i64) {
+    let now = millis(wall_time());
+    let record = ProducerRecord::new(now.to_string()).timestamp(stamp(now));
+    broker.produce("t", 0, [record]).unwrap();
+}
+
+/// For how long each record has waited until its call.
+#[derive(Clone, Default)]
+struct Waits(Arc<Mutex<Vec<Duration>>>);
+
+impl Waits {
+    fn start(&self, processor: Processor) -> Service {
+        let own = self.clone();
+        start(processor, move |record| {
+            let written: i64 = record.value_str().unwrap().unwrap().parse().unwrap();
+            let wait = Duration::from_millis((millis(wall_time()) - written) as u64);
+            own.0.lock().unwrap().push(wait);
+            std::future::ready(Ok(()))
+        })
+    }
+
+    #[track_caller]
+    fn assert(&self, count: usize, longest: Duration) {
+        let waits = self.0.lock().unwrap();
+        assert_eq!(waits.len(), count);
+        let is_timely = |wait| (DELAY..=longest).contains(wait);
+        assert!(waits.iter().all(is_timely), "{waits:?}");
+    }
+}
+
+fn eager(broker: &TestBroker) -> Processor {
+    let member = member(broker).set("partition.assignment.strategy", "range");
+    delayed(member, DELAY)
+}
+
+async fn rebalance_each_minute(service: &Service, minutes: u32) {
+    let consumer = service.handle.consumer().await.unwrap();
+    for _ in 0..minutes {
+        sleep(MINUTE).await;
+        consumer.enforce_rebalance("test").unwrap();
+    }
+}
+
+/// The first record has a valid timestamp, so the member does not meet the others for most of their delay.
+#[test]
+fn a_partition_that_returns_to_its_process_continues_its_wait() {
+    for stamp in STAMPS {
+        run_timed(async {
+            let (broker, waits) = (cluster(TestBroker::builder(), 1, 0), Waits::default());
+            write(&broker, |now| now);
+            (0..20).for_each(|_| write(&broker, stamp));
+            let service = waits.start(eager(&broker));
+            rebalance_each_minute(&service, 11).await;
+            waits.assert(21, DELAY + SECOND * 10);
+        });
+    }
+}
+
+#[test]
+fn a_topic_that_is_recreated_during_a_rebalance_has_its_own_wait() {
+    run_timed(async {
+        let (broker, waits) = (cluster(TestBroker::builder(), 1, 0), Waits::default());
+        (0..5).for_each(|_| write(&broker, STAMPS[0]));
+        let service = waits.start(eager(&broker));
+        sleep(DELAY / 2).await;
+        let delay = test_broker::Fault::delay(SECOND * 5).on(ApiKey::JoinGroup);
+        broker.inject(delay.times(1));
+        rebalance_each_minute(&service, 1).await;
+        sleep(SECOND * 2).await;
+        broker.recreate_topic("t").unwrap();
+        (0..8).for_each(|_| write(&broker, STAMPS[0]));
+        rebalance_each_minute(&service, 11).await;
+        waits.assert(8, DELAY + SECOND * 10);
+    });
+}
