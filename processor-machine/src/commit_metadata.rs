@@ -207,6 +207,7 @@ impl Finished {
         partition: &TopicPartition,
         committed: i64,
     ) -> Result<Self, Unreadable> {
+        let (text, _) = crate::seen_metadata::split(text);
         if text.is_empty() {
             return Ok(Self::default());
         }
@@ -287,11 +288,22 @@ fn checksum(
     partition: &TopicPartition,
     committed: i64,
 ) -> [u8; CHECKSUM_BYTES] {
+    // Without the prefix, changing it would shift the fields of a body that still verifies.
+    let prefix = match version {
+        Version::V1 => "",
+        _ => version.prefix(),
+    };
+    checksum_with(prefix, body, partition, committed)
+}
+
+pub(crate) fn checksum_with(
+    prefix: &str,
+    body: &[u8],
+    partition: &TopicPartition,
+    committed: i64,
+) -> [u8; CHECKSUM_BYTES] {
     let mut crc = crc32fast::Hasher::new();
-    // Without this, a changed prefix would shift the fields of a body that still verifies.
-    if version != Version::V1 {
-        crc.update(version.prefix().as_bytes());
-    }
+    crc.update(prefix.as_bytes());
     crc.update(partition.topic().as_bytes());
     crc.update(&partition.partition().to_be_bytes());
     crc.update(&committed.to_be_bytes());
@@ -303,7 +315,7 @@ pub(crate) fn varint_length(value: u64) -> u32 {
     value.max(1).ilog2() / 7 + 1
 }
 
-fn put_varint(out: &mut Vec<u8>, mut value: u64) {
+pub(crate) fn put_varint(out: &mut Vec<u8>, mut value: u64) {
     while value >= 0x80 {
         out.push(value as u8 | 0x80);
         value >>= 7;
@@ -312,7 +324,7 @@ fn put_varint(out: &mut Vec<u8>, mut value: u64) {
 }
 
 /// Reads at most 63 bits.
-fn take_varint(bytes: &mut &[u8]) -> Option<u64> {
+pub(crate) fn take_varint(bytes: &mut &[u8]) -> Option<u64> {
     let mut value = 0;
     for shift in (0..63).step_by(7) {
         let byte = *bytes.split_off_first()?;

@@ -85,6 +85,7 @@ mod laggards;
 mod planner;
 mod queue;
 mod scheduler;
+mod seen_metadata;
 mod sorted;
 #[cfg(test)]
 mod tests;

@@ -1,10 +1,10 @@
 //! Keeps a route's records from starting before their timestamp plus its delay.
 //!
-//! A partition stops at its first record that is not due, which stays with the consumer. Waiting thus takes no slot, no attempt and no
-//! commit metadata, and a new owner needs no stored state.
+//! A partition stops at its first record that is not due, which stays with the consumer. Waiting thus takes no slot and no attempt.
 //!
-//! A record's age counts from its timestamp, or from when this member first saw the log end beyond it, if that is earlier or the
-//! timestamp is missing. Counting from when it becomes the first in line would let one wrong clock cost a delay for each record.
+//! A record's age counts from its timestamp, or from when a member first saw the log end beyond it, if that is earlier or the
+//! timestamp is missing. Counting from when it becomes the first in line would let one wrong clock cost a delay for each record. Only
+//! such records make commits carry those [sightings], without which each new owner would begin the wait again.
 
 mod sightings;
 
@@ -15,6 +15,8 @@ use kafka_types::TopicPartition;
 
 use self::sightings::Sightings;
 use super::Scheduler;
+use super::changes::List;
+use crate::seen_metadata::Seen;
 use crate::wall_time::WallTime;
 
 /// For how long the sightings of a revoked partition are kept for its return.
@@ -141,7 +143,11 @@ impl<T> Scheduler<T> {
     fn see(&mut self, id: usize, view: LogView) {
         if let Some(delay) = self.route_of(id).delay {
             self.departed.now = Some(view.now);
-            (self.partitions[id].assigned.delay.sightings).see(view, delay);
+            let sightings = &mut self.partitions[id].assigned.delay.sightings;
+            if sightings.are_stored() {
+                self.changes.add_to(List::Commit, id);
+            }
+            sightings.see(view, delay);
         }
     }
 
@@ -162,6 +168,40 @@ impl<T> Scheduler<T> {
         }
     }
 
+    /// Continues the wait of a newly assigned partition from the `metadata` of its commit at `offset`.
+    pub fn restore_delay(
+        &mut self,
+        name: &TopicPartition,
+        offset: i64,
+        metadata: &str,
+        now: Instant,
+        wall: WallTime,
+    ) {
+        if let Some(id) = self.assigned_id(name)
+            && let Some(delay) = self.route_of(id).delay
+            && let Some(stored) = Seen::decode(metadata, name, offset)
+        {
+            (self.partitions[id].assigned.delay.sightings).inherit(stored, now, wall, delay);
+        }
+    }
+
+    /// Adds what [`restore_delay`](Self::restore_delay) needs to the `metadata` of a commit at `offset`, within `limit` characters.
+    pub fn store_delay(
+        &self,
+        name: &TopicPartition,
+        offset: i64,
+        metadata: &mut String,
+        limit: usize,
+    ) {
+        if let Some(id) = self.assigned_id(name)
+            && let Some(delay) = self.route_of(id).delay
+            && let Some(seen) =
+                (self.partitions[id].assigned.delay.sightings).to_store(offset, delay)
+        {
+            seen.append(metadata, name, offset, limit);
+        }
+    }
+
     /// Stops the partition at its next record, which [`Due`] does not include, until that is due. From now on, the caller must pass
     /// the changes of its log end to [`see_log_end`](Self::see_log_end).
     pub fn delay(&mut self, name: &TopicPartition, offset: i64, timestamp: i64, view: LogView) {
@@ -172,6 +212,7 @@ impl<T> Scheduler<T> {
         let delay = self.route_of(id).delay.unwrap_or_default();
         let sightings = &mut self.partitions[id].assigned.delay.sightings;
         sightings.add(offset.saturating_add(1), view, delay);
+        sightings.wait_for(offset, timestamp, delay);
         let since_stamped = u64::try_from(timestamp).map_or(Duration::ZERO, |millis| {
             wall.since(WallTime::from_nanos(millis.saturating_mul(1_000_000)))
         });

@@ -318,10 +318,14 @@ fn collect(shared: &Shared, partitions: &[TopicPartition], scope: Scope) -> Boun
 /// A partition's commit, and whether its metadata has room for all finished offsets.
 fn encode(state: &State, partition: &TopicPartition) -> Option<(OffsetAndMetadata, bool)> {
     let limit = state.commits.metadata_limit(partition);
-    let commit = state
-        .scheduler
-        .tracker(partition)?
-        .commit(partition, limit)?;
+    let scheduler = &state.scheduler;
+    let mut commit = scheduler.tracker(partition)?.commit(partition, limit)?;
+    scheduler.store_delay(
+        partition,
+        commit.position.offset,
+        &mut commit.metadata,
+        limit,
+    );
     let next = OffsetAndMetadata {
         offset: commit.position.offset,
         leader_epoch: commit.position.leader_epoch,

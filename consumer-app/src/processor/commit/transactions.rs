@@ -258,10 +258,11 @@ fn select(shared: &Shared, planner: &mut Planner) -> Vec<Part> {
                     metadata,
                 })
             };
-            let (selection, next) =
+            let (selection, mut next) =
                 state
                     .scheduler
                     .select(&partition, is_in_order, planner, encode)?;
+            (state.scheduler).store_delay(&partition, next.offset, &mut next.metadata, limit);
             let stored = state.commits.stored_for(&partition, topic_id);
             let is_stored = stored.is_some_and(|stored| is_same(stored, &next));
             if selection.records.is_empty() && is_stored {

@@ -107,6 +107,8 @@ async fn adopt(
         _ = shared.stopping.wait() => return,
         () = log_start::skip_deleted(shared, &mut trackers, limit / 2) => {}
     }
+    let times =
+        (shared.settings.has_delay()).then(|| (shared.settings.wall_time(), actor_kit::now()));
     shared.with(|state| {
         if shared.stopping.initialized() {
             return;
@@ -115,6 +117,19 @@ async fn adopt(
         let added = trackers.into_iter().zip(&routes);
         (state.scheduler)
             .assign(added.map(|((partition, tracker), route)| (partition, *route, tracker)));
+        if let Some((wall, now)) = times {
+            for (partition, next) in &committed {
+                if let Some(next) = next {
+                    (state.scheduler).restore_delay(
+                        partition,
+                        next.offset,
+                        &next.metadata,
+                        now,
+                        wall,
+                    );
+                }
+            }
+        }
         commits.restored(state, committed);
         for (partition, route) in partitions.iter().zip(&routes) {
             let assignment = Assignment::new(partition.clone(), *route);

@@ -4,15 +4,27 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use super::{LogId, LogView};
+use crate::seen_metadata::Seen;
+use crate::wall_time::WallTime;
 
 /// A partition keeps about twice this many sightings per delay. Merging the others prolongs a delay by at most this fraction.
 const SIGHTINGS: u32 = 64;
+
+/// The same for the sightings in a commit. A timestamp that is ahead by less than this fraction needs none.
+const STORED_SIGHTINGS: u32 = 16;
 
 #[derive(Debug, Clone, Copy)]
 struct Sighting {
     end: i64,
     /// One delay after the log had reached `end`.
     due: Instant,
+    /// When it had, in milliseconds since 1970.
+    millis: u64,
+}
+
+/// Rounds up, so that no call is early.
+const fn millis(time: WallTime) -> u64 {
+    time.as_nanos().div_ceil(1_000_000)
 }
 
 /// The log that the sightings are about.
@@ -31,6 +43,8 @@ enum Subject {
 pub(super) struct Sightings {
     subject: Subject,
     entries: VecDeque<Sighting>,
+    /// The log end when a record without a usable timestamp last waited. Commits before it carry the sightings.
+    needed_end: i64,
 }
 
 impl Sightings {
@@ -52,16 +66,18 @@ impl Sightings {
 
     /// Notes that the log has reached `end`.
     pub(super) fn add(&mut self, end: i64, view: LogView, delay: Duration) {
-        let due = view.now + delay;
-        self.push(Sighting { end, due }, view.now, delay / SIGHTINGS);
+        let (due, millis) = (view.now + delay, millis(view.wall));
+        self.push(Sighting { end, due, millis }, view.now, delay / SIGHTINGS);
     }
 
     /// Replaces the latest sighting if that delays its records by less than `step`.
-    fn push(&mut self, new: Sighting, now: Instant, step: Duration) {
+    fn push(&mut self, mut new: Sighting, now: Instant, step: Duration) {
         let entries = &mut self.entries;
         if entries.back().is_some_and(|latest| latest.end >= new.end) {
             return;
         }
+        // The system clock may have been set back.
+        new.millis = (entries.back()).map_or(new.millis, |latest| new.millis.max(latest.millis));
         let before_latest = entries.iter().nth_back(1);
         if before_latest.is_some_and(|before| new.due < before.due + step) {
             entries.pop_back();
@@ -96,6 +112,67 @@ impl Sightings {
         Some(self.covering(offset)?.due)
     }
 
+    /// Notes a waiting record. If its timestamp would not tell the next owner its age, commits must.
+    pub(super) fn wait_for(&mut self, offset: i64, timestamp: i64, delay: Duration) {
+        let is_usable = |seen: &Sighting| {
+            let ahead = u64::try_from(timestamp).map(|stamp| stamp.saturating_sub(seen.millis));
+            ahead.is_ok_and(|ahead| Duration::from_millis(ahead) <= delay / STORED_SIGHTINGS)
+        };
+        if !self.covering(offset).is_some_and(is_usable) {
+            self.needed_end = self.entries.back().map_or(0, |latest| latest.end);
+        }
+    }
+
+    /// Whether a commit may carry them.
+    pub(super) const fn are_stored(&self) -> bool {
+        self.needed_end > 0
+    }
+
+    /// What a commit of `committed` carries.
+    pub(super) fn to_store(&self, committed: i64, delay: Duration) -> Option<Seen> {
+        let log = self.log().filter(|_| committed < self.needed_end)?;
+        let step = (delay / STORED_SIGHTINGS).as_millis() as u64;
+        let mut ends: Vec<(i64, u64)> = Vec::new();
+        for seen in self.entries.iter().filter(|seen| seen.end > committed) {
+            let before_latest = ends.iter().nth_back(1);
+            if before_latest.is_some_and(|(_, millis)| seen.millis < millis.saturating_add(step))
+                || ends.last().is_some_and(|(end, _)| *end == seen.end)
+            {
+                ends.pop();
+            }
+            ends.push((seen.end, seen.millis));
+        }
+        Some(Seen {
+            log,
+            needed_end: self.needed_end,
+            ends,
+        })
+    }
+
+    /// Adds the sightings of a commit to those that this process has kept, unless those are of another log.
+    pub(super) fn inherit(&mut self, stored: Seen, now: Instant, wall: WallTime, delay: Duration) {
+        if self.log() != Some(stored.log) {
+            *self = Self::default();
+        }
+        self.subject = Subject::Inherited(stored.log);
+        self.needed_end = self.needed_end.max(stored.needed_end);
+        let stored = stored.ends.into_iter().map(|(end, seen)| {
+            // Another host's clock may be ahead.
+            let seen = seen.min(millis(wall));
+            let age = wall.since(WallTime::from_nanos(seen * 1_000_000));
+            Sighting {
+                end,
+                due: now + delay.saturating_sub(age),
+                millis: seen,
+            }
+        });
+        let mut all = Vec::from_iter(self.entries.drain(..).chain(stored));
+        all.sort_by_key(|seen| seen.due);
+        for seen in all {
+            self.push(seen, now, Duration::ZERO);
+        }
+    }
+
     /// The sightings for the partition's next assignment, if there are any.
     pub(super) fn bequeath(mut self) -> Option<Self> {
         self.subject = Subject::Inherited(self.log()?);
@@ -113,7 +190,6 @@ impl Sightings {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::WallTime;
 
     const SECOND: Duration = Duration::from_secs(1);
     const HOUR: Duration = Duration::from_secs(3_600);
@@ -164,5 +240,42 @@ mod tests {
             sightings.see(LogView { log, ..later }, HOUR);
             assert_eq!(sightings.due_end(later.now), due_end);
         }
+    }
+
+    #[test]
+    fn stored_sightings_are_few_never_early_and_do_not_drift_over_many_owners() {
+        let (mut stored, start): (Option<Seen>, _) = (None, actor_kit::now());
+        let mut due_end = 0;
+        for second in (0..20_000).step_by(10) {
+            let (mut owner, view) = (
+                Sightings::default(),
+                view(i64::from(second) + 1, start, SECOND * second),
+            );
+            if let Some(stored) = stored {
+                owner.inherit(stored, view.now, view.wall, HOUR);
+            }
+            owner.see(view, HOUR);
+            due_end = owner.due_end(view.now).max(due_end);
+            let exact = (i64::from(second) - 3_599).max(0);
+            assert!((exact - i64::from(3_600 / STORED_SIGHTINGS)..=exact).contains(&due_end));
+            owner.wait_for(due_end, -1, HOUR);
+            stored = owner.to_store(due_end, HOUR);
+            assert!(stored.as_ref().unwrap().ends.len() <= 2 * STORED_SIGHTINGS as usize + 2);
+        }
+    }
+
+    #[test]
+    fn a_stored_time_in_the_future_costs_one_delay() {
+        let (mut owner, view) = (
+            Sightings::default(),
+            view(5, actor_kit::now(), Duration::ZERO),
+        );
+        let stored = Seen {
+            log: view.log,
+            needed_end: 5,
+            ends: vec![(5, u64::MAX)],
+        };
+        owner.inherit(stored, view.now, view.wall, HOUR);
+        assert_eq!(owner.due_at(0), Some(view.now + HOUR));
     }
 }

@@ -1,5 +1,6 @@
 //! Records with a missing or future timestamp, whose partition moves more often than the delay.
 
+use consumer_app::processor::Order;
 use test_broker::ApiKey;
 
 use super::super::pipeline::{cluster, start};
@@ -84,5 +85,97 @@ fn a_topic_that_is_recreated_during_a_rebalance_has_its_own_wait() {
         (0..8).for_each(|_| write(&broker, STAMPS[0]));
         rebalance_each_minute(&service, 11).await;
         waits.assert(8, DELAY + SECOND * 10);
+    });
+}
+
+fn instance(broker: &TestBroker, is_exactly_once: bool) -> Processor {
+    match is_exactly_once {
+        true => eager(broker).exactly_once(),
+        false => eager(broker),
+    }
+}
+
+#[test]
+fn frequent_restarts_cost_a_steady_stream_one_delay() {
+    for (stamp, is_exactly_once) in STAMPS.into_iter().zip([false, true, false]) {
+        run_timed(async {
+            let (broker, waits) = (cluster(TestBroker::builder(), 1, 0), Waits::default());
+            for minute in 0..42 {
+                let service = waits.start(instance(&broker, is_exactly_once));
+                for _ in 0..4 {
+                    if minute < 30 {
+                        write(&broker, stamp);
+                    }
+                    sleep(MINUTE / 4).await;
+                }
+                service.stop().await;
+            }
+            waits.assert(120, DELAY + DELAY / 16 + SECOND * 15);
+            assert_eq!(broker.committed("g", "t", 0).unwrap().metadata, "");
+        });
+    }
+}
+
+#[test]
+fn frequent_crashes_cost_one_delay() {
+    for (key, value) in PROTOCOLS {
+        run_timed(async {
+            let (broker, waits) = (cluster(TestBroker::builder(), 1, 0), Waits::default());
+            (0..20).for_each(|_| write(&broker, STAMPS[0]));
+            for _ in 0..4 {
+                let service = waits.start(delayed(member(&broker).set(key, value), DELAY));
+                sleep(MINUTE * 3).await;
+                service.task.abort();
+            }
+            waits.assert(20, DELAY + SECOND * 10);
+        });
+    }
+}
+
+#[test]
+fn a_successor_neither_delays_an_unfinished_record_again_nor_repeats_later_ones() {
+    for is_exactly_once in [false, true] {
+        run_timed(async {
+            let broker = cluster(TestBroker::builder(), 1, 0);
+            let instance = || instance(&broker, is_exactly_once).order(Order::Unordered);
+            (0..5).for_each(|_| write(&broker, STAMPS[0]));
+            let first = start(instance(), |record| hang_if(record.offset() == 1));
+            sleep(DELAY + MINUTE).await;
+            assert_eq!(first.stop().await.len(), 4);
+            let second = start(instance(), succeed);
+            sleep(SECOND * 20).await;
+            assert_eq!(second.stop().await.offsets(0), [1]);
+        });
+    }
+}
+
+#[test]
+fn records_that_replace_truncated_ones_between_two_owners_have_their_own_wait() {
+    run_timed(async {
+        let (broker, waits) = (cluster(TestBroker::builder(), 1, 0), Waits::default());
+        (0..5).for_each(|_| write(&broker, STAMPS[0]));
+        let first = waits.start(eager(&broker));
+        sleep(DELAY / 2).await;
+        first.stop().await;
+        broker.truncate("t", 0, 0).unwrap();
+        broker.move_leader("t", 0, 2).unwrap();
+        (0..8).for_each(|_| write(&broker, STAMPS[0]));
+        let _second = waits.start(eager(&broker));
+        sleep(DELAY + MINUTE).await;
+        waits.assert(8, DELAY + SECOND * 10);
+    });
+}
+
+#[test]
+fn valid_timestamps_add_nothing_to_the_commit_metadata() {
+    run_timed(async {
+        let (broker, waits) = (cluster(TestBroker::builder(), 1, 0), Waits::default());
+        let _service = waits.start(eager(&broker));
+        for _ in 0..20 {
+            // The producer's clock is slightly ahead.
+            write(&broker, |now| now + 2_000);
+            sleep(MINUTE).await;
+            assert_eq!(broker.committed("g", "t", 0).unwrap().metadata, "");
+        }
     });
 }

@@ -1,0 +1,160 @@
+//! The part of the commit metadata that says since when the waiting records of a delayed partition exist.
+//!
+//! This is a stored format, specified in `docs/decisions/processor.md`. It follows the [list of finished offsets](crate::Finished), or
+//! stands alone. It is written only for records without a usable timestamp, and a reader that ignores it only delays them again.
+
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use kafka_types::TopicPartition;
+
+use crate::commit_metadata::{MAX_METADATA_LENGTH, checksum_with, put_varint, take_varint};
+use crate::scheduler::LogId;
+
+const PREFIX: &str = "seen.v1:";
+const SEPARATOR: char = ';';
+
+/// When the log had reached some offsets after the committed one.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Seen {
+    pub(crate) log: LogId,
+    /// Commits carry the sightings until they reach this offset.
+    pub(crate) needed_end: i64,
+    /// Log ends, each with a time in milliseconds since 1970. The ends rise, and the times do not fall.
+    pub(crate) ends: Vec<(i64, u64)>,
+}
+
+/// Splits commit metadata into the list of finished offsets and the encoded sightings.
+pub(crate) fn split(text: &str) -> (&str, Option<&str>) {
+    let (finished, last) = text.split_once(SEPARATOR).unwrap_or(("", text));
+    match last.strip_prefix(PREFIX) {
+        Some(seen) => (finished, Some(seen)),
+        None => (text, None),
+    }
+}
+
+impl Seen {
+    /// Appends the lowest ends that keep `text` within `limit` characters. Each must be after `committed`, as must `needed_end`.
+    pub(crate) fn append(
+        &self,
+        text: &mut String,
+        partition: &TopicPartition,
+        committed: i64,
+        limit: usize,
+    ) {
+        let used = text.len() + usize::from(!text.is_empty()) + PREFIX.len();
+        let characters = limit.min(MAX_METADATA_LENGTH).saturating_sub(used);
+        let capacity = (characters * 3 / 4).saturating_sub(size_of::<u32>());
+        let mut body = Vec::from(self.log.topic.to_be_bytes());
+        let epoch = self.log.leader_epoch.map(i32::unsigned_abs);
+        put_varint(&mut body, epoch.map_or(0, |epoch| u64::from(epoch) + 1));
+        put_varint(&mut body, self.needed_end.abs_diff(committed));
+        let (mut length, mut previous) = (None, (committed, 0));
+        for &(end, millis) in &self.ends {
+            put_varint(&mut body, end.abs_diff(previous.0));
+            put_varint(&mut body, millis - previous.1);
+            if body.len() > capacity {
+                break;
+            }
+            (length, previous) = (Some(body.len()), (end, millis));
+        }
+        let Some(length) = length else { return };
+        body.truncate(length);
+        body.extend(checksum_with(PREFIX, &body, partition, committed));
+        text.extend((!text.is_empty()).then_some(SEPARATOR));
+        text.push_str(PREFIX);
+        URL_SAFE_NO_PAD.encode_string(body, text);
+    }
+
+    /// Reads the sightings in the metadata of the offset `committed`; `None` if it has none, or they are damaged.
+    pub(crate) fn decode(text: &str, partition: &TopicPartition, committed: i64) -> Option<Self> {
+        let encoded = split(text)
+            .1
+            .filter(|_| text.len() <= MAX_METADATA_LENGTH)?;
+        let bytes = URL_SAFE_NO_PAD.decode(encoded).ok()?;
+        let (body, _) = (bytes.split_last_chunk())
+            .filter(|(body, sum)| **sum == checksum_with(PREFIX, body, partition, committed))?;
+        let (topic, mut body) = body.split_first_chunk()?;
+        let epoch = take_varint(&mut body)?.checked_sub(1);
+        let log = LogId {
+            topic: u32::from_be_bytes(*topic),
+            leader_epoch: epoch.map(i32::try_from).transpose().ok()?,
+        };
+        let needed_end = committed.checked_add_unsigned(take_varint(&mut body)?)?;
+        let (mut ends, mut end, mut millis) = (Vec::new(), committed, 0_u64);
+        while !body.is_empty() {
+            end = end.checked_add_unsigned(take_varint(&mut body).filter(|step| *step > 0)?)?;
+            millis = millis.checked_add(take_varint(&mut body)?)?;
+            ends.push((end, millis));
+        }
+        Some(Self {
+            log,
+            needed_end,
+            ends,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Finished;
+
+    /// Every release must read this.
+    const FIXTURE: &str = "seen.v1:AQIDBAbmLuYugKDxwrE0ZODUA_Nb-xI";
+    const FINISHED: &str = "done.v1:AQGxBQHLIV-z_V4";
+
+    fn example() -> (Seen, TopicPartition) {
+        let seen = Seen {
+            log: LogId {
+                topic: 0x0102_0304,
+                leader_epoch: Some(5),
+            },
+            needed_end: 6_000,
+            ends: vec![(6_000, 1_800_000_000_000), (6_100, 1_800_000_060_000)],
+        };
+        (seen, TopicPartition::new("orders", 0))
+    }
+
+    #[test]
+    fn sightings_stand_alone_or_follow_the_finished_offsets() {
+        let (seen, name) = example();
+        for (finished, expected) in [
+            ("", FIXTURE.to_owned()),
+            (FINISHED, format!("{FINISHED};{FIXTURE}")),
+        ] {
+            let mut text = finished.to_owned();
+            seen.append(&mut text, &name, 10, usize::MAX);
+            assert_eq!(text, expected);
+            assert_eq!(Seen::decode(&text, &name, 10).as_ref(), Some(&seen));
+            let listed = Finished::decode(finished, &name, 10).unwrap();
+            assert_eq!(Finished::decode(&text, &name, 10), Ok(listed));
+        }
+    }
+
+    #[test]
+    fn a_limit_drops_the_highest_ends_and_no_finished_offset() {
+        let (seen, name) = example();
+        for limit in FINISHED.len()..100 {
+            let mut text = FINISHED.to_owned();
+            seen.append(&mut text, &name, 10, limit);
+            assert!(text.len() <= limit && split(&text).0 == FINISHED);
+            let read = Seen::decode(&text, &name, 10);
+            assert!(read.map_or(text == FINISHED, |read| seen.ends.starts_with(&read.ends)));
+        }
+    }
+
+    #[test]
+    fn damaged_sightings_and_those_of_another_offset_or_partition_are_ignored() {
+        let (_, name) = example();
+        assert_eq!(Seen::decode(FIXTURE, &name, 11), None);
+        assert_eq!(
+            Seen::decode(FIXTURE, &TopicPartition::new("orders", 1), 10),
+            None
+        );
+        for length in 0..FIXTURE.len() {
+            assert_eq!(Seen::decode(&FIXTURE[..length], &name, 10), None);
+            let changed = format!("{}~{}", &FIXTURE[..length], &FIXTURE[length + 1..]);
+            assert_eq!(Seen::decode(&changed, &name, 10), None);
+        }
+    }
+}
