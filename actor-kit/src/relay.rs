@@ -1,14 +1,16 @@
 //! Delivers frequent messages between actors of one thread without an allocation or a pass through Tokio's scheduler.
 //!
 //! An actix mailbox allocates twice for each message, and then schedules the recipient's task. A *relayed* message
-//! waits in a slot of its recipient instead, and the sender's task polls the recipient as soon as the sender has
-//! returned. The recipient runs its usual handler. Any other recipient, such as a mock, gets the message by mailbox.
+//! waits in a slot of its recipient instead. Once the sender's handler has returned, the sender polls the recipient,
+//! which runs its usual handler. The sender's own poll lasts meanwhile, so a message in return needs no further poll.
+//! Any other recipient, such as a mock, gets the message by mailbox.
 //!
 //! # Order
 //!
-//! An actor handles its messages in the order in which they were sent, whichever way they took:
+//! An actor handles the messages of its thread in the order in which they were sent, whichever way they took:
 //!
-//! - Actix empties the mailbox before it polls the slots, so a relayed message overtakes none in the mailbox.
+//! - Actix empties the mailbox before it polls the slots, so a relayed message overtakes none in the mailbox. An actor
+//!   whose poll has begun is past its mailbox, and therefore gets no relayed message after any actor has posted one.
 //! - [`Post::post`] first moves all waiting messages to their mailboxes, so that it overtakes none in a slot. **An
 //!   actor that relays must therefore send all its other messages with `post`, and none with `do_send`.**
 //! - No other task of the thread runs while a message waits in a slot.
@@ -16,9 +18,9 @@
 #[cfg(test)]
 mod tests;
 
-use std::any::Any;
+use std::any::{Any, TypeId};
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::hash::{Hash, Hasher};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::pin::Pin;
@@ -30,38 +32,81 @@ use actix::{
     Actor, ActorFuture, Addr, AsyncContext, Context, Handler, Message, Recipient, WeakRecipient,
 };
 
-thread_local! {
-    static PHASE: Cell<Phase> = const { Cell::new(Phase::Outside) };
-    static HOSTS: RefCell<Hosts> = const { RefCell::new(Hosts { all: BTreeMap::new(), due: Vec::new() }) };
-}
+/// The most polls that are nested. A fetch has three actors, and without a limit the stack would grow with the lanes.
+const MAX_DEPTH: u8 = 3;
 
-/// What the thread is running.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Phase {
-    /// Code after which nothing would deliver a relayed message.
-    Outside,
-    /// An actor whose own task was woken.
-    Woken,
-    /// An actor that is polled only for its relayed messages.
-    Delivering,
+thread_local! {
+    /// The number of nested polls. At 0, nothing would deliver a relayed message. The first is that of the woken actor.
+    static DEPTH: Cell<u8> = const { Cell::new(0) };
+    /// Whether a message was posted since the task was woken.
+    static HAS_POSTED: Cell<bool> = const { Cell::new(false) };
+    static IS_FOLLOWED: Cell<bool> = const { Cell::new(false) };
+    static HOSTS: RefCell<Hosts> = const { RefCell::new(Hosts { all: Vec::new(), due: Vec::new(), woken: None }) };
 }
 
 struct Hosts {
-    all: BTreeMap<MailboxId, Rc<Host>>,
-    /// The actors with waiting messages. The last runs first, which lets the others collect more for one poll.
+    /// The actors of the thread, sorted by mailbox.
+    all: Vec<(MailboxId, Rc<Host>)>,
+    /// The actors with waiting messages, unless their poll has begun. The last runs first, which lets the others collect
+    /// more for one poll.
     due: Vec<Rc<Host>>,
+    /// The [`Inbox`] of the actor whose task is running.
+    woken: Option<Rc<dyn Any>>,
+}
+
+impl Hosts {
+    /// Occupies a slot of the recipient, which the caller must fill. Returns `None` if the message must go by mailbox.
+    #[inline]
+    fn occupy<M: OneWay>(&mut self, mailbox: MailboxId) -> Option<Rc<Slot<M>>> {
+        let place = self.all.binary_search_by_key(&mailbox, |(id, _)| *id);
+        let host = &self.all[place.ok()?].1;
+        let is_polled = host.actor.try_borrow_mut().is_err();
+        if is_polled && HAS_POSTED.get() {
+            return None;
+        }
+        let (index, slot) = host.free_slot::<M>()?;
+        let mut occupied = host.occupied.borrow_mut();
+        if occupied.is_empty() && !is_polled {
+            self.due.push(Rc::clone(host));
+        }
+        occupied.push_back(index);
+        Some(slot)
+    }
 }
 
 /// Whether the running actor is polled only for its relayed messages. A future that has registered its waker may then
 /// return `Pending` at once, because its own event would wake the actor's task.
 #[inline]
 pub fn is_delivering() -> bool {
-    PHASE.get() == Phase::Delivering
+    DEPTH.get() > 1
 }
+
+/// Whether the running handler is directly followed by that of another relayed message, unless it stops its actor. It
+/// may then leave to that handler the work that ends an event.
+#[inline]
+pub fn is_followed() -> bool {
+    IS_FOLLOWED.get()
+}
+
+/// Delivers the messages that a future of the woken `actor` has relayed, and handles those that come in return. Without
+/// this call, that happens after the actor's poll, and needs another.
+pub fn exchange<A: Actor<Context = Context<A>>>(actor: &mut A, ctx: &mut Context<A>) {
+    if DEPTH.get() == 1
+        && let Some(woken) = HOSTS.with_borrow(|hosts| hosts.woken.clone())
+        && let Some(inbox) = woken.downcast_ref::<Inbox<A>>()
+    {
+        inbox.exchange(actor, ctx);
+    }
+}
+
+/// A message that can be relayed.
+trait OneWay: Message<Result = ()> + Send + 'static {}
+
+impl<M: Message<Result = ()> + Send + 'static> OneWay for M {}
 
 /// The two ways in which an actor that uses the [relay](self) sends a one-way message.
 pub trait Post<M> {
-    /// Sends `message` through the recipient's slot if it has a free one, and otherwise through its mailbox.
+    /// Sends `message` to another actor: through its slot if it has a free one, and otherwise through its mailbox.
     fn relay(&self, message: M);
 
     /// Sends `message` through the mailbox, after all messages that were relayed before it.
@@ -71,11 +116,10 @@ pub trait Post<M> {
 impl<M: Message<Result = ()> + Send + 'static> Post<M> for Recipient<M> {
     #[inline]
     fn relay(&self, message: M) {
-        if let Some(host) = host_of(MailboxId::of(self))
-            && let Some((index, slot)) = host.free_slot()
+        if DEPTH.get() > 0
+            && let Some(slot) = HOSTS.with_borrow_mut(|hosts| hosts.occupy(MailboxId::of(self)))
         {
-            slot.message.replace(Some(message));
-            host.enqueue(index);
+            *slot.message.borrow_mut() = Some(message);
         } else {
             self.post(message);
         }
@@ -83,23 +127,16 @@ impl<M: Message<Result = ()> + Send + 'static> Post<M> for Recipient<M> {
 
     #[inline(never)]
     fn post(&self, message: M) {
-        if PHASE.get() != Phase::Outside {
+        if DEPTH.get() > 0 {
+            HAS_POSTED.set(true);
             while let Some(host) = next_due() {
                 while let Some(index) = host.next_slot() {
-                    host.slots[index].move_to_mailbox();
+                    host.slots[index].1.move_to_mailbox();
                 }
             }
         }
         self.do_send(message);
     }
-}
-
-#[inline]
-fn host_of(mailbox: MailboxId) -> Option<Rc<Host>> {
-    if PHASE.get() == Phase::Outside {
-        return None;
-    }
-    HOSTS.with_borrow(|hosts| hosts.all.get(&mailbox).cloned())
 }
 
 #[inline]
@@ -135,7 +172,7 @@ impl Hasher for MailboxId {
 }
 
 /// Room for one message of type `M`.
-struct Slot<M: Message<Result = ()> + Send> {
+struct Slot<M: OneWay> {
     message: RefCell<Option<M>>,
     /// It is weak, because an actor stops when its last address is dropped.
     mailbox: WeakRecipient<M>,
@@ -145,7 +182,7 @@ trait AnySlot: Any {
     fn move_to_mailbox(&self);
 }
 
-impl<M: Message<Result = ()> + Send + 'static> AnySlot for Slot<M> {
+impl<M: OneWay> AnySlot for Slot<M> {
     fn move_to_mailbox(&self) {
         if let Some((message, mailbox)) = self.message.take().zip(self.mailbox.upgrade()) {
             mailbox.do_send(message);
@@ -159,7 +196,8 @@ struct Host {
     actor: RefCell<Option<Pin<Box<dyn Future<Output = ()>>>>>,
     /// The waker of the actor's own task. Every poll uses it, so that the actor's futures wake no other task.
     waker: RefCell<Waker>,
-    slots: Vec<Rc<dyn AnySlot>>,
+    /// Each slot, after the type of its message.
+    slots: Vec<(TypeId, Rc<dyn AnySlot>)>,
     /// The indexes of the occupied slots, oldest message first.
     occupied: RefCell<VecDeque<usize>>,
     /// How the actor has ended, until its own task ends in the same way.
@@ -167,21 +205,13 @@ struct Host {
 }
 
 impl Host {
-    fn free_slot<M: Message<Result = ()> + Send + 'static>(&self) -> Option<(usize, &Slot<M>)> {
-        self.slots.iter().enumerate().find_map(|(index, slot)| {
-            let slot: &Slot<M> = (&**slot as &dyn Any).downcast_ref()?;
-            slot.message.borrow().is_none().then_some((index, slot))
-        })
-    }
-
     #[inline]
-    fn enqueue(self: Rc<Self>, slot: usize) {
-        let mut occupied = self.occupied.borrow_mut();
-        occupied.push_back(slot);
-        if occupied.len() == 1 {
-            drop(occupied);
-            HOSTS.with_borrow_mut(|hosts| hosts.due.push(self));
-        }
+    fn free_slot<M: OneWay>(&self) -> Option<(usize, Rc<Slot<M>>)> {
+        let index = (self.slots.iter()).position(|(kind, _)| *kind == TypeId::of::<M>())?;
+        let slot: Rc<dyn Any> = Rc::<dyn AnySlot>::clone(&self.slots[index].1);
+        let slot = slot.downcast::<Slot<M>>().ok()?;
+        let is_free = slot.message.borrow().is_none();
+        is_free.then_some((index, slot))
     }
 
     #[inline]
@@ -196,9 +226,13 @@ impl Host {
             return;
         };
         let poll = || actor.as_mut().poll(&mut TaskContext::from_waker(&waker));
-        match catch_unwind(AssertUnwindSafe(poll)) {
+        let depth = DEPTH.replace(DEPTH.get() + 1);
+        let polled = catch_unwind(AssertUnwindSafe(poll));
+        DEPTH.set(depth);
+        match polled {
             Ok(Poll::Pending) => {}
             end => {
+                IS_FOLLOWED.set(false);
                 self.end.replace(Some(end.map(drop)));
                 self.unlist();
                 waker.wake_by_ref();
@@ -206,28 +240,43 @@ impl Host {
         }
     }
 
+    fn list(self: &Rc<Self>) {
+        HOSTS.with_borrow_mut(|hosts| {
+            let place = hosts.all.partition_point(|(id, _)| *id < self.mailbox);
+            hosts.all.insert(place, (self.mailbox, Rc::clone(self)));
+        });
+    }
+
     fn unlist(&self) {
         // A runtime may be dropped after the thread's list.
-        let _ = HOSTS.try_with(|hosts| hosts.borrow_mut().all.remove(&self.mailbox));
+        let _ = HOSTS.try_with(|hosts| {
+            let all = &mut hosts.borrow_mut().all;
+            all.retain(|(_, host)| !std::ptr::eq(&**host, self));
+        });
     }
 }
 
 /// An actor's own task.
-struct Task(Rc<Host>);
+struct Task {
+    host: Rc<Host>,
+    inbox: Rc<dyn Any>,
+}
 
 impl Future for Task {
     type Output = ();
 
     fn poll(self: Pin<&mut Self>, task: &mut TaskContext<'_>) -> Poll<()> {
-        self.0.waker.borrow_mut().clone_from(task.waker());
-        let outer = PHASE.replace(Phase::Woken);
-        self.0.poll();
-        PHASE.set(Phase::Delivering);
+        self.host.waker.borrow_mut().clone_from(task.waker());
+        HOSTS.with_borrow_mut(|hosts| hosts.woken = Some(Rc::clone(&self.inbox)));
+        HAS_POSTED.set(false);
+        self.host.poll();
+        DEPTH.set(1);
         while let Some(host) = next_due() {
             host.poll();
         }
-        PHASE.set(outer);
-        match self.0.end.take() {
+        DEPTH.set(0);
+        HOSTS.with_borrow_mut(|hosts| hosts.woken = None);
+        match self.host.end.take() {
             None => Poll::Pending,
             Some(Ok(())) => Poll::Ready(()),
             Some(Err(panic)) => resume_unwind(panic),
@@ -237,21 +286,45 @@ impl Future for Task {
 
 impl Drop for Task {
     fn drop(&mut self) {
-        self.0.unlist();
-        self.0.actor.take();
+        self.host.unlist();
+        self.host.actor.take();
     }
 }
 
 /// Passes the message of one slot to its handler.
 type Deliver<A> = Box<dyn Fn(&mut A, &mut Context<A>)>;
 
-/// The actor's future that empties its slots.
+/// An actor's side of its slots.
 struct Inbox<A: Actor<Context = Context<A>>> {
     host: Rc<Host>,
     deliveries: Vec<Deliver<A>>,
 }
 
-impl<A: Actor<Context = Context<A>>> ActorFuture<A> for Inbox<A> {
+impl<A: Actor<Context = Context<A>>> Inbox<A> {
+    /// Handles the actor's waiting messages and polls its neighbours for theirs, until no message is left.
+    #[inline]
+    fn exchange(&self, actor: &mut A, ctx: &mut Context<A>) {
+        loop {
+            while let Some(index) = self.host.next_slot() {
+                IS_FOLLOWED.set(!self.host.occupied.borrow().is_empty());
+                self.deliveries[index](actor, ctx);
+                IS_FOLLOWED.set(false);
+                if ctx.waiting() {
+                    return;
+                }
+            }
+            match (DEPTH.get() < MAX_DEPTH).then(next_due).flatten() {
+                Some(neighbour) => neighbour.poll(),
+                None => return,
+            }
+        }
+    }
+}
+
+/// The actor's future that empties its slots.
+struct Receiving<A: Actor<Context = Context<A>>>(Rc<Inbox<A>>);
+
+impl<A: Actor<Context = Context<A>>> ActorFuture<A> for Receiving<A> {
     type Output = ();
 
     fn poll(
@@ -260,17 +333,12 @@ impl<A: Actor<Context = Context<A>>> ActorFuture<A> for Inbox<A> {
         ctx: &mut Context<A>,
         _: &mut TaskContext<'_>,
     ) -> Poll<()> {
-        while let Some(index) = self.host.next_slot() {
-            self.deliveries[index](actor, ctx);
-            if ctx.waiting() {
-                break;
-            }
-        }
+        self.0.exchange(actor, ctx);
         if ctx.connected() {
             return Poll::Pending;
         }
         // A pending future would keep an actor without addresses alive.
-        self.host.unlist();
+        self.0.host.unlist();
         Poll::Ready(())
     }
 }
@@ -278,7 +346,7 @@ impl<A: Actor<Context = Context<A>>> ActorFuture<A> for Inbox<A> {
 /// Starts an actor that sends and receives relayed messages.
 pub struct Relayed<A: Actor<Context = Context<A>>> {
     context: Context<A>,
-    slots: Vec<Rc<dyn AnySlot>>,
+    slots: Vec<(TypeId, Rc<dyn AnySlot>)>,
     deliveries: Vec<Deliver<A>>,
 }
 
@@ -303,7 +371,8 @@ impl<A: Actor<Context = Context<A>>> Relayed<A> {
             message: RefCell::new(None),
             mailbox: self.context.address().downgrade().recipient(),
         });
-        self.slots.push(Rc::<Slot<M>>::clone(&slot));
+        self.slots
+            .push((TypeId::of::<M>(), Rc::<Slot<M>>::clone(&slot)));
         self.deliveries.push(Box::new(move |actor, ctx| {
             if let Some(message) = slot.message.take() {
                 actor.handle(message, ctx);
@@ -323,16 +392,17 @@ impl<A: Actor<Context = Context<A>>> Relayed<A> {
             occupied: RefCell::default(),
             end: RefCell::default(),
         });
-        self.context.spawn(Inbox {
+        let inbox = Rc::new(Inbox {
             host: Rc::clone(&host),
             deliveries: self.deliveries,
         });
+        self.context.spawn(Receiving(Rc::clone(&inbox)));
         host.actor
             .replace(Some(Box::pin(self.context.into_future(actor))));
-        let task = Task(host);
+        let task = Task { host, inbox };
         tokio::task::spawn_local(async move {
             // Neighbours may poll the actor only once its task has a waker.
-            HOSTS.with_borrow_mut(|hosts| hosts.all.insert(task.0.mailbox, Rc::clone(&task.0)));
+            task.host.list();
             task.await;
         });
         address

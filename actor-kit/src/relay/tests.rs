@@ -121,6 +121,70 @@ fn the_senders_task_delivers_and_the_recipients_task_runs_its_timers() {
 }
 
 #[test]
+fn a_message_in_return_is_handled_within_the_senders_poll() {
+    run(async {
+        let (sender, recipient) = (start().await, start().await);
+        let (report, depths) = std::sync::mpsc::channel();
+        let note = move || report.send(DEPTH.get()).unwrap();
+        let back = sender.clone();
+        relay(&sender, move |ctx| {
+            // A timer is polled after the slots, so only its call of `exchange` can deliver within this poll.
+            ctx.run_later(Duration::from_millis(1), move |actor, ctx| {
+                let (there, returned) = (note.clone(), note.clone());
+                relay(&recipient, move |_| {
+                    there();
+                    relay(&back, move |_| returned());
+                });
+                exchange(actor, ctx);
+                note();
+            });
+        });
+        settle().await;
+        assert_eq!(Vec::from_iter(depths.try_iter()), [2, 1, 1]);
+    });
+}
+
+#[test]
+fn only_a_relayed_message_with_another_behind_it_is_followed() {
+    run(async {
+        let (sender, recipient) = (start().await, start().await);
+        let (report, followed) = std::sync::mpsc::channel();
+        let note = move || -> Action {
+            let report = report.clone();
+            Box::new(move |_| report.send(is_followed()).unwrap())
+        };
+        let to = recipient.clone();
+        relay(&sender, move |_| {
+            to.clone().recipient().post(Run::<2>(note()));
+            to.clone().recipient().relay(Run::<0>(note()));
+            to.recipient().relay(Run::<1>(note()));
+        });
+        settle().await;
+        assert_eq!(Vec::from_iter(followed.try_iter()), [false, true, false]);
+    });
+}
+
+#[test]
+fn messages_to_many_actors_do_not_deepen_the_stack() {
+    run(async {
+        let (sender, mut recipients) = (start().await, Vec::new());
+        for _ in 0..100 {
+            recipients.push(start().await);
+        }
+        let (report, depths) = std::sync::mpsc::channel();
+        let all = recipients.clone();
+        relay(&sender, move |_| {
+            for (to, report) in all.iter().zip(std::iter::repeat(report)) {
+                relay(to, move |_| report.send(DEPTH.get()).unwrap());
+            }
+        });
+        settle().await;
+        let depths = Vec::from_iter(depths.try_iter());
+        assert_eq!((depths.len(), depths.iter().max()), (100, Some(&MAX_DEPTH)));
+    });
+}
+
+#[test]
 fn a_recipient_that_ends_drops_its_other_messages_and_leaves_the_sender_running() {
     let ends: [fn(&mut Context<Runner>); 2] = [|ctx| ctx.stop(), |_| panic!("in a handler")];
     for end in ends {

@@ -5,6 +5,7 @@ use std::pin::{Pin, pin};
 use std::task::{Context as TaskContext, Poll, ready};
 
 use actix::{ActorFuture, AsyncContext, Context};
+use actor_kit::relay;
 use buffer_actor::ReplyBuffer;
 use kafka_wire::WireError;
 use kafka_wire::connection::Reader;
@@ -58,7 +59,7 @@ impl ActorFuture<SessionActor> for Reading {
         ctx: &mut Context<SessionActor>,
         task: &mut TaskContext<'_>,
     ) -> Poll<()> {
-        if std::mem::replace(&mut self.is_waiting, true) && actor_kit::relay::is_delivering() {
+        if std::mem::replace(&mut self.is_waiting, true) && relay::is_delivering() {
             return Poll::Pending;
         }
         while let Some(link) = &mut actor.link {
@@ -73,7 +74,11 @@ impl ActorFuture<SessionActor> for Reading {
             let result = ready!(read.poll(reader, &mut link.length, task));
             let length = link.length;
             if let Some(read) = link.read.take() {
+                let ends_response = !matches!(read, Read::Length);
                 actor.handle_read(result.map(|()| read), length, ctx);
+                if ends_response && !ctx.waiting() {
+                    relay::exchange(actor, ctx);
+                }
             }
         }
         Poll::Ready(())
