@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use actix::{Actor, ActorContext, AsyncContext, Context, Handler, Message, Recipient};
-use actor_kit::relay::Post;
+use actor_kit::relay::{self, Post};
 use actor_kit::{Alarm, Command, Cursor, Stop, Vital, earlier};
 use kafka_types::{ClusterSnapshot, ErrorCode, TopicPartition};
 use tokio::sync::oneshot;
@@ -75,6 +75,8 @@ pub struct BufferActor {
     /// For each partition whose position is being looked up, the channels of the callers that wait for that position.
     awaited: BTreeMap<TopicPartition, Vec<oneshot::Sender<i64>>>,
     effects: Vec<Effect<FetchedRecords>>,
+    /// The time of an event whose effects are performed with those of the message that follows it directly.
+    unconcluded: Option<Instant>,
     outbox: Outbox,
     alarm: Alarm,
     watchdog: Watchdog,
@@ -121,6 +123,7 @@ impl BufferActor {
             sessions: BTreeMap::new(),
             awaited: BTreeMap::new(),
             effects: Vec::new(),
+            unconcluded: None,
             outbox: Outbox::default(),
             alarm: Alarm::default(),
             vital: Vital::default(),
@@ -179,45 +182,48 @@ impl BufferActor {
             &mut Vec<Effect<FetchedRecords>>,
         ) -> R,
     ) -> R {
-        let mut now = actor_kit::now();
-        let stored = self.shared.takes().begin_event();
-        let mut effects = self.prepare(now, stored);
-        let result = event(&mut self.machine, now, &mut effects);
-        // The reader may store a take during the event. One that cannot wait for the next event is handled now.
-        while let Some(take) = self.conclude(now, effects, ctx) {
-            now = actor_kit::now();
-            effects = self.prepare(now, Some(take));
+        let now = self.unconcluded.take().unwrap_or_else(|| {
+            let stored = self.shared.takes().begin_event();
+            self.prepare(stored)
+        });
+        let result = event(&mut self.machine, now, &mut self.effects);
+        match relay::is_followed() {
+            true => self.unconcluded = Some(now),
+            false => self.end_event(now, ctx),
         }
         result
     }
 
-    /// Passes the memory accounts and a stored take to the machine, and returns the effects so far.
-    fn prepare(&mut self, now: Instant, stored: Option<Take>) -> Vec<Effect<FetchedRecords>> {
-        let mut effects = mem::take(&mut self.effects);
-        self.account(&mut effects);
+    fn end_event(&mut self, mut now: Instant, ctx: &mut Context<Self>) {
+        // The reader may store a take during the event. One that cannot wait for the next event is handled now.
+        while let Some(take) = self.conclude(now, ctx) {
+            now = self.prepare(Some(take));
+        }
+    }
+
+    /// Passes the memory accounts and a stored take to the machine, and returns the time of the event.
+    fn prepare(&mut self, stored: Option<Take>) -> Instant {
+        let now = actor_kit::now();
+        self.account();
         if let Some(take) = stored {
             let request = self.admit(take);
-            self.machine.take(now, request, &mut effects);
+            self.machine.take(now, request, &mut self.effects);
         }
-        effects
+        now
     }
 
     /// Performs an event's effects, sets the timer, and opens or closes the take slot. Returns a take that the reader has
     /// stored meanwhile and that must be handled now.
-    fn conclude(
-        &mut self,
-        now: Instant,
-        mut effects: Vec<Effect<FetchedRecords>>,
-        ctx: &mut Context<Self>,
-    ) -> Option<Take> {
+    fn conclude(&mut self, now: Instant, ctx: &mut Context<Self>) -> Option<Take> {
         let mut is_short = self.machine.waits_for_memory();
         while self.memory.want(is_short) {
-            self.account(&mut effects);
+            self.account();
             is_short = self.machine.waits_for_memory();
         }
         self.memory.set_reserved(self.machine.memory_reserved());
         self.memory
             .set_evicted_much(self.machine.has_evicted_much());
+        let mut effects = mem::take(&mut self.effects);
         self.perform(now, &mut effects);
         self.effects = effects;
         self.budget_depleted.observe(now, is_short);
@@ -241,11 +247,11 @@ impl BufferActor {
         TakeRequest { id, ..take.request }
     }
 
-    fn account(&mut self, effects: &mut Vec<Effect<FetchedRecords>>) {
+    fn account(&mut self) {
         let (charged, released) = self.memory.drain();
         self.machine.charge(charged);
         if released > 0 {
-            self.machine.release(released, effects);
+            self.machine.release(released, &mut self.effects);
         }
     }
 
