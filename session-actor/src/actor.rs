@@ -269,6 +269,7 @@ impl SessionActor {
         self.run(ctx, |machine, now, effects| machine.timeout(now, effects));
     }
 
+    #[inline(never)]
     fn perform(&mut self, now: Instant, effect: Effect<FetchedRecords>, ctx: &mut Context<Self>) {
         match effect {
             Effect::Connect => {

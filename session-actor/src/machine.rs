@@ -58,6 +58,27 @@ pub struct SessionConfig {
     pub max_idle: Option<Duration>,
 }
 
+impl SessionConfig {
+    /// Returns the `max_wait_ms` of a Fetch request. `granted` is the buffer's choice, and `next_attempt` the time at
+    /// which the lane tries again to create a fetch session that the broker has refused.
+    fn max_wait(&self, now: Instant, granted: MaxWait, next_attempt: Option<Instant>) -> Duration {
+        let usual = self.fetch_max_wait;
+        match (granted, next_attempt) {
+            (MaxWait::Zero, _) => Duration::ZERO,
+            (MaxWait::Short, _) => usual.min(SHORT_WAIT),
+            // The broker has refused to create a fetch session, so every request lists all partitions. A longer poll
+            // means fewer of these large requests. The poll ends when the next attempt to create a session is due, so
+            // that it does not delay that attempt.
+            (MaxWait::Patient, Some(next_attempt)) => next_attempt
+                .saturating_duration_since(now)
+                .min(MAX_SESSIONLESS_WAIT)
+                .min(self.request_timeout / 2)
+                .max(usual),
+            (MaxWait::Full | MaxWait::Patient, _) => usual,
+        }
+    }
+}
+
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct Work {
     job: Job,
@@ -68,13 +89,24 @@ struct Work {
 enum State {
     /// The lane can take a request.
     Idle,
-    /// The lane is connecting in order to send this request.
-    Connecting(Work),
-    /// The lane is re-authenticating before it sends this request.
-    Authenticating { work: Work, deadline: Instant },
+    /// The lane has a request, which stays in place while the step changes.
+    Busy(Work, Step),
+    /// The lane sends nothing until `until`. It waits either for a broker's throttle time, or for the backoff after a
+    /// connection failure or repeated unusable responses.
+    Resting { until: Instant },
+    /// The lane is closed permanently.
+    Closed,
+}
+
+/// How far a lane's request has come.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+enum Step {
+    /// The lane is connecting in order to send the request.
+    Connecting,
+    /// The lane is re-authenticating before it sends the request.
+    Authenticating { deadline: Instant },
     /// The request was sent, and no part of its response has arrived.
     Waiting {
-        work: Work,
         deadline: Instant,
         /// When the response counts as late. A late response triggers a metadata refresh, because the leader may have
         /// changed. The refresh repeats every second, since a cluster takes some seconds to notice that a broker is
@@ -83,20 +115,29 @@ enum State {
     },
     /// The response is larger than the memory reserved for it, so the lane waits for the buffer to decide whether the
     /// body is read or discarded. The buffer limits the duration of this wait.
-    WaitingForMemory { work: Work },
-    /// The response body is being read.
+    WaitingForMemory,
+    /// The response body is being read or discarded.
     Reading {
-        work: Work,
         deadline: Instant,
         /// When the body counts as late, which triggers a metadata refresh.
         late_at: Instant,
-        kept: bool,
     },
-    /// The lane sends nothing until `until`. It waits either for a broker's throttle time, or for the backoff after a
-    /// connection failure or repeated unusable responses.
-    Resting { until: Instant },
-    /// The lane is closed permanently.
-    Closed,
+}
+
+impl Step {
+    /// Begins to read a response's body if it is `kept`, and otherwise to discard it.
+    fn read<D>(
+        now: Instant,
+        config: &SessionConfig,
+        kept: bool,
+        effects: &mut Vec<Effect<D>>,
+    ) -> Self {
+        effects.push(if kept { Effect::Read } else { Effect::Skip });
+        Self::Reading {
+            deadline: now + config.request_timeout,
+            late_at: now + BODY_GRACE,
+        }
+    }
 }
 
 /// The state machine of one lane. The [module documentation](self) states its contract.
@@ -178,28 +219,30 @@ impl SessionMachine {
         table: Arc<PartitionTable>,
         effects: &mut Vec<Effect<D>>,
     ) {
-        let work = Work { job, table };
-        if self.state != State::Idle {
+        if !matches!(self.state, State::Idle) {
             // The planner never starts a request on a busy lane (I2). If it does so anyway, the grant is failed, so
             // that custody of its partitions returns to the buffer.
             debug_assert!(false, "a Fetch request was submitted on a busy connection");
-            if let Job::Fetch(grant) = work.job {
+            if let Job::Fetch(grant) = job {
                 effects.push(Effect::Done(grant.ticket, Outcome::Failed, 0));
             }
             return;
         }
+        let work = Work { job, table };
         match self.connection {
             // Re-authentication can wait until there is a request to send, even long after the SASL session has
             // expired: the broker closes the connection only when it receives a request other than SASL.
             Some(open) if open.authenticate_at.is_some_and(|at| at <= now) => {
                 let deadline = now + self.config.request_timeout;
-                self.state = State::Authenticating { work, deadline };
+                self.state = State::Busy(work, Step::Authenticating { deadline });
                 effects.push(Effect::Authenticate);
             }
-            Some(open) => self.send(now, work, open.ids_allowed, effects),
-            None => {
-                self.state = State::Connecting(work);
-                effects.push(Effect::Connect);
+            connection => {
+                self.state = State::Busy(work, Step::Connecting);
+                match connection {
+                    Some(open) => self.send(now, open.ids_allowed, effects),
+                    None => effects.push(Effect::Connect),
+                }
             }
         }
     }
@@ -207,9 +250,8 @@ impl SessionMachine {
     /// Handles a new connection, and sends the request that waited for it.
     pub fn connected<D>(&mut self, now: Instant, open: Opened, effects: &mut Vec<Effect<D>>) {
         self.connection = Some(open);
-        match std::mem::replace(&mut self.state, State::Idle) {
-            State::Connecting(work) => self.send(now, work, open.ids_allowed, effects),
-            other => self.state = other,
+        if let State::Busy(_, Step::Connecting) = self.state {
+            self.send(now, open.ids_allowed, effects);
         }
     }
 
@@ -221,30 +263,26 @@ impl SessionMachine {
         until: Option<Instant>,
         effects: &mut Vec<Effect<D>>,
     ) {
-        match (
-            &mut self.connection,
-            std::mem::replace(&mut self.state, State::Idle),
-        ) {
-            (Some(open), State::Authenticating { work, .. }) => {
-                open.authenticate_at = until;
-                let ids_allowed = open.ids_allowed;
-                self.send(now, work, ids_allowed, effects);
-            }
-            (_, other) => self.state = other,
+        if let Some(open) = &mut self.connection
+            && let State::Busy(_, Step::Authenticating { .. }) = self.state
+        {
+            open.authenticate_at = until;
+            let ids_allowed = open.ids_allowed;
+            self.send(now, ids_allowed, effects);
         }
     }
 
-    fn send<D>(
-        &mut self,
-        now: Instant,
-        work: Work,
-        ids_allowed: bool,
-        effects: &mut Vec<Effect<D>>,
-    ) {
+    /// Sends the request of a busy lane.
+    fn send<D>(&mut self, now: Instant, ids_allowed: bool, effects: &mut Vec<Effect<D>>) {
+        let State::Busy(work, step) = &mut self.state else {
+            return;
+        };
         let (plan, max_wait, max_bytes) = match &work.job {
             Job::Fetch(grant) => {
                 let plan = self.session.build(now, grant, &work.table, ids_allowed);
-                (plan, self.max_wait(now, grant.max_wait), grant.max_bytes)
+                let next_attempt = self.session.asks_again_at();
+                let max_wait = self.config.max_wait(now, grant.max_wait, next_attempt);
+                (plan, max_wait, grant.max_bytes)
             }
             Job::Touch => {
                 let Some(plan) = self.session.touch() else {
@@ -261,61 +299,26 @@ impl SessionMachine {
         }));
         // The response deadline is at least 1.25 times the request's maximum wait. The Java client uses
         // `request.timeout.ms` alone, which fails every empty long poll if `fetch.max.wait.ms` is longer.
-        self.state = State::Waiting {
-            work,
+        *step = Step::Waiting {
             deadline: now + self.config.request_timeout.max(max_wait + max_wait / 4),
-            late_at: now + max_wait + GRACE,
+            late_at: now + (max_wait + GRACE),
         };
         self.used = Some(now);
-    }
-
-    /// Returns the `max_wait_ms` for the Fetch request that was just built. `granted` is the buffer's choice between no
-    /// wait, a short wait, `fetch.max.wait.ms` and an extended wait.
-    fn max_wait(&self, now: Instant, granted: MaxWait) -> Duration {
-        let usual = self.config.fetch_max_wait;
-        match (granted, self.session.asks_again_at()) {
-            (MaxWait::Zero, _) => Duration::ZERO,
-            (MaxWait::Short, _) => usual.min(SHORT_WAIT),
-            // The broker has refused to create a fetch session, so every request lists all partitions. A longer poll
-            // means fewer of these large requests. The poll ends when the next attempt to create a session is due, so
-            // that it does not delay that attempt.
-            (MaxWait::Patient, Some(next_attempt)) => next_attempt
-                .saturating_duration_since(now)
-                .min(MAX_SESSIONLESS_WAIT)
-                .min(self.config.request_timeout / 2)
-                .max(usual),
-            (MaxWait::Full | MaxWait::Patient, _) => usual,
-        }
     }
 
     /// Handles the length prefix of a response. Its arrival ends the request's timeout, and starts a separate timeout
     /// for reading the body.
     pub fn length<D>(&mut self, now: Instant, length: u64, effects: &mut Vec<Effect<D>>) {
-        match std::mem::replace(&mut self.state, State::Idle) {
-            State::Waiting { work, .. } => match &work.job {
-                Job::Fetch(grant) if length > grant.reserved => {
-                    effects.push(Effect::NeedMore(grant.ticket, length - grant.reserved));
-                    self.state = State::WaitingForMemory { work };
-                }
-                Job::Touch if length > MAX_TOUCH_RESPONSE => {
-                    self.read(now, work, false, effects);
-                }
-                Job::Fetch(_) | Job::Touch => self.read(now, work, true, effects),
-            },
-            other => {
-                self.state = other;
-                self.failed(now, "unsolicited response", effects);
+        let State::Busy(work, step @ Step::Waiting { .. }) = &mut self.state else {
+            return self.failed(now, "unsolicited response", effects);
+        };
+        *step = match &work.job {
+            Job::Fetch(grant) if length > grant.reserved => {
+                effects.push(Effect::NeedMore(grant.ticket, length - grant.reserved));
+                Step::WaitingForMemory
             }
-        }
-    }
-
-    fn read<D>(&mut self, now: Instant, work: Work, kept: bool, effects: &mut Vec<Effect<D>>) {
-        effects.push(if kept { Effect::Read } else { Effect::Skip });
-        self.state = State::Reading {
-            work,
-            deadline: now + self.config.request_timeout,
-            late_at: now + BODY_GRACE,
-            kept,
+            Job::Fetch(_) => Step::read(now, &self.config, true, effects),
+            Job::Touch => Step::read(now, &self.config, length <= MAX_TOUCH_RESPONSE, effects),
         };
     }
 
@@ -328,35 +331,27 @@ impl SessionMachine {
         kept: bool,
         effects: &mut Vec<Effect<D>>,
     ) {
-        match std::mem::replace(&mut self.state, State::Idle) {
-            State::WaitingForMemory { work } if matches!(&work.job, Job::Fetch(grant) if grant.ticket == ticket) =>
-            {
-                self.read(now, work, kept, effects);
-            }
-            // The buffer's decision on memory is ignored, because its request has already ended, as when the connection
-            // was lost meanwhile.
-            other => self.state = other,
+        // The decision is ignored if its request has already ended, as when the connection was lost meanwhile.
+        if let State::Busy(work, step @ Step::WaitingForMemory) = &mut self.state
+            && matches!(&work.job, Job::Fetch(grant) if grant.ticket == ticket)
+        {
+            *step = Step::read(now, &self.config, kept, effects);
         }
     }
 
     /// Handles the shell's notice that it has finished discarding a response body without decoding it.
     pub fn skipped<D>(&mut self, now: Instant, effects: &mut Vec<Effect<D>>) {
-        match std::mem::replace(&mut self.state, State::Idle) {
-            State::Reading { work, .. } => {
-                match work.job {
-                    Job::Fetch(grant) => {
-                        self.session.lost();
-                        effects.push(Effect::Done(grant.ticket, Outcome::Discarded, 0));
-                    }
-                    Job::Touch => self.session.skipped(),
-                }
-                self.become_idle(now, effects);
+        let State::Busy(work, Step::Reading { .. }) = &self.state else {
+            return self.failed(now, "unsolicited response", effects);
+        };
+        match &work.job {
+            Job::Fetch(grant) => {
+                self.session.lost();
+                effects.push(Effect::Done(grant.ticket, Outcome::Discarded, 0));
             }
-            other => {
-                self.state = other;
-                self.failed(now, "unsolicited response", effects);
-            }
+            Job::Touch => self.session.skipped(),
         }
+        self.become_idle(now, effects);
     }
 
     /// Keeps the list of a request that was written, for the next one.
@@ -377,10 +372,8 @@ impl SessionMachine {
                 self.state = resting;
                 return;
             }
-            State::Connecting(work) | State::Authenticating { work, .. } => work,
-            State::Waiting { work, .. }
-            | State::WaitingForMemory { work }
-            | State::Reading { work, .. } => {
+            State::Busy(work, Step::Connecting | Step::Authenticating { .. }) => work,
+            State::Busy(work, _) => {
                 self.session.lost();
                 effects.push(Effect::SessionTrouble(reason));
                 work
@@ -401,17 +394,17 @@ impl SessionMachine {
 
     /// Returns when [`timeout`](Self::timeout) must be called next.
     pub fn poll_timeout(&self) -> Option<Instant> {
-        match &self.state {
-            State::Waiting {
-                deadline, late_at, ..
-            }
-            | State::Reading {
-                deadline, late_at, ..
-            } => Some(*late_at.min(deadline)),
-            State::Authenticating { deadline, .. } => Some(*deadline),
-            State::Resting { until } => Some(*until),
+        match self.state {
+            State::Busy(_, step) => match step {
+                Step::Waiting { deadline, late_at } | Step::Reading { deadline, late_at } => {
+                    Some(late_at.min(deadline))
+                }
+                Step::Authenticating { deadline } => Some(deadline),
+                Step::Connecting | Step::WaitingForMemory => None,
+            },
+            State::Resting { until } => Some(until),
             State::Idle => self.idle_until(),
-            State::Connecting(_) | State::WaitingForMemory { .. } | State::Closed => None,
+            State::Closed => None,
         }
     }
 
@@ -425,20 +418,20 @@ impl SessionMachine {
     pub fn timeout<D>(&mut self, now: Instant, effects: &mut Vec<Effect<D>>) {
         let idle_until = self.idle_until();
         match &mut self.state {
-            State::Waiting { deadline, .. } if *deadline <= now => {
+            State::Busy(_, Step::Waiting { deadline, .. }) if *deadline <= now => {
                 self.failed(now, "no response within request.timeout.ms", effects);
             }
-            State::Waiting { late_at, .. } if *late_at <= now => {
+            State::Busy(_, Step::Waiting { late_at, .. }) if *late_at <= now => {
                 *late_at = now + GRACE;
                 effects.push(Effect::RefreshMetadata);
             }
-            State::Authenticating { deadline, .. } if *deadline <= now => {
+            State::Busy(_, Step::Authenticating { deadline }) if *deadline <= now => {
                 self.failed(now, "authentication timed out", effects);
             }
-            State::Reading { deadline, .. } if *deadline <= now => {
+            State::Busy(_, Step::Reading { deadline, .. }) if *deadline <= now => {
                 self.failed(now, "the response body stalled", effects);
             }
-            State::Reading { late_at, .. } if *late_at <= now => {
+            State::Busy(_, Step::Reading { late_at, .. }) if *late_at <= now => {
                 *late_at = now + BODY_GRACE;
                 effects.push(Effect::RefreshMetadata);
             }
@@ -457,19 +450,15 @@ impl SessionMachine {
         let state = std::mem::replace(&mut self.state, State::Closed);
         let mid_exchange = matches!(
             state,
-            State::WaitingForMemory { .. } | State::Reading { .. } | State::Authenticating { .. }
+            State::Busy(
+                _,
+                Step::WaitingForMemory | Step::Reading { .. } | Step::Authenticating { .. }
+            )
         );
-        match state {
-            State::Connecting(work)
-            | State::Authenticating { work, .. }
-            | State::Waiting { work, .. }
-            | State::WaitingForMemory { work }
-            | State::Reading { work, .. } => {
-                if let Job::Fetch(grant) = work.job {
-                    effects.push(Effect::Done(grant.ticket, Outcome::Failed, 0));
-                }
-            }
-            State::Idle | State::Resting { .. } | State::Closed => {}
+        if let State::Busy(work, _) = state
+            && let Job::Fetch(grant) = work.job
+        {
+            effects.push(Effect::Done(grant.ticket, Outcome::Failed, 0));
         }
         let plan = self.session.close();
         // The request that closes the fetch session can be sent while a Fetch request awaits its response. It is

@@ -5,7 +5,7 @@ use std::time::Instant;
 use actor_kit::Spare;
 use buffer_actor::{Ask, Outcome, PartitionReply};
 
-use super::{Answer, AnswerPartition, Effect, Job, SessionMachine, State};
+use super::{Answer, AnswerPartition, Effect, Job, SessionMachine, State, Step};
 use crate::fetch_session::{AnswerHead, Verdict, Watermarks};
 
 impl SessionMachine {
@@ -32,14 +32,9 @@ impl SessionMachine {
         (replies, changes): (&mut Spare<PartitionReply<D>>, &mut Spare<Ask>),
         effects: &mut Vec<Effect<D>>,
     ) {
-        let work = match std::mem::replace(&mut self.state, State::Idle) {
-            State::Reading { work, .. } => work,
-            other => {
-                self.state = other;
-                self.failed(now, "unsolicited response", effects);
-                return;
-            }
-        };
+        if !matches!(self.state, State::Busy(_, Step::Reading { .. })) {
+            return self.failed(now, "unsolicited response", effects);
+        }
         self.failures = 0;
         let head = AnswerHead {
             error_code: response.error_code,
@@ -84,9 +79,11 @@ impl SessionMachine {
                 Outcome::Failed
             }
         };
-        if let Job::Fetch(grant) = work.job {
+        if let State::Busy(work, _) = &mut self.state
+            && let Job::Fetch(grant) = &mut work.job
+        {
             effects.push(Effect::Done(grant.ticket, outcome, received));
-            if let Some(used) = grant.changes.0 {
+            if let Some(used) = grant.changes.take() {
                 changes.put(used.asks);
             }
         }
