@@ -17,7 +17,7 @@ use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 
 /// The size of a frame's length prefix.
 const HEAD: usize = 4;
@@ -297,12 +297,19 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
     ///
     /// [`Lost`](WireError::Lost); the connection is unusable afterwards.
     pub async fn flush(&mut self) -> Result<(), WireError> {
-        let written = self.write_queue().await;
-        written.map_err(|error| WireError::Lost {
-            peer: self.peer.clone(),
-            doing: "writing",
-            source: Arc::new(error),
-        })
+        poll_fn(|task| self.poll_flush(task)).await
+    }
+
+    /// Like [`flush`](Self::flush), without a future.
+    #[doc(hidden)]
+    #[inline]
+    pub fn poll_flush(&mut self, task: &mut Context<'_>) -> Poll<Result<(), WireError>> {
+        self.poll_write_queue(task)
+            .map_err(|error| WireError::Lost {
+                peer: self.peer.clone(),
+                doing: "writing",
+                source: Arc::new(error),
+            })
     }
 
     fn meter_new_frames(&mut self) {
@@ -314,20 +321,22 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
         }
     }
 
-    async fn write_queue(&mut self) -> io::Result<()> {
+    fn poll_write_queue(&mut self, task: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.meter_new_frames();
         while self.queue.has_remaining() {
-            // `write_buf` would call `writev`, which takes a longer path through the kernel than `send`.
-            match self.io.write(&self.queue).await? {
-                0 => return Err(io::ErrorKind::WriteZero.into()),
-                count => {
-                    self.queue.advance(count);
-                    self.metered = self.metered.saturating_sub(count);
-                }
+            // A vectored write would call `writev`, which takes a longer path through the kernel than `send`.
+            let count = ready!(Pin::new(&mut self.io).poll_write(task, &self.queue))?;
+            if count == 0 {
+                return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
             }
+            match count == self.queue.len() {
+                true => self.queue.clear(),
+                false => self.queue.advance(count),
+            }
+            self.metered = self.metered.saturating_sub(count);
         }
-        self.io.flush().await?;
+        ready!(Pin::new(&mut self.io).poll_flush(task))?;
         self.flushed = true;
-        Ok(())
+        Poll::Ready(Ok(()))
     }
 }

@@ -281,6 +281,7 @@ impl Encoder<'_> {
         Ok(())
     }
 
+    #[inline(always)]
     fn count(&mut self, count: usize, what: &'static str) -> Result<(), EncodeError> {
         let count = i32::try_from(count).map_err(|_| TooLong(what))?;
         if self.version >= FLEXIBLE_SINCE {
@@ -291,6 +292,7 @@ impl Encoder<'_> {
         Ok(())
     }
 
+    #[inline]
     fn unsigned_varint(&mut self, mut value: u32) {
         while value >= 0x80 {
             self.out.put_u8(value.to_le_bytes()[0] | 0x80);
@@ -299,6 +301,7 @@ impl Encoder<'_> {
         self.out.put_u8(value.to_le_bytes()[0]);
     }
 
+    #[inline]
     fn no_tags(&mut self) {
         if self.version >= FLEXIBLE_SINCE {
             self.out.put_u8(0);

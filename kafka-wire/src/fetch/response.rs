@@ -307,6 +307,7 @@ fn tagged<'a>(
 }
 
 /// Reads the count of an array, and treats null as empty.
+#[inline(always)]
 fn list(cursor: &mut Cursor<'_>, least: usize, field: &'static str) -> Result<usize, Malformed> {
     Ok(cursor.count(least, field)?.unwrap_or(0))
 }

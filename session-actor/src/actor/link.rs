@@ -1,6 +1,5 @@
 //! A lane's connection: opening it, writing requests, and passing responses to the machine.
 
-use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context as TaskContext, Poll, Waker};
 use std::time::{Duration, Instant};
@@ -187,17 +186,12 @@ impl SessionActor {
         let Some(link) = &mut self.link else {
             return;
         };
-        let Some(mut writer) = link.writer.take() else {
+        let Some(writer) = &mut link.writer else {
             return;
         };
-        let at_once = {
-            let mut task = TaskContext::from_waker(Waker::noop());
-            pin!(writer.flush()).poll(&mut task)
-        };
-        match at_once {
-            Poll::Ready(Ok(())) => link.writer = Some(writer),
+        match writer.poll_flush(&mut TaskContext::from_waker(Waker::noop())) {
+            Poll::Ready(Ok(())) => {}
             Poll::Ready(Err(error)) => {
-                link.writer = Some(writer);
                 // The write error is handled in a later callback, because the state machine must not be re-entered
                 // while its effects are being performed.
                 ctx.run_later(Duration::ZERO, move |actor, ctx| {
@@ -205,6 +199,9 @@ impl SessionActor {
                 });
             }
             Poll::Pending => {
+                let Some(mut writer) = link.writer.take() else {
+                    return;
+                };
                 let writing = async move {
                     let flushed = writer.flush().await;
                     (writer, flushed)
