@@ -500,8 +500,9 @@ impl PlannerMachine {
         self.nodes
             .values()
             .filter(|node| node.session == SessionState::Live && node.lanes[0].phase == Phase::Idle)
-            .map(|node| node.used + TOUCH_AFTER)
+            .map(|node| node.used)
             .min()
+            .map(|used| used + TOUCH_AFTER)
     }
 
     /// Sends a keep-alive touch for each fetch session that has been unused for 60 s. The buffer may still grant a

@@ -102,6 +102,10 @@ impl<D> Partitions<D> {
         find_in_slots(&mut self.slots, id)
     }
 
+    pub(super) fn has_changed(&self) -> bool {
+        !self.changed.is_empty()
+    }
+
     /// Removes and returns one partition from the list of those that were modified through `get_mut`.
     pub(super) fn pop_changed(&mut self) -> Option<PartitionId> {
         self.changed.pop()

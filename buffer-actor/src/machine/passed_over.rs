@@ -83,6 +83,7 @@ impl<D> BufferMachine<D> {
 
     /// Builds a request for just the partition that got no records in this node's last Fetch response although the
     /// broker has some. Returns `None` if there is no such partition or it cannot be fetched now.
+    #[inline]
     pub(super) fn passed_over_request(&self, node: NodeId) -> Option<Arc<Vec<Ask>>> {
         let found = self.passed_over.iter().find(|found| found.node == node)?;
         let partition = self.partitions.get(found.partition)?;

@@ -249,25 +249,38 @@ impl<D> BufferMachine<D> {
         // Memory is handed out in order: first to responses that wait for it, then to the lane that has waited longest.
         // Once one of them must wait, no later request is granted, because small requests would otherwise starve large
         // ones.
-        let mut scarce = !self.memory_queue.is_empty()
+        let scarce = !self.memory_queue.is_empty()
             || self.serve_rooms(effects)
             || self.serve_passed_over(effects);
         self.propagate_changes();
         if self.nodes.values().any(Node::is_due) {
-            self.settle_lane(Lane::Session, &mut scarce, effects);
-            self.propagate_changes();
-            self.settle_lane(Lane::Quick, &mut scarce, effects);
+            self.settle_lanes(scarce, effects);
         }
         #[cfg(debug_assertions)]
         self.assert_invariants();
     }
 
+    /// It is not inlined, because most events have no lane to examine.
+    #[inline(never)]
+    fn settle_lanes(&mut self, mut scarce: bool, effects: &mut Effects<D>) {
+        self.settle_lane(Lane::Session, &mut scarce, effects);
+        self.propagate_changes();
+        self.settle_lane(Lane::Quick, &mut scarce, effects);
+    }
+
+    #[inline]
     fn settle_lane(&mut self, lane: Lane, scarce: &mut bool, effects: &mut Effects<D>) {
         for (&id, node) in self.nodes.iter() {
             if let Some(standing) = node.lanes[lane as usize].due() {
                 self.due.push((standing.order, id));
             }
         }
+        if !self.due.is_empty() {
+            self.examine_due(lane, scarce, effects);
+        }
+    }
+
+    fn examine_due(&mut self, lane: Lane, scarce: &mut bool, effects: &mut Effects<D>) {
         self.due.sort_unstable_by(|one, other| other.cmp(one));
         while let Some((_, id)) = self.due.pop() {
             match self.consider(id, lane) {

@@ -146,8 +146,10 @@ impl SessionView {
         if let Some(visited) = &mut self.visited {
             visited.push(id);
         }
-        self.at_credit.remove(&id);
-        self.unparkable.remove(&id);
+        if !(self.at_credit.is_empty() && self.unparkable.is_empty()) {
+            self.at_credit.remove(&id);
+            self.unparkable.remove(&id);
+        }
         match (part, self.place(id)) {
             // The partition's old offset may stay in `asks`. It is never sent, because lane 1 gets no request while a
             // partition is at its prefetch limit.
@@ -227,6 +229,12 @@ impl<D> BufferMachine<D> {
     /// Fetch request on lane 1 for that partition.
     #[inline]
     pub(super) fn propagate_changes(&mut self) {
+        if self.partitions.has_changed() {
+            self.propagate_each_change();
+        }
+    }
+
+    fn propagate_each_change(&mut self) {
         while let Some(id) = self.partitions.pop_changed() {
             let Some(partition) = self.partitions.get_mut_untracked(id) else {
                 continue;
