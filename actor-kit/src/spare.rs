@@ -7,29 +7,32 @@ const MAX_BYTES: usize = 16 << 10;
 
 /// Keeps a small vector's allocation for reuse. All spares are equal, so they do not distinguish a machine's states.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub struct Spare<T>(Derived<Vec<T>>);
+pub struct Spare<T>(Derived<Option<Vec<T>>>);
 
 impl<T> Spare<T> {
     /// Creates a spare without an allocation.
     pub const fn new() -> Self {
-        Self(Derived(Vec::new()))
+        Self(Derived(None))
     }
 
     /// Returns an empty vector with room for at least `capacity` entries.
     #[inline]
     pub fn take(&mut self, capacity: usize) -> Vec<T> {
-        if self.0.capacity() < capacity {
-            return Vec::with_capacity(capacity);
-        }
-        std::mem::take(&mut *self.0)
+        let fitting = self.0.take_if(|kept| kept.capacity() >= capacity);
+        fitting.unwrap_or_else(|| Vec::with_capacity(capacity))
     }
 
     /// Drops the entries of `used`, and keeps its allocation if that is the more useful one.
     #[inline]
     pub fn put(&mut self, mut used: Vec<T>) {
-        if used.capacity() > self.0.capacity() && used.capacity() * size_of::<T>() <= MAX_BYTES {
-            used.clear();
-            *self.0 = used;
+        if used.capacity() == 0 || used.capacity() * size_of::<T>() > MAX_BYTES {
+            return;
+        }
+        used.clear();
+        match &mut *self.0 {
+            Some(kept) if kept.capacity() >= used.capacity() => {}
+            Some(kept) => *kept = used,
+            none @ None => *none = Some(used),
         }
     }
 }
