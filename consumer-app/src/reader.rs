@@ -199,22 +199,29 @@ impl Reader {
 
     /// See [`Consumer::poll`](crate::Consumer::poll). Cancel-safe.
     pub(crate) async fn poll(&mut self, timeout: Duration) -> Result<Records> {
-        let found = self.poll_with(timeout, Self::gather).await?;
-        Ok(found.unwrap_or_default())
+        let mut records = Records::default();
+        self.poll_with(timeout, &mut records, Self::gather).await?;
+        Ok(records)
     }
 
     /// See [`Consumer::poll_batches`](crate::Consumer::poll_batches). Cancel-safe.
     pub(crate) async fn poll_batches(&mut self, timeout: Duration) -> Result<Batches> {
-        let found = self.poll_with(timeout, Self::gather_batches).await?;
-        Ok(found.unwrap_or_default())
+        let mut batches = Batches::default();
+        let gather = |reader: &mut Self, batches: &mut Batches, now| {
+            Some(reader.gather_batches(now)?.map(|found| *batches = found))
+        };
+        self.poll_with(timeout, &mut batches, gather).await?;
+        Ok(batches)
     }
 
-    /// Polls until `gather` builds a result from the lease. Returns `None` after `timeout`.
+    /// Polls until `timeout`, or until `gather` ends the poll by returning a result. It delivers into `polled`, which is
+    /// too large to be moved through each layer.
     async fn poll_with<T: Polled>(
         &mut self,
         timeout: Duration,
-        mut gather: impl FnMut(&mut Self, Instant) -> Option<Result<T>>,
-    ) -> Result<Option<T>> {
+        polled: &mut T,
+        mut gather: impl FnMut(&mut Self, &mut T, Instant) -> Option<Result<()>>,
+    ) -> Result<()> {
         // Earlier commands apply to this poll, even if their futures were dropped.
         if !self.shared.commands().is_idle() {
             self.shared.commands().done().await;
@@ -279,18 +286,18 @@ impl Reader {
                 return Err(error.into());
             }
             self.kept.warn_if_due(now, &self.memory, &self.shared);
-            let mut gathered = gather(self, now);
-            self.add_eofs(&mut gathered);
+            let mut gathered = gather(self, polled, now);
+            self.add_eofs(&mut gathered, polled);
             if let Some(result) = gathered {
                 self.kept.reset_error_timer();
-                return result.map(Some);
+                return result;
             }
             if let Some(error) = self.kept.memory_held_error(now, &self.memory, &self.shared) {
                 return Err(error);
             }
             // Even a poll with a zero timeout sends one take, to which the buffer responds at once.
             if now >= deadline && has_sent_take {
-                return Ok(None);
+                return Ok(());
             }
             active.begin_wait();
             self.wait(now, deadline).await?;
@@ -484,10 +491,10 @@ impl Reader {
         Ok(())
     }
 
-    /// Decodes records from the current lease; `None` if it has nothing to deliver.
+    /// Decodes the current lease into the empty `records`; `None` if it has nothing to deliver.
     ///
     /// With a full budget, one batch may be decompressed beyond it, and only if no decompressed records are ready.
-    fn gather(&mut self, now: Instant) -> Option<Result<Records>> {
+    fn gather(&mut self, records: &mut Records, now: Instant) -> Option<Result<()>> {
         if self.parts.is_empty() {
             return None;
         }
@@ -498,17 +505,21 @@ impl Reader {
             lacked_memory: false,
             room: None,
         };
-        let served = self.serve(now, &mut allowance);
+        let served = self.serve(records, now, &mut allowance);
         if served.is_some() || !allowance.lacked_memory {
             return served;
         }
         allowance.overdraws = 1;
-        self.serve(now, &mut allowance)
+        self.serve(records, now, &mut allowance)
     }
 
     /// Gives each leased partition one turn, until the allowance is spent.
-    fn serve(&mut self, now: Instant, allowance: &mut Allowance) -> Option<Result<Records>> {
-        let mut records = Records::default();
+    fn serve(
+        &mut self,
+        records: &mut Records,
+        now: Instant,
+        allowance: &mut Allowance,
+    ) -> Option<Result<()>> {
         let mut turns = self.parts.len();
         // The number of parts that were requeued without delivering, since the last part that delivered.
         let mut passed_over = 0;
@@ -525,13 +536,8 @@ impl Reader {
                     break;
                 }
                 Leased::Part(mut part) => {
-                    let step = part.deliver(
-                        &mut records,
-                        allowance,
-                        now,
-                        &mut self.decoder,
-                        &self.memory,
-                    );
+                    let step =
+                        part.deliver(records, allowance, now, &mut self.decoder, &self.memory);
                     if part.has_delivered() {
                         self.delivered.push(Arc::clone(part.state()));
                         passed_over = 0;
@@ -563,11 +569,13 @@ impl Reader {
         }
         // The parts that delivered nothing keep their turn. Otherwise a full budget, which allows one batch per poll,
         // would serve the same partition each time.
-        self.parts.rotate_right(passed_over);
+        if passed_over > 0 {
+            self.parts.rotate_right(passed_over);
+        }
         if !records.is_empty() {
             records.held = self.held.token();
         }
-        (!records.is_empty() || records.has_moved()).then_some(Ok(records))
+        (!records.is_empty() || records.has_moved()).then_some(Ok(()))
     }
 }
 

@@ -6,7 +6,7 @@ use super::Reader;
 use crate::error::Result;
 
 /// The result of a poll, to which end-of-partition signals can be added.
-pub(crate) trait Polled: Default {
+pub(crate) trait Polled {
     fn set_partition_eofs(&mut self, eofs: Vec<PartitionEof>);
 }
 
@@ -16,8 +16,8 @@ impl Reader {
         self
     }
 
-    /// Adds the ends that have been reached to `gathered`. After an error they stay queued for the next poll.
-    pub(super) fn add_eofs<T: Polled>(&self, gathered: &mut Option<Result<T>>) {
+    /// Adds the ends that have been reached to `polled`, which ends the poll. After an error they stay queued for the next poll.
+    pub(super) fn add_eofs(&self, gathered: &mut Option<Result<()>>, polled: &mut impl Polled) {
         let Some(ends) = &self.ends else {
             return;
         };
@@ -28,9 +28,8 @@ impl Reader {
             return;
         }
         let eofs = ends.take();
-        if !eofs.is_empty()
-            && let Ok(polled) = gathered.get_or_insert_with(|| Ok(T::default()))
-        {
+        if !eofs.is_empty() {
+            *gathered = Some(Ok(()));
             polled.set_partition_eofs(eofs);
         }
     }

@@ -67,11 +67,8 @@ pub(crate) trait Sink {
     fn end_round(&mut self);
 }
 
-/// The result of a round in which a position moved.
-#[derive(Default)]
-struct Delivered;
-
-impl Polled for Delivered {
+/// A sink takes the records during the poll, and needs no signal at a partition's end.
+impl Polled for () {
     fn set_partition_eofs(&mut self, _: Vec<PartitionEof>) {}
 }
 
@@ -82,15 +79,15 @@ impl Reader {
         sink: &mut impl Sink,
         timeout: Duration,
     ) -> Result<()> {
-        let round = |reader: &mut Self, now| {
+        let round = |reader: &mut Self, (): &mut (), now| {
             if let Some(error) = reader.take_error(now, |_| true) {
                 return Some(Err(error));
             }
-            reader.round(sink, now).then_some(Ok(Delivered))
+            reader.round(sink, now).then_some(Ok(()))
         };
-        match self.poll_with(timeout, round).await {
+        match self.poll_with(timeout, &mut (), round).await {
             // The sink copies its records, so it is not the application that holds the memory.
-            Ok(_) | Err(Error::MemoryHeld { .. }) => Ok(()),
+            Ok(()) | Err(Error::MemoryHeld { .. }) => Ok(()),
             Err(error) => Err(error),
         }
     }

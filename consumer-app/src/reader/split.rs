@@ -34,7 +34,7 @@ impl Reader {
         outlets: &impl Outlets,
         timeout: Duration,
     ) -> Result<Vec<PartitionEof>> {
-        let round = |reader: &mut Self, now| {
+        let round = |reader: &mut Self, _: &mut Vec<PartitionEof>, now| {
             // The application may seek past a corrupt batch, so the records before it must be processed first.
             let may_report =
                 |part: &Part| part.next_report_at().is_some() || outlets.is_waiting(part.state());
@@ -50,9 +50,11 @@ impl Reader {
                 Turn::Taken(step, has_moved)
             });
             reader.report_finished(leased);
-            has_progressed.then(|| Ok(Vec::new()))
+            has_progressed.then_some(Ok(()))
         };
-        Ok(self.poll_with(timeout, round).await?.unwrap_or_default())
+        let mut eofs = Vec::new();
+        self.poll_with(timeout, &mut eofs, round).await?;
+        Ok(eofs)
     }
 
     /// Returns the part's state, and whether its position moved.

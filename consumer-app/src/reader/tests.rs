@@ -106,6 +106,12 @@ impl Fixture {
     }
 }
 
+fn gather(reader: &mut Reader) -> Option<Result<Records>> {
+    let mut records = Records::default();
+    let gathered = reader.gather(&mut records, actor_kit::now())?;
+    Some(gathered.map(|()| records))
+}
+
 #[test]
 fn b151_a_concurrent_seek_or_unassignment_withdraws_leased_records() {
     for race in [Race::Unassignment, Race::Seek] {
@@ -114,7 +120,7 @@ fn b151_a_concurrent_seek_or_unassignment_withdraws_leased_records() {
             let state = test.shared.get(&tp(0)).unwrap();
             let before = state.offsets();
             test.apply(race).await;
-            let records = test.reader.gather(actor_kit::now()).unwrap().unwrap();
+            let records = gather(&mut test.reader).unwrap().unwrap();
             let delivered: Vec<_> = records
                 .iter()
                 .map(|record| (record.partition(), record.offset()))
@@ -130,7 +136,7 @@ fn b151_a_concurrent_seek_or_unassignment_withdraws_leased_records() {
             };
             assert_eq!(state.offsets().given, delivered, "{race:?}");
             // The next poll does not deliver them either.
-            assert!(test.reader.gather(actor_kit::now()).is_none());
+            assert!(gather(&mut test.reader).is_none());
         });
     }
 }
@@ -184,7 +190,7 @@ fn b151_a_poll_waits_for_the_buffer_before_confirming_a_revocation() {
 fn a_returned_lease_keeps_its_position_and_last_leader_epoch() {
     run(async {
         let mut test = Fixture::new().await;
-        test.reader.gather(actor_kit::now()).unwrap().unwrap();
+        gather(&mut test.reader).unwrap().unwrap();
         let Some(Leased::Part(part)) = test.reader.parts.pop_front() else {
             panic!("three of four records were delivered");
         };
@@ -198,7 +204,7 @@ fn a_returned_lease_keeps_its_position_and_last_leader_epoch() {
 fn a_returned_lease_has_no_leader_epoch_after_a_topic_id_change() {
     run(async {
         let mut test = Fixture::new().await;
-        test.reader.gather(actor_kit::now()).unwrap().unwrap();
+        gather(&mut test.reader).unwrap().unwrap();
         let Some(Leased::Part(part)) = test.reader.parts.pop_front() else {
             panic!("three of four records were delivered");
         };
@@ -228,7 +234,7 @@ fn partitions_take_turns_while_the_budget_allows_one_batch_per_poll() {
         let (memory, state) = (test.reader.memory.clone(), test.shared.get(&tp(0)).unwrap());
         let _held = BatchBuffers::new(&memory, &state).copy(&vec![0; memory.limit() as usize + 1]);
         let polls = [(); 6].map(|()| {
-            let records = test.reader.gather(actor_kit::now()).unwrap().unwrap();
+            let records = gather(&mut test.reader).unwrap().unwrap();
             let partitions = records.iter().map(|record| record.partition());
             partitions.collect::<Vec<_>>()
         });
