@@ -87,6 +87,7 @@ pub(crate) struct Reader {
     /// The leased records and errors that are not delivered yet. The least recently served partition is first.
     parts: VecDeque<Leased>,
     parked: Parked,
+    has_unshared_parts: bool,
     /// A finished part, whose allocation the next one reuses.
     spare_part: Option<Box<Part>>,
     /// The parts at the front of `parts` that await their turn in a suspended round.
@@ -162,6 +163,7 @@ impl Reader {
             received: 0,
             parts: VecDeque::new(),
             parked: Parked::default(),
+            has_unshared_parts: false,
             spare_part: None,
             turns_left: 0,
             seen_changes: 0,
@@ -287,6 +289,7 @@ impl Reader {
             }
             self.kept.warn_if_due(now, &self.memory, &self.shared);
             let mut gathered = gather(self, polled, now);
+            self.share_leases();
             self.add_eofs(&mut gathered, polled);
             if let Some(result) = gathered {
                 self.kept.reset_error_timer();
@@ -470,9 +473,21 @@ impl Reader {
                 LeasedItem::Error(error) => Leased::Error(error),
             });
         }
+        self.has_unshared_parts = true;
         self.shared.takes().recycle(items);
         if let Some(error) = postponed {
             self.parts.push_front(error);
+        }
+    }
+
+    /// Shares with the buffer the parts that outlast their first poll.
+    fn share_leases(&mut self) {
+        if std::mem::take(&mut self.has_unshared_parts) {
+            for item in &mut self.parts {
+                if let Leased::Part(part) = item {
+                    part.share();
+                }
+            }
         }
     }
 

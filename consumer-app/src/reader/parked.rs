@@ -32,7 +32,8 @@ impl Parked {
     }
 
     /// Returns the part if its partition has another here. After a seek, one of the two is stale until the next poll drops it.
-    pub(super) fn add(&mut self, part: Box<Part>) -> Option<Box<Part>> {
+    pub(super) fn add(&mut self, mut part: Box<Part>) -> Option<Box<Part>> {
+        part.share();
         let Entry::Vacant(entry) = self.parts.entry(part.state().name().clone()) else {
             return Some(part);
         };

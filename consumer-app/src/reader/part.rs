@@ -112,7 +112,7 @@ impl Part {
             IsolationLevel::ReadUncommitted => TransactionFilter::read_uncommitted(),
         };
         Self {
-            shared: Some(state.share_lease(&completed)),
+            shared: None,
             bytes: lend(completed.data.bytes.clone(), &state),
             counted: state.already_read(completed.origin.ticket),
             state,
@@ -127,6 +127,13 @@ impl Part {
             needs_memory: false,
             delivered: false,
             unreadable: None,
+        }
+    }
+
+    /// Lets the buffer serve a forward seek from this fetch.
+    pub(super) fn share(&mut self) {
+        if self.shared.is_none() && self.is_valid() && !self.is_unreadable() {
+            self.shared = Some(self.state.share_lease(&self.completed));
         }
     }
 
