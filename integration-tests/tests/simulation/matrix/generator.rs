@@ -16,9 +16,6 @@ type Draft = Vec<Option<usize>>;
 
 const API: usize = 0;
 
-/// Any other new axis changes all scenarios of [`pairs`], so that a failure may have nothing to do with it.
-const APPENDED: [&str; 2] = ["slots", "timing"];
-
 /// No axis has more values.
 const WIDTH: usize = 16;
 
@@ -143,25 +140,8 @@ impl Space {
 
     /// Scenarios that extend `base`, and contain every pair that can.
     fn cover(&self, base: &Draft) -> Vec<Scenario> {
-        let mut scenarios = Vec::new();
-        self.extend(&mut scenarios, base, all_pairs().collect());
-        scenarios
-    }
-
-    /// Adds scenarios that extend `base`, until they contain each of the pairs that can.
-    fn extend(
-        &self,
-        scenarios: &mut Vec<Scenario>,
-        base: &Draft,
-        mut pairs: Vec<(Choice, Choice)>,
-    ) {
-        let mut missing = Pairs::of(|_, _| false);
-        for (one, other) in &pairs {
-            missing.set(*one, *other, true);
-        }
-        for row in scenarios.iter().map(Scenario::row) {
-            pairs_of(&row).for_each(|(one, other)| missing.set(one, other, false));
-        }
+        let (mut scenarios, mut missing) = (Vec::new(), Pairs::of(|_, _| true));
+        let mut pairs: Vec<_> = all_pairs().collect();
         // The pairs of the longest axes set the number of scenarios, and the others fit in beside them.
         fastrand::Rng::with_seed(base[API].unwrap_or(WIDTH) as u64).shuffle(&mut pairs);
         pairs.sort_by_key(|(one, other)| {
@@ -182,6 +162,7 @@ impl Space {
                 scenarios.push(Scenario::from_row(&row, scenarios.len() as u64));
             }
         }
+        scenarios
     }
 }
 
@@ -200,19 +181,8 @@ fn empty() -> Draft {
     vec![None; AXES.len()]
 }
 
-/// The scenarios of the [`APPENDED`] axes follow the others, which do not depend on them.
 pub(super) fn pairs() -> Vec<Scenario> {
-    let (space, mut scenarios) = (Space::new(), Vec::new());
-    let defaults: Draft = (AXES
-        .iter()
-        .map(|axis| APPENDED.contains(&axis.name).then_some(0)))
-    .collect();
-    let is_appended =
-        |(one, other): &(Choice, Choice)| defaults[one.0].or(defaults[other.0]).is_some();
-    let (appended, others) = all_pairs().partition(is_appended);
-    space.extend(&mut scenarios, &defaults, others);
-    space.extend(&mut scenarios, &empty(), appended);
-    scenarios
+    Space::new().cover(&empty())
 }
 
 pub(super) fn triples() -> Vec<Scenario> {
