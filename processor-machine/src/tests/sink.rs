@@ -32,7 +32,7 @@ impl Sink {
         let (base, max) = (BACKOFF, BACKOFF);
         let route = RouteLimits::new(1, Backoff { base, max });
         let mut scheduler = Scheduler::new(limits, [route], Jitter::new(1));
-        scheduler.assign((0..3).map(|index| (name(index), RouteId::ONLY, Tracker::default())));
+        scheduler.assign((0..16).map(|index| (name(index), RouteId::ONLY, Tracker::default())));
         let now = actor_kit::now();
         Self { scheduler, now }
     }
@@ -115,4 +115,25 @@ fn a_partition_without_a_bad_record_ends_its_search_in_one_turn() {
     let mut turns = Vec::from_iter(writes.map(|rows| rows[0].0));
     turns.dedup();
     assert_eq!(turns, [0, 1]);
+}
+
+#[test]
+fn one_bad_partition_acquits_the_others_of_its_write() {
+    let mut sink = Sink::new(Source::Log, 64);
+    (0..16).for_each(|partition| sink.admit(partition, 0..2));
+    let writes = std::iter::from_fn(|| sink.write(|row| row == (0, 0)));
+    let sizes = Vec::from_iter(writes.map(|rows| rows.len()));
+    assert_eq!(sizes, [32, 16, 8, 4, 2, 2, 28, 1, 1]);
+}
+
+#[test]
+fn many_bad_partitions_are_each_found() {
+    let mut sink = Sink::new(Source::Log, 64);
+    (0..16).for_each(|partition| sink.admit(partition, 0..2));
+    let is_bad = |(partition, offset)| partition % 2 == 0 && offset == 0;
+    let writes = std::iter::from_fn(|| sink.write(is_bad))
+        .take(1_000)
+        .count();
+    // A full search among 16 partitions has 31 writes, and each bad one adds two.
+    assert!(writes <= 31 + 2 * 8 + 4, "{writes}");
 }

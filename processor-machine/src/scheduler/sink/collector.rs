@@ -174,6 +174,8 @@ pub(in crate::scheduler) struct Collector {
     pub(super) outages: u32,
     /// The latest write with a result is one of those.
     pub(in crate::scheduler) has_met_outage: bool,
+    /// The latest failed write had one partition, which explains the failures of the larger writes before it.
+    pub(super) has_found_partition: bool,
     /// The outages that a success has ended.
     pub(super) recoveries: u32,
     /// The failed writes of [`Track::Down`] since its latest success, and the time of its next one.
@@ -200,6 +202,7 @@ impl Collector {
             failures: 0,
             outages: 0,
             has_met_outage: false,
+            has_found_partition: false,
             recoveries: 0,
             probes: (0, None),
         }
@@ -251,12 +254,7 @@ impl Collector {
     pub(super) fn turns(&self) -> [Track; 5] {
         let mut rotation = self.rotation;
         // Most partitions of a failed write are innocent, so they do not wait for the search in the guilty one.
-        if self.failures < FAILING_STORE
-            && matches!(
-                self.batches[Track::Trial as usize].partitions.first(),
-                Some((Due::Split(_), ..))
-            )
-        {
+        if self.failures < FAILING_STORE && self.split().next().is_some() {
             rotation.sort_by_key(|track| *track != Track::Trial);
         }
         let [first, second, third, fourth] = rotation;
@@ -282,6 +280,12 @@ impl Collector {
         let partitions = &self.batches.get(track as usize)?.partitions;
         let next = partitions.range((after, Bound::Unbounded)).next();
         next.copied().map(Queued)
+    }
+
+    /// The partitions that wait for their part of a failed write.
+    pub(super) fn split(&self) -> impl Iterator<Item = usize> {
+        let trial = self.batches[Track::Trial as usize].partitions.iter();
+        trial.map_while(|(due, _, id)| matches!(due, Due::Split(_)).then_some(*id))
     }
 
     fn replace(&mut self, id: usize, old: Entry, new: Entry, is_full: bool) {

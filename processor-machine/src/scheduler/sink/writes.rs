@@ -203,6 +203,18 @@ impl<T> Scheduler<T> {
         }
     }
 
+    /// The store works, and one partition has failed alone, so the rest of its failed write may share one again. With several such
+    /// partitions, each acquittal would restart the halving.
+    fn acquit_split(&mut self) {
+        let collector = &mut self.collector;
+        if std::mem::take(&mut collector.has_found_partition) && collector.searches.len() <= 1 {
+            for id in Vec::from_iter(collector.split()) {
+                self.partitions[id].writer.clear();
+                self.refresh(id);
+            }
+        }
+    }
+
     /// Returns one partition's records of a write to their queue. A single record backs off as it does without a sink.
     pub(super) fn write_again(
         &mut self,
@@ -274,12 +286,15 @@ impl<T> Scheduler<T> {
         if outcome != Outcome::Abandoned {
             collector.has_met_outage = outcome == Outcome::Outage;
         }
+        if outcome == Outcome::Failed && call.purpose == Purpose::FirstAttempt {
+            collector.has_found_partition = call.partitions == 1;
+        }
         let failures = match outcome {
             Outcome::Succeeded => {
                 collector.recoveries =
                     (collector.recoveries).wrapping_add(collector.is_down().into());
                 (collector.failures, collector.outages) = (0, 0);
-                return;
+                return self.acquit_split();
             }
             Outcome::Outage => {
                 collector.outages = collector.outages.saturating_add(1);
