@@ -15,7 +15,7 @@ const LAST_DELIVERY: u16 = 5;
 /// The longest time for which one last delivery restricts other acquisitions.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The longest time for which the suspects keep their turn while a slow broker responds to earlier requests.
+/// The longest time for which either side keeps its turn while a slow broker responds to earlier requests.
 const LONGEST_TURN: Duration = Duration::from_secs(3);
 
 pub(super) type RecordId = (i64, TopicPartition);
@@ -50,7 +50,7 @@ pub(super) struct LastDeliveries {
     single_polls: usize,
     /// The latest poll that could acquire, and whether it had records.
     previous: (Allowed, bool),
-    /// The end of the suspects' turn, if its first poll has sent no ShareFetch.
+    /// The end of the current turn, if its first poll has sent no ShareFetch.
     turn_ends: Option<Instant>,
 }
 
@@ -93,14 +93,14 @@ impl LastDeliveries {
         }
     }
 
-    /// Notes a poll of the suspects that has sent no ShareFetch, and returns whether they get another. On a slow broker, all their
-    /// polls could otherwise fall into the wait for the others' responses.
+    /// Notes a [hurried](Self::is_hurried) poll that has sent no ShareFetch, and returns whether its side gets another. On a slow
+    /// broker, all polls of one side could otherwise fall into the wait for the other's responses.
     pub(super) fn prolong_turn(&mut self, now: Instant) -> bool {
         now < *self.turn_ends.get_or_insert(now + LONGEST_TURN)
     }
 
     pub(super) fn is_prolonged(&self, allowed: Allowed) -> bool {
-        allowed == Allowed::OneOfSuspects && self.turn_ends.is_some()
+        self.is_hurried(allowed) && self.turn_ends.is_some()
     }
 
     /// A last delivery whose call has returned does not kill the process, so it stops only its own partition. A second one stops
@@ -146,5 +146,24 @@ impl LastDeliveries {
         };
         excluded.extend(self.unfinished.iter().map(|((_, name), _)| name.clone()));
         excluded
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_side_keeps_its_turn_until_it_has_sent_a_request() {
+        let (mut last, now) = (LastDeliveries::new(0), actor_kit::now());
+        last.delivered(&(0, TopicPartition::new("t", 0)), LAST_DELIVERY, now, || 0);
+        last.polled(Allowed::All, true);
+        for side in [Allowed::OneOfSuspects, Allowed::AllButSuspects].repeat(2) {
+            assert_eq!(last.allowed(now, |_| false, |_| false), side);
+            assert!(last.prolong_turn(now) && last.is_prolonged(side));
+            assert_eq!(last.allowed(now, |_| false, |_| false), side);
+            assert!(!last.prolong_turn(now + LONGEST_TURN));
+            last.polled(side, true);
+        }
     }
 }

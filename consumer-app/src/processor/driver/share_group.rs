@@ -123,7 +123,7 @@ impl Feed<'_> {
                 _ if self.receipts.is_empty() => IDLE_POLL,
                 _ => BUSY_POLL,
             };
-            let fetches = self.suspects_fetches(allowed).await;
+            let fetches = self.fetches_in_turn(allowed).await;
             match self.consumer.poll_at_most(count, timeout).await {
                 Ok(records) => {
                     if allowed != Allowed::OneOfSuspects {
@@ -133,7 +133,7 @@ impl Feed<'_> {
                     let has_records = !records.is_empty();
                     drop(records);
                     let is_unsent =
-                        fetches.is_some() && fetches == self.suspects_fetches(allowed).await;
+                        fetches.is_some() && fetches == self.fetches_in_turn(allowed).await;
                     if !(is_unsent && self.last_deliveries.prolong_turn(actor_kit::now())) {
                         self.last_deliveries.polled(allowed, has_records);
                     }
@@ -145,11 +145,11 @@ impl Feed<'_> {
         }
     }
 
-    /// During the suspects' turn, the number of ShareFetch requests so far.
-    async fn suspects_fetches(&mut self, allowed: Allowed) -> Option<u64> {
-        match allowed {
-            Allowed::OneOfSuspects => self.consumer.fetch_count(&self.excluded).await,
-            _ => None,
+    /// While the suspects and the others take turns, the number of ShareFetch requests so far.
+    async fn fetches_in_turn(&mut self, allowed: Allowed) -> Option<u64> {
+        match self.last_deliveries.is_hurried(allowed) {
+            true => self.consumer.fetch_count(&self.excluded).await,
+            false => None,
         }
     }
 
