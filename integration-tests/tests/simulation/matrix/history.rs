@@ -357,6 +357,11 @@ impl History {
             .filter(move |record| record.input == input)
     }
 
+    pub(super) fn has_last_delivery(&self, input: Input, window: Range<Duration>) -> bool {
+        let mut samples = self.samples_in(window).iter();
+        samples.any(|sample| sample.of(input).has_last_delivery)
+    }
+
     pub(super) fn samples_in(&self, during: Range<Duration>) -> &[Sample] {
         let after = |time| self.samples.partition_point(|sample| sample.at < time);
         &self.samples[after(during.start)..after(during.end).max(after(during.start))]

@@ -47,7 +47,8 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
     }
 }
 
-/// A route or a member with few partitions and light traffic may have no third record that would open its breaker.
+/// A route or a member with few partitions and light traffic may have no third record that would open its breaker. Nor has a
+/// share member while it holds two last deliveries.
 pub(super) fn lacks_evidence(history: &History) -> bool {
     let scenario = history.scenario;
     let is_divided = scenario.first_members() > 1
@@ -55,9 +56,14 @@ pub(super) fn lacks_evidence(history: &History) -> bool {
             scenario.member,
             Member::Join | Member::Standbys | Member::Churn
         );
+    let Trouble { began, ended, .. } = history.handler_trouble;
+    let outage = began.unwrap_or(history.settled)..ended.unwrap_or(history.settled);
+    let has_last_deliveries = |input| history.has_last_delivery(input, outage.clone());
     scenario.controls.has_breaker()
         && scenario.handler.is_full_outage()
-        && (scenario.subscription.has_routes() || is_divided)
+        && (scenario.subscription.has_routes()
+            || is_divided
+            || Input::ALL.into_iter().any(has_last_deliveries))
 }
 
 fn keeps_half_its_rate(history: &History, findings: &mut Findings, input: Input) {

@@ -9,7 +9,7 @@ use consumer_app::processor::ProcessorError;
 use super::isolation::lacks_evidence;
 use super::{Breach, Findings, is_owed};
 use crate::matrix::axes::{
-    Broker, Group, Identity, LastResort, Life, Subscription, Topic, Unwritable,
+    Api, Broker, Group, Identity, LastResort, Life, Subscription, Topic, Unwritable,
 };
 use crate::matrix::history::{Call, EXTRA, End, History, Input, Process, ProcessId, Record};
 use crate::matrix::limits::Limit;
@@ -249,11 +249,21 @@ fn has_recovered(history: &History, findings: &mut Findings, burst: Duration) {
             .filter(|record| record.finish.is_some_and(|(at, _)| is_recent(at)))
             .count();
         if 10 * finished < 9 * BURST {
-            let is_slowed =
-                history.scenario.api.is_share() && history.scenario.broker == Broker::Quota;
+            let scenario = history.scenario;
+            // Last deliveries that outlast the trouble prolong its backlog.
+            let since = history.handler_trouble.ended.unwrap_or(burst);
+            let has_last = |input| history.has_last_delivery(input, since..burst + BURST_TIME);
+            let limit = if scenario.api.is_share() && scenario.broker == Broker::Quota {
+                Some(Limit::ShareQuota)
+            } else {
+                let is_slow_sink =
+                    scenario.api == Api::ShareSink && scenario.broker == Broker::Slow;
+                (is_slow_sink && Input::ALL.into_iter().any(has_last))
+                    .then_some(Limit::ShareLastDeliveries)
+            };
             findings.add(
                 Breach::SlowAfterTrouble,
-                is_slowed.then_some(Limit::ShareQuota),
+                limit,
                 format_args!(
                     "{input:?} finishes {finished} records after a burst of {BURST} at {burst:?}"
                 ),
