@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::num::NonZeroUsize;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,6 +27,8 @@ struct Shared {
     references: Cache<(String, i32), Document>,
     decoding: Decoding,
 }
+
+type Fetch<'a> = Pin<Box<dyn Future<Output = Result<Arc<Schema>, Error>> + Send + 'a>>;
 
 /// The settings that do not concern the connection.
 struct Decoding {
@@ -115,18 +118,20 @@ impl Client {
         let (id, after_id) = wire::split_id(header.unwrap_or(bytes))?;
         // A GUID is unique across contexts.
         let subject = subject.filter(|_| matches!(id, SchemaId::Number(_)));
-        let loaded = self.0.schemas.loaded::<dyn Lookup>(&(id, subject));
-        let schema = match loaded {
-            Some(schema) => Ok(schema),
-            // Boxed on a miss, which keeps the future of a hit small.
-            None => {
-                let key = SchemaKey::new(id, subject);
-                Box::pin(self.0.schemas.get(key, self.load(id, subject))).await
-            }
+        let schema = match self.0.schemas.loaded::<dyn Lookup>(&(id, subject)) {
+            Some(schema) => schema,
+            None => (self.fetch(id, subject).await).map_err(|error| error.context(id))?,
         };
-        schema
-            .and_then(|schema| Payload::new(id, schema, after_id, header.and(Some(bytes))))
+        Payload::new(id, schema, after_id, header.and(Some(bytes)))
             .map_err(|error| error.context(id))
+    }
+
+    /// A miss takes tens of kilobytes of future and of stack, which a hit would also pay for if they were inlined.
+    #[cold]
+    #[inline(never)]
+    fn fetch<'a>(&'a self, id: SchemaId, subject: Option<Subject<'a>>) -> Fetch<'a> {
+        let key = SchemaKey::new(id, subject);
+        Box::pin(self.0.schemas.get(key, self.load(id, subject)))
     }
 
     async fn load(&self, id: SchemaId, subject: Option<Subject<'_>>) -> Result<Schema, Error> {

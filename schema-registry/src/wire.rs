@@ -31,6 +31,7 @@ impl fmt::Display for SchemaId {
 }
 
 /// Returns the id and the bytes after it.
+#[inline]
 pub(crate) fn split_id(bytes: &[u8]) -> Result<(SchemaId, &[u8]), Error> {
     let split = match bytes {
         [] => None,
