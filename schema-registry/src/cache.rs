@@ -40,7 +40,12 @@ impl<K: Hash + Eq + Clone, V> Cache<K, V> {
     where
         K: Borrow<Q>,
     {
-        self.lock().values.get(key).map(Arc::clone)
+        let values = &mut self.lock().values;
+        // Consecutive records mostly have one schema, and comparing a key is cheaper than hashing it.
+        match values.peek_mru() {
+            Some((latest, value)) if latest.borrow() == key => Some(Arc::clone(value)),
+            _ => values.get(key).map(Arc::clone),
+        }
     }
 
     /// If the caller that runs `load` is cancelled, a waiting one takes over.
