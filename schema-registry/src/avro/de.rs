@@ -35,6 +35,27 @@ struct Decoder<'a> {
     unfinished: usize,
 }
 
+/// Skips a value that was not read to its end. As a guard, it lets the result be written straight to the caller; a copy
+/// of a string that has just been written stalls the CPU.
+struct Reading<'d, 'a> {
+    decoder: &'d mut Decoder<'a>,
+    node: &'a Node,
+    /// The decoder's state before the value.
+    data: &'a [u8],
+    depth: usize,
+    unfinished: usize,
+}
+
+impl Drop for Reading<'_, '_> {
+    #[inline]
+    fn drop(&mut self) {
+        if self.decoder.unfinished != self.unfinished {
+            self.decoder.unfinished = self.unfinished;
+            self.decoder.skip_from(self.data, self.depth, self.node);
+        }
+    }
+}
+
 impl<'a> Decoder<'a> {
     /// Leaves the cursor after the value, whatever `seed` does. A `Deserialize` implementation may ignore its input, or
     /// recover from an error halfway through it; the next field must not be read from that position.
@@ -46,16 +67,18 @@ impl<'a> Decoder<'a> {
         let (node, label) = self.cursor.select(id)?;
         let (data, depth, unfinished) = (self.cursor.data, self.cursor.depth, self.unfinished);
         self.unfinished += 1;
-        let result = seed.deserialize(Value {
+        let reading = Reading {
             decoder: self,
             node,
+            data,
+            depth,
+            unfinished,
+        };
+        seed.deserialize(Value {
+            decoder: &mut *reading.decoder,
+            node,
             label,
-        });
-        if self.unfinished != unfinished {
-            self.unfinished = unfinished;
-            self.skip_from(data, depth, node);
-        }
-        result
+        })
     }
 
     #[cold]
