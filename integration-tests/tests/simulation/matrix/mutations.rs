@@ -24,7 +24,7 @@ const MUTATIONS: [Mutation; 8] = [
         file: "processor-machine/src/scheduler.rs",
         original: "} else if outcome.is_finish() {",
         replacement: "} else if outcome.is_finish() || MUTATED && outcome == Outcome::Outage {",
-        within: "handler=SomeKeysDown,member=Leave",
+        within: "handler=SomeKeysDown",
     },
     // A new owner ignores the finished offsets in the commit metadata.
     Mutation {
