@@ -24,7 +24,7 @@ use consumer::{ConsumerGroup, HeartbeatFields};
 pub(crate) use coordinators::{Coordinators, partition_of};
 pub use describe::{GroupDescription, GroupMember, GroupProtocol, GroupState};
 use kafka_protocol::ResponseError;
-pub(crate) use offsets::{Committed, Offsets};
+pub(crate) use offsets::{Committed, Offsets, Orphans};
 use share::ShareGroup;
 
 use crate::cluster::Topics;
@@ -36,6 +36,7 @@ use crate::transactions::Outcome;
 pub(crate) struct Groups {
     pub(crate) coordinators: Coordinators,
     pub(crate) settings: GroupSettings,
+    pub(crate) orphans: Orphans,
     by_id: BTreeMap<Arc<str>, Group>,
     /// Each group's earliest deadline, in time order.
     due: BTreeSet<(Duration, Arc<str>)>,
@@ -212,6 +213,7 @@ impl Groups {
         Self {
             coordinators: Coordinators::new(nodes),
             settings,
+            orphans: Orphans::Deleted,
             by_id: BTreeMap::new(),
             due: BTreeSet::new(),
             next: None,
@@ -402,6 +404,9 @@ impl Groups {
 
     /// Removes all groups' committed offsets for a deleted topic.
     pub(crate) fn forget_topic(&mut self, topic: &str) {
+        if self.orphans == Orphans::Kept {
+            return;
+        }
         for group in self.by_id.values_mut() {
             group.offsets.forget_topic(topic);
         }

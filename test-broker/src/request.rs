@@ -2,6 +2,7 @@
 
 mod api_versions;
 mod offset_commit;
+mod offset_fetch;
 mod share;
 mod summary;
 mod txn_offset_commit;
@@ -20,6 +21,7 @@ use kafka_protocol::protocol::Decodable;
 
 pub(crate) use api_versions::ApiVersions;
 pub(crate) use offset_commit::COMMIT_BY_TOPIC_ID;
+pub(crate) use offset_fetch::LOOK_UP_BY_TOPIC_ID;
 pub(crate) use share::{ShareFetchOptions, ShareRequest};
 pub(crate) use txn_offset_commit::{TXN_COMMIT_BY_TOPIC_ID, TxnOffsetCommit};
 
@@ -104,7 +106,7 @@ impl Request {
                 Self::ShareAcknowledge(ShareRequest::decode_acknowledge(body, version)?)
             }
             ApiKey::OffsetCommit => Self::OffsetCommit(offset_commit::decode(body, version)?),
-            ApiKey::OffsetFetch => Self::OffsetFetch(decoded(body, version)?),
+            ApiKey::OffsetFetch => Self::OffsetFetch(offset_fetch::decode(body, version)?),
             ApiKey::GetTelemetrySubscriptions => {
                 Self::GetTelemetrySubscriptions(decoded(body, version)?)
             }
@@ -201,9 +203,11 @@ impl Request {
                     .any(|own| named(&own.name, &own.partition_indexes))
                     || groups.any(|group| {
                         group.topics.as_ref().is_none_or(|topics| {
-                            topics
-                                .iter()
-                                .any(|own| named(&own.name, &own.partition_indexes))
+                            topics.iter().any(|own| {
+                                let is_by_id = Some(own.topic_id) == id;
+                                let name = if is_by_id { topic } else { &own.name };
+                                named(name, &own.partition_indexes)
+                            })
                         })
                     })
             }

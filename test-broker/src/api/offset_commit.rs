@@ -190,6 +190,7 @@ fn commit(
         return Err(ResponseError::OffsetMetadataTooLarge);
     }
     let committed = Committed {
+        topic_id: partition.0,
         offset: requested.committed_offset,
         leader_epoch: requested.committed_leader_epoch,
         metadata: metadata.to_owned(),

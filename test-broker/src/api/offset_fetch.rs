@@ -5,10 +5,12 @@ use kafka_protocol::messages::offset_fetch_response::{
     OffsetFetchResponseTopic, OffsetFetchResponseTopics,
 };
 use kafka_protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
+use uuid::Uuid;
 
 use super::{RequestContext, text};
 use crate::cluster::Cluster;
 use crate::groups::{Committed, Offsets};
+use crate::request::LOOK_UP_BY_TOPIC_ID;
 
 /// The first version with a top-level error code.
 const TOP_LEVEL_ERROR: i16 = 2;
@@ -86,9 +88,20 @@ fn one_of_several(
     group: &OffsetFetchRequestGroup,
     require_stable: bool,
 ) -> OffsetFetchResponseGroup {
+    let is_by_id = context.version >= LOOK_UP_BY_TOPIC_ID;
+    let mut unknown = Vec::new();
     let topics = group.topics.as_ref().map(|topics| {
-        let named = topics.iter();
-        let named = named.map(|topic| (topic.name.as_str(), topic.partition_indexes.as_slice()));
+        let named = topics.iter().filter_map(|topic| {
+            let name = match cluster.topics.name_of(topic.topic_id) {
+                _ if !is_by_id => topic.name.as_str(),
+                Some(name) => name,
+                None => {
+                    unknown.push(topic);
+                    return None;
+                }
+            };
+            Some((name, topic.partition_indexes.as_slice()))
+        });
         named.collect()
     });
     let query = GroupQuery {
@@ -109,21 +122,38 @@ fn one_of_several(
         Ok(found) => found,
         Err(error) => return response.with_error_code(error.code()),
     };
-    let topics = found.into_iter().map(|(topic, partitions)| {
-        let partitions = partitions.into_iter().map(|found| {
-            let (offset, leader_epoch, metadata) = found.values();
-            OffsetFetchResponsePartitions::default()
-                .with_partition_index(found.partition)
-                .with_committed_offset(offset)
-                .with_committed_leader_epoch(leader_epoch)
-                .with_metadata(Some(text(metadata)))
-                .with_error_code(found.error.map_or(0, |error| error.code()))
-        });
-        OffsetFetchResponseTopics::default()
-            .with_name(text(&topic).into())
-            .with_partitions(partitions.collect())
+    let topics = found.into_iter().filter_map(|(name, mut partitions)| {
+        if !is_by_id {
+            return Some(topic_result(&partitions).with_name(text(&name).into()));
+        }
+        let id = cluster.topics.get(&name)?.id;
+        // Kafka compares the ids only if the request names the topic.
+        if group.topics.is_some() {
+            for found in &mut partitions {
+                found.keep_only_of(id);
+            }
+        }
+        Some(topic_result(&partitions).with_topic_id(id))
     });
-    response.with_topics(topics.collect())
+    let unknown = unknown.into_iter().map(|topic| {
+        let partitions = (topic.partition_indexes.iter())
+            .map(|index| Found::new(*index, None, Some(ResponseError::UnknownTopicId)));
+        topic_result(&Vec::from_iter(partitions)).with_topic_id(topic.topic_id)
+    });
+    response.with_topics(topics.chain(unknown).collect())
+}
+
+fn topic_result(partitions: &[Found]) -> OffsetFetchResponseTopics {
+    let partitions = partitions.iter().map(|found| {
+        let (offset, leader_epoch, metadata) = found.values();
+        OffsetFetchResponsePartitions::default()
+            .with_partition_index(found.partition)
+            .with_committed_offset(offset)
+            .with_committed_leader_epoch(leader_epoch)
+            .with_metadata(Some(text(metadata)))
+            .with_error_code(found.error.map_or(0, |error| error.code()))
+    });
+    OffsetFetchResponseTopics::default().with_partitions(partitions.collect())
 }
 
 /// Looks up a group's committed offsets. An unknown group has none, which is not an error.
@@ -202,6 +232,11 @@ impl Found {
             committed: committed.filter(|_| error.is_none()).cloned(),
             error,
         }
+    }
+
+    /// Hides an offset that was committed for an earlier topic of the same name.
+    fn keep_only_of(&mut self, topic_id: Uuid) {
+        self.committed.take_if(|found| found.topic_id != topic_id);
     }
 
     /// The offset, leader epoch and metadata; -1, -1 and "" if nothing is committed.

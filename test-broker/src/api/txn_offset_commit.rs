@@ -171,6 +171,7 @@ fn store(
     cluster.groups.change_or_create(group, |group| {
         for (entry, metadata) in fitting {
             let committed = Committed {
+                topic_id: entry.partition.0,
                 offset: entry.requested.committed_offset,
                 leader_epoch: entry.requested.committed_leader_epoch,
                 metadata: metadata.to_owned(),

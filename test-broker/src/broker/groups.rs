@@ -6,7 +6,7 @@ use record_batch::TopicPartition;
 use super::{TestBroker, find};
 use crate::cluster::Cluster;
 use crate::error::Error;
-use crate::groups::{Committed, GroupDescription};
+use crate::groups::{Committed, GroupDescription, Orphans};
 
 /// A group's committed offset for a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -76,8 +76,9 @@ impl TestBroker {
     ) -> Result<(), Error> {
         let time = self.shared().now();
         let mut cluster = self.shared().cluster();
-        find(&mut cluster, topic, partition)?;
+        let (topic_id, _) = find(&mut cluster, topic, partition)?;
         let committed = Committed {
+            topic_id,
             offset,
             leader_epoch: -1,
             metadata: String::new(),
@@ -87,6 +88,12 @@ impl TestBroker {
             group.offsets.set(topic, partition, committed);
         });
         Ok(())
+    }
+
+    /// Makes the coordinators keep the offsets of topics that are deleted from now on. Kafka deletes such offsets in the
+    /// background, some time after the topic.
+    pub fn keep_offsets_of_deleted_topics(&self) {
+        self.shared().cluster().groups.orphans = Orphans::Kept;
     }
 
     /// Deletes a committed offset, as its expiry or OffsetDelete does. Returns whether there was one.

@@ -2,17 +2,27 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use uuid::Uuid;
+
 use crate::transactions::Outcome;
 
 /// The committed offset of one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Committed {
+    pub(crate) topic_id: Uuid,
     pub(crate) offset: i64,
     /// The leader epoch of the last consumed record; -1 if the commit had none (KIP-320).
     pub(crate) leader_epoch: i32,
     pub(crate) metadata: String,
     /// The commit time since broker startup.
     pub(crate) time: Duration,
+}
+
+/// What becomes of the offsets of a deleted topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Orphans {
+    Deleted,
+    Kept,
 }
 
 /// An offset whose transaction is open.

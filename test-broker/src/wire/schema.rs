@@ -515,8 +515,8 @@ static OFFSET_COMMIT: Layout = layout(
     ],
 );
 
-// The fields are: group, topics {name, partitions}, groups {group, member, epoch, topics {name, partitions}}, require
-// stable.
+// The fields are: group, topics {name, partitions}, groups {group, member, epoch, topics {name, id, partitions}},
+// require stable.
 static OFFSET_FETCH: Layout = layout(
     6,
     &[
@@ -531,7 +531,11 @@ static OFFSET_FETCH: Layout = layout(
                 field(Shape::Text),
                 since(Shape::Text, 9),
                 since(INT32, 9),
-                field(list(&[field(Shape::Text), field(Shape::ArrayOf(&INT32))])),
+                field(list(&[
+                    span(Shape::Text, 0, 9),
+                    since(UUID, 10),
+                    field(Shape::ArrayOf(&INT32)),
+                ])),
             ]),
             8,
         ),
