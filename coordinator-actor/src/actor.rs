@@ -164,8 +164,15 @@ impl CoordinatorActor {
         self.machine.reset_safely();
     }
 
-    /// Makes the actor request a refresh from the metadata actor when a commit finds that a topic may have been deleted
-    /// or recreated.
+    /// Makes the lookup of a position wait for its topic's metadata.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn awaiting_metadata(mut self) -> Self {
+        self.machine.await_metadata();
+        self
+    }
+
+    /// Makes the actor request a refresh from the metadata actor when a topic may have been deleted or recreated.
     #[must_use]
     pub fn reporting_stale_metadata(mut self, metadata: Recipient<MetadataStale>) -> Self {
         self.metadata_stale = Some(metadata);

@@ -3,26 +3,22 @@
 
 mod commit;
 mod describe;
+mod offset_fetch;
 mod topic_ids;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
-use kafka_protocol::messages::offset_fetch_request::{
-    OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
-};
 use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use kafka_protocol::messages::{
     ApiKey, ConsumerGroupHeartbeatRequest, GroupId, HeartbeatRequest, JoinGroupRequest,
-    JoinGroupResponse, LeaveGroupRequest, OffsetFetchRequest, OffsetFetchResponse,
-    SyncGroupRequest, TopicName,
+    JoinGroupResponse, LeaveGroupRequest, SyncGroupRequest, TopicName,
 };
 use kafka_protocol::protocol::{Message, StrBytes};
-use kafka_types::{ErrorCode, TopicPartition};
+use kafka_types::ErrorCode;
 use kafka_wire::WireError;
 use kafka_wire::control::{ControlClient, find_coordinator};
 use tokio::sync::Mutex;
@@ -30,8 +26,8 @@ use tokio::task::coop::unconstrained;
 
 use crate::config::GroupConfig;
 use crate::model::{
-    ConsumerHeartbeat, ConsumerHeartbeatResponse, Fetched, Identity, JoinGroup, Joined,
-    OffsetAndMetadata, Request, Response, SyncGroup,
+    ConsumerHeartbeat, ConsumerHeartbeatResponse, Identity, JoinGroup, Joined, Request, Response,
+    SyncGroup,
 };
 
 /// The protocol type of consumer groups.
@@ -42,10 +38,6 @@ const TWO_STEP_JOIN: i16 = 4;
 const STATIC_JOIN: i16 = 5;
 /// The first version of LeaveGroup that takes a list of members (KIP-345).
 const MEMBERS_LEAVE: i16 = 3;
-/// The first version of OffsetFetch that takes several groups (KIP-709).
-const BATCHED_FETCH: i16 = 8;
-/// The first version of OffsetFetch that carries the member id and epoch (KIP-848).
-const MEMBER_FETCHES: i16 = 9;
 /// The first version of ConsumerGroupHeartbeat that carries a pattern (KIP-848).
 const PATTERN_HEARTBEAT: i16 = 1;
 /// How long a group leader delays its SyncGroup request to librdkafka's mock cluster.
@@ -94,7 +86,16 @@ pub(crate) async fn send(
         Request::OffsetFetch {
             identity,
             partitions,
-        } => offset_fetch(client, identity.as_ref(), partitions, config, limit).await,
+            topic_ids,
+        } => {
+            let lookup = offset_fetch::Lookup {
+                client,
+                identity: identity.as_ref(),
+                config,
+                limit,
+            };
+            lookup.send(partitions, &topic_ids).await
+        }
     }
 }
 
@@ -297,107 +298,6 @@ async fn consumer_heartbeat(
         )),
     };
     Ok(Response::ConsumerHeartbeat(result))
-}
-
-async fn offset_fetch(
-    client: &ControlClient,
-    identity: Option<&Identity>,
-    partitions: Option<Vec<TopicPartition>>,
-    config: &GroupConfig,
-    limit: Duration,
-) -> Result<Response, WireError> {
-    let version = client.version::<OffsetFetchRequest>()?;
-    let topics = partitions.map(|partitions| {
-        let mut topics: BTreeMap<Arc<str>, Vec<i32>> = BTreeMap::new();
-        for name in partitions {
-            let indexes = topics.entry(name.shared_topic()).or_default();
-            indexes.push(name.partition());
-        }
-        topics
-    });
-    let mut request = OffsetFetchRequest::default();
-    if version >= 7 {
-        // The broker must not return offsets while an open transaction may still change them (KIP-447).
-        request.require_stable = true;
-    }
-    if version < BATCHED_FETCH {
-        request.group_id = group(config);
-        request.topics = topics.map(|topics| {
-            let topics = topics.into_iter().map(|(name, indexes)| {
-                OffsetFetchRequestTopic::default()
-                    .with_name(TopicName(text(&name)))
-                    .with_partition_indexes(indexes)
-            });
-            topics.collect()
-        });
-    } else {
-        let mut group_request = OffsetFetchRequestGroup::default().with_group_id(group(config));
-        group_request.topics = topics.map(|topics| {
-            let topics = topics.into_iter().map(|(name, indexes)| {
-                OffsetFetchRequestTopics::default()
-                    .with_name(TopicName(text(&name)))
-                    .with_partition_indexes(indexes)
-            });
-            topics.collect()
-        });
-        if version >= MEMBER_FETCHES
-            && let Some(identity) = identity
-        {
-            group_request.member_id = Some(text(&identity.member_id));
-            group_request.member_epoch = identity.epoch;
-        }
-        request.groups = vec![group_request];
-    }
-    let response = client.call_version(version, &request, limit).await?;
-    Ok(Response::OffsetFetch(fetched(response, version)))
-}
-
-fn fetched(response: OffsetFetchResponse, version: i16) -> Result<Fetched, ErrorCode> {
-    let mut fetched = Fetched::new();
-    let mut found = |topic: &TopicName, index, error, offset, epoch, metadata: Option<StrBytes>| {
-        let name = TopicPartition::new(topic.as_str(), index);
-        let offset = checked(error).map(|()| {
-            // An offset of -1 means that none is committed.
-            (offset >= 0).then(|| OffsetAndMetadata {
-                offset,
-                leader_epoch: (epoch >= 0).then_some(epoch),
-                metadata: metadata.unwrap_or_default().as_str().to_owned(),
-            })
-        });
-        fetched.insert(name, offset);
-    };
-    if version < BATCHED_FETCH {
-        checked(response.error_code)?;
-        for topic in response.topics {
-            for partition in topic.partitions {
-                found(
-                    &topic.name,
-                    partition.partition_index,
-                    partition.error_code,
-                    partition.committed_offset,
-                    partition.committed_leader_epoch,
-                    partition.metadata,
-                );
-            }
-        }
-    } else {
-        let group = response.groups.into_iter().next();
-        let group = group.ok_or(ErrorCode::UNKNOWN_SERVER_ERROR)?;
-        checked(group.error_code)?;
-        for topic in group.topics {
-            for partition in topic.partitions {
-                found(
-                    &topic.name,
-                    partition.partition_index,
-                    partition.error_code,
-                    partition.committed_offset,
-                    partition.committed_leader_epoch,
-                    partition.metadata,
-                );
-            }
-        }
-    }
-    Ok(fetched)
 }
 
 fn checked(code: i16) -> Result<(), ErrorCode> {

@@ -210,6 +210,10 @@ impl CoordinatorMachine {
         self.committed.safe_reset = Some(safe_reset::SafeReset::default());
     }
 
+    pub(crate) const fn await_metadata(&mut self) {
+        self.committed.start = offsets::Start::AfterMetadata;
+    }
+
     /// The request that takes the member out of the group if the actor panics, and where to send it.
     pub(crate) fn last_request(&self) -> Option<(Peer, Request)> {
         let leave = self.member.leave_request(FAILED, &self.config)?;

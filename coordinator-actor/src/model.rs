@@ -188,8 +188,13 @@ pub(crate) enum Request {
         identity: Option<Identity>,
         /// The partitions, or `None` for all that have a committed offset.
         partitions: Option<Vec<TopicPartition>>,
+        /// The known ids of their topics.
+        topic_ids: TopicIds,
     },
 }
+
+/// The id of each topic.
+pub(crate) type TopicIds = BTreeMap<Arc<str>, Uuid>;
 
 /// A connection to the coordinator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -261,7 +266,7 @@ pub(crate) enum Response {
     Done(ErrorCode),
     ConsumerHeartbeat(Result<ConsumerHeartbeatResponse, (ErrorCode, String)>),
     /// The id of each requested topic that the broker knows.
-    TopicIds(BTreeMap<Arc<str>, Uuid>),
+    TopicIds(TopicIds),
     /// The error code of each partition.
     OffsetCommit(BTreeMap<TopicPartition, ErrorCode>),
     OffsetFetch(Result<Fetched, ErrorCode>),

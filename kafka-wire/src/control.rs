@@ -3,6 +3,7 @@
 
 mod coordinator;
 mod offset_commit;
+mod offset_fetch;
 mod pool;
 #[cfg(test)]
 mod sasl_tests;

@@ -69,6 +69,7 @@ impl<R: Route> Wiring<R> {
         let (shared, clock) = (ports.shared.clone(), port.poll_clock.clone());
         let mut actor = CoordinatorActor::new(group, link, neighbours, shared, clock, id, seed)?
             .with_max_idle(config.connections_max_idle())
+            .awaiting_metadata()
             .reporting_stale_metadata(route.to(&ports.metadata));
         if !config.enable_auto_offset_store() {
             actor.store_offsets_manually();

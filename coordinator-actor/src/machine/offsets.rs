@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use buffer_actor::{CommittedOffset, FetchEpoch, PartitionId};
-use kafka_types::{ErrorCode, TopicPartition};
+use kafka_types::{ClusterSnapshot, ErrorCode, TopicPartition};
 use kafka_wire::WireError;
 
 use super::context::{Context, Retry};
@@ -18,7 +18,7 @@ use super::finder::rejection_error;
 use super::safe_reset::{self, SafeReset};
 use crate::error::GroupError;
 use crate::model::{
-    CallId, Effect, Fetched, Identity, OffsetAndMetadata, Request, RequestId, Response,
+    CallId, Effect, Fetched, Identity, OffsetAndMetadata, Request, RequestId, Response, TopicIds,
 };
 
 #[derive(Debug, Default)]
@@ -31,6 +31,25 @@ pub(super) struct CommittedOffsets {
     /// requests for listed partitions, so that a partition that keeps failing cannot starve a call for all offsets.
     was_for_all: bool,
     pub(super) safe_reset: Option<SafeReset>,
+    pub(super) start: Start,
+}
+
+/// When the lookup of a position begins.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Start {
+    /// The actor may never receive metadata.
+    #[default]
+    AtOnce,
+    /// The request needs the topic's id, to exclude the offset of a deleted topic of the same name.
+    AfterMetadata,
+}
+
+impl Start {
+    fn defers(self, name: &TopicPartition, cluster: &ClusterSnapshot) -> bool {
+        self == Self::AfterMetadata
+            && !cluster.topics.contains_key(name.topic())
+            && !cluster.missing.contains_key(name.topic())
+    }
 }
 
 #[derive(Debug)]
@@ -47,6 +66,8 @@ struct Wanted {
     /// request was sent, the response is not used for it, because it could predate the last commit of the partition's
     /// previous owner.
     is_requested: bool,
+    /// The topic did not exist when the request was sent, so an offset in the response is that of a deleted topic.
+    was_missing: bool,
     /// The partition has no offset, so its requests include its topic's other partitions.
     needs_siblings: bool,
 }
@@ -83,6 +104,7 @@ impl CommittedOffsets {
         let wanted = Wanted {
             epoch,
             name,
+            was_missing: false,
             needs_siblings: false,
             is_requested: false,
         };
@@ -134,8 +156,13 @@ impl CommittedOffsets {
             .filter(|wanted| wanted.needs_siblings);
         let siblings =
             safe_reset::siblings(uncommitted.map(|wanted| &wanted.name), context.cluster);
-        let partitions: BTreeSet<TopicPartition> =
-            positions.chain(calls).cloned().chain(siblings).collect();
+        let deferred: BTreeSet<_> = (positions.clone())
+            .filter(|name| self.start.defers(name, context.cluster))
+            .map(TopicPartition::shared_topic)
+            .collect();
+        let partitions: BTreeSet<_> = (positions.chain(calls).cloned().chain(siblings))
+            .filter(|name| !deferred.contains(name.topic()))
+            .collect();
         let any_wants_all = self.calls.iter().any(|call| call.wants_all);
         if partitions.is_empty() && !any_wants_all {
             return;
@@ -143,13 +170,17 @@ impl CommittedOffsets {
         let all = partitions.is_empty() || (any_wants_all && !self.was_for_all);
         let request = Request::OffsetFetch {
             identity: identity.clone(),
+            topic_ids: topic_ids(&partitions, context.cluster),
             partitions: (!all).then(|| partitions.into_iter().collect()),
         };
         if let Some(id) = context.send(request) {
             self.in_flight = Some(InFlight { id, identity });
             self.was_for_all = all;
             for wanted in self.positions.values_mut() {
-                wanted.is_requested = !all;
+                let topic = wanted.name.topic();
+                wanted.is_requested = !all && !deferred.contains(topic);
+                wanted.was_missing = !context.cluster.topics.contains_key(topic)
+                    && context.cluster.missing.contains_key(topic);
             }
             for call in &mut self.calls {
                 call.is_requested = call.wants_all == all;
@@ -195,6 +226,12 @@ impl CommittedOffsets {
         };
         match response {
             Ok(Response::OffsetFetch(Ok(fetched))) => {
+                let mut results = fetched.iter();
+                if let Some((name, _)) =
+                    results.find(|(_, found)| **found == Err(ErrorCode::UNKNOWN_TOPIC_ID))
+                {
+                    context.push(Effect::RefreshMetadata(name.clone()));
+                }
                 let waits = self.found(&fetched, context);
                 if waits {
                     self.retry.failed(context);
@@ -245,6 +282,10 @@ impl CommittedOffsets {
                 _ if !wanted.is_requested => true,
                 // The OffsetFetch response omits this partition, so it is requested again.
                 None => {
+                    again = true;
+                    true
+                }
+                Some(Ok(Some(_))) if wanted.was_missing => {
                     again = true;
                     true
                 }
@@ -338,6 +379,14 @@ impl CommittedOffsets {
             context.report_once(why.clone());
         }
     }
+}
+
+fn topic_ids(partitions: &BTreeSet<TopicPartition>, cluster: &ClusterSnapshot) -> TopicIds {
+    let known = partitions.iter().filter_map(|name| {
+        let id = cluster.topics.get(name.topic())?.topic.id;
+        (!id.is_nil()).then(|| (name.shared_topic(), id))
+    });
+    known.collect()
 }
 
 fn unreadable(error: ErrorCode, context: &Context<'_>) -> GroupError {

@@ -118,6 +118,9 @@ impl WriteBack {
                 let request = Request::OffsetFetch {
                     identity,
                     partitions: Some(self.queued.keys().cloned().collect()),
+                    topic_ids: (self.queued.iter())
+                        .filter_map(|(name, id)| Some((name.shared_topic(), (*id)?)))
+                        .collect(),
                 };
                 if let Some(id) = context.send(request) {
                     self.requested = std::mem::take(&mut self.queued);

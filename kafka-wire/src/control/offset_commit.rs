@@ -11,7 +11,7 @@ use crate::error::WireError;
 use crate::header::{NO_TAGS, put_length};
 
 pub(super) const VERSION: i16 = 10;
-const NULL: u8 = 0;
+pub(super) const NULL: u8 = 0;
 
 impl ControlClient {
     /// Whether the broker supports [`commit_by_topic_id`](Self::commit_by_topic_id).

@@ -1,12 +1,12 @@
-//! A member gives up a topic, which is then recreated, and gets it back with a committed offset.
+//! A member gets a partition of a recreated topic, for which the coordinator has a committed offset.
 
 use std::time::Duration;
 
-use consumer_app::Consumer;
-use test_broker::{ApiKey, TestBroker};
+use consumer_app::{Consumer, TopicPartition};
+use test_broker::{ApiKey, Fault, TestBroker};
 
 use super::support::{Protocol, each, manual};
-use crate::support::{broker, offsets, older_broker, produce, read};
+use crate::support::{broker, offsets, older_broker, produce, read, run, tp};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -68,5 +68,72 @@ fn an_offset_that_the_applications_own_producer_may_have_committed_skips_nothing
         let consumer = former_owner(&broker, protocol).await;
         consumer.group_metadata().await.unwrap();
         assert_eq!(resumes_at(&broker, consumer, 12).await, 0);
+    });
+}
+
+/// Returns a broker that has kept the offset 10, which was committed for a deleted topic `t`.
+fn broker_with_orphaned_offset() -> TestBroker {
+    let broker = broker(1);
+    broker.keep_offsets_of_deleted_topics();
+    broker.set_committed("g", "t", 0, 10).unwrap();
+    broker.delete_topic("t").unwrap();
+    broker
+}
+
+fn create_successor(broker: &TestBroker) {
+    broker.create_topic("t", 1).unwrap();
+    produce(broker, 0, 15);
+}
+
+#[test]
+fn a_returning_member_ignores_what_another_has_committed_for_the_deleted_topic() {
+    each(|protocol| async move {
+        let broker = broker(1);
+        let mut consumer = former_owner(&broker, protocol).await;
+        broker.keep_offsets_of_deleted_topics();
+        broker.set_committed("g", "t", 0, 12).unwrap();
+        broker.recreate_topic("t").unwrap();
+        produce(&broker, 0, 15);
+        consumer.subscribe(["t", "u"]).await.unwrap();
+        assert_eq!(offsets(&consumer.poll(SECOND * 30).await.unwrap())[0], 0);
+    });
+}
+
+#[test]
+fn a_new_member_ignores_the_offset_of_a_deleted_topic() {
+    each(|protocol| async move {
+        let broker = broker_with_orphaned_offset();
+        create_successor(&broker);
+        let mut consumer = manual(&broker, protocol).spawn_local().unwrap();
+        consumer.subscribe(["t"]).await.unwrap();
+        assert_eq!(offsets(&consumer.poll(SECOND * 30).await.unwrap())[0], 0);
+        let partitions = [tp(0), TopicPartition::new("other", 0)];
+        let committed = consumer.committed(&partitions);
+        assert_eq!(committed.await.unwrap().into_values().flatten().count(), 0);
+    });
+}
+
+#[test]
+fn a_manual_assignment_ignores_the_offset_of_a_deleted_topic_while_metadata_is_slow() {
+    run(async {
+        let broker = broker_with_orphaned_offset();
+        create_successor(&broker);
+        broker.inject(Fault::delay(SECOND * 2).on(ApiKey::Metadata));
+        let mut consumer = manual(&broker, Protocol::Eager).spawn_local().unwrap();
+        consumer.assign([tp(0)]).await.unwrap();
+        assert_eq!(offsets(&consumer.poll(SECOND * 30).await.unwrap())[0], 0);
+    });
+}
+
+#[test]
+fn a_manual_assignment_that_precedes_the_new_topic_ignores_the_offset_of_the_deleted_one() {
+    run(async {
+        let broker = broker_with_orphaned_offset();
+        let builder = manual(&broker, Protocol::Eager).set("allow.auto.create.topics", "false");
+        let mut consumer = builder.spawn_local().unwrap();
+        consumer.assign([tp(0)]).await.unwrap();
+        assert!(consumer.poll(SECOND * 2).await.unwrap().is_empty());
+        create_successor(&broker);
+        assert_eq!(offsets(&consumer.poll(SECOND * 30).await.unwrap())[0], 0);
     });
 }
