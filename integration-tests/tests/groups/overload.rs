@@ -1,8 +1,8 @@
 //! Delayed handling by Kafka's timestamps, and adaptive concurrency against an HTTP server that responds with 429.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::Result;
@@ -13,7 +13,7 @@ use integration_tests::kafka::ProduceSpec;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::member::{LIMIT, builder};
 use super::shared::KAFKA;
@@ -25,8 +25,25 @@ const CAPACITY: usize = 50;
 struct Counts {
     served: AtomicU64,
     rejected: AtomicU64,
-    /// The sum of the requests in progress at the start of each served one, including it.
-    load: AtomicU64,
+    /// The sum of the times for which requests have held a slot.
+    busy_micros: AtomicU64,
+    /// The start of the first request, and the end of the latest.
+    period: Mutex<Option<(Instant, Instant)>>,
+}
+
+impl Counts {
+    fn note_served(&self, start: Instant) {
+        let (end, mut period) = (Instant::now(), self.period.lock().unwrap());
+        *period = Some((period.map_or(start, |(first, _)| first), end));
+        (self.busy_micros).fetch_add((end - start).as_micros() as u64, Relaxed);
+        self.served.fetch_add(1, Relaxed);
+    }
+
+    /// The slots in use, averaged over time. Requests arrive in waves, so a mean over their starts would be about half of that.
+    fn mean_load(&self) -> f64 {
+        let (first, last) = self.period.lock().unwrap().unwrap();
+        self.busy_micros.load(Relaxed) as f64 / (last - first).as_micros() as f64
+    }
 }
 
 /// Serves up to [`CAPACITY`] requests at once.
@@ -38,11 +55,9 @@ async fn serve(counts: Arc<Counts>) -> Result<SocketAddr> {
             counts.rejected.fetch_add(1, Relaxed);
             return StatusCode::TOO_MANY_REQUESTS;
         };
-        counts
-            .load
-            .fetch_add((CAPACITY - slots.available_permits()) as u64, Relaxed);
+        let start = Instant::now();
         sleep(Duration::from_millis(20)).await;
-        counts.served.fetch_add(1, Relaxed);
+        counts.note_served(start);
         StatusCode::OK
     };
     tokio::spawn(axum::serve(listener, Router::new().fallback(respond)).into_future());
@@ -78,7 +93,7 @@ async fn few_calls_are_rejected_by_a_server_with_limited_capacity() -> Result<()
         .max_attempts(1);
     timeout(LIMIT, job.run(move |_| get(server))).await??;
     let (served, rejected) = (counts.served.load(Relaxed), counts.rejected.load(Relaxed));
-    let load = counts.load.load(Relaxed) as f64 / served as f64;
+    let load = counts.mean_load();
     println!(
         "served {served} with a mean of {load:.1} of {CAPACITY} slots in use, and rejected {rejected}"
     );
