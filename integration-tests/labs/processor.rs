@@ -6,7 +6,7 @@ mod avro;
 mod pipeline;
 mod stuck;
 mod throughput;
-mod timed;
+pub(crate) mod timed;
 
 use std::time::Duration;
 

@@ -15,6 +15,8 @@ use clients::{Client, Clients, Pass};
 const TOPIC: &str = "jobs";
 /// Our default, then that of Java and franz-go.
 const MODES: [&str; 2] = ["record_limit", "batch_optimized"];
+/// The processor's default, then as many calls as a poll has records.
+const CONCURRENCIES: [u16; 2] = [16, 500];
 
 /// Measures the share consumer's CPU time, throughput and memory, beside Java and franz-go.
 #[derive(Debug, Args)]
@@ -100,22 +102,31 @@ fn report(mode: &str, summaries: &Summaries, rss_limit_mb: f64) -> bool {
     !met.contains(&false)
 }
 
-/// Compares our default mode with the fastest other client in its default mode. Returns whether the target is met.
-fn report_defaults([record_limit, batch_optimized]: &[Summaries; MODES.len()]) -> bool {
+/// Compares our poll loop's default mode and our processor with the fastest other client in its default mode. Returns whether the
+/// targets are met.
+fn report_defaults(
+    [record_limit, batch_optimized]: &[Summaries; MODES.len()],
+    processors: [(u16, f64); CONCURRENCIES.len()],
+) -> bool {
     let ([ours, ..], [_, others @ ..]) = (record_limit, batch_optimized);
-    let ours = ours.records_per_s;
     let best = others
         .iter()
         .map(|other| other.records_per_s)
         .fold(0.0, f64::max);
-    let rate = ours / best;
-    let is_met = rate >= 1.0;
     println!("\n| records/s | ours | best other client | target |\n|---|---|---|---|");
-    println!(
-        "| each client's defaults | {ours:.0} | {best:.0} | {rate:.2} of the best, at least 1: {} |",
-        outcome_cell(is_met)
-    );
-    is_met
+    let polling = ("poll loop".to_owned(), ours.records_per_s);
+    let processors = processors
+        .map(|(concurrency, rate)| (format!("processor, concurrency {concurrency}"), rate));
+    let mut all_met = true;
+    for (name, ours) in std::iter::once(polling).chain(processors) {
+        let (rate, is_met) = (ours / best, ours >= best);
+        let outcome = outcome_cell(is_met);
+        println!(
+            "| {name} | {ours:.0} | {best:.0} | {rate:.2} of the best, at least 1: {outcome} |"
+        );
+        all_met &= is_met;
+    }
+    all_met
 }
 
 pub(crate) fn run(arguments: Arguments) -> Result<bool> {
@@ -174,6 +185,11 @@ pub(crate) fn run(arguments: Arguments) -> Result<bool> {
         Ok(summaries)
     };
     let summaries = [measure(MODES[0])?, measure(MODES[1])?];
-    is_met &= report_defaults(&summaries);
+    let mut processors = CONCURRENCIES.map(|concurrency| (concurrency, 0.0));
+    for (concurrency, rate) in &mut processors {
+        let passes = (0..arguments.rounds).map(|_| Ok(clients.process(*concurrency)?.rate));
+        *rate = median(passes.collect::<Result<Vec<_>>>()?);
+    }
+    is_met &= report_defaults(&summaries, processors);
     Ok(is_met)
 }

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use consumer_app::Consumer;
 use consumer_app::processor::{Delivery, Order, Output, Processor, ProcessorError};
 use integration_tests::Program;
 use integration_tests::kafka::Jars;
@@ -38,6 +39,9 @@ pub(crate) struct Task {
     pub(crate) output: Option<String>,
     /// The outputs of each record. The other clients always write one.
     pub(crate) copies: usize,
+    /// The share group that our processor joins instead of a new consumer group.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) share_group: Option<String>,
 }
 
 /// Running totals; times are in seconds.
@@ -94,6 +98,7 @@ impl Task {
             linger_ms: 0,
             output: None,
             copies: 1,
+            share_group: None,
         }
     }
 
@@ -167,10 +172,14 @@ impl Task {
     }
 
     fn processor(&self) -> Processor {
-        builder(&self.servers)
-            .processor([&self.topic])
-            .order(Order::Key)
-            .concurrency(self.concurrency.into())
+        let processor = match &self.share_group {
+            Some(group) => (Consumer::builder().bootstrap_servers(&self.servers))
+                .group_id(group)
+                .processor([&self.topic])
+                .share_group(),
+            None => (builder(&self.servers).processor([&self.topic])).order(Order::Key),
+        };
+        processor.concurrency(self.concurrency.into())
     }
 
     async fn measure(

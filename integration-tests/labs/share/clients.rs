@@ -12,8 +12,10 @@ use integration_tests::lab::FULL_JIT;
 use serde::Deserialize;
 
 use super::{Arguments, TOPIC};
+use crate::processor::timed::{Measured, Task};
 
 const PASS_LIMIT: Duration = Duration::from_secs(180);
+const PROCESSOR_WINDOW_MS: u64 = 5_000;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Client {
@@ -79,10 +81,7 @@ impl<'a> Clients<'a> {
 
     /// Accepts `records` records as the only member of a new group.
     pub(crate) fn read(&mut self, client: Client, mode: &str, records: u64) -> Result<Pass> {
-        self.passes += 1;
-        let (group, max_records) = (format!("pass-{}", self.passes), self.arguments.max_records);
-        self.kafka
-            .alter_group_configs(&group, &[("share.auto.offset.reset", Some("earliest"))])?;
+        let (group, max_records) = (self.new_group()?, self.arguments.max_records);
         match client {
             Client::Ours => self.run(
                 Command::new(&self.arguments.binary)
@@ -105,6 +104,26 @@ impl<'a> Clients<'a> {
                 self.java.receive()
             }
         }
+    }
+
+    /// Runs our processor with an empty handler, until the topic ends or for [`PROCESSOR_WINDOW_MS`].
+    pub(crate) fn process(&mut self, concurrency: u16) -> Result<Measured> {
+        let servers = self.kafka.bootstrap_servers();
+        let task = Task {
+            concurrency,
+            window_ms: PROCESSOR_WINDOW_MS,
+            share_group: Some(self.new_group()?),
+            ..Task::whole(servers, TOPIC.to_owned(), self.arguments.records)
+        };
+        task.ours()
+    }
+
+    fn new_group(&mut self) -> Result<String> {
+        self.passes += 1;
+        let group = format!("pass-{}", self.passes);
+        self.kafka
+            .alter_group_configs(&group, &[("share.auto.offset.reset", Some("earliest"))])?;
+        Ok(group)
     }
 
     fn run(&self, command: &mut Command, group: &str, records: u64) -> Result<Pass> {
