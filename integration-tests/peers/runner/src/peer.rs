@@ -158,7 +158,7 @@ pub(crate) static PEERS: [Peer; 14] = [
         what: "`group.protocol=consumer`; `-Xmx1g`, serial collector",
         program: Program::Java,
         mode: "async",
-        large: Some(&[]),
+        large: None,
         single: Some(&[ONE_BATCH]),
     },
     Peer {

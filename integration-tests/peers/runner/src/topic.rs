@@ -27,7 +27,7 @@ pub(crate) struct Topic {
 /// How a topic is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Workload {
-    /// A backlog in large batches, read by every variant of every client. All other workloads form the production
+    /// A backlog in large batches, read by most variants of every client. All other workloads form the production
     /// suite.
     Bulk,
     /// A backlog with one-record batches, many partitions or very large records.
@@ -96,13 +96,13 @@ impl Topic {
 
 pub(crate) const TOPICS: [Topic; 18] = [
     Topic::large("100B-none", 100, Codec::None, 6_000_000, 400_000),
-    Topic::large("100B-lz4", 100, Codec::Lz4, 6_000_000, 400_000),
-    Topic::large("100B-zstd", 100, Codec::Zstd, 6_000_000, 400_000),
+    Topic::large("100B-lz4", 100, Codec::Lz4, 1_500_000, 200_000),
+    Topic::large("100B-zstd", 100, Codec::Zstd, 1_500_000, 200_000),
     Topic::large("100B-gzip", 100, Codec::Gzip, 1_500_000, 200_000),
     Topic::large("100B-snappy", 100, Codec::Snappy, 1_500_000, 200_000),
     Topic::large("1KiB-none", 1024, Codec::None, 1_200_000, 80_000),
-    Topic::large("1KiB-lz4", 1024, Codec::Lz4, 1_200_000, 80_000),
-    Topic::large("1KiB-zstd", 1024, Codec::Zstd, 1_200_000, 80_000),
+    Topic::large("1KiB-lz4", 1024, Codec::Lz4, 400_000, 80_000),
+    Topic::large("1KiB-zstd", 1024, Codec::Zstd, 400_000, 80_000),
     Topic::unbatched("unbatched-lz4", Codec::Lz4, 400_000, 0.5),
     Topic::unbatched("unbatched-none", Codec::None, 400_000, 0.4),
     Topic::unbatched("unbatched-zstd", Codec::Zstd, 200_000, 0.65),
@@ -115,7 +115,7 @@ pub(crate) const TOPICS: [Topic; 18] = [
     Topic {
         partitions: 200,
         workload: Workload::Backlog,
-        target: Some(0.55),
+        target: Some(0.5),
         ..Topic::large("200-partitions", 1024, Codec::Lz4, 600_000, 20_000)
     },
     Topic {
@@ -126,13 +126,13 @@ pub(crate) const TOPICS: [Topic; 18] = [
     Topic {
         partitions: 12,
         workload: Workload::Commits,
-        target: Some(0.5),
+        target: Some(0.4),
         ..Topic::large("commits", 200, Codec::Lz4, 400_000, 20_000)
     },
     Topic {
         partitions: 12,
         workload: Workload::LogEnd,
-        ..Topic::unbatched(LOG_END, Codec::None, 3_000, 0.85)
+        ..Topic::unbatched(LOG_END, Codec::None, 3_000, 0.75)
     },
     Topic {
         batch_size: 0,

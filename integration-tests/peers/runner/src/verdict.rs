@@ -8,10 +8,10 @@ use crate::topic::{LOG_END, SINGLE, TLS, Topic, Workload};
 
 /// Per topic, the maximum CPU time per record, relative to the baseline and to the best other client.
 const CPU: [(&str, f64, Option<f64>); 6] = [
-    ("100B-none", 1.6, Some(0.25)),
+    ("100B-none", 1.4, Some(0.25)),
     ("100B-lz4", 1.4, Some(0.4)),
     ("100B-zstd", 1.3, Some(0.55)),
-    ("1KiB-none", 1.3, None),
+    ("1KiB-none", 1.25, None),
     ("1KiB-lz4", 1.2, None),
     ("1KiB-zstd", 1.2, None),
 ];
@@ -248,7 +248,7 @@ mod tests {
     fn each_target_can_be_met_and_missed() {
         let topic = "100B-none";
         let runs = [
-            sample::run(1, topic, FLOOR, 50.0, 1600.0),
+            sample::run(1, topic, FLOOR, 57.5, 1600.0),
             sample::run(1, topic, OURS, 80.0, 800.0),
             sample::run(1, topic, OURS_8_MIB, 80.0, 800.0),
             sample::run(1, topic, JAVA, 400.0, 300.0),
