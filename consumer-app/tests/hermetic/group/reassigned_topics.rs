@@ -137,3 +137,36 @@ fn a_manual_assignment_that_precedes_the_new_topic_ignores_the_offset_of_the_del
         assert_eq!(offsets(&consumer.poll(SECOND * 30).await.unwrap())[0], 0);
     });
 }
+
+#[test]
+fn a_call_for_the_offset_of_an_assigned_topic_does_not_return_that_of_the_deleted_one() {
+    run(async {
+        let broker = broker_with_orphaned_offset();
+        let builder = manual(&broker, Protocol::Eager).set("allow.auto.create.topics", "false");
+        let mut consumer = builder.spawn_local().unwrap();
+        consumer.assign([tp(0)]).await.unwrap();
+        assert!(consumer.poll(SECOND * 2).await.unwrap().is_empty());
+        let (committed, ()) = tokio::join!(consumer.committed([&tp(0)]), async {
+            tokio::time::sleep(SECOND * 5).await;
+            create_successor(&broker);
+        });
+        assert_eq!(committed.unwrap()[&tp(0)], None);
+    });
+}
+
+#[test]
+fn a_call_for_an_offset_succeeds_soon_after_a_recreation() {
+    run(async {
+        let broker = broker(1);
+        let mut consumer = manual(&broker, Protocol::Eager).spawn_local().unwrap();
+        consumer.assign([tp(0)]).await.unwrap();
+        // No Fetch response reveals the change.
+        consumer.pause([&tp(0)]).await.unwrap();
+        consumer.poll(SECOND * 2).await.unwrap();
+        broker.recreate_topic("t").unwrap();
+        broker.set_committed("g", "t", 0, 4).unwrap();
+        let committed = tokio::time::timeout(SECOND * 15, consumer.committed([&tp(0)]));
+        let committed = committed.await.unwrap().unwrap();
+        assert_eq!(committed[&tp(0)].as_ref().unwrap().offset, 4);
+    });
+}

@@ -1,7 +1,7 @@
 //! A partition returns to a member that knew the topic before it was recreated.
 
 use consumer_app::processor::Order;
-use test_broker::ApiKey;
+use test_broker::{ApiKey, Fault, ResponseError};
 
 use super::pipeline::{cluster, extend, start};
 use super::*;
@@ -57,5 +57,51 @@ fn the_new_topic_is_read_from_its_start_if_transactions_commit_by_topic_name() {
             let handled = handled_on_return(builder, true).await;
             assert_eq!(handled, Vec::from_iter(0..20));
         });
+    }
+}
+
+/// Returns the records of the new topic that a new member handles, although the deleted topic's commit lists most as finished.
+async fn handled_beside_orphaned_commit(
+    protocol: &str,
+    is_exactly_once: bool,
+    metadata: Fault,
+) -> Vec<i64> {
+    let broker = cluster(TestBroker::builder(), 1, 20);
+    let instance = || {
+        let builder = member(&broker).set("group.protocol", protocol);
+        let processor = builder.processor(["t"]).order(Order::Unordered);
+        match is_exactly_once {
+            true => processor.exactly_once(),
+            false => processor,
+        }
+    };
+    let first = start(instance(), |record| hang_if(record.offset() == 0));
+    until(|| first.journal.len() == 19).await;
+    first.stop().await;
+    broker.keep_offsets_of_deleted_topics();
+    broker.recreate_topic("t").unwrap();
+    extend(&broker, 0, 0..20);
+    broker.inject(metadata.on(ApiKey::Metadata));
+    let second = start(instance(), succeed);
+    until(|| committed(&broker, 0) == 20).await;
+    let mut handled = second.stop().await.offsets(0);
+    handled.sort_unstable();
+    handled
+}
+
+#[test]
+fn the_commit_metadata_of_a_deleted_topic_skips_nothing_while_its_successor_is_unknown() {
+    let absent = || Fault::error(ResponseError::UnknownTopicOrPartition).topic("t");
+    for protocol in ["classic", "consumer"] {
+        for is_exactly_once in [false, true] {
+            let faults = [1, 2, 3, 6].map(|times| absent().times(times));
+            for fault in faults.into_iter().chain([Fault::delay(SECOND * 2)]) {
+                let case = format!("{protocol}, exactly-once: {is_exactly_once}, {fault:?}");
+                run(async {
+                    let handled = handled_beside_orphaned_commit(protocol, is_exactly_once, fault);
+                    assert_eq!(handled.await, Vec::from_iter(0..20), "{case}");
+                });
+            }
+        }
     }
 }
