@@ -12,7 +12,8 @@ use consumer_app::processor::{BoxError, Delivery, Order, Overloaded};
 use integration_tests::kafka::ProduceSpec;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
+use tokio::runtime;
+use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::member::{LIMIT, builder};
@@ -46,9 +47,10 @@ impl Counts {
     }
 }
 
-/// Serves up to [`CAPACITY`] requests at once.
-async fn serve(counts: Arc<Counts>) -> Result<SocketAddr> {
-    let listener = TcpListener::bind("127.0.0.1:0").await?;
+/// Serves up to [`CAPACITY`] requests at once. It has a thread of its own, so that its slots do not wait for the client's work.
+fn serve(counts: Arc<Counts>, stop: oneshot::Receiver<()>) -> Result<SocketAddr> {
+    let listener = std::net::TcpListener::bind("127.0.0.1:0")?;
+    listener.set_nonblocking(true)?;
     let (address, slots) = (listener.local_addr()?, Arc::new(Semaphore::new(CAPACITY)));
     let respond = move || async move {
         let Ok(_slot) = slots.try_acquire() else {
@@ -60,28 +62,60 @@ async fn serve(counts: Arc<Counts>) -> Result<SocketAddr> {
         counts.note_served(start);
         StatusCode::OK
     };
-    tokio::spawn(axum::serve(listener, Router::new().fallback(respond)).into_future());
+    let runtime = runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?;
+    let serve = async move {
+        let listener = TcpListener::from_std(listener).unwrap();
+        tokio::spawn(axum::serve(listener, Router::new().fallback(respond)).into_future());
+        stop.await
+    };
+    std::thread::spawn(move || runtime.block_on(serve));
     Ok(address)
 }
 
-async fn get(server: SocketAddr) -> Result<(), BoxError> {
-    let (mut stream, mut response) = (TcpStream::connect(server).await?, String::new());
-    stream.write_all(b"GET / HTTP/1.0\r\n\r\n").await?;
-    stream.read_to_string(&mut response).await?;
-    match response.split(' ').nth(1) {
-        Some("200") => Ok(()),
-        Some("429") => Err(Overloaded::new("429 Too Many Requests").into()),
-        _ => Err(response.into()),
+/// Keeps its connections open, as HTTP clients do.
+struct Client {
+    server: SocketAddr,
+    idle: Mutex<Vec<TcpStream>>,
+}
+
+impl Client {
+    async fn get(self: Arc<Self>) -> Result<(), BoxError> {
+        let idle = self.idle.lock().unwrap().pop();
+        let mut stream = match idle {
+            Some(stream) => stream,
+            None => TcpStream::connect(self.server).await?,
+        };
+        (stream.write_all(b"GET / HTTP/1.1\r\nhost: test\r\n\r\n")).await?;
+        let mut response = Vec::with_capacity(256);
+        // No response has a body.
+        while !response.ends_with(b"\r\n\r\n") {
+            if stream.read_buf(&mut response).await? == 0 {
+                return Err("the server closed the connection".into());
+            }
+        }
+        self.idle.lock().unwrap().push(stream);
+        let response = String::from_utf8(response)?;
+        match response.split(' ').nth(1) {
+            Some("200") => Ok(()),
+            Some("429") => Err(Overloaded::new("429 Too Many Requests").into()),
+            _ => Err(response.into()),
+        }
     }
 }
 
 #[tokio::test]
 async fn few_calls_are_rejected_by_a_server_with_limited_capacity() -> Result<()> {
-    const RECORDS: u64 = 20_000;
+    const RECORDS: u64 = 50_000;
     let (topic, counts) = ("overload", Arc::new(Counts::default()));
     KAFKA.create_topic(topic, 4, 1, &[])?;
     KAFKA.produce(ProduceSpec::new(topic, RECORDS))?;
-    let server = serve(Arc::clone(&counts)).await?;
+    let (_stop, stopped) = oneshot::channel();
+    let client = Arc::new(Client {
+        server: serve(Arc::clone(&counts), stopped)?,
+        idle: Mutex::default(),
+    });
     // No call misses this target on a busy machine, so only the rejections lower the limit. A spent attempt would stop the job.
     let job = builder(&KAFKA, topic, &[])
         .processor([topic])
@@ -91,7 +125,7 @@ async fn few_calls_are_rejected_by_a_server_with_limited_capacity() -> Result<()
         .concurrency(1_000)
         .adaptive_concurrency(LIMIT)
         .max_attempts(1);
-    timeout(LIMIT, job.run(move |_| get(server))).await??;
+    timeout(LIMIT, job.run(move |_| Arc::clone(&client).get())).await??;
     let (served, rejected) = (counts.served.load(Relaxed), counts.rejected.load(Relaxed));
     let load = counts.mean_load();
     println!(
