@@ -1,19 +1,20 @@
 //! Checks that long-running members lose no record, repeat no exactly-once output, and do not grow.
 //!
-//! Three groups read one steady stream from three Apache Kafka brokers over TLS: consumers that seek and pause, a
-//! processor, and an exactly-once pipeline. Brokers restart, leaders and coordinators move, and guests join each group
-//! and then leave or are killed. The lasting members are sampled at intervals. At the end, the groups' results are
-//! compared with the topic as the Java consumer reads it.
+//! Five groups read one steady stream from three Apache Kafka brokers over TLS: consumers that seek and pause, a
+//! processor, a sink, partition streams, and an exactly-once pipeline. Brokers restart, leaders and coordinators move,
+//! and guests join each group and then leave or are killed. The lasting members are sampled at intervals. At the end,
+//! the groups' results are compared with the topic as the Java consumer reads it.
 //!
-//! The groups read about 250 records/s. The processor uses the other group protocol than `--protocol`. A broker is
-//! stopped or killed every three minutes, and a leader or a coordinator moves every 10 s. Every 8 s a guest joins one
-//! of the groups, leaves it or is killed. The controller keeps running.
+//! The groups read about 250 records/s. The processor and the streams use the other group protocol than `--protocol`. A
+//! broker is stopped or killed every three minutes, and a leader or a coordinator moves every 10 s. Every 8 s a guest
+//! joins one of the groups, leaves it or is killed. The controller keeps running.
 //!
 //! | check | rule |
 //! |---|---|
-//! | records | the consumers and the processor handle every record that Java reads, each for the first time in the order of its key |
+//! | records | each group but the pipeline handles every record that Java reads, each for the first time in the order of its key |
 //! | outputs | Java reads each output and dead letter of the pipeline once, in key order |
 //! | stops | no member stops by itself or fails to close, and each group commits the whole topic at the end |
+//! | telemetry | the brokers receive a lasting member's metrics in three of four push intervals |
 //! | growth | after the first third, a lasting member's memory grows by at most 16 MiB per hour. Its live allocations, lag, descriptors, threads, tasks and actor response time stay flat |
 //! | limit | its heap never exceeds `buffer.memory` by more than 2 MiB |
 
@@ -29,9 +30,10 @@ mod journal;
 pub(crate) mod member;
 mod run;
 mod sample;
+mod telemetry;
 mod verdict;
 
-/// Runs consumers, a processor and a pipeline on Apache Kafka under faults, and checks their results and resource use.
+/// Runs members of five kinds on Apache Kafka under faults, and checks their results and resource use.
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
     /// The length of the run.
@@ -43,7 +45,7 @@ pub(crate) struct Arguments {
     /// Seconds between two restarts of a broker.
     #[arg(long, default_value_t = 180)]
     restart: u64,
-    /// `group.protocol` of the consumers and the pipeline. The processor uses the other one.
+    /// `group.protocol` of the consumers, the sink and the pipeline. The processor and the streams use the other one.
     #[arg(long, default_value = "consumer")]
     protocol: member::Protocol,
 }

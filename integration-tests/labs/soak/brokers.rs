@@ -12,11 +12,12 @@ use integration_tests::pipeline::{DEAD_LETTERS, OUTPUTS};
 use test_broker::tls::{Authority, Validity};
 
 use super::member::TOPIC;
+use super::telemetry;
 
 /// The file of the CA certificate, in the run's directory.
 pub(crate) const CA_FILE: &str = "ca.pem";
 const LISTENER: &str = "SECURE";
-const NODES: i32 = 3;
+pub(crate) const NODES: i32 = 3;
 /// The interval between two leader moves.
 const MOVES: Duration = Duration::from_secs(10);
 /// The topics whose leaders move. The leaders of the last two are the group and transaction coordinators.
@@ -51,7 +52,9 @@ pub(crate) fn start(folder: &Path) -> Result<Cluster> {
         )
         // Small segments shorten the recovery of a killed broker.
         .property("log.segment.bytes", "4194304")
+        .property("metric.reporters", "TelemetryReceiver")
         .start()?;
+    telemetry::subscribe(&kafka)?;
     for (topic, partitions) in [
         (TOPIC, 12),
         (OUTPUTS[0], 5),

@@ -1,5 +1,5 @@
-//! A member in its own process: a consumer that seeks and pauses at random, a processor or a pipeline. It takes commands
-//! from stdin, and closes when stdin does.
+//! A member in its own process, which consumes as its [`Group`] does. It takes commands from stdin, and closes when stdin
+//! does.
 
 use std::io::{self, BufRead};
 use std::path::PathBuf;
@@ -9,9 +9,12 @@ use std::{fmt, thread};
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::ValueEnum;
-use consumer_app::processor::{Delivery, ProcessorHandle};
-use consumer_app::{Consumer, ConsumerBuilder, ConsumerHandle, OffsetReset, TopicPartition};
+use consumer_app::processor::{BoxError, Delivery, Outage, ProcessorHandle};
+use consumer_app::{
+    Consumer, ConsumerBuilder, ConsumerHandle, OffsetReset, PartitionStream, TopicPartition,
+};
 use fastrand::Rng;
+use futures_util::StreamExt;
 use integration_tests::pipeline;
 use serde::{Deserialize, Serialize};
 use tokio::runtime::{Builder, LocalOptions};
@@ -37,13 +40,22 @@ const BACK: i64 = 500;
 /// A group, and the way in which its members consume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum Group {
+    /// Poll loops that seek and pause at random.
     Consumers,
     Processor,
+    Sink,
+    Streams,
     Pipeline,
 }
 
 impl Group {
-    pub(crate) const ALL: [Self; 3] = [Self::Consumers, Self::Processor, Self::Pipeline];
+    pub(crate) const ALL: [Self; 5] = [
+        Self::Consumers,
+        Self::Processor,
+        Self::Sink,
+        Self::Streams,
+        Self::Pipeline,
+    ];
 }
 
 impl fmt::Display for Group {
@@ -51,6 +63,8 @@ impl fmt::Display for Group {
         f.write_str(match self {
             Self::Consumers => "consumers",
             Self::Processor => "processor",
+            Self::Sink => "sink",
+            Self::Streams => "streams",
             Self::Pipeline => "pipeline",
         })
     }
@@ -92,6 +106,8 @@ pub(crate) enum Command {
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Task {
     pub(crate) servers: String,
+    /// The `client.id`.
+    pub(crate) name: String,
     pub(crate) group: Group,
     pub(crate) protocol: Protocol,
     /// The directory of the CA certificate and the journals.
@@ -123,6 +139,8 @@ pub(crate) fn run(task: &Task) -> Result<()> {
         match task.group {
             Group::Consumers => consume(task, commands).await,
             Group::Processor => process(task, commands).await,
+            Group::Sink => write_batches(task, commands).await,
+            Group::Streams => split(task, commands).await,
             Group::Pipeline => transform(task, commands).await,
         }
     })
@@ -133,6 +151,7 @@ fn builder(task: &Task) -> ConsumerBuilder {
         .bootstrap_servers(&task.servers)
         .group_id(&task.group.to_string())
         .auto_offset_reset(OffsetReset::Earliest)
+        .set("client.id", &task.name)
         .set("security.protocol", "SSL")
         .set(
             "ssl.ca.location",
@@ -169,6 +188,63 @@ async fn handle(journal: Arc<Journal>, record: Delivery) -> Result<()> {
         _ => {}
     }
     Ok(journal.append([(record.partition(), record.offset())])?)
+}
+
+async fn write_batches(task: &Task, commands: UnboundedReceiver<Command>) -> Result<()> {
+    let journal = Arc::new(Journal::open(&task.folder, task.group)?);
+    let processor = builder(task)
+        .processor([TOPIC])
+        .retry_backoff(Duration::from_millis(100), Duration::from_secs(1));
+    let closed = serve_samples(processor.handle(), commands);
+    let handler = move |rows| write(Arc::clone(&journal), rows);
+    let sink = (processor.shutdown_on(closed)).run_sink(200, Duration::from_millis(500), handler);
+    Ok(sink.await?)
+}
+
+async fn write(journal: Arc<Journal>, rows: Vec<Delivery>) -> Result<(), BoxError> {
+    sleep(Duration::from_millis(fastrand::u64(..50))).await;
+    match fastrand::u8(..100) {
+        0 => Err(Outage::new("the store is down").into()),
+        1 if rows.len() > 1 => Err("a transient failure".into()),
+        _ => Ok(journal.append(rows.iter().map(|row| (row.partition(), row.offset())))?),
+    }
+}
+
+async fn split(task: &Task, mut commands: UnboundedReceiver<Command>) -> Result<()> {
+    let journal = Arc::new(Journal::open(&task.folder, task.group)?);
+    let consumer = builder(task).build().await?;
+    consumer.subscribe([TOPIC]).await?;
+    let handle = consumer.handle();
+    let serve = async {
+        while let Some(command) = commands.recv().await {
+            ensure!(command == Command::Sample, "{command:?} is for consumers");
+            print_sample(&handle).await?;
+        }
+        handle.close(CLOSE).await?;
+        Ok(())
+    };
+    let mut partitions = consumer.into_partition_streams(Duration::from_secs(5));
+    let spawn = async {
+        while let Some(partition) = partitions.next().await {
+            match partition {
+                Ok(partition) => drop(tokio::spawn(read(Arc::clone(&journal), partition))),
+                Err(error) => tracing::warn!("poll: {error}"),
+            }
+        }
+        Ok(())
+    };
+    tokio::try_join!(serve, spawn).map(drop)
+}
+
+async fn read(journal: Arc<Journal>, mut partition: PartitionStream) {
+    while let Some(records) = partition.next().await {
+        sleep(Duration::from_millis(fastrand::u64(..50))).await;
+        let entries = records
+            .iter()
+            .map(|record| (record.partition(), record.offset()));
+        // The panic drops the stream without a commit.
+        journal.append(entries).expect("the journal is writable");
+    }
 }
 
 async fn transform(task: &Task, commands: UnboundedReceiver<Command>) -> Result<()> {

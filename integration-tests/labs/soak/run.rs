@@ -14,7 +14,7 @@ use integration_tests::pipeline::check_outputs;
 
 use super::member::{Command, Group, Protocol, TOPIC, Task};
 use super::sample::Sample;
-use super::{brokers, journal, verdict};
+use super::{brokers, journal, telemetry, verdict};
 use crate::Child;
 
 /// The interval at which one of the groups gains or loses a member.
@@ -28,6 +28,16 @@ const CLOSE: Duration = Duration::from_secs(60);
 
 /// The name of the consumer whose actors run on the application's thread.
 const LOCAL: &str = "local";
+
+/// The members that run from start to end. The first two are the consumers.
+const LASTING: [(&str, Group); 6] = [
+    ("threads", Group::Consumers),
+    (LOCAL, Group::Consumers),
+    ("processor", Group::Processor),
+    ("sink", Group::Sink),
+    ("streams", Group::Streams),
+    ("pipeline", Group::Pipeline),
+];
 
 pub(crate) struct Plan {
     pub(crate) length: Duration,
@@ -45,6 +55,7 @@ pub(crate) fn run(plan: &Plan) -> Result<Vec<(&'static str, Vec<Target>)>> {
     let production = Production::start(Arc::clone(&kafka), records(), Duration::from_millis(700));
     let mut members = Members::start(Task {
         servers: brokers::tls_servers(&kafka)?,
+        name: String::new(),
         protocol: plan.protocol,
         folder: folder.clone(),
         group: Group::Consumers,
@@ -64,6 +75,11 @@ pub(crate) fn run(plan: &Plan) -> Result<Vec<(&'static str, Vec<Target>)>> {
     let acknowledged = production.end()?;
     let mut results = vec![("faults", vec![faults.target(), members.churn()])];
     results.extend(members.finish(&kafka)?);
+    let clients = LASTING.map(|(name, group)| client_id(name, group));
+    results.push((
+        "telemetry",
+        telemetry::judge(&kafka, &clients, plan.length)?,
+    ));
 
     let inputs = kafka.java_texts(TOPIC)?;
     let acknowledged: u64 = acknowledged
@@ -77,7 +93,12 @@ pub(crate) fn run(plan: &Plan) -> Result<Vec<(&'static str, Vec<Target>)>> {
             inputs.len()
         ),
     }];
-    for group in [Group::Consumers, Group::Processor] {
+    for group in [
+        Group::Consumers,
+        Group::Processor,
+        Group::Sink,
+        Group::Streams,
+    ] {
         records.push(journal::judge(
             group,
             &journal::read(&folder, group)?,
@@ -113,7 +134,7 @@ fn records() -> ProduceSpec {
 struct Members {
     /// The settings of a consumer, from which those of the other members derive.
     common: Task,
-    /// The members that run from start to end, with their samples. The first two are the consumers.
+    /// The [`LASTING`] members, with their samples.
     lasting: Vec<(&'static str, Program, Vec<Sample>)>,
     guests: BTreeMap<Group, Program>,
     closed: usize,
@@ -123,12 +144,7 @@ struct Members {
 impl Members {
     fn start(common: Task) -> Result<Self> {
         let mut lasting = Vec::new();
-        for (name, group) in [
-            ("threads", Group::Consumers),
-            (LOCAL, Group::Consumers),
-            ("processor", Group::Processor),
-            ("pipeline", Group::Pipeline),
-        ] {
+        for (name, group) in LASTING {
             lasting.push((name, launch(&common, name, group)?, Vec::new()));
         }
         Ok(Self {
@@ -223,10 +239,11 @@ impl Members {
 
 fn launch(common: &Task, name: &str, group: Group) -> Result<Program> {
     let protocol = match group {
-        Group::Processor => common.protocol.other(),
-        Group::Consumers | Group::Pipeline => common.protocol,
+        Group::Processor | Group::Streams => common.protocol.other(),
+        Group::Consumers | Group::Sink | Group::Pipeline => common.protocol,
     };
     let task = Task {
+        name: client_id(name, group),
         group,
         protocol,
         one_thread: name == LOCAL,
@@ -235,8 +252,12 @@ fn launch(common: &Task, name: &str, group: Group) -> Result<Program> {
     Program::start_in(
         &common.folder,
         &Child::Soak(task).command()?,
-        &format!("{group}-{name}"),
+        &client_id(name, group),
     )
+}
+
+fn client_id(name: &str, group: Group) -> String {
+    format!("{group}-{name}")
 }
 
 fn send(member: &mut Program, command: Command) -> Result<()> {
