@@ -5,7 +5,7 @@ use crate::engine::{ABSENT, Known};
 const ANY: std::ops::RangeInclusive<i16> = i16::MIN..=i16::MAX;
 
 /// Each of these differences must occur, and any other difference is a failure.
-pub(crate) const KNOWN_DIFFERENCES: [Known; 17] = [
+pub(crate) const KNOWN_DIFFERENCES: [Known; 16] = [
     Known {
         subject: "share_acquisition",
         case: "share-retention: * the log start",
@@ -23,15 +23,6 @@ pub(crate) const KNOWN_DIFFERENCES: [Known; 17] = [
         real: "11",
         ours: "10",
         reason: "the protocol crate does not have the newest version of ListOffsets",
-    },
-    Known {
-        subject: "api_versions",
-        case: "*",
-        versions: ANY,
-        field: "api_keys[18].max_version",
-        real: "5",
-        ours: "4",
-        reason: "the protocol crate does not have the newest version of ApiVersions",
     },
     Known {
         subject: "api_versions",
