@@ -14,7 +14,7 @@ enum Rule {
     /// The maximum of the last third exceeds that of the middle third by at most this much.
     Maximum(u64),
     /// The minimum of the last third exceeds that of the middle third by at most this much. Minima are unaffected by
-    /// work in progress.
+    /// work in progress. A sample without partitions does not count, because it lacks their state.
     Minimum(u64),
     /// No sample exceeds this value.
     Limit(u64),
@@ -75,7 +75,10 @@ pub(crate) fn judge(samples: &[Sample]) -> Vec<Target> {
     let mut targets: Vec<Target> = RULES
         .iter()
         .map(|(name, metric, rule)| {
-            let least = |of: &[Sample]| of.iter().map(metric).min().unwrap_or(0);
+            let least = |of: &[Sample]| {
+                let assigned = of.iter().filter(|sample| sample.partitions > 0);
+                assigned.map(metric).min().unwrap_or(0)
+            };
             let most = |of: &[Sample]| of.iter().map(metric).max().unwrap_or(0);
             let (is_met, what) = match *rule {
                 Rule::Slope(bound) => {
@@ -182,6 +185,16 @@ mod tests {
         // Growth in the first third is warm-up, not a leak.
         let warm = soak(|index, sample| sample.rss += 500 * index.min(50) as u64);
         assert_eq!(warm, Vec::<String>::new());
+    }
+
+    #[test]
+    fn a_sample_between_two_assignments_is_no_baseline() {
+        let rebalance = soak(|index, sample| {
+            if index == 90 {
+                (sample.partitions, sample.allocations) = (0, 3_000);
+            }
+        });
+        assert_eq!(rebalance, Vec::<String>::new());
     }
 
     #[test]
