@@ -150,6 +150,13 @@ impl Breaker {
         }
     }
 
+    // Out of line, so that a record pays only a check while no call fails.
+    #[cold]
+    #[inline(never)]
+    fn withdraw(&mut self, sequence: u64) {
+        self.unproven.remove(&sequence);
+    }
+
     /// Returns whether the success shows that the dependency works. A record that has failed before does need the dependency.
     fn weigh_success(&mut self, call: &Call) -> bool {
         match call.contact {
@@ -225,8 +232,10 @@ impl<T> Scheduler<T> {
     /// The record is being given up or has left the scheduler, so it blocks no key, and no retry of it can show a recovery.
     #[inline]
     pub(super) fn withdraw_evidence(&mut self, id: usize, job: &Job<T>) {
-        if let Some(breaker) = &mut self.routes[self.partitions[id].route.0].breaker {
-            breaker.unproven.remove(&job.sequence);
+        if let Some(breaker) = &mut self.routes[self.partitions[id].route.0].breaker
+            && !breaker.unproven.is_empty()
+        {
+            breaker.withdraw(job.sequence);
         }
     }
 
@@ -243,7 +252,9 @@ impl<T> Scheduler<T> {
 
     #[inline]
     pub(super) fn key_succeeded(&mut self, id: usize, job: &Job<T>) {
-        if let Some(breaker) = &mut self.routes[self.partitions[id].route.0].breaker {
+        if let Some(breaker) = &mut self.routes[self.partitions[id].route.0].breaker
+            && !breaker.suspects.is_empty()
+        {
             breaker
                 .suspects
                 .retain(|(partition, key)| (*partition, Some(*key)) != (id, job.key));

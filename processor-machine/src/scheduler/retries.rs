@@ -93,14 +93,21 @@ impl<T> Scheduler<T> {
 
     /// When to call [`end_backoffs`](Self::end_backoffs).
     pub fn next_retry(&self) -> Option<Instant> {
-        let retry = self.backoffs.0.keys().next().map(|(due, _)| *due);
-        let round = self.rounds.first().map(|(due, _)| *due);
-        let next = earlier(earlier(retry, round), self.next_wait_end());
-        // Every access to the scheduler passes here, and few have a delay.
-        if self.delayed.is_empty() {
+        let next = self.next_wait_end();
+        // Every access to the scheduler passes here, and usually nothing is scheduled.
+        if self.backoffs.0.is_empty() && self.rounds.is_empty() && self.delayed.is_empty() {
             return next;
         }
-        earlier(next, self.delayed.first().map(|(due, _)| *due))
+        earlier(next, self.next_scheduled())
+    }
+
+    /// When the first backoff, round of probes or delay ends.
+    #[inline(never)]
+    fn next_scheduled(&self) -> Option<Instant> {
+        let retry = self.backoffs.0.keys().next().map(|(due, _)| *due);
+        let round = self.rounds.first().map(|(due, _)| *due);
+        let delay = self.delayed.first().map(|(due, _)| *due);
+        earlier(earlier(retry, round), delay)
     }
 
     /// Ends the backoffs and other waits that are due, and probes the topics that are in an outage.

@@ -332,6 +332,9 @@ impl<T> Scheduler<T> {
     /// Reports a successful call, which has just returned its slot, to an adaptive limit.
     #[inline]
     pub(super) fn adapt_to_success(&mut self, call: &Call, now: Instant) {
+        if self.routes[call.route.0].adaptive().is_none() {
+            return;
+        }
         let (ended, route) = (self.ended(call, now), &mut self.routes[call.route.0]);
         // A share group acquires no more than its slots can take, and calls that return at once would leave them unfilled for good.
         let acquired = match self.limits.source {
