@@ -7,3 +7,7 @@ mod scheduler;
 mod sink;
 mod stuck_keys;
 mod tracker;
+
+fn no_view() -> crate::LogView {
+    panic!("a route without a delay has read the clocks")
+}

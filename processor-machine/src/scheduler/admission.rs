@@ -227,13 +227,12 @@ impl<T> Scheduler<T> {
 
     /// Begins the turn of a partition that has leased records, and has begun a batch of `batch_bytes`.
     ///
-    /// # Panics
-    /// If its route has a delay and `view` is `None`. Other routes need no view, which saves reading the clocks.
+    /// `view` is called only if its route has a delay, so other routes read no clock.
     pub fn quota(
         &mut self,
         name: &TopicPartition,
         batch_bytes: u64,
-        view: Option<LogView>,
+        view: impl FnOnce() -> LogView,
     ) -> Option<Quota> {
         let id = *self.by_name.get(name)?;
         let due = self.due(id, view);

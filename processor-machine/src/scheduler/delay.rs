@@ -115,10 +115,9 @@ const fn millis(time: WallTime) -> i64 {
 
 impl<T> Scheduler<T> {
     /// Notes the partition's log end, and returns which records it may take; `None` if its route has no delay.
-    pub(super) fn due(&mut self, id: usize, view: Option<LogView>) -> Option<Due> {
+    pub(super) fn due(&mut self, id: usize, view: impl FnOnce() -> LogView) -> Option<Due> {
         let delay = self.route_of(id).delay?;
-        let view @ LogView { now, wall, .. } =
-            view.expect("a route with a delay needs a view of the log");
+        let view @ LogView { now, wall, .. } = view();
         self.see(id, view);
         let partition = &self.partitions[id];
         Some(Due {

@@ -61,7 +61,7 @@ impl World {
         let recalled = recalled.map(|name| name.partition() as usize);
         for index in recalled.chain(std::mem::take(&mut self.offered)) {
             let name = &self.names[index];
-            let Some(quota) = self.scheduler.quota(name, 0, None) else {
+            let Some(quota) = self.scheduler.quota(name, 0, super::no_view) else {
                 self.offered
                     .extend((!self.scheduler.park(name)).then_some(index));
                 continue;

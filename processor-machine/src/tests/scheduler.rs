@@ -163,7 +163,7 @@ impl Model {
             if log.next == RECORDS || log.is_paused || log.is_parked {
                 continue;
             }
-            let Some(quota) = self.scheduler.quota(&name, 0, None) else {
+            let Some(quota) = self.scheduler.quota(&name, 0, super::no_view) else {
                 log.is_parked = self.scheduler.park(&name);
                 continue;
             };

@@ -212,7 +212,7 @@ impl Sink for Intake<'_> {
         }
         self.has_backlog = true;
         let name = partition.name();
-        let view = self.moved_ends.is_some().then(|| self.view(partition));
+        let view = || self.view(partition);
         self.shared.with_quietly(|state| {
             // A new partition has no tracker yet, which would miss the jump.
             if !state.assignments.contains_key(name) {
