@@ -74,12 +74,12 @@ pub(crate) fn run(plan: &Plan) -> Result<Vec<(&'static str, Vec<Target>)>> {
     })?;
     let acknowledged = production.end()?;
     let mut results = vec![("faults", vec![faults.target(), members.churn()])];
-    results.extend(members.finish(&kafka)?);
     let clients = LASTING.map(|(name, group)| client_id(name, group));
     results.push((
         "telemetry",
         telemetry::judge(&kafka, &clients, plan.length)?,
     ));
+    results.extend(members.finish(&kafka)?);
 
     let inputs = kafka.java_texts(TOPIC)?;
     let acknowledged: u64 = acknowledged

@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io::{BufRead, BufReader};
+use std::thread;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -11,21 +12,41 @@ use integration_tests::lab::Target;
 use super::brokers::NODES;
 
 const INTERVAL: Duration = Duration::from_secs(10);
+/// The intervals after the last fault within which each client must push again.
+const LAST_INTERVALS: usize = 6;
 /// A metric of which each push has one data point.
 const MARKER: &str = "org.apache.kafka.consumer.connection.creation.total";
 
 pub(crate) fn subscribe(kafka: &Cluster) -> Result<()> {
-    let (servers, interval) = (kafka.bootstrap_servers(), INTERVAL.as_millis());
-    let command = format!(
-        "--bootstrap-server {servers} --alter --name all --interval {interval} --metrics org.apache.kafka.consumer."
-    );
-    let arguments = Vec::from_iter(command.split(' '));
-    kafka.tool("org.apache.kafka.tools.ClientMetricsCommand", &arguments)?;
-    Ok(())
+    let arguments = "--name all --metrics org.apache.kafka.consumer.";
+    Ok(kafka.subscribe_to_metrics(INTERVAL, arguments)?)
 }
 
-/// Requires three quarters of the pushes from each client. A client misses some when its broker restarts.
+/// Requires three quarters of the pushes from each running client, and then one more. A client misses some when its
+/// broker restarts.
 pub(crate) fn judge(kafka: &Cluster, clients: &[String], length: Duration) -> Result<Vec<Target>> {
+    let during = count_pushes(kafka, clients)?;
+    let mut after = vec![0; clients.len()];
+    for _ in 0..LAST_INTERVALS {
+        thread::sleep(INTERVAL);
+        let counts = count_pushes(kafka, clients)?.into_iter().zip(&during);
+        after = counts.map(|(all, during)| all - during).collect();
+        if !after.contains(&0) {
+            break;
+        }
+    }
+    let expected = length.as_secs() / INTERVAL.as_secs();
+    let counts = clients.iter().zip(during).zip(after);
+    let targets = counts.map(|((client, during), after)| Target {
+        is_met: 4 * during >= 3 * expected && after > 0,
+        description: format!(
+            "{client}: {during} pushes in {expected} intervals, and {after} since"
+        ),
+    });
+    Ok(targets.collect())
+}
+
+fn count_pushes(kafka: &Cluster, clients: &[String]) -> Result<Vec<u64>> {
     let mut pushes = vec![0; clients.len()];
     for node in 1..=NODES {
         for line in BufReader::new(File::open(kafka.log(node)?)?).lines() {
@@ -38,10 +59,5 @@ pub(crate) fn judge(kafka: &Cluster, clients: &[String], length: Duration) -> Re
             }
         }
     }
-    let expected = length.as_secs() / INTERVAL.as_secs();
-    let targets = clients.iter().zip(pushes).map(|(client, pushes)| Target {
-        is_met: 4 * pushes >= 3 * expected,
-        description: format!("{client}: {pushes} pushes in {expected} intervals"),
-    });
-    Ok(targets.collect())
+    Ok(pushes)
 }

@@ -3,6 +3,7 @@
 use std::fs;
 use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
 
 use super::cluster::Cluster;
 use super::error::{Context, Error, Result, last_lines};
@@ -29,6 +30,20 @@ impl Cluster {
     /// [`Error::Tool`] with the end of its stderr if its status is not 0; [`Error::CommandTimeout`] after 5 minutes.
     pub fn tool(&self, class: &str, arguments: &[&str]) -> Result<String> {
         self.run_tool(self.jars.java(), class, arguments)
+    }
+
+    /// Subscribes to client metrics (KIP-714). `arguments` are those of `kafka-client-metrics.sh`, separated by spaces.
+    ///
+    /// # Errors
+    ///
+    /// As [`tool`](Self::tool).
+    pub fn subscribe_to_metrics(&self, interval: Duration, arguments: &str) -> Result<()> {
+        let (servers, interval) = (self.bootstrap_servers(), interval.as_millis());
+        let command =
+            format!("--bootstrap-server {servers} --alter --interval {interval} {arguments}");
+        let arguments = Vec::from_iter(command.split(' '));
+        self.tool("org.apache.kafka.tools.ClientMetricsCommand", &arguments)?;
+        Ok(())
     }
 
     pub(crate) fn run_tool(

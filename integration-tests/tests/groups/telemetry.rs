@@ -12,6 +12,7 @@ use serde::Deserialize;
 use super::member::{LIMIT, builder};
 
 const GROUP: &str = "telemetry";
+const INTERVAL: Duration = Duration::from_secs(1);
 const PREFIX: &str = "org.apache.kafka.consumer.";
 /// The consumer metrics that KIP-714 defines, after [`PREFIX`].
 const STANDARD: [&str; 13] = [
@@ -73,14 +74,6 @@ fn has_standard_metrics(points: &[Point]) -> bool {
         .all(|name| shapes.iter().any(|shape| shape.0 == *name))
 }
 
-fn subscribe(kafka: &Cluster, arguments: &str) -> Result<()> {
-    let servers = kafka.bootstrap_servers();
-    let command = format!("--bootstrap-server {servers} --alter --interval 1000 {arguments}");
-    let arguments: Vec<_> = command.split(' ').collect();
-    kafka.tool("org.apache.kafka.tools.ClientMetricsCommand", &arguments)?;
-    Ok(())
-}
-
 /// Polls until `is_done`, and returns the number of records.
 async fn poll_until(
     consumer: &mut Consumer,
@@ -101,7 +94,7 @@ async fn b208_the_plugin_receives_our_metrics_in_the_form_of_the_java_client() -
         .property("metric.reporters", "TelemetryReceiver")
         .start()?;
     kafka.create_topic(GROUP, 2, 1, &[])?;
-    subscribe(&kafka, &format!("--name all --metrics {PREFIX}"))?;
+    kafka.subscribe_to_metrics(INTERVAL, &format!("--name all --metrics {PREFIX}"))?;
     let settings = |id| {
         [
             ("client.id", id),
@@ -146,8 +139,8 @@ async fn b208_the_plugin_receives_our_metrics_in_the_form_of_the_java_client() -
         .client_instance_id()
         .context("no instance id")?
         .to_owned();
-    subscribe(
-        &kafka,
+    kafka.subscribe_to_metrics(
+        INTERVAL,
         &format!("--name one --metrics consumer_app. --match client_instance_id={id}"),
     )?;
     records += poll_until(&mut consumer, "the second subscription", |_| {
