@@ -363,7 +363,7 @@ impl BufferActor {
         removed: Vec<PartitionId>,
     ) {
         let leaving = removed.iter().filter_map(|id| self.state(*id));
-        self.shared.remember_commits(now, leaving);
+        self.shared.remember_offsets(now, leaving);
         for &id in &removed {
             if let Some(Some((_, state))) = self.states.get_mut(id.slot()).map(Option::take) {
                 self.shared.remove(&state);
@@ -374,6 +374,7 @@ impl BufferActor {
         for (id, name) in &added {
             let state = Arc::new(self.shared.partition(name.clone()));
             state.identify(&mut topics);
+            self.shared.inherit_position(&state);
             self.shared.insert(Arc::clone(&state));
             if self.states.len() <= id.slot() {
                 self.states.resize(id.slot() + 1, None);

@@ -13,8 +13,8 @@ use super::{JumpCause, PartitionState, SharedState};
 use crate::ids::FetchEpoch;
 use crate::model::CommittedOffset;
 
-/// For how long the group's offset of an unassigned partition is remembered. The metadata actor remembers its topic's
-/// id for half as long.
+/// For how long the offsets of an unassigned partition are remembered. The metadata actor remembers its topic's id for
+/// half as long.
 const RETENTION: Duration = Duration::from_secs(600);
 
 /// What the coordinator checks before it stores an offset of this consumer's group.
@@ -28,12 +28,21 @@ pub enum CommitBinding {
     ById,
 }
 
-/// What shows whether a committed offset belongs to a recreated topic or to the deleted one.
+/// What shows whether an offset belongs to a recreated topic or to the deleted one.
 #[derive(Debug, Default)]
 pub(super) struct CommitEvidence {
     binding: CommitBinding,
     /// The group's offset of each recently unassigned partition, with the time of the unassignment.
     released: HashMap<TopicPartition, (i64, Instant)>,
+    /// How far each recently unassigned partition was read, with the same time.
+    positions: HashMap<TopicPartition, (Reach, Instant)>,
+}
+
+/// The highest offset that the application may have taken from one topic of a partition's name.
+#[derive(Debug, Clone, Copy)]
+struct Reach {
+    topic_id: Uuid,
+    end: i64,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -41,8 +50,8 @@ pub(super) struct TopicIds {
     current: Option<Uuid>,
     /// The epoch of the partition's latest known leader.
     leader_epoch: Option<i32>,
-    /// The id of the deleted topic of the same name, and the partition's last position in that topic.
-    predecessor: Option<(Uuid, i64)>,
+    /// How far the partition was read in a deleted topic, or under an earlier assignment of a topic that may be deleted.
+    predecessor: Option<Reach>,
     /// The data epoch under which the committed offset is looked up again, after a change of the id.
     second_lookup: Option<FetchEpoch>,
 }
@@ -69,11 +78,15 @@ impl PartitionState {
     /// Returns the id of the topic that `offset`, supplied by the application, belongs to. That is normally the current
     /// topic. After a topic was recreated, the application may still pass an offset that it read from the deleted
     /// topic. An offset is treated as such if it is beyond the current position, but not beyond the last position in
-    /// the deleted topic.
+    /// the deleted topic, under this assignment or a recent one.
     pub fn topic_id_of(&self, offset: i64) -> Option<Uuid> {
         let progress = self.lock();
         match progress.topic_ids.predecessor {
-            Some((id, end)) if progress.offsets.given < Some(offset) && offset <= end => Some(id),
+            Some(Reach { topic_id, end })
+                if progress.offsets.given < Some(offset) && offset <= end =>
+            {
+                Some(topic_id)
+            }
             _ => progress.topic_ids.current,
         }
     }
@@ -128,12 +141,22 @@ impl PartitionState {
     /// the position was kept instead of being reset.
     pub(crate) fn remember_predecessor(&self, position: Option<i64>) {
         let progress = &mut *self.lock();
-        if let (None, Some(predecessor)) = (
-            progress.offsets.given,
-            progress.topic_ids.current.zip(position),
-        ) {
-            progress.topic_ids.predecessor = Some(predecessor);
+        let ids = &mut progress.topic_ids;
+        if let (None, Some(topic_id), Some(position)) =
+            (progress.offsets.given, ids.current, position)
+        {
+            let end = (ids.predecessor).map_or(position, |earlier| earlier.end.max(position));
+            ids.predecessor = Some(Reach { topic_id, end });
         }
+    }
+
+    /// The predecessor of the partition's next assignment: the topic from which the application may hold the highest offset.
+    fn reach(&self) -> Option<Reach> {
+        let progress = self.lock();
+        let own = progress.topic_ids.current.zip(progress.offsets.given);
+        let own = own.map(|(topic_id, end)| Reach { topic_id, end });
+        let candidates = progress.topic_ids.predecessor.into_iter().chain(own);
+        candidates.max_by_key(|reach| reach.end)
     }
 }
 
@@ -148,19 +171,30 @@ impl SharedState {
         self.evidence().binding
     }
 
-    /// Remembers the group's offsets of partitions that are being unassigned.
-    pub(crate) fn remember_commits<'a>(
+    /// Remembers the group's offsets and the positions of partitions that are being unassigned.
+    pub(crate) fn remember_offsets<'a>(
         &self,
         now: Instant,
         states: impl Iterator<Item = &'a Arc<PartitionState>>,
     ) {
-        let offsets = states.filter_map(|state| Some((state.name.clone(), state.group_offset()?)));
-        let offsets = Vec::from_iter(offsets.map(|(name, offset)| (name, (offset, now))));
-        if !offsets.is_empty() {
-            let released = &mut self.evidence().released;
-            released.retain(|_, (_, at)| now < *at + RETENTION);
-            released.extend(offsets);
+        let (mut commits, mut positions) = (Vec::new(), Vec::new());
+        for state in states {
+            commits.extend(
+                state
+                    .group_offset()
+                    .map(|offset| (state.name.clone(), offset)),
+            );
+            positions.extend(state.reach().map(|reach| (state.name.clone(), reach)));
         }
+        let evidence = &mut *self.evidence();
+        remember(&mut evidence.released, commits, now);
+        remember(&mut evidence.positions, positions, now);
+    }
+
+    /// Lets a new assignment recognize the offsets that the application has kept from the previous one.
+    pub(crate) fn inherit_position(&self, state: &PartitionState) {
+        let earlier = self.evidence().positions.remove(&state.name);
+        state.lock().topic_ids.predecessor = earlier.map(|(reach, _)| reach);
     }
 
     /// Marks the offset that the partition had at its last unassignment as stale, because a coordinator deletes it only
@@ -181,5 +215,17 @@ impl SharedState {
 
     fn evidence(&self) -> MutexGuard<'_, CommitEvidence> {
         (self.0.commit_evidence.lock()).unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Adds `new` entries, and drops those whose [`RETENTION`] has passed.
+fn remember<V>(
+    entries: &mut HashMap<TopicPartition, (V, Instant)>,
+    new: Vec<(TopicPartition, V)>,
+    now: Instant,
+) {
+    if !new.is_empty() {
+        entries.retain(|_, (_, at)| now < *at + RETENTION);
+        entries.extend(new.into_iter().map(|(name, value)| (name, (value, now))));
     }
 }

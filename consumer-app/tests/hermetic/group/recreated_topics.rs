@@ -86,6 +86,50 @@ fn a_chosen_offset_of_the_old_topic_is_rejected_before_and_after_the_reset() {
 }
 
 #[test]
+fn a_chosen_offset_of_the_old_topic_is_rejected_under_later_assignments() {
+    for (leaves_before, leaves_after) in [(false, false), (true, false), (false, true)] {
+        each_broker(|broker, protocol| async move {
+            let builder = manual(&broker, protocol).set("max.poll.records", "1");
+            let mut consumer = builder.spawn_local().unwrap();
+            consumer.subscribe(["t"]).await.unwrap();
+            read(&mut consumer, 10).await;
+            if leaves_before {
+                consumer.unsubscribe().await.unwrap();
+            }
+            recreate(&broker);
+            consumer.subscribe(["t"]).await.unwrap();
+            assert_eq!(read(&mut consumer, 1).await, [0]);
+            if leaves_after {
+                consumer.unsubscribe().await.unwrap();
+                consumer.subscribe(["t"]).await.unwrap();
+                assert_eq!(read(&mut consumer, 1).await, [0]);
+            }
+            let error = consumer.commit_offsets([(tp(0), 10)]).await.unwrap_err();
+            assert!(error.to_string().contains("recreated"), "{error}");
+            assert_nothing_skipped(&broker);
+            assert_eq!(read(&mut consumer, 9).await, Vec::from_iter(1..10));
+            consumer.commit_offsets([(tp(0), 10)]).await.unwrap();
+            assert_eq!(committed(&broker, 0), Some(10));
+        });
+    }
+}
+
+#[test]
+fn a_chosen_offset_of_an_earlier_assignment_is_committed_to_the_same_topic() {
+    each_broker(|broker, protocol| async move {
+        let builder = manual(&broker, protocol).set("max.poll.records", "1");
+        let mut consumer = builder.spawn_local().unwrap();
+        for count in [10, 1] {
+            consumer.unsubscribe().await.unwrap();
+            consumer.subscribe(["t"]).await.unwrap();
+            read(&mut consumer, count).await;
+        }
+        consumer.commit_offsets([(tp(0), 10)]).await.unwrap();
+        assert_eq!(committed(&broker, 0), Some(10));
+    });
+}
+
+#[test]
 fn automatic_commits_drop_old_positions_and_stored_offsets() {
     for auto_store in ["true", "false"] {
         for closes in [true, false] {
