@@ -37,7 +37,6 @@ limits! {
     StaticIdInUse = "static-id-in-use",
     CancelledBatch = "cancelled-batch",
     DeletedBeforeRewrite = "deleted-before-rewrite",
-    ChosenDelay = "chosen-delay",
     OwnLoop = "own-loop",
     MetadataFull = "metadata-full",
     LibrdkafkaMarkers = "librdkafka-markers",

@@ -47,11 +47,7 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
                     view.of(input).map(|found| found.status),
                     view.snapshot.health
                 );
-                let is_delayed = input == Input::Troubled
-                    && scenario.handler == Handler::RetryAfter
-                    && history.handler_trouble.is_active_at(since);
-                let limit = (is_own_loop.then_some(Limit::OwnLoop))
-                    .or(is_delayed.then_some(Limit::ChosenDelay));
+                let limit = is_own_loop.then_some(Limit::OwnLoop);
                 let breach = if sample.is_group_stable {
                     Breach::StallUnexplained
                 } else {
