@@ -17,6 +17,7 @@ use actix::{Actor, Addr, Handler, Message};
 use actor_kit::Command;
 use coordinator_actor::LeaveOption;
 use tokio::sync::watch;
+use tokio::task::coop::unconstrained;
 
 use crate::config::ConsumerConfig;
 use crate::error::Result;
@@ -66,7 +67,8 @@ impl ConsumerHandle {
     {
         let response = self.ports.shared.commands().send(actor, message);
         let status = self.ports.status.clone();
-        async move { response.await.map_err(|_| status.gone()) }
+        // Within tokio's budget, a task that joins many calls would poll all of them again for every 128 responses.
+        async move { unconstrained(response).await.map_err(|_| status.gone()) }
     }
 
     /// Returns a snapshot of the metrics. Its only cost is at most one message per actor.
