@@ -107,14 +107,10 @@ fn run(kafka: &Cluster, folder: &Path) -> Result<()> {
         written += add_backlog(kafka, Codec::Zstd)?;
     }
     group.wait(|history| Ok(history.accepted.len() >= written))?;
-    group
-        .wait(|_| {
-            Ok(kafka
-                .share_lag(NAME)?
-                .into_values()
-                .eq([Some(0); PARTITIONS as usize]))
-        })
-        .with_context(|| format!("lag: {:?}", kafka.share_lag(NAME)))?;
+    group.wait(|_| {
+        let lags = kafka.share_lag(NAME)?.into_values();
+        Ok(lags.eq([Some(0); PARTITIONS as usize]))
+    })?;
     let history = group.close()?;
 
     let committed = kafka.java_offsets(read_committed())?;
@@ -295,7 +291,8 @@ impl<'a> Group<'a> {
             let accepted = self.history.accepted.len();
             ensure!(
                 progressed.elapsed() < LIMIT,
-                "stalled at {accepted} records"
+                "stalled at {accepted} records; lag: {:?}",
+                self.kafka.share_lag(NAME)
             );
             for (_, process) in &mut self.members {
                 process.check()?;
