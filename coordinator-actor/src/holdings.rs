@@ -320,6 +320,7 @@ impl Holdings {
             }
         }
         for (name, BoundOffset { next, topic_id }) in &mut chosen {
+            *topic_id = topic_id.or_else(|| self.late_topic_id(name, next.offset));
             if let Some(state) = self.shared.owned(name)
                 && (topic_id.is_none() || *topic_id == state.topic_id())
             {
@@ -333,6 +334,15 @@ impl Holdings {
             }
         }
         Ok(chosen)
+    }
+
+    /// The topic id of an offset that the application passed to a commit just before its partition was assigned.
+    fn late_topic_id(&self, name: &TopicPartition, offset: i64) -> Option<Uuid> {
+        match self.shared.owned(name) {
+            Some(state) => state.topic_id_of(offset),
+            None if self.assigned.contains(name) => self.shared.earlier_topic_id_of(name, offset),
+            None => None,
+        }
     }
 
     /// Whether an offset that the application passed to a commit refers to records delivered before the partition was

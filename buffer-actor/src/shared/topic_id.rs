@@ -193,8 +193,19 @@ impl SharedState {
 
     /// Lets a new assignment recognize the offsets that the application has kept from the previous one.
     pub(crate) fn inherit_position(&self, state: &PartitionState) {
-        let earlier = self.evidence().positions.remove(&state.name);
-        state.lock().topic_ids.predecessor = earlier.map(|(reach, _)| reach);
+        let earlier = self.last_reach(&state.name);
+        state.lock().topic_ids.predecessor = earlier;
+    }
+
+    /// Like [`PartitionState::topic_id_of`], for a partition whose assignment has not reached the buffer yet.
+    #[doc(hidden)]
+    pub fn earlier_topic_id_of(&self, name: &TopicPartition, offset: i64) -> Option<Uuid> {
+        let reach = self.last_reach(name).filter(|reach| offset <= reach.end);
+        reach.map(|reach| reach.topic_id)
+    }
+
+    fn last_reach(&self, name: &TopicPartition) -> Option<Reach> {
+        self.evidence().positions.get(name).map(|(reach, _)| *reach)
     }
 
     /// Marks the offset that the partition had at its last unassignment as stale, because a coordinator deletes it only

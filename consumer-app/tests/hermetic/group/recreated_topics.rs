@@ -1,10 +1,14 @@
 //! No commit carries an offset of a deleted topic to its successor, although no Fetch reveals the new topic id.
 
+use std::future::poll_fn;
+use std::mem::take;
+use std::task::Poll;
 use std::time::Duration;
 
 use consumer_app::Consumer;
 use test_broker::{ApiKey, Fault, ResponseError, TestBroker};
-use tokio::time::sleep;
+use tokio::task::spawn_local;
+use tokio::time::{advance, sleep};
 
 use super::support::{
     Listener, Protocol, Tally, automatic, committed, each, each_of, manual, request_count,
@@ -112,6 +116,39 @@ fn a_chosen_offset_of_the_old_topic_is_rejected_under_later_assignments() {
             assert_eq!(committed(&broker, 0), Some(10));
         });
     }
+}
+
+#[test]
+fn a_chosen_offset_of_the_old_topic_is_rejected_at_every_step_of_a_new_assignment() {
+    each_broker(|broker, protocol| async move {
+        let mut consumer = manual(&broker, protocol).spawn_local().unwrap();
+        consumer.subscribe(["t"]).await.unwrap();
+        read(&mut consumer, 10).await;
+        consumer.unsubscribe().await.unwrap();
+        recreate(&broker);
+        consumer.subscribe(["t"]).await.unwrap();
+        // This task is always runnable, so it also runs between the coordinator's assignment and the buffer's.
+        let (handle, mut calls) = (consumer.handle(), Vec::new());
+        let caller = spawn_local(poll_fn(move |cx| {
+            calls.push(handle.commit_offsets([(tp(0), 10)]));
+            cx.waker().wake_by_ref();
+            if calls.len() == 10_000 {
+                Poll::Ready(take(&mut calls))
+            } else {
+                Poll::Pending
+            }
+        }));
+        while !caller.is_finished() {
+            advance(SECOND / 100).await;
+        }
+        let mut last = String::new();
+        for call in caller.await.unwrap() {
+            last = call.await.unwrap_err().to_string();
+        }
+        assert!(last.contains("recreated"), "{last}");
+        assert_nothing_skipped(&broker);
+        assert_eq!(read(&mut consumer, 15).await, Vec::from_iter(0..15));
+    });
 }
 
 #[test]
