@@ -10,7 +10,8 @@ use crate::requests::full_beat;
 const TOPIC: &str = "group-timeouts";
 /// JoinGroup versions without and with a required member id. Version 0 has no rebalance timeout.
 const STEPS: [i16; 3] = [1, MEMBER_ID_REQUIRED, 9];
-const REBALANCE_MS: i32 = 500;
+/// The test broker's timer runs while a case waits for Kafka, so this must exceed the slowest response on a busy machine.
+const REBALANCE_MS: i32 = 5_000;
 /// The default of `group.min.session.timeout.ms`.
 const SESSION_MS: i32 = 6_000;
 
