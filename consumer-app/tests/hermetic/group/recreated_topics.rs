@@ -5,7 +5,7 @@ use std::mem::take;
 use std::task::Poll;
 use std::time::Duration;
 
-use consumer_app::Consumer;
+use consumer_app::{Consumer, Error, TopicPartition};
 use test_broker::{ApiKey, Fault, ResponseError, TestBroker};
 use tokio::task::spawn_local;
 use tokio::time::{advance, sleep};
@@ -127,27 +127,84 @@ fn a_chosen_offset_of_the_old_topic_is_rejected_at_every_step_of_a_new_assignmen
         consumer.unsubscribe().await.unwrap();
         recreate(&broker);
         consumer.subscribe(["t"]).await.unwrap();
-        // This task is always runnable, so it also runs between the coordinator's assignment and the buffer's.
-        let (handle, mut calls) = (consumer.handle(), Vec::new());
-        let caller = spawn_local(poll_fn(move |cx| {
-            calls.push(handle.commit_offsets([(tp(0), 10)]));
-            cx.waker().wake_by_ref();
-            if calls.len() == 10_000 {
-                Poll::Ready(take(&mut calls))
-            } else {
-                Poll::Pending
-            }
-        }));
-        while !caller.is_finished() {
-            advance(SECOND / 100).await;
-        }
         let mut last = String::new();
-        for call in caller.await.unwrap() {
-            last = call.await.unwrap_err().to_string();
+        for result in commit_at_every_step(&consumer, 10).await {
+            last = result.unwrap_err().to_string();
         }
         assert!(last.contains("recreated"), "{last}");
         assert_nothing_skipped(&broker);
         assert_eq!(read(&mut consumer, 15).await, Vec::from_iter(0..15));
+    });
+}
+
+#[test]
+fn a_chosen_offset_of_the_same_topic_is_accepted_from_the_first_step_of_a_new_assignment() {
+    each_broker(|broker, protocol| async move {
+        let mut consumer = manual(&broker, protocol).spawn_local().unwrap();
+        consumer.subscribe(["t"]).await.unwrap();
+        read(&mut consumer, 10).await;
+        consumer.unsubscribe().await.unwrap();
+        consumer.subscribe(["t"]).await.unwrap();
+        let results = commit_at_every_step(&consumer, 10).await;
+        let is_unassigned = |result: &&Result<(), Error>| {
+            (result.as_ref()).is_err_and(|error| error.to_string().contains("not assigned"))
+        };
+        let unassigned = results.iter().take_while(is_unassigned).count();
+        assert!(unassigned > 0, "{:?}", results[0]);
+        for result in &results[unassigned..] {
+            result.as_ref().unwrap();
+        }
+        assert_eq!(committed(&broker, 0), Some(10));
+    });
+}
+
+/// Commits from a task that is always runnable, so it also runs between the coordinator's assignment and the buffer's.
+async fn commit_at_every_step(consumer: &Consumer, offset: i64) -> Vec<Result<(), Error>> {
+    let (handle, mut calls) = (consumer.handle(), Vec::new());
+    let caller = spawn_local(poll_fn(move |cx| {
+        calls.push(handle.commit_offsets([(tp(0), offset)]));
+        cx.waker().wake_by_ref();
+        if calls.len() == 10_000 {
+            Poll::Ready(take(&mut calls))
+        } else {
+            Poll::Pending
+        }
+    }));
+    while !caller.is_finished() {
+        advance(SECOND / 100).await;
+    }
+    let mut results = Vec::new();
+    for call in caller.await.unwrap() {
+        results.push(call.await);
+    }
+    results
+}
+
+#[test]
+fn a_position_in_the_old_topic_is_remembered_for_ten_minutes_without_an_assignment() {
+    each_broker(|broker, protocol| async move {
+        let builder = manual(&broker, protocol).set("max.poll.records", "1");
+        let mut consumer = builder.spawn_local().unwrap();
+        consumer.subscribe(["t"]).await.unwrap();
+        read(&mut consumer, 10).await;
+        consumer.unsubscribe().await.unwrap();
+        recreate(&broker);
+        sleep(SECOND * 590).await;
+        // Only another unassignment removes expired positions.
+        broker.create_topic("u", 1).unwrap();
+        let other = TopicPartition::new("u", 0);
+        consumer.assign([other.clone()]).await.unwrap();
+        consumer.seek(&other, 0).await.unwrap();
+        consumer.poll(SECOND).await.unwrap();
+        consumer.unsubscribe().await.unwrap();
+
+        consumer.subscribe(["t"]).await.unwrap();
+        assert_eq!(read(&mut consumer, 1).await, [0]);
+        let error = consumer.commit_offsets([(tp(0), 10)]).await.unwrap_err();
+        assert!(error.to_string().contains("recreated"), "{error}");
+        // The deleted topic has never reached this offset.
+        consumer.commit_offsets([(tp(0), 11)]).await.unwrap();
+        assert_eq!(committed(&broker, 0), Some(11));
     });
 }
 
