@@ -28,6 +28,7 @@ mod groups {
     pub(crate) mod safe_reset;
     pub(crate) mod service;
     pub(crate) mod share;
+    pub(crate) mod share_compacted;
     pub(crate) mod share_faults;
     pub(crate) mod share_throttled;
     pub(crate) mod shared;

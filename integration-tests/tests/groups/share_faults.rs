@@ -7,7 +7,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use integration_tests::kafka::Outcome::{Abort, Commit};
+use integration_tests::kafka::Outcome::{self, Abort, Commit};
 use integration_tests::kafka::{
     Cluster, Codec, ConsumeSpec, Isolation, Jars, Key, Partitioning, ProduceSpec, Transactions,
 };
@@ -145,8 +145,9 @@ fn read_committed() -> ConsumeSpec {
     }
 }
 
-/// Aborts every fifth transaction, and repeats the key of every fourth record. Returns the number of committed records.
-fn write(kafka: &Cluster, records: usize, codec: Codec) -> Result<usize> {
+/// Ends the transactions with `outcomes` in turn, and repeats the key of every fourth record. Returns the number of
+/// committed records.
+fn write(kafka: &Cluster, records: usize, codec: Codec, outcomes: &[Outcome]) -> Result<usize> {
     let mut keys = vec![
         Key::Numbered {
             distinct: records as u64,
@@ -163,7 +164,7 @@ fn write(kafka: &Cluster, records: usize, codec: Codec) -> Result<usize> {
         transactions: Some(Transactions {
             id: NAME.into(),
             records_each: 1_000,
-            outcomes: vec![Commit, Commit, Abort, Commit, Commit],
+            outcomes: outcomes.to_vec(),
             leave_open: false,
         }),
         ..ProduceSpec::new(NAME, records as u64)
@@ -184,12 +185,15 @@ fn add_backlog(kafka: &Cluster, codec: Codec) -> Result<usize> {
         properties: [("transaction.timeout.ms".into(), "300000".into())].into(),
         ..ProduceSpec::new(NAME, 30)
     })?;
-    let written = write(kafka, 2 * STRIDE * 5 / 4, codec)?;
+    let outcomes = [Commit, Commit, Abort, Commit, Commit];
+    let written = write(kafka, 2 * STRIDE * 5 / 4, codec, &outcomes)?;
     kafka.end_transaction("gate", Abort)?;
     Ok(written)
 }
 
-/// Compaction leaves gaps inside batches and in place of aborted ones. It is then disabled, so that the expected records are fixed.
+/// Compaction leaves gaps inside batches. It is then disabled, so that the expected records are fixed.
+///
+/// Nothing is aborted here, because Kafka can stall at removed batches after a leader change; see `share_compacted`.
 fn write_compacted(kafka: &Cluster) -> Result<usize> {
     let compaction = [
         ("cleanup.policy", "compact"),
@@ -198,7 +202,7 @@ fn write_compacted(kafka: &Cluster) -> Result<usize> {
         ("max.compaction.lag.ms", "1000"),
     ];
     kafka.create_topic(NAME, PARTITIONS, 3, &compaction)?;
-    let written = write(kafka, RECORDS / 2, Codec::Lz4)?;
+    let written = write(kafka, RECORDS * 2 / 5, Codec::Lz4, &[Commit])?;
     kafka.compact(NAME)?;
     kafka.alter_topic_configs(NAME, &compaction.map(|(key, _)| (key, None)))?;
     let left = kafka.java_offsets(read_committed())?.len();
