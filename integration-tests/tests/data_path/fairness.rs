@@ -211,7 +211,7 @@ async fn b033_a_hot_partition_does_not_hold_up_a_quiet_one() -> Result<()> {
                 ..ExplicitRecord::default()
             }],
         )?;
-        let arrived = await_response(&consumer, before.data_bearing_responses).await?;
+        let arrived = await_buffered(&consumer, quiet).await?;
         requests_taken.push(arrived - before.fetch_requests);
         let mut polls = 0;
         loop {
@@ -239,23 +239,28 @@ async fn b033_a_hot_partition_does_not_hold_up_a_quiet_one() -> Result<()> {
 /// Polls once, and waits until the consumer has filled its prefetch buffer and stopped sending requests.
 async fn fill_buffer(consumer: &mut Consumer) -> Result<()> {
     consumer.poll(Duration::from_secs(10)).await?;
-    let mut former = consumer.metrics().await?.fetch_requests;
-    loop {
+    let mut former = consumer.metrics().await?;
+    for _ in 0..200 {
         tokio::time::sleep(Duration::from_millis(300)).await;
-        let now = consumer.metrics().await?.fetch_requests;
-        if now == former {
+        let now = consumer.metrics().await?;
+        // The session is idle, and the second connection waits for the quiet partitions.
+        let is_full = now.credit_depleted > former.credit_depleted && now.fetch_connections == 2;
+        if is_full && now.fetch_requests == former.fetch_requests {
             return Ok(());
         }
         former = now;
     }
+    anyhow::bail!("the hot partition did not reach its prefetch limit")
 }
 
-/// Waits for a response with data without polling; returns how many requests had been sent then.
-async fn await_response(consumer: &Consumer, responses: u64) -> Result<u64> {
+/// Waits without polling until the buffer has a record of `partition`; returns how many requests had been sent then.
+///
+/// The number of responses would not do, because it rises before the buffer receives their records.
+async fn await_buffered(consumer: &Consumer, partition: i32) -> Result<u64> {
     for _ in 0..1000 {
-        let metrics = consumer.metrics().await?;
-        if metrics.data_bearing_responses > responses {
-            return Ok(metrics.fetch_requests);
+        let mut partitions = consumer.snapshot().await?.partitions.into_iter();
+        if partitions.any(|state| state.partition == partition && state.buffered_records > 0) {
+            return Ok(consumer.metrics().await?.fetch_requests);
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
