@@ -138,7 +138,7 @@ fn a_chosen_offset_of_the_old_topic_is_rejected_at_every_step_of_a_new_assignmen
 }
 
 #[test]
-fn a_chosen_offset_of_the_same_topic_is_accepted_from_the_first_step_of_a_new_assignment() {
+fn a_chosen_offset_of_the_same_topic_is_rejected_only_as_unassigned_during_a_new_assignment() {
     each_broker(|broker, protocol| async move {
         let mut consumer = manual(&broker, protocol).spawn_local().unwrap();
         consumer.subscribe(["t"]).await.unwrap();
