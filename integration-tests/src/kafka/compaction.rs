@@ -20,14 +20,22 @@ const FILLER: &[u8] = b"compaction-filler";
 
 /// # Compaction
 impl Cluster {
+    /// The topic settings with which [`compact`](Self::compact) takes seconds.
+    pub const COMPACTED: [(&str, &str); 4] = [
+        ("cleanup.policy", "compact"),
+        ("segment.ms", "1000"),
+        ("min.cleanable.dirty.ratio", "0.01"),
+        ("max.compaction.lag.ms", "1000"),
+    ];
+
     /// Compacts everything that a topic currently holds, and returns a tally of the remaining records.
     ///
     /// The active segment is never compacted, so each non-empty partition gets a record with the key
     /// `compaction-filler` to roll it (several if the test's timestamps are in the future). The call returns when each
     /// partition's `cleaner-offset-checkpoint` has reached the end offset at the time of the call.
     ///
-    /// For this to take seconds the topic needs `cleanup.policy=compact`, `segment.ms=1000`, `min.cleanable.dirty.ratio=0.01`,
-    /// `max.compaction.lag.ms=1000`, and the cluster `log.cleaner.backoff.ms=500`.
+    /// For this to take seconds the topic needs [`COMPACTED`](Self::COMPACTED), and the cluster
+    /// `log.cleaner.backoff.ms=500`.
     ///
     /// # Errors
     ///

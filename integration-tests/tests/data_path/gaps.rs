@@ -4,7 +4,9 @@ use std::fs;
 
 use anyhow::Result;
 use consumer_app::{Metrics, TopicPartition};
-use integration_tests::kafka::{Codec, Isolation, Key, Outcome, ProduceSpec, Transactions, Value};
+use integration_tests::kafka::{
+    Cluster, Codec, Isolation, Key, Outcome, ProduceSpec, Transactions, Value,
+};
 use integration_tests::read_to;
 
 use super::shared::{KAFKA, consumer};
@@ -14,14 +16,8 @@ const KEYS: u64 = 100_000;
 #[tokio::test]
 async fn f001_f002_b070_a_compacted_log_is_fetched_with_at_most_5_percent_overhead() -> Result<()> {
     let topic = "compacted";
-    let configs = [
-        ("cleanup.policy", "compact"),
-        ("segment.bytes", "1048576"),
-        ("segment.ms", "1000"),
-        ("min.cleanable.dirty.ratio", "0.01"),
-        ("max.compaction.lag.ms", "1000"),
-        ("file.delete.delay.ms", "0"),
-    ];
+    let small = [("segment.bytes", "1048576"), ("file.delete.delay.ms", "0")];
+    let configs = [&Cluster::COMPACTED[..], &small].concat();
     KAFKA.create_topic(topic, 1, 1, &configs)?;
     KAFKA.produce(ProduceSpec {
         keys: vec![Key::Numbered {

@@ -61,13 +61,7 @@ async fn a_removed_range_stalls_a_share_group_only_after_a_reload_and_until_a_re
 }
 
 fn write(kafka: &Cluster) -> Result<()> {
-    let compaction = [
-        ("cleanup.policy", "compact"),
-        ("segment.ms", "1000"),
-        ("min.cleanable.dirty.ratio", "0.01"),
-        ("max.compaction.lag.ms", "1000"),
-    ];
-    kafka.create_topic(TOPIC, 1, 1, &compaction)?;
+    kafka.create_topic(TOPIC, 1, 1, &Cluster::COMPACTED)?;
     // The third run starts with the only key of the second.
     for (records, distinct, size) in [(10, 10, 4), (990, 1, 8), (4_000, 4_000, 8)] {
         kafka.produce(ProduceSpec {

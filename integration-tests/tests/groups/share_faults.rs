@@ -195,16 +195,10 @@ fn add_backlog(kafka: &Cluster, codec: Codec) -> Result<usize> {
 ///
 /// Nothing is aborted here, because Kafka can stall at removed batches after a leader change; see `share_compacted`.
 fn write_compacted(kafka: &Cluster) -> Result<usize> {
-    let compaction = [
-        ("cleanup.policy", "compact"),
-        ("segment.ms", "1000"),
-        ("min.cleanable.dirty.ratio", "0.01"),
-        ("max.compaction.lag.ms", "1000"),
-    ];
-    kafka.create_topic(NAME, PARTITIONS, 3, &compaction)?;
+    kafka.create_topic(NAME, PARTITIONS, 3, &Cluster::COMPACTED)?;
     let written = write(kafka, RECORDS * 2 / 5, Codec::Lz4, &[Commit])?;
     kafka.compact(NAME)?;
-    kafka.alter_topic_configs(NAME, &compaction.map(|(key, _)| (key, None)))?;
+    kafka.alter_topic_configs(NAME, &Cluster::COMPACTED.map(|(key, _)| (key, None)))?;
     let left = kafka.java_offsets(read_committed())?.len();
     ensure!(left < written, "compaction removed no committed record");
     Ok(left)

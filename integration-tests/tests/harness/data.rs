@@ -2,8 +2,8 @@
 
 use integration_tests::Tally;
 use integration_tests::kafka::{
-    Codec, ConsumeSpec, ExplicitRecord, Isolation, Key, Offset, Outcome, Partitioning, ProduceSpec,
-    Result, TimestampType, Transactions, Value,
+    Cluster, Codec, ConsumeSpec, ExplicitRecord, Isolation, Key, Offset, Outcome, Partitioning,
+    ProduceSpec, Result, TimestampType, Transactions, Value,
 };
 
 use super::shared::KAFKA;
@@ -318,13 +318,7 @@ fn log_append_time_replaces_the_producer_timestamp() -> Result<()> {
 
 #[test]
 fn a_compacted_topic_has_the_last_record_of_each_key() -> Result<()> {
-    let configs = [
-        ("cleanup.policy", "compact"),
-        ("segment.bytes", "1048576"),
-        ("segment.ms", "1000"),
-        ("min.cleanable.dirty.ratio", "0.01"),
-        ("max.compaction.lag.ms", "1000"),
-    ];
+    let configs = [&Cluster::COMPACTED[..], &[("segment.bytes", "1048576")]].concat();
     KAFKA.create_topic("compacted", 2, 1, &configs)?;
     let produced = KAFKA.produce(ProduceSpec {
         keys: vec![Key::Numbered {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::Result;
+use integration_tests::kafka::Cluster;
 use kafka_protocol::messages::DeleteTopicsRequest;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
@@ -113,12 +114,7 @@ async fn compaction(pair: &mut Pair) -> Result<()> {
         group.pair.real.call(1, &request, 9).await?;
     }
     spawn_blocking(move || {
-        let configs = [
-            ("cleanup.policy", Some("compact")),
-            ("segment.ms", Some("1000")),
-            ("min.cleanable.dirty.ratio", Some("0.01")),
-            ("max.compaction.lag.ms", Some("1000")),
-        ];
+        let configs = Cluster::COMPACTED.map(|(key, value)| (key, Some(value)));
         kafka.alter_topic_configs(&topic, &configs)?;
         kafka.compact(&topic)
     })
