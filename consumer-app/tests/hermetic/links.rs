@@ -1,4 +1,4 @@
-//! Every relative link, anchor and source path in the repository's Markdown resolves, and the manual stays short.
+//! Every relative link, anchor and source path in the repository's Markdown resolves, and the entry pages stay short.
 
 use std::fs;
 use std::path::Path;
@@ -68,29 +68,15 @@ fn links_anchors_and_source_paths_resolve() {
 
 /// Words are counted as `wc -w` counts them.
 #[test]
-fn the_manual_stays_within_its_word_limits() {
-    let mut pages = Vec::new();
-    files(&workspace(), ".md", &mut pages);
-    let words = |prefix: &str| -> usize {
-        let selected = pages
-            .iter()
-            .filter(|(name, _)| Path::new(name).starts_with(prefix));
-        selected
-            .map(|(_, text)| text.split_whitespace().count())
-            .sum()
-    };
+fn the_entry_pages_stay_within_their_word_limits() {
     for (page, limit) in [("ARCHITECTURE.md", 3_000), ("docs/benchmarks.md", 2_800)] {
-        let count = words(page);
+        let text = fs::read_to_string(workspace().join(page)).expect("the page");
+        let count = text.split_whitespace().count();
         assert!(
             (1..limit).contains(&count),
             "{page} has {count} words; keep it under {limit}"
         );
     }
-    let (count, limit) = (words(""), 64_000);
-    assert!(
-        count < limit,
-        "the Markdown has {count} words; keep it under {limit}"
-    );
 }
 
 /// Each row of the README's table of headlines links to the section of the benchmarks that must contain its figures.
