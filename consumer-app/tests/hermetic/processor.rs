@@ -47,6 +47,7 @@ use std::time::Duration;
 
 use consumer_app::ConsumerBuilder;
 use consumer_app::processor::{BoxError, Delivery, Processor, ProcessorError, ProcessorHandle};
+use futures_util::future::BoxFuture;
 use test_broker::{ProducerRecord, TestBroker};
 use tokio::sync::oneshot;
 use tokio::task::{JoinHandle, spawn_local};
@@ -220,6 +221,16 @@ impl Journal {
     }
 }
 
+type BoxedHandler<T> =
+    Box<dyn Fn(Delivery) -> BoxFuture<'static, Result<T, BoxError>> + Send + Sync>;
+
+/// Hides the handler's type, so that the processor's generic code is compiled once and not for each test.
+fn boxed<T, F: Future<Output = Result<T, BoxError>> + Send + 'static>(
+    handler: impl Fn(Delivery) -> F + Send + Sync + 'static,
+) -> BoxedHandler<T> {
+    Box::new(move |record| Box::pin(handler(record)))
+}
+
 struct Service {
     journal: Journal,
     handle: ProcessorHandle,
@@ -240,6 +251,10 @@ impl Service {
         processor: Processor,
         handler: impl Fn(Delivery) -> F + Send + Sync + 'static,
     ) -> Self {
+        Self::running(journal, processor, boxed(handler))
+    }
+
+    fn running(journal: &Journal, processor: Processor, handler: BoxedHandler<()>) -> Self {
         let (stop, stopped) = oneshot::channel();
         let (handle, entries) = (processor.handle(), journal.clone());
         let task = spawn_local(processor.local().shutdown_on(stopped).run(move |record| {

@@ -53,6 +53,10 @@ pub(super) fn start_with<F: Future<Output = Result<Vec<Output>, BoxError>> + Sen
     processor: Processor,
     handler: impl Fn(Delivery) -> F + Send + Sync + 'static,
 ) -> Service {
+    transforming(processor, boxed(handler))
+}
+
+fn transforming(processor: Processor, handler: BoxedHandler<Vec<Output>>) -> Service {
     let (stop, stopped) = oneshot::channel();
     let (handle, journal) = (processor.handle(), Journal::default());
     let entries = journal.clone();
