@@ -1,22 +1,30 @@
 #!/usr/bin/env python3
-"""Prints Rust code that compiles only while a release's public API is intact (rustdoc JSON of Rust 1.95).
+"""Adds the workspace's public API to guard.rs, which compiles only while that API is intact.
+
+Run it at each release. It keeps every line of the earlier releases, and adds nothing that is `#[doc(hidden)]`.
+It reads the rustdoc JSON of Rust 1.95:
 
     RUSTC_BOOTSTRAP=1 RUSTDOCFLAGS='-Zunstable-options --output-format json --document-hidden-items' \\
         cargo doc --workspace --exclude integration-tests --exclude stage-bench --lib --no-deps --all-features
-    generate.py target/doc/*.json > v0_1_2.rs
-"""
-import collections, json, re, sys
+    consumer-app/tests/released_api/generate.py target/doc/*.json
 
+A visible path can lead into another crate's hidden module, so rustdoc must describe the hidden items too.
+"""
+import collections, json, pathlib, re, string, sys
+
+GUARD = pathlib.Path(__file__).with_name("guard.rs")
 # Only with the feature `mutants`, which consumer-app does not enable.
 MUTANTS = {"Mutant", "mutate", "forget_touches"}
 # The test is always built with these. Code that needs another feature is put behind consumer-app's feature of the same name.
-ALWAYS = {"cli", "default", "inspector", "json", "metrics", "opentelemetry", "test-util", "tls", "tower"}
+ALWAYS = {"cli", "default", "inspector", "json", "metrics", "opentelemetry", "test-util", "tls", "tls-core", "tower"}
 OPTIONAL_CRATES = {
     "kafka_auth": 'any(feature = "aws-msk-iam", feature = "google", feature = "kerberos", feature = "oidc")',
     "schema_registry": 'feature = "schema-registry"',
 }
 # The async functions whose futures are not Send, which rustdoc does not show.
 NOT_SEND = {"<Check>::run_local", "<Harness<BufferActor>>::take", "consumer_app::testing::snapshot", "<Link>::client"}
+# Stands for a type without a visible path. A line is left out unless the compiler can infer that type.
+HIDDEN = "<hidden>"
 IGNORED_TRAITS = {"Freeze", "UnsafeUnpin", "StructuralPartialEq", "TrivialClone", "Drop"}
 # rustdoc gives the defining module of a foreign item, which is often private.
 FOREIGN = [
@@ -38,7 +46,9 @@ items = {tuple(p["path"]): (c, c["index"][i]) for c in crates for i, p in c["pat
 public = collections.defaultdict(list)  # defining path -> public paths
 conditions = {}  # public path -> the cfg predicates under which it exists
 needed = set()  # the cfg predicates of the line that is being written
-imports, counts = {}, collections.Counter()
+assertions = set()  # the lines of the guard, apart from its imports
+gates = {}  # each path that the guard imports -> its cfg attribute
+imports = {}  # short name -> the path for which it stands
 join = ", ".join
 
 
@@ -46,8 +56,13 @@ def tag(value):
     return (value, None) if isinstance(value, str) else next(iter(value.items()))
 
 
+def is_hidden(item):
+    return {"other": "#[doc(hidden)]"} in item["attrs"]
+
+
 def lookup(ids):
-    return [crate["index"][str(i)] for i in ids if str(i) in crate["index"]]
+    """The visible items among `ids`."""
+    return [item for i in ids if (item := crate["index"].get(str(i))) and not is_hidden(item)]
 
 
 def cfg(item):
@@ -74,7 +89,7 @@ def condition_of(full):
 def walk(c, module, prefix, outer):
     for item in (c["index"][str(i)] for i in module["inner"]["module"]["items"]):
         use = item["inner"].get("use", item)
-        if use["name"] in MUTANTS or item["visibility"] != "public":
+        if use["name"] in MUTANTS or item["visibility"] != "public" or is_hidden(item):
             continue
         local = str(use["id"]) in c["index"]
         if use.get("is_glob"):
@@ -82,6 +97,8 @@ def walk(c, module, prefix, outer):
             walk(*target, prefix, outer | cfg(item))
             continue
         key, full = tuple(c["paths"][str(use["id"])]["path"]), f"{prefix}::{use['name']}"
+        if key in items and is_hidden(items[key][1]):
+            continue
         public[key].append(full)
         conditions[full] = outer | cfg(item)
         # A crate that is re-exported under its own name is covered already.
@@ -91,6 +108,8 @@ def walk(c, module, prefix, outer):
 
 def name(id):
     key = tuple(crate["paths"][str(id)]["path"])
+    if key[:1] in items and key not in public:
+        return HIDDEN
     full = public[key][0] if key[:1] in items else "::".join(key)
     for rule in FOREIGN:
         full = re.sub(*rule, full)
@@ -130,6 +149,8 @@ def ty(t):
         case "borrowed_ref": return f"&{v['lifetime'] + ' ' if v['lifetime'] else ''}{'mut ' * v['is_mutable']}{ty(v['type'])}"
         case "impl_trait": return f"(impl {bounds(v)})"
         case "dyn_trait": return f"(dyn {' + '.join(filter(None, [*(path(t['trait']) for t in v['traits']), v['lifetime']]))})"
+        # For `D::Error`, rustdoc omits the trait's arguments.
+        case "qualified_path" if not v["trait"]["path"] and ty(v["self_type"]) != "Self": return f"{ty(v['self_type'])}::{v['name']}"
         case "qualified_path": return f"<{ty(v['self_type'])} as {path(v['trait'])}>::{v['name']}"
         case "function_pointer": return f"fn({join(ty(t) for _, t in v['sig']['inputs'])}) -> {ty(v['sig']['output'])}"
     raise NotImplementedError(k)
@@ -152,11 +173,6 @@ def clause(where):
     return f" where {join(where)}" if where else ""
 
 
-def fresh(base):
-    counts[base] += 1
-    return f"{base}_{counts[base]}"
-
-
 def signature(label, f, params, where, method=False):
     inputs, output = f["sig"]["inputs"], ty(f["sig"]["output"])
     args = [f"{n if method and n == 'self' else chr(97 + i)}: {ty(t)}" for i, (n, t) in enumerate(inputs)]
@@ -173,12 +189,15 @@ def use_of(item, target, params=(), where=()):
     kind, f = tag(item["inner"])
     needed.update(cfg(item))
     if kind != "function":
-        return f"fn {fresh(item['name'])}{angle(params)}(){clause(where)} {{ let _: {ty(f['type'])} = {target}; }}"
+        return f"fn check{angle(params)}(){clause(where)} {{ let _: {ty(f['type'])} = {target}; }}"
     own, own_where = generics(f)
     types = angle([re.sub("const |:.*", "", p) for p in own if p[0] != "'"])
-    call = f"{target}{types and '::' + types}({join(chr(97 + i) for i in range(len(f['sig']['inputs'])))})"
+    letters = iter(string.ascii_lowercase)
+    args = ["super::any()" if HIDDEN in ty(t) else next(letters) for _, t in f["sig"]["inputs"]]
+    f = f | {"sig": f["sig"] | {"inputs": [(n, t) for n, t in f["sig"]["inputs"] if HIDDEN not in ty(t)]}}
+    call = f"{target}{types and '::' + types}({join(args)})"
     params = sorted([*params, *own], key=lambda p: p[0] != "'")
-    head = signature(fresh(item["name"]), f, params, [*where, *own_where])
+    head = signature("check", f, params, [*where, *own_where])
     if f["header"]["is_async"]:  # whether a generic future is Send depends on the caller
         is_local = target in NOT_SEND
         call = f"{call}.await" if params or is_local or re.search("impl |dyn ", head) else f"super::send({call}).await"
@@ -188,8 +207,9 @@ def use_of(item, target, params=(), where=()):
 def arm(item, target):
     """Matches a struct or variant, without `..` if callers can construct it."""
     kind, v = tag(tag(item["inner"])[1]["kind"])
-    rest = "non_exhaustive" in item["attrs"] or bool(v) and (None in v if kind == "tuple" else v["has_stripped_fields"])
-    fields = lookup(v if kind == "tuple" else v["fields"] if v else [])
+    ids = v if kind == "tuple" else v["fields"] if v else []
+    fields = lookup(ids)
+    rest = "non_exhaustive" in item["attrs"] or len(fields) < len(ids) or isinstance(v, dict) and v["has_stripped_fields"]
     names = [re.sub(r"^\d", r"f\g<0>", f["name"]) for f in fields]
     if kind == "tuple" and not rest:
         target += f"({join(names)})"
@@ -210,7 +230,8 @@ def implementations(ids, declared=()):
             types = [f"{m['name']} = {ty(m['inner']['assoc_type']['type'])}" for m in members
                      if "assoc_type" in m["inner"] and not i["trait"]["path"].endswith("Handler")]
             bound = path(i["trait"], types)
-            traits[me, angle(params), clause(where), frozenset(needed | cfg(item))].append(bound)
+            if HIDDEN not in bound:
+                traits[me, angle(params), clause(where), frozenset(needed | cfg(item))].append(bound)
             needed.clear()
         if "'_" in me:
             me, params = me.replace("'_", "'i"), ["'i", *params]
@@ -219,10 +240,10 @@ def implementations(ids, declared=()):
                 needed.update(cfg(item))
                 yield re.sub(r"\bSelf\b", me, use_of(m, f"<{me}>::{m['name']}", params, where))
     for (me, params, where, predicates), all in traits.items():
-        t, all = fresh("Is"), re.sub("&(?!')", "&'_ ", " + ".join(all)).replace("'_", "'static")
+        all = re.sub("&(?!')", "&'_ ", " + ".join(all)).replace("'_", "'static")
         all = all.replace("Send + Sync + Unpin + UnwindSafe + RefUnwindSafe", "super::Auto")
         needed.update(predicates)
-        yield f"trait {t}{params}: {'Sized + ' * ('?Sized' not in where)}{all}{where} {{}} \0impl{params} {t}{re.sub('const |: [a-z0-9]+', '', params)} for {me}{where} {{}}"
+        yield f"trait Is{params}: {'Sized + ' * ('?Sized' not in where)}{all}{where} {{}} impl{params} Is{re.sub('const |: [a-z0-9]+', '', params)} for {me}{where} {{}}"
 
 
 def stub(output):
@@ -243,7 +264,7 @@ def checks(item, paths):
     base, (params, where) = name(item["id"]), generics(v)
     me = base + angle(params)
     if kind == "trait":
-        members, mine = lookup(v["items"]), fresh("Mine")
+        members = lookup(v["items"])
         required = [signature(m["name"], f, *generics(f), method=True) + f" {{ {stub(f['sig']['output'])} }}"
                     for m in members if (f := m["inner"].get("function")) and not f["has_body"]]
         own = [*where, "Self: " + bounds(v["bounds"])]
@@ -251,9 +272,9 @@ def checks(item, paths):
             required.append(f"type {m['name']} = X;")
             own.append("X: " + bounds(m["inner"]["assoc_type"]["bounds"]))
         if members:  # otherwise an alias with a blanket impl
-            yield f"struct {mine}<X>(X); \0impl{angle([*params, 'X'])} {me} for {mine}<X>{clause(own)} {{ {' '.join(required)} }}"
+            yield f"struct Mine<X>(X); impl{angle([*params, 'X'])} {me} for Mine<X>{clause(own)} {{ {' '.join(required)} }}"
         if v["is_dyn_compatible"]:
-            yield f"fn {fresh('object')}{angle(params)}(_: &dyn {me}) {{}}"
+            yield f"fn check{angle(params)}(_: &dyn {me}) {{}}"
         for m in members:
             if "assoc_type" not in m["inner"]:
                 yield re.sub(r"\bSelf\b", "X", use_of(m, f"<X as {me}>::{m['name']}", [*params, "X"], [*where, f"X: {me}"]))
@@ -266,28 +287,51 @@ def checks(item, paths):
         body += f"match v {{ {arm(item, base)} }}"
     else:
         arms = [arm(m, f"{base}::{m['name']}") for m in lookup(v["variants"])]
-        body += f"match v {{ {' '.join(arms + ['_ => {}'] * ('non_exhaustive' in item['attrs']))} }}"
-    yield re.sub(r"\bSelf\b", me, f"fn {fresh(item['name'])}{angle(params)}(v: {me}){clause(where)} {{ {body} }}")
+        is_open = "non_exhaustive" in item["attrs"] or len(arms) < len(v["variants"])
+        body += f"match v {{ {' '.join(arms + ['_ => {}'] * is_open)} }}"
+    yield re.sub(r"\bSelf\b", me, f"fn check{angle(params)}(v: {me}){clause(where)} {{ {body} }}")
     yield from implementations(v.get("impls", []), where)
 
 
+def read_guard():
+    for line in GUARD.read_text().splitlines()[1:]:
+        if use := re.fullmatch(r"(#\[cfg.*\] |)use (.*)::\{(.*)\};", line):
+            for entry in use[3].split(", "):
+                full = f"{use[2]}::{entry.removesuffix(' as _')}"
+                gates[full] = use[1]
+                if not entry.endswith(" as _"):
+                    imports[entry] = full
+        else:
+            assertions.add(line)
+
+
+def write_guard():
+    modules = collections.defaultdict(list)
+    for full, gate in sorted(gates.items()):
+        module, last = full.rsplit("::", 1)
+        modules[module, gate].append(last if imports.get(last) == full else f"{last} as _")
+    uses = [f"{gate}use {module}::{{{join(names)}}};" for (module, gate), names in modules.items()]
+    header = "// @generated by generate.py. Do not edit: an error here is a breaking change."
+    GUARD.write_text("\n".join([header, *uses, *sorted(assertions), ""]))
+
+
+read_guard()
 for crate in crates:
     root = crate["index"][str(crate["root"])]
     walk(crate, root, root["name"], {OPTIONAL_CRATES[root["name"]]} if root["name"] in OPTIONAL_CRATES else set())
 for paths in public.values():
-    paths.sort(key=lambda p: (len(conditions[p]), "::testing::" in p))
-print("// @generated by generate.py. Do not edit: an error here is a breaking change.")
+    # An item keeps the name that the guard has for it, so that its unchanged lines are not added again.
+    paths.sort(key=lambda p: (len(conditions[p]), p not in imports.values(), "::testing::" in p))
 for key, paths in public.items():
     if key in items:
         crate, item = items[key]
         for line in checks(item, paths):
-            # NUL marks the start of a second item on the line.
-            gate = attribute(needed | conditions[paths[0]])
-            print(gate + line.replace("\0", gate))
+            line = re.sub(r"let _: [^=]*=", lambda binding: binding[0].replace(HIDDEN, "_"), line)
+            if HIDDEN in line:
+                print(f"left out: {line}", file=sys.stderr)
+            else:
+                assertions.add(f"{attribute(needed | conditions[paths[0]])}const _: () = {{ {line} }};")
             needed.clear()
-modules = collections.defaultdict(list)
-for full in sorted({*imports.values(), *sum(public.values(), [])}):
-    module, last = full.rsplit("::", 1)
-    modules[module, attribute(condition_of(full))].append(last if imports.get(last) == full else f"{last} as _")
-for (module, gate), names in modules.items():
-    print(f"{gate}use {module}::{{{join(names)}}};")
+for full in {*imports.values(), *sum(public.values(), [])}:
+    gates.setdefault(full, attribute(condition_of(full)))
+write_guard()
