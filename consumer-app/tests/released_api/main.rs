@@ -12,6 +12,7 @@ mod guard;
 mod layers;
 mod metadata;
 mod names;
+mod version;
 
 /// All auto traits.
 trait Auto: Send + Sync + Unpin + UnwindSafe + RefUnwindSafe {}
