@@ -78,9 +78,6 @@ impl<A: Actor> ActorFuture<A> for Timer<A> {
         task: &mut TaskContext<'_>,
     ) -> Poll<()> {
         let registered = self.registered.as_ref();
-        if registered.is_some() && crate::relay::is_delivering() {
-            return Poll::Pending;
-        }
         if registered.is_some_and(|waker| waker.will_wake(task.waker())) && !self.sleep.is_elapsed()
         {
             return Poll::Pending;

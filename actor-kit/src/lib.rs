@@ -6,8 +6,6 @@ mod command;
 mod cursor;
 mod derived;
 mod inspect;
-#[doc(hidden)]
-pub mod relay;
 mod samples;
 mod spare;
 mod streak;

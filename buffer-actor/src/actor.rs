@@ -14,7 +14,6 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use actix::{Actor, ActorContext, AsyncContext, Context, Handler, Message, Recipient};
-use actor_kit::relay::{self, Post};
 use actor_kit::{Alarm, Command, Cursor, Stop, Vital, earlier};
 use kafka_types::{ClusterSnapshot, ErrorCode, TopicPartition};
 use tokio::sync::oneshot;
@@ -75,8 +74,6 @@ pub struct BufferActor {
     /// For each partition whose position is being looked up, the channels of the callers that wait for that position.
     awaited: BTreeMap<TopicPartition, Vec<oneshot::Sender<i64>>>,
     effects: Vec<Effect<FetchedRecords>>,
-    /// The time of an event whose effects are performed with those of the message that follows it directly.
-    unconcluded: Option<Instant>,
     outbox: Outbox,
     alarm: Alarm,
     watchdog: Watchdog,
@@ -123,7 +120,6 @@ impl BufferActor {
             sessions: BTreeMap::new(),
             awaited: BTreeMap::new(),
             effects: Vec::new(),
-            unconcluded: None,
             outbox: Outbox::default(),
             alarm: Alarm::default(),
             vital: Vital::default(),
@@ -182,23 +178,14 @@ impl BufferActor {
             &mut Vec<Effect<FetchedRecords>>,
         ) -> R,
     ) -> R {
-        let now = self.unconcluded.take().unwrap_or_else(|| {
-            let stored = self.shared.takes().begin_event();
-            self.prepare(stored)
-        });
+        let stored = self.shared.takes().begin_event();
+        let mut now = self.prepare(stored);
         let result = event(&mut self.machine, now, &mut self.effects);
-        match relay::is_followed() {
-            true => self.unconcluded = Some(now),
-            false => self.end_event(now, ctx),
-        }
-        result
-    }
-
-    fn end_event(&mut self, mut now: Instant, ctx: &mut Context<Self>) {
         // The reader may store a take during the event. One that cannot wait for the next event is handled now.
         while let Some(take) = self.conclude(now, ctx) {
             now = self.prepare(Some(take));
         }
+        result
     }
 
     /// Passes the memory accounts and a stored take to the machine, and returns the time of the event.
@@ -273,14 +260,14 @@ impl BufferActor {
                         continue;
                     };
                     let ticket = Ticket::sharing(grant.ticket, abandoned, self.attachment.take());
-                    self.neighbours.granted.relay(Granted { grant, ticket });
+                    self.neighbours.granted.do_send(Granted { grant, ticket });
                 }
                 Effect::Assignment { added, removed } => self.reassign(now, added, removed),
                 Effect::Answer(id, lease) => self.answer(now, id, lease.items),
                 Effect::Lookup(lookup) => self.outbox.lookups.push(lookup),
                 Effect::LookupCommitted(lookup) => self.outbox.committed.push(lookup),
                 Effect::RefreshMetadata(name) => {
-                    self.neighbours.metadata_stale.post(MetadataStale(name));
+                    self.neighbours.metadata_stale.do_send(MetadataStale(name));
                 }
                 Effect::ReadReply(ticket) => self.decide(ticket, true),
                 Effect::DiscardReply(ticket) => {
@@ -390,7 +377,7 @@ impl BufferActor {
             "the assignment changed"
         );
         for neighbour in &self.neighbours.assignment {
-            neighbour.post(AssignmentChanged {
+            neighbour.do_send(AssignmentChanged {
                 added: added.clone(),
                 removed: removed.clone(),
             });
@@ -439,7 +426,7 @@ impl BufferActor {
 
     fn decide(&mut self, ticket: TicketId, keep: bool) {
         if let Some(session) = self.sessions.remove(&ticket) {
-            session.post(MemoryDecision { ticket, keep });
+            session.do_send(MemoryDecision { ticket, keep });
         }
     }
 }

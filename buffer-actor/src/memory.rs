@@ -10,7 +10,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use actix::Recipient;
-use actor_kit::relay::Post;
 use bytes::Bytes;
 
 use self::idle::{IdleBuffers, MAPPED, deallocate};
@@ -347,7 +346,7 @@ impl Drop for Owner {
             && self.shared.wanted.swap(false, Ordering::SeqCst)
             && let Some(wake) = self.shared.wake.get()
         {
-            wake.post(MemoryReleased);
+            wake.do_send(MemoryReleased);
         }
     }
 }

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use actix::Recipient;
 use actor_kit::Spare;
-use actor_kit::relay::Post;
 
 use crate::ids::TicketId;
 use crate::machine::TruncatedBatch;
@@ -93,8 +92,8 @@ impl Ticket {
 impl Drop for Ticket {
     fn drop(&mut self) {
         match &self.buffer {
-            Some(Buffer::Own(buffer)) => buffer.post(Abandoned(self.id)),
-            Some(Buffer::Shared(buffer)) => buffer.post(Abandoned(self.id)),
+            Some(Buffer::Own(buffer)) => buffer.do_send(Abandoned(self.id)),
+            Some(Buffer::Shared(buffer)) => buffer.do_send(Abandoned(self.id)),
             None => {}
         }
     }

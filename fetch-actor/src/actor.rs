@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use actix::{Actor, ActorContext, AsyncContext, Context, Handler, Recipient};
-use actor_kit::relay::Post;
 use actor_kit::{Alarm, Vital};
 use buffer_actor::messages::{
     AssignmentChanged, Granted, LeadersChanged, ReadFrom, Reserve, Withdraw,
@@ -136,7 +135,7 @@ impl FetchActor {
                 plan,
                 candidates,
                 refused,
-            } => self.neighbours.reserve.relay(Reserve {
+            } => self.neighbours.reserve.do_send(Reserve {
                 node,
                 lane,
                 plan,
@@ -144,10 +143,12 @@ impl FetchActor {
                 refused,
             }),
             Effect::Withdraw(node, lane) => {
-                self.neighbours.withdraw.post(Withdraw { node, lane });
+                self.neighbours.withdraw.do_send(Withdraw { node, lane });
             }
             Effect::LeadersChanged(moved) => {
-                self.neighbours.leaders_changed.post(LeadersChanged(moved));
+                self.neighbours
+                    .leaders_changed
+                    .do_send(LeadersChanged(moved));
             }
             // The planner cannot use this grant. Dropping its ticket notifies the buffer, which can then grant the
             // partitions to another request (I4).
@@ -167,14 +168,14 @@ impl FetchActor {
                 if let Some(handle) = self.lanes.remove(&(node, lane)) {
                     debug!(%node, %lane, "stopping a session actor");
                     let (done, closed) = oneshot::channel();
-                    handle.close.post(CloseLane { done });
+                    handle.close.do_send(CloseLane { done });
                     self.closing
                         .retain_mut(|lane| lane.try_recv() == Err(TryRecvError::Empty));
                     self.closing.push(closed);
                 }
             }
             Effect::Start(node, lane, job, table) => self.start(node, lane, job, table),
-            Effect::RefreshMetadata => self.neighbours.leader_unknown.post(LeaderUnknown),
+            Effect::RefreshMetadata => self.neighbours.leader_unknown.do_send(LeaderUnknown),
         }
     }
 
@@ -194,7 +195,7 @@ impl FetchActor {
             Job::Touch => LaneJob::Touch,
         };
         if let Some(handle) = self.lanes.get(&(node, lane)) {
-            handle.start.relay(StartJob { job, table });
+            handle.start.do_send(StartJob { job, table });
         }
     }
 }
@@ -289,7 +290,7 @@ impl Handler<CloseAll> for FetchActor {
         let closed: Vec<oneshot::Receiver<()>> = open
             .map(|handle| {
                 let (done, closed) = oneshot::channel();
-                handle.close.post(CloseLane { done });
+                handle.close.do_send(CloseLane { done });
                 closed
             })
             .chain(std::mem::take(&mut self.closing))

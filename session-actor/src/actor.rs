@@ -12,7 +12,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use actix::{Actor, ActorContext, AsyncContext, Context, Handler, Recipient};
-use actor_kit::relay::Post;
 use actor_kit::{Alarm, Spare, earlier};
 use buffer_actor::messages::{FetchDone, MemoryDecision, NeedMemory, Throttled};
 use buffer_actor::{FetchedRecords, Lane, Memory, Outcome, PartitionReply, Ticket};
@@ -129,7 +128,7 @@ struct DeathWatch {
 impl Drop for DeathWatch {
     fn drop(&mut self) {
         if self.armed {
-            self.lost.post(LaneLost {
+            self.lost.do_send(LaneLost {
                 node: self.node,
                 lane: self.lane,
             });
@@ -207,7 +206,7 @@ impl SessionActor {
         if let Some((stalls, recipient)) = &mut self.stalls
             && let Some(report) = event(stalls, actor_kit::now())
         {
-            recipient.post(report);
+            recipient.do_send(report);
         }
     }
 
@@ -230,11 +229,11 @@ impl SessionActor {
             return;
         };
         if let Some(report) = stalls.succeeded() {
-            recipient.post(report);
+            recipient.do_send(report);
         }
         let was_requested = |partition| self.machine.session().asked(partition).is_some();
         if let Some(report) = stalls.responded(now, replies, was_requested) {
-            recipient.post(report);
+            recipient.do_send(report);
         }
     }
 
@@ -296,7 +295,7 @@ impl SessionActor {
             Effect::Disconnect => self.disconnect(ctx),
             Effect::NeedMore(ticket, more) => {
                 self.stop_waiting();
-                self.neighbours.need_memory.post(NeedMemory {
+                self.neighbours.need_memory.do_send(NeedMemory {
                     ticket,
                     more,
                     session: ctx.address().recipient(),
@@ -307,7 +306,7 @@ impl SessionActor {
                     self.track_response(now, replies);
                 }
                 if let Some(ticket) = self.ticket.take_if(|ticket| ticket.id() == id) {
-                    self.neighbours.done.relay(FetchDone {
+                    self.neighbours.done.do_send(FetchDone {
                         ticket,
                         outcome,
                         received,
@@ -316,7 +315,7 @@ impl SessionActor {
             }
             Effect::Idle(session) => {
                 self.stop_waiting();
-                self.neighbours.idle.relay(LaneIdle {
+                self.neighbours.idle.do_send(LaneIdle {
                     node: self.node,
                     lane: self.lane,
                     session,
@@ -324,18 +323,18 @@ impl SessionActor {
             }
             Effect::Unavailable => {
                 self.report_failure();
-                self.neighbours.unavailable.post(LaneUnavailable {
+                self.neighbours.unavailable.do_send(LaneUnavailable {
                     node: self.node,
                     lane: self.lane,
                 });
             }
             Effect::RefreshMetadata => {
                 let node = self.node;
-                self.neighbours.refresh.post(RefreshMetadata { node });
+                self.neighbours.refresh.do_send(RefreshMetadata { node });
             }
             Effect::LeadersTold(leaders) => {
                 debug!(peer = %self.peer, ?leaders, "the broker reported new leaders");
-                self.neighbours.leaders.post(LeadersTold(leaders));
+                self.neighbours.leaders.do_send(LeadersTold(leaders));
             }
             Effect::SessionTrouble(reason) => {
                 self.options.stats.session_lost();
@@ -370,7 +369,7 @@ impl SessionActor {
         if is_first && !matches!(error, WireError::Connect { .. }) {
             warn!(lane = %self.lane, %error, "Fetch failed; retrying with backoff");
         }
-        self.neighbours.reached.post(NodeReached {
+        self.neighbours.reached.do_send(NodeReached {
             node: self.node,
             failure: Some(error),
             failures: self.machine.failures(),

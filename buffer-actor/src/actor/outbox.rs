@@ -2,7 +2,6 @@
 
 use std::mem;
 
-use actor_kit::relay::Post;
 use kafka_types::NodeId;
 use tracing::error;
 
@@ -24,7 +23,8 @@ impl Outbox {
     #[inline]
     pub(super) fn send_redirects(&mut self, to: &Neighbours) {
         if !self.redirects.is_empty() {
-            to.read_from.post(ReadFrom(mem::take(&mut self.redirects)));
+            to.read_from
+                .do_send(ReadFrom(mem::take(&mut self.redirects)));
         }
     }
 
@@ -33,12 +33,12 @@ impl Outbox {
     pub(super) fn send(&mut self, to: &Neighbours) {
         self.send_redirects(to);
         if !self.lookups.is_empty() {
-            to.look_up.post(LookUp(mem::take(&mut self.lookups)));
+            to.look_up.do_send(LookUp(mem::take(&mut self.lookups)));
         }
         if !self.committed.is_empty() {
             let committed = mem::take(&mut self.committed);
             match &to.look_up_committed {
-                Some(coordinator) => coordinator.post(LookUpCommitted(committed)),
+                Some(coordinator) => coordinator.do_send(LookUpCommitted(committed)),
                 None => error!(
                     partitions = committed.len(),
                     "cannot look up committed offsets without group.id"

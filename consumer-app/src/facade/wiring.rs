@@ -6,8 +6,6 @@ use std::sync::Arc;
 
 use actix::{Actor, Addr, Context, Handler, Message, Recipient};
 use actor_kit::Vital;
-use actor_kit::relay::Relayed;
-use buffer_actor::messages::{FetchDone, Granted, Reserve};
 use buffer_actor::{BufferActor, Lane};
 use coordinator_actor::assign::AssignError;
 use coordinator_actor::{CoordinatorActor, GroupConfig, LinkOptions};
@@ -15,7 +13,6 @@ use fetch_actor::{FetchActor, LaneReports, OpenLane};
 use kafka_types::{Address, NodeId, Peer};
 use metadata_actor::MetadataActor;
 use producer_actor::{Producer, ProducerActor};
-use session_actor::messages::{LaneIdle, StartJob};
 use session_actor::{LaneNeighbours, LaneOptions, SessionActor};
 
 use super::Plan;
@@ -103,10 +100,7 @@ impl<R: Route> Wiring<R> {
         if let Some(ends) = &ports.ends {
             actor = actor.reporting_ends(ends.clone());
         }
-        Relayed::new(context)
-            .accepting::<FetchDone>()
-            .accepting::<Reserve>()
-            .run(actor.watched(self.vital("buffer")))
+        context.run(actor.watched(self.vital("buffer")))
     }
 
     pub(crate) fn start_fetch(&self, context: Context<FetchActor>, open: OpenLane) {
@@ -118,10 +112,7 @@ impl<R: Route> Wiring<R> {
             leader_unknown: route.to(&ports.metadata),
         };
         let actor = FetchActor::new(self.plan.policy.uses_quick_lane(), neighbours, open);
-        Relayed::new(context)
-            .accepting::<LaneIdle>()
-            .accepting::<Granted>()
-            .run(actor.watched(self.vital("fetch")));
+        context.run(actor.watched(self.vital("fetch")));
     }
 
     pub(crate) fn start_session(
@@ -159,10 +150,8 @@ impl<R: Route> Wiring<R> {
         let node = Some(id.0);
         let session = SessionActor::new(id, lane, Peer { node, address }, options, neighbours)
             .reporting_stalls(route.to(&ports.metadata), interval, retry.max(reconnect))
-            .reporting_throttles(route.to(&ports.buffer));
-        let session = Relayed::new(Context::new())
-            .accepting::<StartJob>()
-            .run(session);
+            .reporting_throttles(route.to(&ports.buffer))
+            .start();
         ports.registry.add_lane(&session);
         session
     }

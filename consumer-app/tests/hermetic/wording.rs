@@ -126,16 +126,3 @@ fn the_search_finds_banned_words_and_accepts_exceptions() {
         assert_eq!(search.findings("a.rs", line).len(), count, "{line}");
     }
 }
-
-/// `actor_kit::relay` has the reason.
-#[test]
-fn actors_that_relay_never_send_with_do_send() {
-    for name in ["buffer-actor", "fetch-actor", "session-actor"] {
-        let mut sources = Vec::new();
-        files(&workspace().join(name).join("src"), ".rs", &mut sources);
-        assert!(!sources.is_empty());
-        for (path, text) in sources {
-            assert!(!text.contains(".do_send("), "{path}: use `post`");
-        }
-    }
-}

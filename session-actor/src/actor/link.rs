@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 
 use actix::fut::{ActorFutureExt, wrap_future};
 use actix::{AsyncContext, Context, SpawnHandle};
-use actor_kit::relay::Post;
 use buffer_actor::Attachment;
 use buffer_actor::messages::Throttled;
 use bytes::Bytes;
@@ -85,7 +84,7 @@ impl SessionActor {
             self.warned = false;
             info!(peer = %self.peer, "reconnected");
         }
-        self.neighbours.reached.post(NodeReached {
+        self.neighbours.reached.do_send(NodeReached {
             node: self.node,
             failure: None,
             failures: 0,
@@ -275,7 +274,7 @@ impl SessionActor {
                 if !response.throttle.is_zero()
                     && let Some(recipient) = &self.throttles
                 {
-                    recipient.post(Throttled::new(self.node, now + response.throttle));
+                    recipient.do_send(Throttled::new(self.node, now + response.throttle));
                 }
                 if let Some((stalls, _)) = &mut self.stalls {
                     stalls.is_throttled = !response.throttle.is_zero();

@@ -5,7 +5,6 @@ use std::pin::{Pin, pin};
 use std::task::{Context as TaskContext, Poll, ready};
 
 use actix::{ActorFuture, AsyncContext, Context};
-use actor_kit::relay;
 use buffer_actor::ReplyBuffer;
 use kafka_wire::WireError;
 use kafka_wire::connection::Reader;
@@ -44,24 +43,17 @@ impl Read {
 }
 
 /// The future that performs a connection's reads. It ends when no further read is requested.
-#[derive(Default)]
-struct Reading {
-    /// Whether it was polled before, so that the socket has its waker.
-    is_waiting: bool,
-}
+struct Reading;
 
 impl ActorFuture<SessionActor> for Reading {
     type Output = ();
 
     fn poll(
-        mut self: Pin<&mut Self>,
+        self: Pin<&mut Self>,
         actor: &mut SessionActor,
         ctx: &mut Context<SessionActor>,
         task: &mut TaskContext<'_>,
     ) -> Poll<()> {
-        if std::mem::replace(&mut self.is_waiting, true) && relay::is_delivering() {
-            return Poll::Pending;
-        }
         while let Some(link) = &mut actor.link {
             // Without the reader, a re-authentication has replaced this future.
             let Some(reader) = &mut link.reader else {
@@ -74,11 +66,7 @@ impl ActorFuture<SessionActor> for Reading {
             let result = ready!(read.poll(reader, &mut link.length, task));
             let length = link.length;
             if let Some(read) = link.read.take() {
-                let ends_response = !matches!(read, Read::Length);
                 actor.handle_read(result.map(|()| read), length, ctx);
-                if ends_response && !ctx.waiting() {
-                    relay::exchange(actor, ctx);
-                }
             }
         }
         Poll::Ready(())
@@ -90,8 +78,7 @@ impl SessionActor {
     pub(super) fn read(&mut self, read: Read, ctx: &mut Context<Self>) {
         if let Some(link) = &mut self.link {
             link.read = Some(read);
-            link.reading
-                .get_or_insert_with(|| ctx.spawn(Reading::default()));
+            link.reading.get_or_insert_with(|| ctx.spawn(Reading));
         }
     }
 
