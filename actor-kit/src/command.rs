@@ -177,8 +177,8 @@ impl fmt::Debug for Inner {
 struct Turn(Arc<Inner>);
 
 impl Turn {
-    /// Actix empties a mailbox without yielding, and each command's end refills it. Thousands of queued commands would therefore delay
-    /// a heartbeat until the last of them.
+    /// Actix 0.13.5 empties a mailbox without yielding, and each command's end refills it. Thousands of queued commands would
+    /// therefore delay a heartbeat until the last of them.
     fn end(self) {
         let done = self.0.done.load(Ordering::Acquire);
         if done % BURST == BURST - 1 && self.0.begun.load(Ordering::Acquire) > done + BURST {
