@@ -269,7 +269,7 @@ impl Attempt {
         timeout: Option<Duration>,
         mut is_pending: bool,
     ) -> Option<Result<T, Failure>> {
-        let interrupted = pin!(async {
+        let mut interrupted = pin!(async {
             let expired = async {
                 tokio::time::sleep(timeout?).await;
                 // Checked here, because dropping the call ends its lookups.
@@ -291,15 +291,18 @@ impl Attempt {
             }
         });
         let raced = pin!(async {
-            let returned = poll_fn(|task| match std::mem::take(&mut is_pending) {
-                true => Poll::Pending,
-                false => poll_call(call.as_mut(), task),
-            });
-            let result = tokio::select! {
-                biased;
-                result = returned => Some(result),
-                result = interrupted => result,
-            };
+            // `select!` polls no branch once the call has used up the task's budget. The skipped poll would then be the
+            // one after the call's wake-up, and the call would never continue.
+            let result = poll_fn(|task| {
+                if !std::mem::take(&mut is_pending)
+                    && let Poll::Ready(result) = poll_call(call.as_mut(), task)
+                {
+                    return Poll::Ready(Some(result));
+                }
+                // A call that uses up the budget in every poll must still time out.
+                pin!(coop::unconstrained(interrupted.as_mut())).poll(task)
+            })
+            .await;
             // Dropping it runs application code too.
             call.set(None);
             result

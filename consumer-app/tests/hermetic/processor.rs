@@ -38,6 +38,7 @@ mod simulated_faults;
 mod sink;
 mod sink_order;
 mod stuck_keys;
+mod task_budget;
 mod transform;
 mod unwritable_topics;
 mod write_failures;
