@@ -242,6 +242,7 @@ fn f076_count_prints_a_number_and_max_records_is_exact() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /dev/full")]
 fn f076_an_output_that_cannot_be_written_is_a_failure() {
     let broker = Broker::with_records("t", 1, 10);
     for more in [
