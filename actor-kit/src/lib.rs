@@ -10,6 +10,8 @@ mod samples;
 mod spare;
 mod streak;
 #[cfg(any(test, feature = "test-util"))]
+mod sweep;
+#[cfg(any(test, feature = "test-util"))]
 pub mod testing;
 mod vital;
 
@@ -25,6 +27,9 @@ pub use samples::{Sampled, Samples};
 #[doc(hidden)]
 pub use spare::Spare;
 pub use streak::Streak;
+#[cfg(any(test, feature = "test-util"))]
+#[doc(hidden)]
+pub use sweep::Sweep;
 pub use vital::{ActorFailed, Vital};
 
 /// The current time on Tokio's clock, which tests can pause. Shells read it and pass it to their state machines.

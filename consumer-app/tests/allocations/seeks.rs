@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use actor_kit::{Sweep, sweep};
 use allocation_counter::measure;
 use consumer_app::{Consumer, TopicPartition, testing};
 use test_broker::TestBroker;
@@ -41,8 +42,8 @@ async fn seek(consumer: &mut Consumer, broker: &TestBroker, times: i64) {
     broker.clear_requests();
 }
 
-#[test]
-fn f068_ten_thousand_seeks_leave_no_more_allocated_than_a_hundred() {
+sweep!(f068_many_seeks_leave_no_more_allocated_than_a_hundred);
+fn f068_many_seeks_leave_no_more_allocated_than_a_hundred(sweep: &Sweep) {
     let runtime = testing::paused_runtime();
     let local = LocalSet::new();
     let (broker, mut consumer) = local.block_on(&runtime, async {
@@ -72,8 +73,9 @@ fn f068_ten_thousand_seeks_leave_no_more_allocated_than_a_hundred() {
     // A warm-up run makes the one-time allocations and fills the pools.
     left_by(2_000);
     let few = left_by(100);
-    let many = left_by(10_000);
-    println!("seeks: {few:?} pieces and bytes are left by 100, {many:?} by 10,000");
+    let times = sweep.size(1_000, 10_000);
+    let many = left_by(times);
+    println!("seeks: {few:?} pieces and bytes are left by 100, {many:?} by {times}");
     assert!(many.0 - few.0 <= 20, "{few:?} {many:?} pieces");
     assert!(many.1 - few.1 <= 64 * 1024, "{few:?} {many:?} bytes");
 }

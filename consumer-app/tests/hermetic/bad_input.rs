@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use actor_kit::{Sweep, sweep};
 use bytes::Bytes;
 use consumer_app::{Consumer, Error};
 use test_broker::{ApiKey, Fault, TestBroker};
@@ -61,10 +62,10 @@ fn random_bytes(random: &mut fastrand::Rng) -> Bytes {
     (0..length).map(|_| random.u8(..)).collect()
 }
 
-#[test]
-fn f017_the_consumer_recovers_from_a_garbage_response_to_any_api() {
+sweep!(f017_the_consumer_recovers_from_a_garbage_response_to_any_api);
+fn f017_the_consumer_recovers_from_a_garbage_response_to_any_api(sweep: &Sweep) {
     for api in APIS {
-        for seed in 0..60 {
+        for seed in sweep.one_in(6, 0..60) {
             run(async {
                 let mut random = fastrand::Rng::with_seed(seed);
                 let (broker, mut consumer) = begin();
@@ -203,12 +204,12 @@ fn f039_an_incomplete_frame_delays_other_nodes_only_until_its_timeout() {
     });
 }
 
+sweep!(f017_no_flipped_response_byte_causes_a_panic_or_a_hang);
 /// Corruption of a single response byte may go undetected, but it must cause neither a panic nor a hang.
-#[test]
-fn f017_no_flipped_response_byte_causes_a_panic_or_a_hang() {
+fn f017_no_flipped_response_byte_causes_a_panic_or_a_hang(sweep: &Sweep) {
     for api in APIS {
         for mask in [0x01, 0x80, 0xff] {
-            for at in 0..250 {
+            for at in sweep.one_in(36, 0..250) {
                 run(async {
                     let (broker, mut consumer) = begin();
                     let fault = broker.inject(Fault::flip(at, mask).on(api).times(1));

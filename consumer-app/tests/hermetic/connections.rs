@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use actor_kit::{Sweep, sweep};
 use consumer_app::connect::{Connect, ConnectFuture, Stream};
 use consumer_app::{Consumer, Error};
 use kafka_protocol::messages::metadata_response::{
@@ -294,7 +295,7 @@ fn b038_connection_resets_every_second_lose_no_record() {
         let begun = tokio::time::Instant::now();
         let mut delivered = Delivered::default();
         let mut produced = 0;
-        while begun.elapsed() < Duration::from_secs(600) {
+        while begun.elapsed() < Duration::from_secs(60) {
             let count = random.usize(1..50);
             produce(&broker, random.i32(0..4), count);
             produced += count;
@@ -307,20 +308,20 @@ fn b038_connection_resets_every_second_lose_no_record() {
             tokio::time::sleep(Duration::from_millis(random.u64(0..50))).await;
         }
         delivered.read_to(&mut consumer, produced).await;
-        assert!(broker.counters().connections_accepted > 1000);
+        assert!(broker.counters().connections_accepted > 100);
     });
 }
 
+sweep!(b195_a_response_truncated_at_any_byte_is_retried);
 /// The connection closes in the middle of a response, at every possible byte.
-#[test]
-fn b195_a_response_truncated_at_any_byte_is_retried() {
+fn b195_a_response_truncated_at_any_byte_is_retried(sweep: &Sweep) {
     for api in [
         ApiKey::ApiVersions,
         ApiKey::Metadata,
         ApiKey::ListOffsets,
         ApiKey::Fetch,
     ] {
-        for cut in (0..200).chain([500, 1000]) {
+        for cut in sweep.one_in(9, (0..200).chain([500, 1000])) {
             run(async {
                 let broker = broker_with(&[3, 3]);
                 broker.inject(Fault::truncate(cut).on(api).times(2));

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use actor_kit::{Sweep, sweep};
 use consumer_app::{Consumer, Error, PartitionError};
 use test_broker::{ApiKey, Fault, ResponseError, TestBroker};
 
@@ -183,12 +184,12 @@ fn f058_b187_a_missing_acl_is_reported_and_reading_resumes_once_granted() {
     });
 }
 
+sweep!(b185_b186_b188_every_fetch_partition_error_is_reported_or_retried);
 /// Each partition error code is either returned by `poll` or retried silently, and no record is lost once it clears.
-#[test]
-fn b185_b186_b188_every_fetch_partition_error_is_reported_or_retried() {
+fn b185_b186_b188_every_fetch_partition_error_is_reported_or_retried(sweep: &Sweep) {
     // Java also retries these codes silently, because they clear by themselves or after a metadata refresh.
     let quiet = [-1, 1, 3, 6, 9, 56, 74, 75, 78, 100, 103];
-    for code in all_codes() {
+    for code in sweep.one_in(6, all_codes()) {
         run(async {
             let broker = broker_with(&[3, 0]);
             let fault = broker.inject(Fault::error(code).on(ApiKey::Fetch).partition("t", 0));
@@ -244,10 +245,10 @@ fn every_top_level_fetch_error_is_retried() {
     }
 }
 
+sweep!(a_lasting_top_level_fetch_error_causes_no_busy_loop);
 /// The consumer backs off when every Fetch response has a top-level error.
-#[test]
-fn a_lasting_top_level_fetch_error_causes_no_busy_loop() {
-    for code in all_codes() {
+fn a_lasting_top_level_fetch_error_causes_no_busy_loop(sweep: &Sweep) {
+    for code in sweep.one_in(6, all_codes()) {
         run(async {
             let broker = broker_with(&[3, 0]);
             let fault = broker.inject(Fault::error(code).on(ApiKey::Fetch));
@@ -266,11 +267,11 @@ fn a_lasting_top_level_fetch_error_causes_no_busy_loop() {
     }
 }
 
+sweep!(b100_every_list_offsets_error_is_retried_with_backoff);
 /// A failing ListOffsets is retried until it succeeds, and does not delay the other partition.
-#[test]
-fn b100_every_list_offsets_error_is_retried_with_backoff() {
+fn b100_every_list_offsets_error_is_retried_with_backoff(sweep: &Sweep) {
     let reported = [29, 43, 35];
-    for code in all_codes() {
+    for code in sweep.one_in(6, all_codes()) {
         run(async {
             let broker = broker_with(&[3, 3]);
             let fault = broker.inject(Fault::error(code).on(ApiKey::ListOffsets).partition("t", 0));
@@ -301,12 +302,12 @@ fn b100_every_list_offsets_error_is_retried_with_backoff() {
     }
 }
 
+sweep!(every_metadata_topic_error_is_retried_with_backoff);
 /// A topic error in Metadata is retried until it clears. Only codes about the topic itself, such as an unknown or
 /// denied topic, reach the application.
-#[test]
-fn every_metadata_topic_error_is_retried_with_backoff() {
+fn every_metadata_topic_error_is_retried_with_backoff(sweep: &Sweep) {
     let reported = [3, 17, 29, 100];
-    for code in all_codes() {
+    for code in sweep.one_in(6, all_codes()) {
         run(async {
             let broker = TestBroker::builder()
                 .topic("t", 1)
@@ -341,10 +342,10 @@ fn every_metadata_topic_error_is_retried_with_backoff() {
     }
 }
 
+sweep!(every_api_versions_error_is_reported_and_retried);
 /// While ApiVersions fails, `poll` reports that the brokers are unreachable. The consumer recovers afterwards.
-#[test]
-fn every_api_versions_error_is_reported_and_retried() {
-    for code in all_codes() {
+fn every_api_versions_error_is_reported_and_retried(sweep: &Sweep) {
+    for code in sweep.one_in(6, all_codes()) {
         run(async {
             let broker = broker_with(&[3]);
             let fault = broker.inject(Fault::error(code).on(ApiKey::ApiVersions));

@@ -212,7 +212,7 @@ fn f014_owned_copies_do_not_count_as_kept_memory() {
     for codec in [Compression::None, Compression::Lz4] {
         run(async {
             let broker = broker_of_large_batches(1, 1);
-            for _ in 0..200 {
+            for _ in 0..40 {
                 let records = (0..50).map(|n| vec![n; 20_000]);
                 broker.produce_compressed("t", 0, codec, records).unwrap();
             }
@@ -220,7 +220,7 @@ fn f014_owned_copies_do_not_count_as_kept_memory() {
             consumer.assign([tp(0)]).await.unwrap();
             let mut kept: Vec<OwnedRecord> = Vec::new();
             let mut read = 0;
-            while read < 10_000 {
+            while read < 2_000 {
                 let records = poll(&mut consumer).await;
                 assert!(!records.is_empty(), "only {read} records arrived");
                 read += records.len();

@@ -1,5 +1,6 @@
 //! With many partitions, idle ones add no requests or messages, and the cost of active ones grows at most linearly.
 
+use actor_kit::{Sweep, sweep};
 use consumer_app::{Consumer, Metrics};
 use futures_util::future::join_all;
 use test_broker::{ApiKey, RequestSummary, TestBroker};
@@ -8,14 +9,11 @@ use crate::support::traffic::fetches;
 use crate::support::{broker_of, poll, produce, produce_each, reader_of, run, settle, tp};
 
 /// The numbers of partitions and nodes to test.
-const SIZES: [(i32, i32); 6] = [
-    (1, 1),
-    (100, 1),
-    (1_000, 1),
-    (1_000, 6),
-    (10_000, 1),
-    (10_000, 6),
-];
+fn sizes(sweep: &Sweep) -> Vec<(i32, i32)> {
+    let large = sweep.size(&[500][..], &[1_000, 10_000]);
+    let large = large.iter().flat_map(|&count| [(count, 1), (count, 6)]);
+    [(1, 1), (100, 1)].into_iter().chain(large).collect()
+}
 
 /// Returns a broker, and a consumer that has already fetched from each of its `count` empty partitions.
 async fn idle(nodes: i32, count: i32) -> (TestBroker, Consumer) {
@@ -42,9 +40,9 @@ fn looked_up(broker: &TestBroker) -> usize {
         .sum()
 }
 
-#[test]
-fn startup_lists_each_partition_once_in_a_few_requests_per_node() {
-    for (count, nodes) in SIZES {
+sweep!(startup_lists_each_partition_once_in_a_few_requests_per_node);
+fn startup_lists_each_partition_once_in_a_few_requests_per_node(sweep: &Sweep) {
+    for (count, nodes) in sizes(sweep) {
         run(async {
             let (broker, consumer) = idle(nodes, count).await;
             let (count, nodes) = (count as usize, nodes as usize);
@@ -102,10 +100,10 @@ async fn cost_of_100(nodes: i32, count: i32) -> [u64; 4] {
     ]
 }
 
-#[test]
-fn a_record_costs_the_same_among_many_idle_partitions() {
+sweep!(a_record_costs_the_same_among_many_idle_partitions);
+fn a_record_costs_the_same_among_many_idle_partitions(sweep: &Sweep) {
     let alone = run(cost_of_100(1, 1));
-    for (count, nodes) in SIZES {
+    for (count, nodes) in sizes(sweep) {
         let cost = run(cost_of_100(nodes, count));
         // The 10 % margin covers a partition being listed once more after its offset moves, and the other nodes' long
         // polls.
@@ -118,9 +116,9 @@ fn a_record_costs_the_same_among_many_idle_partitions() {
     }
 }
 
-#[test]
-fn records_in_many_partitions_take_few_responses_per_node() {
-    for (count, nodes) in SIZES {
+sweep!(records_in_many_partitions_take_few_responses_per_node);
+fn records_in_many_partitions_take_few_responses_per_node(sweep: &Sweep) {
+    for (count, nodes) in sizes(sweep) {
         run(async {
             let (broker, mut consumer) = idle(nodes, count).await;
             let before = metrics(&consumer).await;

@@ -14,6 +14,7 @@ mod tls_records;
 use std::sync::{Arc, LazyLock, Mutex};
 use std::time::Duration;
 
+use actor_kit::{Sweep, sweep};
 use consumer_app::sasl::{Token, TokenFuture, TokenSource};
 use consumer_app::{Consumer, ConsumerBuilder, Error, Metrics, WireError};
 use test_broker::tls::{Authority, Certificate, Validity};
@@ -113,10 +114,12 @@ async fn connection_error(builder: ConsumerBuilder) -> String {
     error.to_string()
 }
 
-#[test]
-fn every_mechanism_works_on_encrypted_and_on_plain_connections_for_fetching_and_for_groups() {
+sweep!(every_mechanism_works_on_encrypted_and_on_plain_connections_for_fetching_and_for_groups);
+fn every_mechanism_works_on_encrypted_and_on_plain_connections_for_fetching_and_for_groups(
+    sweep: &Sweep,
+) {
     for protocol in ["SASL_SSL", "SASL_PLAINTEXT"] {
-        for mechanism in MECHANISMS {
+        for mechanism in sweep.one_in(2, MECHANISMS) {
             run(async {
                 let broker = sasl_broker(protocol == "SASL_SSL", |settings| settings);
                 produce(&broker, 0, 3);

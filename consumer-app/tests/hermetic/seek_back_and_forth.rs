@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
+use actor_kit::{Sweep, sweep};
 use consumer_app::Consumer;
 use test_broker::TestBroker;
 
 use crate::support::{broker_of, fill_each, partitions, poll, reader_of, run, settle, tp};
-
-const SEEKS: u64 = 10_000;
 
 /// The number of records in each partition.
 const RECORDS: i64 = 400;
@@ -46,8 +45,9 @@ async fn at_rest(consumer: &mut Consumer, broker: &TestBroker) -> Held {
     }
 }
 
-#[test]
-fn f068_ten_thousand_seeks_inside_and_outside_the_buffer_leak_nothing() {
+sweep!(f068_many_seeks_inside_and_outside_the_buffer_leak_nothing);
+fn f068_many_seeks_inside_and_outside_the_buffer_leak_nothing(sweep: &Sweep) {
+    let seeks: u64 = sweep.size(1_000, 10_000);
     run(async {
         let broker = broker_of(2, 4);
         fill_each(&broker, 0..4, RECORDS as usize, 1000);
@@ -87,7 +87,7 @@ fn f068_ten_thousand_seeks_inside_and_outside_the_buffer_leak_nothing() {
         }
         let before = at_rest(&mut consumer, &broker).await;
         let counts = consumer.metrics().await.unwrap();
-        for _ in 0..SEEKS {
+        for _ in 0..seeks {
             seek(&mut consumer).await;
         }
         let after = consumer.metrics().await.unwrap();
@@ -95,11 +95,11 @@ fn f068_ten_thousand_seeks_inside_and_outside_the_buffer_leak_nothing() {
             after.messages - counts.messages,
             after.fetch_requests - counts.fetch_requests,
         );
-        println!("seeks: {messages} messages and {requests} requests for {SEEKS}");
+        println!("seeks: {messages} messages and {requests} requests for {seeks}");
         assert_eq!(at_rest(&mut consumer, &broker).await, before);
         // A seek costs one message, its response five, and the poll that takes the records one.
-        assert!(messages <= 7 * SEEKS, "{messages} messages");
-        assert!(requests <= SEEKS, "{requests} requests");
+        assert!(messages <= 7 * seeks, "{messages} messages");
+        assert!(requests <= seeks, "{requests} requests");
 
         consumer.assign(partitions(0)).await.unwrap();
         // The next poll drops the records that the reader still holds.

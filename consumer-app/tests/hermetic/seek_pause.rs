@@ -5,6 +5,7 @@ mod refetching;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use actor_kit::{Sweep, sweep};
 use consumer_app::TopicPartition;
 use test_broker::{ApiKey, Fault};
 
@@ -210,9 +211,9 @@ impl Model {
     }
 }
 
-#[test]
-fn f029_f060_f068_1000_random_calls_match_a_simple_model() {
-    for seed in 0..12 {
+sweep!(f029_f060_f068_1000_random_calls_match_a_simple_model);
+fn f029_f060_f068_1000_random_calls_match_a_simple_model(sweep: &Sweep) {
+    for seed in sweep.one_in(6, 0..12) {
         run(async {
             let mut random = fastrand::Rng::with_seed(seed);
             let broker = broker_of(2, 6);

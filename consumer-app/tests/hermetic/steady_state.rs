@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 
+use actor_kit::{Sweep, sweep};
 use consumer_app::{Consumer, Metrics};
 use record_batch::Compression;
 use test_broker::{ApiKey, TestBroker};
@@ -263,9 +264,9 @@ fn an_idle_consumer_costs_one_request_and_its_messages_per_max_wait() {
     });
 }
 
+sweep!(b033_b034_requests_stay_small_with_2000_idle_partitions_and_a_hot_one);
 /// The size of a Fetch request does not grow with the number of idle partitions.
-#[test]
-fn b033_b034_requests_stay_small_with_2000_idle_partitions_and_a_hot_one() {
+fn b033_b034_requests_stay_small_with_2000_idle_partitions_and_a_hot_one(sweep: &Sweep) {
     run(async {
         let broker = broker(2001);
         let mut consumer = reader_of(&broker, 2001, &[]).await;
@@ -275,7 +276,7 @@ fn b033_b034_requests_stay_small_with_2000_idle_partitions_and_a_hot_one() {
         let mut delivered = Delivered::default();
         let mut produced = 0;
         let mut waiting: Vec<i32> = Vec::new();
-        for _ in 0..300 {
+        for _ in 0..sweep.size(40, 300) {
             produce(&broker, 0, 50);
             produced += 50;
             if random.bool() {

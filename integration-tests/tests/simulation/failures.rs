@@ -9,6 +9,8 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
+use actor_kit::{Sweep, sweep};
+
 use crate::checker::order::OrderChecker;
 use crate::seeds::{self, Outcome};
 use crate::world::{TICK, World};
@@ -45,7 +47,7 @@ fn simulate(seed: u64) -> Outcome {
     checker.journal.into_outcome()
 }
 
-#[test]
-fn failures_lose_and_duplicate_nothing_and_the_consumer_catches_up() {
-    seeds::each("failures", 200, simulate);
+sweep!(failures_lose_and_duplicate_nothing_and_the_consumer_catches_up);
+fn failures_lose_and_duplicate_nothing_and_the_consumer_catches_up(sweep: &Sweep) {
+    seeds::each("failures", sweep.size(3, 200), simulate);
 }

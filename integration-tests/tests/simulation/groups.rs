@@ -12,6 +12,8 @@ use std::rc::Rc;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use actor_kit::{Sweep, sweep};
+
 use self::member::{Members, State};
 use crate::checker::Checker;
 use crate::checker::group::GroupChecker;
@@ -139,9 +141,9 @@ fn simulate<C: Checker + 'static>(
     journal.into_outcome()
 }
 
-#[test]
-fn b144_groups_lose_nothing_when_members_join_leave_crash_or_are_cut_off() {
-    seeds::each("b144_groups", 120, |seed| {
+sweep!(b144_groups_lose_nothing_when_members_join_leave_crash_or_are_cut_off);
+fn b144_groups_lose_nothing_when_members_join_leave_crash_or_are_cut_off(sweep: &Sweep) {
+    seeds::each("b144_groups", sweep.size(1, 120), |seed| {
         // Every third seed of each protocol is graceful.
         let setup = Setup::of(seed, seed % 9 >= 6, TICK);
         let checker = GroupChecker::new(PARTITIONS as usize, setup.is_graceful);

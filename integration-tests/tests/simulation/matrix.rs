@@ -36,15 +36,17 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::Duration;
 
+use actor_kit::{Sweep, sweep};
+
 use self::axes::Scenario;
 use self::history::{End, History};
 use self::limits::Limit;
 use self::promises::{Breach, Finding};
 use crate::seeds;
 
+sweep!(every_pair_of_values_keeps_the_promises);
 /// With `SCENARIO=line`, runs only that scenario and prints its events.
-#[test]
-fn every_pair_of_values_keeps_the_promises() {
+fn every_pair_of_values_keeps_the_promises(sweep: &Sweep) {
     match std::env::var("SCENARIO") {
         Ok(line) => {
             let scenario = line
@@ -54,7 +56,7 @@ fn every_pair_of_values_keeps_the_promises() {
             print(&director::run(scenario));
             check_all(&[scenario]);
         }
-        Err(_) => check_all(&generator::pairs()),
+        Err(_) => check_all(&sweep.one_in(150, generator::pairs())),
     }
 }
 
@@ -84,10 +86,10 @@ fn refused_combinations_fail_at_the_start_with_their_reason() {
     }
 }
 
-#[test]
-fn scenarios_that_have_found_a_fault_keep_the_promises() {
+sweep!(scenarios_that_have_found_a_fault_keep_the_promises);
+fn scenarios_that_have_found_a_fault_keep_the_promises(sweep: &Sweep) {
     let lines = include_str!("matrix/regressions.txt").lines();
-    check_all(&Vec::from_iter(lines.map(|line| line.parse().unwrap())));
+    check_all(&sweep.one_in(32, lines.map(|line| line.parse().unwrap())));
 }
 
 #[test]

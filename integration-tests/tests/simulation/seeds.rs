@@ -56,7 +56,7 @@ pub(crate) fn each(name: &str, usual: u64, simulate: fn(u64) -> Outcome) {
     failures.sort_unstable();
     assert!(
         failures.is_empty(),
-        "{} of {count} seeds failed: {failures:?}; repeat one with\n  SEED={} cargo test -p integration-tests --test simulation {name} -- --nocapture",
+        "{} of {count} seeds failed: {failures:?}; repeat one with\n  SEED={} cargo test --workspace --test simulation {name} -- --nocapture",
         failures.len(),
         failures[0],
     );

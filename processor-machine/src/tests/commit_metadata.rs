@@ -1,5 +1,6 @@
 use std::collections::BTreeSet;
 
+use actor_kit::{Sweep, sweep};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use fastrand::Rng;
@@ -133,10 +134,11 @@ fn a_length_limit_drops_only_the_highest_ranges() {
     }
 }
 
-#[test]
-fn a_length_limit_ends_the_ranges_before_any_entry_that_it_drops() {
+sweep!(a_length_limit_ends_the_ranges_before_any_entry_that_it_drops);
+fn a_length_limit_ends_the_ranges_before_any_entry_that_it_drops(sweep: &Sweep) {
     let (partition, mut shortened) = (TopicPartition::new("t", 0), 0);
-    for seed in 0..1000 {
+    let seeds: usize = sweep.size(100, 1000);
+    for seed in 0..seeds as u64 {
         let mut rng = Rng::with_seed(seed);
         let (count, keys, limit) = (rng.usize(1..400), rng.u8(1..), rng.usize(..5000));
         let mut end = 5;
@@ -177,15 +179,16 @@ fn a_length_limit_ends_the_ranges_before_any_entry_that_it_drops() {
         );
         shortened += usize::from(kept < count && !part.entries.is_empty());
     }
-    assert!(shortened > 100, "{shortened}");
+    assert!(shortened > seeds / 10, "{shortened}");
 }
 
+sweep!(mutated_and_resealed_metadata_is_rejected_or_keeps_the_invariants);
 /// The damage gets a valid checksum, so that it reaches the parser. What that accepts must be a commit that a tracker could have
 /// made, and a tracker must carry it on without passing an entry.
-#[test]
-fn mutated_and_resealed_metadata_is_rejected_or_keeps_the_invariants() {
+fn mutated_and_resealed_metadata_is_rejected_or_keeps_the_invariants(sweep: &Sweep) {
     let (fixtures, mut accepted) = (fixtures(), 0);
-    for seed in 0..200_000 {
+    let seeds: usize = sweep.size(20_000, 200_000);
+    for seed in 0..seeds as u64 {
         let mut rng = Rng::with_seed(seed);
         let (partition, committed, text, _) = rng.choice(&fixtures).unwrap();
         let mut body = URL_SAFE_NO_PAD.decode(&text[8..]).unwrap();
@@ -231,7 +234,7 @@ fn mutated_and_resealed_metadata_is_rejected_or_keeps_the_invariants() {
         assert_eq!(carried.entries.len(), entries.len(), "seed {seed}");
         accepted += usize::from(version == Version::V3);
     }
-    assert!(accepted > 10_000, "{accepted}");
+    assert!(accepted > seeds / 20, "{accepted}");
 }
 
 /// Random bodies get a valid checksum, so that they reach the parser.

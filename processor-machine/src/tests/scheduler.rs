@@ -3,6 +3,7 @@ use std::iter::repeat;
 use std::time::{Duration, Instant};
 
 use actor_kit::{Backoff, Jitter};
+use actor_kit::{Sweep, sweep};
 use fastrand::Rng;
 use kafka_types::TopicPartition;
 
@@ -463,9 +464,9 @@ impl Model {
     }
 }
 
-#[test]
-fn p10_order_and_limits_hold_through_retries_and_reassignments() {
-    for seed in 0..1000 {
+sweep!(p10_order_and_limits_hold_through_retries_and_reassignments);
+fn p10_order_and_limits_hold_through_retries_and_reassignments(sweep: &Sweep) {
+    for seed in 0..sweep.size(15, 1000) {
         let mut model = Model::new(seed);
         let mut steps = 0..50_000;
         while !model.is_done() {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use actor_kit::{Sweep, sweep};
 use buffer_actor::JumpCause;
 use fastrand::Rng;
 use kafka_types::TopicPartition;
@@ -341,9 +342,9 @@ impl Model {
     }
 }
 
-#[test]
-fn k1_k2_k3_k5_a_commit_declares_exactly_the_finished_records_through_restarts() {
-    let seeds = std::env::var("SEEDS").map_or(400, |seeds| seeds.parse().unwrap());
+sweep!(k1_k2_k3_k5_a_commit_declares_exactly_the_finished_records_through_restarts);
+fn k1_k2_k3_k5_a_commit_declares_exactly_the_finished_records_through_restarts(sweep: &Sweep) {
+    let seeds = std::env::var("SEEDS").map_or(sweep.size(8, 400), |seeds| seeds.parse().unwrap());
     let (mut restarts, mut carried) = (0, 0);
     for seed in 0..seeds {
         let mut model = Model::new(seed);
@@ -364,7 +365,10 @@ fn k1_k2_k3_k5_a_commit_declares_exactly_the_finished_records_through_restarts()
         );
         (restarts, carried) = (restarts + model.restarts.0, carried + model.restarts.1);
     }
-    assert!(restarts > 300 && carried > 100, "{restarts}, {carried}");
+    assert!(
+        restarts as u64 > seeds * 3 / 4 && carried as u64 > seeds / 4,
+        "{restarts}, {carried}"
+    );
 }
 
 /// Reads `offsets`, and finishes each record at once unless its key is below `stuck`. Returns the delivered offsets.

@@ -3,6 +3,7 @@
 //! every unpaused partition must be fetched.
 
 use actor_kit::Jitter;
+use actor_kit::{Sweep, sweep};
 
 use super::*;
 use crate::model::Candidates;
@@ -318,9 +319,11 @@ impl Walk {
     }
 }
 
-#[test]
-fn incrementally_built_fetch_request_equals_one_built_from_scratch_after_random_events() {
-    for seed in 0..3000 {
+sweep!(incrementally_built_fetch_request_equals_one_built_from_scratch_after_random_events);
+fn incrementally_built_fetch_request_equals_one_built_from_scratch_after_random_events(
+    sweep: &Sweep,
+) {
+    for seed in sweep.one_in(10, 0..3000) {
         let mut walk = Walk::new(seed);
         for _ in 0..200 {
             walk.step();

@@ -4,13 +4,15 @@ use std::cell::RefCell;
 use std::sync::Arc;
 use std::time::Duration;
 
+use actor_kit::{Sweep, sweep};
 use consumer_app::{Consumer, ConsumerBuilder, GroupError};
 use test_broker::{ApiKey, Fault, ResponseError, TestBroker};
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
 use super::support::{
-    Listener, Protocol, Tally, committed, each, group_error, manual, member_id, read, request_count,
+    Listener, Protocol, Tally, committed, each, each_of, group_error, manual, member_id, read,
+    request_count,
 };
 use crate::support::{broker, produce, run, tp};
 
@@ -41,11 +43,14 @@ async fn waiting(broker: &TestBroker, protocol: Protocol) -> Consumer {
     second
 }
 
-#[test]
-fn the_commit_loop_delivers_each_record_once_whenever_a_member_joins() {
-    for join_at in (0..10).map(|step| Duration::from_millis(4_000 + 370 * step)) {
+sweep!(the_commit_loop_delivers_each_record_once_whenever_a_member_joins);
+fn the_commit_loop_delivers_each_record_once_whenever_a_member_joins(sweep: &Sweep) {
+    for join_at in sweep.one_in(
+        4,
+        (0..10).map(|step| Duration::from_millis(4_000 + 370 * step)),
+    ) {
         for has_listener in [false, true] {
-            each(|protocol| async move {
+            each_of(&sweep.one_of(Protocol::ALL), |protocol| async move {
                 let broker = broker(4);
                 (0..4).for_each(|partition| produce(&broker, partition, 500));
                 let tally = RefCell::new(Tally::default());

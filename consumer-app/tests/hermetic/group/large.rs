@@ -3,32 +3,32 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use actor_kit::{Sweep, sweep};
 use consumer_app::{Consumer, TopicPartition};
 use test_broker::{ApiKey, TestBroker};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::support::{automatic, each, manual, members};
+use super::support::{Protocol, automatic, each, each_of, manual, members};
 
-const MEMBERS: usize = 200;
-const PARTITIONS: i32 = 1_000;
-
-#[test]
-fn a_group_of_200_members_and_1000_partitions_becomes_and_stays_stable() {
+sweep!(a_large_group_becomes_and_stays_stable);
+fn a_large_group_becomes_and_stays_stable(sweep: &Sweep) {
+    let (count, partitions) = sweep.size((10, 50), (200, 1_000));
     each(|protocol| async move {
         let broker = TestBroker::builder()
-            .topic("t", PARTITIONS)
+            .topic("t", partitions)
             .start_in_memory()
             .unwrap();
         let (end, ending) = watch::channel(());
         let mut tasks = Vec::new();
-        for _ in 0..MEMBERS {
-            let mut consumer = manual(&broker, protocol).spawn_local().unwrap();
+        for _ in 0..count {
+            let builder = manual(&broker, protocol).set("fetch.max.wait.ms", "5000");
+            let mut consumer = builder.spawn_local().unwrap();
             consumer.subscribe(["t"]).await.unwrap();
             let ending = ending.clone();
             tasks.push(tokio::task::spawn_local(async move {
                 while !ending.has_changed().unwrap() {
-                    consumer.poll(Duration::from_millis(500)).await.unwrap();
+                    consumer.poll(Duration::from_secs(2)).await.unwrap();
                 }
                 consumer
             }));
@@ -36,7 +36,7 @@ fn a_group_of_200_members_and_1000_partitions_becomes_and_stays_stable() {
         // The group has settled when each member has five partitions.
         let settled = |group: &test_broker::GroupDescription| {
             let mut sizes = group.members.iter().map(|member| member.assignment.len());
-            group.members.len() == MEMBERS && sizes.all(|size| size == 5)
+            group.members.len() == count && sizes.all(|size| size == 5)
         };
         let settling = broker.wait_for_group("g", settled);
         let limit = Duration::from_secs(300);
@@ -52,18 +52,18 @@ fn a_group_of_200_members_and_1000_partitions_becomes_and_stays_stable() {
             let consumer = task.await.unwrap();
             owned.extend(consumer.assignment());
         }
-        assert_eq!(owned.len(), 1_000);
-        assert_eq!(members(&broker), MEMBERS);
+        assert_eq!(owned.len(), partitions as usize);
+        assert_eq!(members(&broker), count);
     });
 }
 
+sweep!(a_pattern_over_300_topics_finds_new_partitions_with_few_requests);
 /// The consumer requests metadata once per `metadata.max.age.ms`, plus a few times for the change.
-#[test]
-fn a_pattern_over_300_topics_finds_new_partitions_with_few_requests() {
+fn a_pattern_over_300_topics_finds_new_partitions_with_few_requests(sweep: &Sweep) {
     const TOPICS: usize = 300;
     const ADDED: i32 = 200;
     const MAX_AGE: Duration = Duration::from_secs(5);
-    each(|protocol| async move {
+    each_of(&sweep.one_of(Protocol::ALL), |protocol| async move {
         let broker = TestBroker::builder().nodes(3).start_in_memory().unwrap();
         for topic in 0..TOPICS {
             let topic = format!("orders-{topic}");

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use actor_kit::{Sweep, sweep};
 use consumer_app::{Consumer, GroupError};
 use test_broker::{ApiKey, TestBroker};
 
@@ -137,71 +138,74 @@ fn f024_the_poll_interval_starts_at_the_subscription() {
     });
 }
 
+sweep!(a_large_prefetch_delays_neither_a_rebalance_nor_a_seek);
 /// The application reads 50,000 prefetched records, one per 10 ms, which takes far longer than `max.poll.interval.ms`.
 /// It stays in the group, and still notices a rebalance and a seek.
-#[test]
-fn a_large_prefetch_delays_neither_a_rebalance_nor_a_seek() {
-    each_of(&Protocol::INCREMENTAL, |protocol| async move {
-        let broker = broker(2);
-        let values = |count: usize| (0..count).map(|_| "v");
-        broker.produce("t", 0, values(25_000)).unwrap();
-        broker.produce("t", 1, values(25_000)).unwrap();
-        let builder = manual(&broker, protocol).set("max.poll.interval.ms", "5000");
-        let mut one = joined(builder, 2).await;
-        let id = member_id(&broker);
-        let fetches = request_count(&broker, ApiKey::Fetch);
-        for _ in 0..40_000 {
-            assert_eq!(one.poll(Duration::from_secs(1)).await.unwrap().len(), 1);
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-        assert_eq!(member_id(&broker), id, "the member rejoined");
-        one.commit().await.unwrap();
-        // The first response contained all records, so the later requests are only idle long polls.
-        let more = request_count(&broker, ApiKey::Fetch) - fetches;
-        assert!(more <= 802, "{more}");
-        let mut two = manual(&broker, protocol).spawn_local().unwrap();
-        two.subscribe(["t"]).await.unwrap();
-        let others = tokio::task::spawn_local(async move {
-            owns(&mut two, 1).await;
-            two
-        });
-        let mut polls = 0;
-        while one.assignment().len() == 2 {
-            let records = one.poll(Duration::from_secs(1)).await.unwrap();
-            // A poll returns only records of partitions that are still assigned when it returns.
-            let own = one.assignment();
-            for record in &records {
-                assert!(own.contains(record.topic_partition()));
+fn a_large_prefetch_delays_neither_a_rebalance_nor_a_seek(sweep: &Sweep) {
+    each_of(
+        &sweep.one_of(Protocol::INCREMENTAL),
+        |protocol| async move {
+            let broker = broker(2);
+            let values = |count: usize| (0..count).map(|_| "v");
+            broker.produce("t", 0, values(25_000)).unwrap();
+            broker.produce("t", 1, values(25_000)).unwrap();
+            let builder = manual(&broker, protocol).set("max.poll.interval.ms", "5000");
+            let mut one = joined(builder, 2).await;
+            let id = member_id(&broker);
+            let fetches = request_count(&broker, ApiKey::Fetch);
+            for _ in 0..40_000 {
+                assert_eq!(one.poll(Duration::from_secs(1)).await.unwrap().len(), 1);
+                tokio::time::sleep(Duration::from_millis(10)).await;
             }
-            tokio::time::sleep(Duration::from_millis(10)).await;
-            polls += 1;
-            assert!(polls < 500, "the rebalance is not seen");
-        }
-        one.commit().await.unwrap();
-        let two = others.await.unwrap();
-        let kept = one.assignment()[0].clone();
-        assert!(!two.assignment().contains(&kept));
-        for _ in 0..500 {
-            let records = one.poll(Duration::from_secs(1)).await.unwrap();
-            assert!(
-                records
-                    .iter()
-                    .all(|record| *record.topic_partition() == kept)
-            );
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-        let handle = one.handle();
-        let to = kept.clone();
-        tokio::task::spawn_local(async move { handle.seek(&to, 20_000).await })
-            .await
-            .unwrap()
-            .unwrap();
-        for expected in 20_000..20_100 {
-            let records = one.poll(Duration::from_secs(1)).await.unwrap();
-            assert_eq!(offsets_of(&records, kept.partition()), [expected]);
-        }
-        assert_eq!(members(&broker), 2);
-    });
+            assert_eq!(member_id(&broker), id, "the member rejoined");
+            one.commit().await.unwrap();
+            // The first response contained all records, so the later requests are only idle long polls.
+            let more = request_count(&broker, ApiKey::Fetch) - fetches;
+            assert!(more <= 802, "{more}");
+            let mut two = manual(&broker, protocol).spawn_local().unwrap();
+            two.subscribe(["t"]).await.unwrap();
+            let others = tokio::task::spawn_local(async move {
+                owns(&mut two, 1).await;
+                two
+            });
+            let mut polls = 0;
+            while one.assignment().len() == 2 {
+                let records = one.poll(Duration::from_secs(1)).await.unwrap();
+                // A poll returns only records of partitions that are still assigned when it returns.
+                let own = one.assignment();
+                for record in &records {
+                    assert!(own.contains(record.topic_partition()));
+                }
+                tokio::time::sleep(Duration::from_millis(10)).await;
+                polls += 1;
+                assert!(polls < 500, "the rebalance is not seen");
+            }
+            one.commit().await.unwrap();
+            let two = others.await.unwrap();
+            let kept = one.assignment()[0].clone();
+            assert!(!two.assignment().contains(&kept));
+            for _ in 0..500 {
+                let records = one.poll(Duration::from_secs(1)).await.unwrap();
+                assert!(
+                    records
+                        .iter()
+                        .all(|record| *record.topic_partition() == kept)
+                );
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+            let handle = one.handle();
+            let to = kept.clone();
+            tokio::task::spawn_local(async move { handle.seek(&to, 20_000).await })
+                .await
+                .unwrap()
+                .unwrap();
+            for expected in 20_000..20_100 {
+                let records = one.poll(Duration::from_secs(1)).await.unwrap();
+                assert_eq!(offsets_of(&records, kept.partition()), [expected]);
+            }
+            assert_eq!(members(&broker), 2);
+        },
+    );
 }
 
 async fn asleep(consumer: &Consumer, broker: &TestBroker, protocol: Protocol) {

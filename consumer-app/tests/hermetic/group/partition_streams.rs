@@ -9,6 +9,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
+use actor_kit::{Sweep, sweep};
 use consumer_app::{Consumer, ConsumerBuilder, ConsumerHandle, Error, PartitionStream, Records};
 use futures_util::{FutureExt, StreamExt};
 use tokio::sync::mpsc;
@@ -252,10 +253,12 @@ fn the_stream_of_a_lost_partition_ends_without_delaying_the_rejoin() {
     });
 }
 
+sweep!(members_that_join_and_leave_process_each_record_once_with_one_stream_per_partition);
 /// Other clients have had two streams for one partition after a quick revocation and assignment.
-#[test]
-fn members_that_join_and_leave_process_each_record_once_with_one_stream_per_partition() {
-    each(|protocol| async move {
+fn members_that_join_and_leave_process_each_record_once_with_one_stream_per_partition(
+    sweep: &Sweep,
+) {
+    each_of(&sweep.one_of(Protocol::ALL), |protocol| async move {
         let broker = broker_with(&[300; 6]);
         let (tally, open) = (
             Rc::new(RefCell::new(Tally::default())),

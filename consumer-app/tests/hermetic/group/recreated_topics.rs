@@ -5,13 +5,14 @@ use std::mem::take;
 use std::task::Poll;
 use std::time::Duration;
 
+use actor_kit::{Sweep, sweep};
 use consumer_app::{Consumer, Error, TopicPartition};
 use test_broker::{ApiKey, Fault, ResponseError, TestBroker};
 use tokio::task::spawn_local;
 use tokio::time::{advance, sleep};
 
 use super::support::{
-    Listener, Protocol, Tally, automatic, committed, each, each_of, manual, request_count,
+    Listener, Protocol, Tally, automatic, committed, each_of, manual, request_count,
 };
 use crate::support::{broker, older_broker, produce, read, tp};
 
@@ -19,9 +20,13 @@ const SECOND: Duration = Duration::from_secs(1);
 
 /// Runs a test under each protocol, with OffsetCommit by topic name (v9) and by topic id (v10). The topic has 10 records.
 fn each_broker<F: Future>(test: impl Fn(TestBroker, Protocol) -> F) {
-    for version in [9, 10] {
+    sweep_brokers(&Sweep::exhaustive(), test);
+}
+
+fn sweep_brokers<F: Future>(sweep: &Sweep, test: impl Fn(TestBroker, Protocol) -> F) {
+    for version in sweep.one_of([10, 9]) {
         println!("OffsetCommit v{version}");
-        each(|protocol| {
+        each_of(&sweep.one_of(Protocol::ALL), |protocol| {
             let test = &test;
             async move {
                 let broker = older_broker(1, ApiKey::OffsetCommit, 2..=version);
@@ -118,9 +123,9 @@ fn a_chosen_offset_of_the_old_topic_is_rejected_under_later_assignments() {
     }
 }
 
-#[test]
-fn a_chosen_offset_of_the_old_topic_is_rejected_at_every_step_of_a_new_assignment() {
-    each_broker(|broker, protocol| async move {
+sweep!(a_chosen_offset_of_the_old_topic_is_rejected_at_every_step_of_a_new_assignment);
+fn a_chosen_offset_of_the_old_topic_is_rejected_at_every_step_of_a_new_assignment(sweep: &Sweep) {
+    sweep_brokers(sweep, |broker, protocol| async move {
         let mut consumer = manual(&broker, protocol).spawn_local().unwrap();
         consumer.subscribe(["t"]).await.unwrap();
         read(&mut consumer, 10).await;
@@ -137,9 +142,11 @@ fn a_chosen_offset_of_the_old_topic_is_rejected_at_every_step_of_a_new_assignmen
     });
 }
 
-#[test]
-fn a_chosen_offset_of_the_same_topic_is_rejected_only_as_unassigned_during_a_new_assignment() {
-    each_broker(|broker, protocol| async move {
+sweep!(a_chosen_offset_of_the_same_topic_is_rejected_only_as_unassigned_during_a_new_assignment);
+fn a_chosen_offset_of_the_same_topic_is_rejected_only_as_unassigned_during_a_new_assignment(
+    sweep: &Sweep,
+) {
+    sweep_brokers(sweep, |broker, protocol| async move {
         let mut consumer = manual(&broker, protocol).spawn_local().unwrap();
         consumer.subscribe(["t"]).await.unwrap();
         read(&mut consumer, 10).await;

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use actor_kit::{Sweep, sweep};
 use consumer_app::ConsumerHandle;
 use test_broker::{ApiKey, Fault, ResponseError, TestBroker};
 use tokio::sync::Semaphore;
@@ -150,11 +151,11 @@ fn partitions_that_are_added_while_the_leader_restarts_are_assigned() {
     });
 }
 
-#[test]
-fn a_changed_pattern_is_applied_whichever_response_comes_first() {
+sweep!(a_changed_pattern_is_applied_whichever_response_comes_first);
+fn a_changed_pattern_is_applied_whichever_response_comes_first(sweep: &Sweep) {
     for late in [ApiKey::Metadata, ApiKey::FindCoordinator] {
         for index in 0..2 {
-            each_of(&Protocol::CLASSIC, async |protocol| {
+            each_of(&sweep.one_of(Protocol::CLASSIC), async |protocol| {
                 let mut group = Group::of(protocol, By::Pattern, &["t"]).await;
                 group.late = late;
                 assert_eq!(group.restart(index, &["t"]).await, 0);

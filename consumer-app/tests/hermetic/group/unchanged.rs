@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use actor_kit::{Sweep, sweep};
 use consumer_app::{Consumer, ConsumerBuilder, GroupError, OffsetAndMetadata};
 use futures_util::StreamExt;
 use test_broker::{ApiKey, Fault, RequestSummary, ResponseError, TestBroker};
@@ -81,8 +82,8 @@ enum Way {
     Mixed,
 }
 
-#[test]
-fn the_offsets_sent_per_record_do_not_grow_with_the_assignment() {
+sweep!(the_offsets_sent_per_record_do_not_grow_with_the_assignment);
+fn the_offsets_sent_per_record_do_not_grow_with_the_assignment(sweep: &Sweep) {
     for way in [
         Way::Awaited,
         Way::Pipelined,
@@ -90,7 +91,7 @@ fn the_offsets_sent_per_record_do_not_grow_with_the_assignment() {
         Way::Automatic,
         Way::Mixed,
     ] {
-        each(|protocol| async move {
+        each_of(&sweep.one_of(Protocol::ALL), |protocol| async move {
             let mut sent = Vec::new();
             for count in [100, 1000] {
                 let broker = broker(count);
@@ -126,9 +127,9 @@ fn the_offsets_sent_per_record_do_not_grow_with_the_assignment() {
     }
 }
 
-#[test]
-fn idle_partition_streams_commit_no_more_offsets_with_a_larger_assignment() {
-    each(|protocol| async move {
+sweep!(idle_partition_streams_commit_no_more_offsets_with_a_larger_assignment);
+fn idle_partition_streams_commit_no_more_offsets_with_a_larger_assignment(sweep: &Sweep) {
+    each_of(&sweep.one_of(Protocol::ALL), |protocol| async move {
         let mut sent = Vec::new();
         for count in [100, 1000] {
             let broker = broker(count);
@@ -267,9 +268,9 @@ fn a_commit_follows_a_truncation_that_changes_only_the_leader_epoch_of_the_posit
     });
 }
 
-#[test]
-fn equal_offsets_are_committed_again_in_a_recreated_topic() {
-    each(|protocol| async move {
+sweep!(equal_offsets_are_committed_again_in_a_recreated_topic);
+fn equal_offsets_are_committed_again_in_a_recreated_topic(sweep: &Sweep) {
+    each_of(&sweep.one_of(Protocol::ALL), |protocol| async move {
         let broker = broker(2000);
         let builder = manual(&broker, protocol).set("metadata.max.age.ms", "1000");
         let mut consumer = started(&broker, builder, 2000).await;
@@ -283,9 +284,9 @@ fn equal_offsets_are_committed_again_in_a_recreated_topic() {
     });
 }
 
-#[test]
-fn the_first_commit_of_a_new_assignment_omits_nothing() {
-    each(|protocol| async move {
+sweep!(the_first_commit_of_a_new_assignment_omits_nothing);
+fn the_first_commit_of_a_new_assignment_omits_nothing(sweep: &Sweep) {
+    each_of(&sweep.one_of(Protocol::ALL), |protocol| async move {
         let broker = broker(2000);
         let mut one = started(&broker, manual(&broker, protocol), 2000).await;
         one.commit().await.unwrap();
@@ -299,35 +300,38 @@ fn the_first_commit_of_a_new_assignment_omits_nothing() {
     });
 }
 
-#[test]
-fn omitted_offsets_are_renewed_within_a_third_of_the_shortest_retention() {
-    for stores_manually in [false, true] {
+sweep!(omitted_offsets_are_renewed_within_a_third_of_the_shortest_retention);
+fn omitted_offsets_are_renewed_within_a_third_of_the_shortest_retention(sweep: &Sweep) {
+    for stores_manually in sweep.one_of([false, true]) {
         // Stored offsets are not renewed in a classic group, where they do not expire.
         let protocols = &Protocol::ALL[if stores_manually { 2 } else { 0 }..];
-        each_of(protocols, |protocol| async move {
-            let broker = broker(2500);
-            let builder = manual(&broker, protocol).enable_auto_offset_store(!stores_manually);
-            let mut consumer = started(&broker, builder, 2500).await;
-            consumer.commit().await.unwrap();
-            for _ in 0..2 {
-                broker.clear_requests();
-                for _ in 0..4 {
-                    sleep(RETENTION / 12).await;
-                    advance(&broker, &mut consumer, &[7]).await;
-                    consumer.commit().await.unwrap();
+        each_of(
+            &sweep.one_of(protocols.iter().copied()),
+            |protocol| async move {
+                let broker = broker(2500);
+                let builder = manual(&broker, protocol).enable_auto_offset_store(!stores_manually);
+                let mut consumer = started(&broker, builder, 2500).await;
+                consumer.commit().await.unwrap();
+                for _ in 0..2 {
+                    broker.clear_requests();
+                    for _ in 0..4 {
+                        sleep(RETENTION / 12).await;
+                        advance(&broker, &mut consumer, &[7]).await;
+                        consumer.commit().await.unwrap();
+                    }
+                    let mut sent = take_sent(&broker);
+                    sent.retain(|partition| *partition != 7);
+                    assert_eq!(sent.len(), 2499);
                 }
-                let mut sent = take_sent(&broker);
-                sent.retain(|partition| *partition != 7);
-                assert_eq!(sent.len(), 2499);
-            }
-        });
+            },
+        );
     }
 }
 
-#[test]
-fn omitted_offsets_last_for_the_retention_after_the_member_has_left() {
+sweep!(omitted_offsets_last_for_the_retention_after_the_member_has_left);
+fn omitted_offsets_last_for_the_retention_after_the_member_has_left(sweep: &Sweep) {
     for (stores_manually, unsubscribes) in [(false, false), (true, false), (false, true)] {
-        each(|protocol| async move {
+        each_of(&sweep.one_of(Protocol::ALL), |protocol| async move {
             let builder = TestBroker::builder().offsets_retention(RETENTION);
             let broker = builder.topic("t", 1000).start_in_memory().unwrap();
             let builder = manual(&broker, protocol).enable_auto_offset_store(!stores_manually);

@@ -4,7 +4,7 @@
 //! names contain all of its words, and prints their errors and requests:
 //!
 //! ```text
-//! FAULT_MATRIX='Heartbeat Classic Once' cargo test -p consumer-app --test hermetic fault_matrix -- --nocapture
+//! FAULT_MATRIX='Heartbeat Classic Once' cargo hermetic fault_matrix -- --nocapture
 //! ```
 
 mod pipeline;
@@ -13,11 +13,13 @@ mod table;
 
 use std::panic::catch_unwind;
 
+use actor_kit::{Sweep, sweep};
+
 use self::table::Mode;
 use crate::support::run;
 
-#[test]
-fn every_fault_heals_or_reaches_the_caller() {
+sweep!(every_fault_heals_or_reaches_the_caller);
+fn every_fault_heals_or_reaches_the_caller(sweep: &Sweep) {
     let filter = std::env::var("FAULT_MATRIX").unwrap_or_default();
     let mut cells = table::cells();
     cells.retain(|cell| {
@@ -28,6 +30,9 @@ fn every_fault_heals_or_reaches_the_caller() {
     });
     assert!(!cells.is_empty(), "no cell matches FAULT_MATRIX={filter:?}");
     let verbose = !filter.is_empty();
+    if !verbose {
+        cells = sweep.one_in(47, cells);
+    }
     let failures: Vec<_> = cells
         .iter()
         .filter_map(|&cell| {

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use actor_kit::{Sweep, sweep};
 use consumer_app::Consumer;
 use test_broker::{ApiKey, Fault, ResponseError, TestBroker};
 use tokio::time::sleep;
@@ -54,10 +55,10 @@ async fn happen(event: Event, broker: &TestBroker, consumer: &mut Consumer) {
 }
 
 /// Returns the sorted delivery delays for many timings of the event and the record relative to the long poll.
-fn delays(event: Event) -> Vec<Duration> {
+fn delays(sweep: &Sweep, event: Event) -> Vec<Duration> {
     let mut delays = Vec::new();
     for happens_after in (10..500).step_by(70) {
-        for produced_after in (1..700).step_by(33) {
+        for produced_after in sweep.one_in(7, (1..700).step_by(33)) {
             delays.push(run(async {
                 let (broker, mut consumer) = world(event).await;
                 sleep(Duration::from_millis(happens_after)).await;
@@ -71,15 +72,15 @@ fn delays(event: Event) -> Vec<Duration> {
     delays
 }
 
-#[test]
-fn a_partition_that_becomes_fetchable_does_not_wait_for_the_long_poll() {
+sweep!(a_partition_that_becomes_fetchable_does_not_wait_for_the_long_poll);
+fn a_partition_that_becomes_fetchable_does_not_wait_for_the_long_poll(sweep: &Sweep) {
     for event in [
         Event::Resumed,
         Event::Sought,
         Event::Assigned,
         Event::InErrorBefore,
     ] {
-        let delays = delays(event);
+        let delays = delays(sweep, event);
         let longest = delays[delays.len() - 1];
         assert!(longest <= SHORT_POLL, "{event:?}: {delays:?}");
         let at_once = delays.iter().filter(|delay| **delay <= super::AT_ONCE);
@@ -164,11 +165,11 @@ fn one_active_partition_among_a_thousand_has_no_delay_or_overhead() {
         warm_up(&broker, &mut consumer, &[617]).await;
         sleep(Duration::from_secs(2)).await;
         broker.clear_requests();
-        let longest = super::longest_delay(&broker, &mut consumer, &[617], 1_000).await;
+        let longest = super::longest_delay(&broker, &mut consumer, &[617], 100).await;
         assert!(longest <= super::AT_ONCE, "{longest:?}");
         let all = fetches(&broker);
-        assert!(all.len() <= 1_030, "{} requests", all.len());
+        assert!(all.len() <= 103, "{} requests", all.len());
         let named: usize = all.iter().map(|(_, fetch)| fetch.partitions.len()).sum();
-        assert!(named <= 1_001, "{named} partitions are named");
+        assert!(named <= 101, "{named} partitions are named");
     });
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use actor_kit::{Sweep, sweep};
 use consumer_app::Consumer;
 use test_broker::{ApiKey, Fault, TestBroker};
 use tokio::time::{Instant, sleep};
@@ -63,9 +64,9 @@ fn a_slow_node_does_not_delay_the_others() {
     });
 }
 
-#[test]
-fn a_frozen_node_does_not_delay_the_others() {
-    for frozen_from_the_beginning in [false, true] {
+sweep!(a_frozen_node_does_not_delay_the_others);
+fn a_frozen_node_does_not_delay_the_others(sweep: &Sweep) {
+    for frozen_from_the_beginning in sweep.one_of([false, true]) {
         run(async {
             let (broker, mut consumer) = world().await;
             if !frozen_from_the_beginning {

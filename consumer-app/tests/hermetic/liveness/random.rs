@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use actor_kit::{Sweep, sweep};
 use consumer_app::Consumer;
 use test_broker::TestBroker;
 use tokio::time::sleep;
@@ -101,9 +102,9 @@ impl World {
     }
 }
 
-#[test]
-fn i8_at_rest_every_partition_that_is_not_paused_has_a_request_in_flight() {
-    for seed in 0..SEEDS {
+sweep!(i8_at_rest_every_partition_that_is_not_paused_has_a_request_in_flight);
+fn i8_at_rest_every_partition_that_is_not_paused_has_a_request_in_flight(sweep: &Sweep) {
+    for seed in sweep.one_in(20, 0..SEEDS) {
         run(async {
             let mut world = World::new(seed).await;
             for _ in 0..3 {

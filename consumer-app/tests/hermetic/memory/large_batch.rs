@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use actor_kit::{Sweep, sweep};
 use consumer_app::Consumer;
 use test_broker::TestBroker;
 use tokio::time::sleep;
@@ -34,15 +35,18 @@ async fn behind_a_backlog(nodes: i32, batches: usize, size: usize) -> (TestBroke
     (broker, consumer)
 }
 
-#[test]
-fn a_large_batch_is_discarded_at_most_once_and_alternates_with_the_backlog() {
-    for (nodes, size) in [
-        (2, 3 * MIB),
-        (1, 3 * MIB),
-        (4, 3 * MIB),
-        (2, 5 * MIB),
-        (1, 5 * MIB),
-    ] {
+sweep!(a_large_batch_is_discarded_at_most_once_and_alternates_with_the_backlog);
+fn a_large_batch_is_discarded_at_most_once_and_alternates_with_the_backlog(sweep: &Sweep) {
+    for (nodes, size) in sweep.one_in(
+        3,
+        [
+            (2, 3 * MIB),
+            (1, 3 * MIB),
+            (4, 3 * MIB),
+            (2, 5 * MIB),
+            (1, 5 * MIB),
+        ],
+    ) {
         run(async {
             let (_broker, mut consumer) = behind_a_backlog(nodes, LARGE_BATCHES, size).await;
             let mut delivered = Delivered::default();
@@ -150,18 +154,18 @@ async fn wait_behind(busy: i32, large: i32, read_first: usize, pace: Duration) -
     (read - read_first - 1) * SMALL
 }
 
-#[test]
-fn a_large_batch_waits_for_about_one_budget_of_other_records() {
+sweep!(a_large_batch_waits_for_about_one_budget_of_other_records);
+fn a_large_batch_waits_for_about_one_budget_of_other_records(sweep: &Sweep) {
     const DEFAULT_BUDGET: usize = 64 * MIB;
     // The slow pace leaves the session idle for long enough to be touched.
     let [slow, fast] = [500, 5].map(Duration::from_millis);
-    for (busy, large, read_first, pace) in [
+    for (busy, large, read_first, pace) in sweep.one_of([
         (40, 40, 0, fast),
         (40, 40, 20, fast),
         (40, 40, 20, slow),
         (40, 20, 900, slow),
         (100, 100, 20, slow),
-    ] {
+    ]) {
         let waited = run(wait_behind(busy, large, read_first, pace));
         let case = format!(
             "partition {large} of {busy} after {read_first} records, {pace:?} each: {waited} bytes"

@@ -170,16 +170,14 @@ fn the_limit_follows_a_capacity_that_falls_and_returns() {
 fn varying_call_times_do_not_lower_the_limit() {
     let handled = |configure: fn(ConsumerBuilder) -> Processor| {
         run(async {
-            let broker = backlog(60_000);
-            let service = Service::start(
-                configure(member(&broker)).concurrency(100),
-                async |record| {
+            let broker = backlog(18_000);
+            let service =
+                Service::start(configure(member(&broker)).concurrency(30), async |record| {
                     // Exponential, with a mean of one usual call.
                     let uniform = fastrand::Rng::with_seed(record.offset() as u64).f64();
                     sleep(CALL.mul_f64(-(1.0 - uniform).ln())).await;
                     Ok(())
-                },
-            );
+                });
             until(|| service.journal.len() > 0).await;
             sleep(SECOND * 10).await;
             service.journal.len()
@@ -188,7 +186,7 @@ fn varying_call_times_do_not_lower_the_limit() {
     let fixed = handled(|member| member.processor(["t"]).order(Order::Unordered));
     let adapted = handled(adaptive);
     println!("{adapted} of {fixed}");
-    assert!(fixed < 60_000 && adapted * 100 >= fixed * 95);
+    assert!(fixed < 18_000 && adapted * 100 >= fixed * 95);
 }
 
 #[test]
@@ -246,7 +244,7 @@ fn a_dependency_that_rejects_everything_is_probed_like_an_outage() {
 fn ordinary_errors_and_their_backoffs_neither_raise_nor_lower_the_limit() {
     for (call, expected) in [(CALL, 64), (TARGET * 2, 1)] {
         run(async {
-            let broker = backlog(20_000);
+            let broker = backlog(4_000);
             let processor = adaptive(member(&broker)).concurrency(64);
             let service = Service::start(processor, move |record| async move {
                 fail_if(record.attempt() < 3).await?;

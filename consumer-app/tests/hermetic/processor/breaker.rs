@@ -1,5 +1,6 @@
 //! The circuit breaker tells outages from poison records.
 
+use actor_kit::{Sweep, sweep};
 use consumer_app::processor::{Order, Permanent};
 
 use super::share_group::worker;
@@ -17,8 +18,8 @@ fn is_poison(record: &Delivery) -> bool {
     record.offset() % 50 == 7 + 10 * i64::from(record.partition())
 }
 
-#[test]
-fn ten_minutes_of_plain_errors_write_no_letter_and_poison_follows_afterwards() {
+sweep!(ten_minutes_of_plain_errors_write_no_letter_and_poison_follows_afterwards);
+fn ten_minutes_of_plain_errors_write_no_letter_and_poison_follows_afterwards(sweep: &Sweep) {
     type Settings = fn(&TestBroker) -> Processor;
     let cases: [(&str, Settings); 8] = [
         ("defaults", processor),
@@ -36,7 +37,7 @@ fn ten_minutes_of_plain_errors_write_no_letter_and_poison_follows_afterwards() {
         }),
         ("share group", worker),
     ];
-    for (name, settings) in cases {
+    for (name, settings) in sweep.one_of(cases) {
         println!("{name}");
         run(async {
             let (broker, failed) = (with_dead_letters(keyed(4, 200, 200)), Counter::default());
@@ -150,9 +151,9 @@ fn failures_at_the_log_end_wait_for_a_success_unless_they_are_permanent() {
     });
 }
 
-#[test]
-fn an_outage_over_one_or_two_keys_gives_up_at_most_two_records() {
-    for keys in [1, 2] {
+sweep!(an_outage_over_one_or_two_keys_gives_up_at_most_two_records);
+fn an_outage_over_one_or_two_keys_gives_up_at_most_two_records(sweep: &Sweep) {
+    for keys in sweep.one_of([1, 2]) {
         run(async {
             let broker = with_dead_letters(keyed(1, 20, keys));
             let outage = Instant::now() + SECOND * 60..Instant::now() + SECOND * 60 + OUTAGE;
@@ -222,10 +223,12 @@ fn a_restart_after_the_deadline_waits_for_the_other_partitions_as_evidence() {
     });
 }
 
-#[test]
-fn filtered_records_do_not_hide_an_outage() {
+sweep!(filtered_records_do_not_hide_an_outage);
+fn filtered_records_do_not_hide_an_outage(sweep: &Sweep) {
     // The handler that does not exclude them is recognised because they return at once.
-    for (needed_every, is_excluded) in [(2, false), (3, false), (2, true), (5, true)] {
+    for (needed_every, is_excluded) in
+        sweep.one_in(3, [(2, false), (3, false), (2, true), (5, true)])
+    {
         run(async {
             let broker = with_dead_letters(broker(3));
             let end = Instant::now() + SECOND * 100;

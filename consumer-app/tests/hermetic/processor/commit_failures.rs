@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use actor_kit::{Sweep, sweep};
 use test_broker::{ApiKey, Fault, ResponseError};
 
 use super::*;
@@ -24,10 +25,10 @@ async fn succeed_after(delay: Duration) -> Handled {
     Ok(())
 }
 
-#[test]
-fn a_restart_skips_nothing_of_a_topic_recreated_behind_a_full_buffer() {
+sweep!(a_restart_skips_nothing_of_a_topic_recreated_behind_a_full_buffer);
+fn a_restart_skips_nothing_of_a_topic_recreated_behind_a_full_buffer(sweep: &Sweep) {
     for version in [9, 10] {
-        each(|protocol| async move {
+        each_of(&sweep.one_of(Protocol::ALL), |protocol| async move {
             let broker = older_broker(1, ApiKey::OffsetCommit, 2..=version);
             (0..50).for_each(|_| append(&broker, 0, [0; 100], 1000));
             let new_records = Arc::new(Mutex::new(BTreeSet::new()));
@@ -75,10 +76,10 @@ fn the_offset_of_an_idle_partition_outlives_the_retention() {
     });
 }
 
-#[test]
-fn deleting_one_topic_neither_pauses_the_other_nor_fails_the_shutdown() {
-    for (version, stop_after) in [(9, 0), (10, 0), (10, 10), (9, 100), (10, 100)] {
-        each(|protocol| async move {
+sweep!(deleting_one_topic_neither_pauses_the_other_nor_fails_the_shutdown);
+fn deleting_one_topic_neither_pauses_the_other_nor_fails_the_shutdown(sweep: &Sweep) {
+    for (version, stop_after) in sweep.one_in(2, [(9, 0), (10, 0), (10, 10), (9, 100), (10, 100)]) {
+        each_of(&sweep.one_of(Protocol::ALL), |protocol| async move {
             let builder = TestBroker::builder()
                 .auto_create_topics(false)
                 .api_versions(ApiKey::OffsetCommit, 2..=version);
@@ -189,9 +190,9 @@ fn a_member_whose_group_was_deleted_rejoins() {
     });
 }
 
-#[test]
-fn a_shutdown_during_a_rebalance_that_waits_for_a_dead_member_commits_promptly() {
-    each(|protocol| async move {
+sweep!(a_shutdown_during_a_rebalance_that_waits_for_a_dead_member_commits_promptly);
+fn a_shutdown_during_a_rebalance_that_waits_for_a_dead_member_commits_promptly(sweep: &Sweep) {
+    each_of(&sweep.one_of(Protocol::ALL), |protocol| async move {
         let broker = broker(4);
         let producer = trickle(&broker, 4);
         let journal = Journal::default();

@@ -6,6 +6,7 @@ mod paused_clock;
 use std::cell::Cell;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use actor_kit::{Sweep, sweep};
 use consumer_app::health::{HealthStatus, PartitionStatus};
 use consumer_app::processor::Route;
 use test_broker::{BatchBuilder, Compression};
@@ -126,34 +127,46 @@ fn fill_with(
     (count, bytes)
 }
 
+sweep!(a_backlog_of_many_budgets_starts_on_time_and_is_fetched_once);
 /// Also Pulsar #10169, early deliveries, and KafkaFlow #111, a membership that ends during the wait.
-#[test]
-fn a_backlog_of_a_hundred_budgets_starts_on_time_and_is_fetched_once() {
-    assert_backlog_is_prompt_and_fetched_once(6, &[4 << 10], BUDGET);
+fn a_backlog_of_many_budgets_starts_on_time_and_is_fetched_once(sweep: &Sweep) {
+    assert_backlog_is_prompt_and_fetched_once(sweep, 6, &[4 << 10], BUDGET);
 }
 
-#[test]
-fn a_backlog_is_fetched_once_although_a_fetch_holds_only_a_few_batches() {
-    assert_backlog_is_prompt_and_fetched_once(12, &[16 << 10], 4 << 20);
+sweep!(a_backlog_is_fetched_once_although_a_fetch_holds_only_a_few_batches);
+fn a_backlog_is_fetched_once_although_a_fetch_holds_only_a_few_batches(sweep: &Sweep) {
+    assert_backlog_is_prompt_and_fetched_once(sweep, 12, &[16 << 10], 4 << 20);
 }
 
-#[test]
-fn a_backlog_is_fetched_once_although_its_few_batches_per_fetch_vary_in_size() {
+sweep!(a_backlog_is_fetched_once_although_its_few_batches_per_fetch_vary_in_size);
+fn a_backlog_is_fetched_once_although_its_few_batches_per_fetch_vary_in_size(sweep: &Sweep) {
     let sizes = [16, 9, 22, 13, 20, 11, 17, 24, 8, 19, 15].map(|size| size << 10);
-    assert_backlog_is_prompt_and_fetched_once(12, &sizes, 4 << 20);
+    assert_backlog_is_prompt_and_fetched_once(sweep, 12, &sizes, 4 << 20);
 }
 
-fn assert_backlog_is_prompt_and_fetched_once(partitions: i32, sizes: &[usize], budget: u64) {
+fn assert_backlog_is_prompt_and_fetched_once(
+    sweep: &Sweep,
+    partitions: i32,
+    sizes: &[usize],
+    budget: u64,
+) {
+    let budgets: u32 = sweep.size(5, 40);
     run_timed(async {
-        let (broker, ages, span) = (broker(partitions), Ages::default(), MINUTE * 10);
-        let (count, bytes) = fill_with(&broker, partitions, (100 * budget, sizes), span, span);
+        let (broker, ages, span) = (broker(partitions), Ages::default(), SECOND * 6 * budgets);
+        let (count, bytes) = fill_with(
+            &broker,
+            partitions,
+            (u64::from(budgets) * budget, sizes),
+            span,
+            span,
+        );
         let member = member(&broker).set("buffer.memory", &budget.to_string());
         let service = Service::start(delayed(member, HOUR), ages.handler());
         let consumer = service.handle.consumer().await.unwrap();
         sleep(SECOND * 20).await;
         let generation = consumer.snapshot().await.unwrap().group.unwrap().generation;
         for _ in 0..20 {
-            sleep(MINUTE).await;
+            sleep(span / 10).await;
             let snapshot = consumer.snapshot().await.unwrap();
             assert_eq!(
                 snapshot.health.status,
@@ -173,10 +186,10 @@ fn assert_backlog_is_prompt_and_fetched_once(partitions: i32, sizes: &[usize], b
     });
 }
 
+sweep!(restarts_and_rebalances_make_no_call_early_and_repeat_none);
 /// Also Pulsar #12091, records that become due while no consumer runs, and franz-go #507, a pause that outlasts its assignment.
-#[test]
-fn restarts_and_rebalances_make_no_call_early_and_repeat_none() {
-    for (key, value) in PROTOCOLS {
+fn restarts_and_rebalances_make_no_call_early_and_repeat_none(sweep: &Sweep) {
+    for (key, value) in sweep.one_of(PROTOCOLS) {
         run_timed(async {
             let (broker, ages) = (broker(4), Ages::default());
             let (count, _) = fill(&broker, 4, 4, MINUTE, MINUTE * 4);
@@ -205,12 +218,12 @@ fn restarts_and_rebalances_make_no_call_early_and_repeat_none() {
     }
 }
 
+sweep!(missing_and_future_timestamps_cost_one_delay);
 /// Karafka #1611.
-#[test]
-fn missing_and_future_timestamps_cost_one_delay() {
+fn missing_and_future_timestamps_cost_one_delay(sweep: &Sweep) {
     let year = HOUR * 24 * 365;
     let stamps: [fn(i64) -> i64; 3] = [|ahead| ahead, |_| -1, |_| i64::MAX];
-    for stamp in stamps {
+    for stamp in sweep.one_of(stamps) {
         run_timed(async {
             let broker = broker(1);
             let produce = |count| {
@@ -379,9 +392,9 @@ fn a_delayed_backlog_leaves_memory_for_a_route_without_a_delay() {
     });
 }
 
-#[test]
-fn batches_that_exceed_their_part_of_the_budget_start_on_time() {
-    for codec in [Compression::None, Compression::Lz4] {
+sweep!(batches_that_exceed_their_part_of_the_budget_start_on_time);
+fn batches_that_exceed_their_part_of_the_budget_start_on_time(sweep: &Sweep) {
+    for codec in sweep.one_of([Compression::None, Compression::Lz4]) {
         run_timed(async {
             let (broker, ages) = (broker(12), Ages::default());
             let first = millis(wall_time() + MINUTE - HOUR);

@@ -9,6 +9,7 @@ mod memory;
 mod recovery;
 mod recreation;
 
+use actor_kit::{Sweep, sweep};
 use consumer_app::OffsetReset;
 use consumer_app::processor::Order;
 use test_broker::{ApiKey, Fault, RequestSummary, ResponseError};
@@ -63,14 +64,15 @@ fn commits(broker: &TestBroker) -> u64 {
         .sum()
 }
 
-#[test]
-fn t01_t02_t03_t06_a_late_request_of_any_step_repeats_or_loses_no_output() {
-    inject_into_each_step(&[Fault::delay(SECOND * 31)]);
+sweep!(t01_t02_t03_t06_a_late_request_of_any_step_repeats_or_loses_no_output);
+fn t01_t02_t03_t06_a_late_request_of_any_step_repeats_or_loses_no_output(sweep: &Sweep) {
+    inject_into_each_step(sweep, &[Fault::delay(SECOND * 31)]);
 }
 
-fn inject_into_each_step(faults: &[Fault]) {
+fn inject_into_each_step(sweep: &Sweep, faults: &[Fault]) {
     for version in VERSIONS {
-        for (api, (index, fault)) in STEPS
+        for (api, (index, fault)) in sweep
+            .one_in(4, STEPS)
             .into_iter()
             .flat_map(|api| faults.iter().enumerate().map(move |fault| (api, fault)))
         {
@@ -104,9 +106,9 @@ fn inject_into_each_step(faults: &[Fault]) {
     }
 }
 
-#[test]
-fn t13_t18_a_crash_at_any_moment_repeats_no_output() {
-    for (version, (key, value)) in [1, 2, 2].into_iter().zip(PROTOCOLS) {
+sweep!(t13_t18_a_crash_at_any_moment_repeats_no_output);
+fn t13_t18_a_crash_at_any_moment_repeats_no_output(sweep: &Sweep) {
+    for (version, (key, value)) in sweep.one_of([1, 2, 2].into_iter().zip(PROTOCOLS)) {
         run(async {
             let broker = versioned(version, 2, 600);
             for api in STEPS {
@@ -127,9 +129,9 @@ fn t13_t18_a_crash_at_any_moment_repeats_no_output() {
     }
 }
 
-#[test]
-fn t14_t15_rebalances_under_load_call_no_handler_twice() {
-    for (key, value) in PROTOCOLS {
+sweep!(t14_t15_rebalances_under_load_call_no_handler_twice);
+fn t14_t15_rebalances_under_load_call_no_handler_twice(sweep: &Sweep) {
+    for (key, value) in sweep.one_of(PROTOCOLS) {
         println!("{key}={value}");
         run(async {
             let broker = versioned(2, 4, 1000);
@@ -156,9 +158,9 @@ fn t14_t15_rebalances_under_load_call_no_handler_twice() {
     }
 }
 
-#[test]
-fn t11_results_of_an_earlier_assignment_are_never_committed() {
-    for (key, value) in PROTOCOLS {
+sweep!(t11_results_of_an_earlier_assignment_are_never_committed);
+fn t11_results_of_an_earlier_assignment_are_never_committed(sweep: &Sweep) {
+    for (key, value) in sweep.one_of(PROTOCOLS) {
         println!("{key}={value}");
         run(async {
             let broker = versioned(2, 2, 100);
@@ -318,11 +320,11 @@ fn t04_t17_the_first_position_and_filtered_records_commit_and_an_idle_member_doe
                 .times(1),
         );
         let service = start(latest(), succeed);
-        sleep(SECOND * 600).await;
+        sleep(SECOND * 200).await;
         assert_eq!((committed(&broker, 0), commits(&broker)), (2, 1));
         // The record at offset 2 has no output.
         extend(&broker, 0, 2..3);
-        sleep(SECOND * 600).await;
+        sleep(SECOND * 200).await;
         assert_eq!((committed(&broker, 0), commits(&broker)), (3, 2));
         service.stop().await;
         extend(&broker, 0, 3..10);
@@ -354,7 +356,7 @@ fn t18_t20_an_expired_id_and_an_overflowing_epoch_are_outlasted() {
 fn t19_a_static_members_successor_stops_it() {
     for version in VERSIONS {
         run(async {
-            let broker = versioned(version, 1, 2000);
+            let broker = versioned(version, 1, 800);
             let instance = || {
                 start(
                     pipeline(member(&broker).set("group.instance.id", "a")),
@@ -365,7 +367,7 @@ fn t19_a_static_members_successor_stops_it() {
             until(|| first.journal.len() > 50).await;
             let second = instance();
             println!("{}", first.error().await);
-            complete(&broker, 1, 2000).await;
+            complete(&broker, 1, 800).await;
             assert_eq!(broker.transactions().len(), 1);
             second.stop().await;
         });

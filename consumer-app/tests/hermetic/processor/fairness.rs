@@ -1,5 +1,6 @@
 //! Partitions share the handlers and the memory, whatever the others do.
 
+use actor_kit::{Sweep, sweep};
 use consumer_app::processor::Order;
 
 use super::*;
@@ -18,15 +19,18 @@ fn both(broker: &TestBroker, memory: usize) -> Processor {
         .processor(["a", "b"])
 }
 
-#[test]
-fn p07_p08_stuck_partitions_with_large_records_leave_room_for_a_healthy_one() {
+sweep!(p07_p08_stuck_partitions_with_large_records_leave_room_for_a_healthy_one);
+fn p07_p08_stuck_partitions_with_large_records_leave_room_for_a_healthy_one(sweep: &Sweep) {
     // The memory, the number of stuck partitions, their record size, and the size of the healthy records.
-    for (memory, stuck, size, healthy_size) in [
-        (64 * MIB, 36, 950_000, 10),
-        (8 * MIB, 48, 100_000, 10),
-        (8 * MIB, 12, 950_000, 950_000),
-        (MIB, 3, 700_000, 700_000),
-    ] {
+    for (memory, stuck, size, healthy_size) in sweep.one_in(
+        3,
+        [
+            (64 * MIB, 36, 950_000, 10),
+            (8 * MIB, 48, 100_000, 10),
+            (8 * MIB, 12, 950_000, 950_000),
+            (MIB, 3, 700_000, 700_000),
+        ],
+    ) {
         run(async {
             let broker = two_topics(stuck, 1);
             for partition in (0..stuck).chain(0..stuck) {
@@ -114,16 +118,16 @@ fn p07_p08_a_partition_assigned_later_finds_room_beside_a_full_one() {
     });
 }
 
-#[test]
-fn bursts_of_large_records_are_downloaded_about_once() {
+sweep!(bursts_of_large_records_are_downloaded_about_once);
+fn bursts_of_large_records_are_downloaded_about_once(sweep: &Sweep) {
     // The memory, the partitions, the batches of each, the record size in a burst, and the time of a call.
-    for (memory, partitions, rounds, large, call) in [
+    for (memory, partitions, rounds, large, call) in sweep.one_of([
         (64 * MIB, 32, 20, 30_000, SECOND / 20),
         (64 * MIB, 8, 60, 30_000, SECOND / 5),
         (8 * MIB, 16, 12, 20_000, SECOND / 20),
         (8 * MIB, 16, 12, 20_000, SECOND / 5),
         (8 * MIB, 16, 30, 8_000, SECOND / 10),
-    ] {
+    ]) {
         run(async {
             let broker = broker(partitions);
             let mut total = 0;
@@ -148,15 +152,18 @@ fn bursts_of_large_records_are_downloaded_about_once() {
     }
 }
 
-#[test]
-fn a_slow_topic_does_not_delay_a_fast_one() {
+sweep!(a_slow_topic_does_not_delay_a_fast_one);
+fn a_slow_topic_does_not_delay_a_fast_one(sweep: &Sweep) {
     // The memory, the number of slow partitions, their record size, and the time of a slow call.
-    for (memory, slow, size, call) in [
-        (64 * MIB, 3, 10, SECOND * 2),
-        (64 * MIB, 3, 10, SECOND * 600),
-        (64 * MIB, 40, 10, SECOND * 2),
-        (4 * MIB, 8, 2000, SECOND),
-    ] {
+    for (memory, slow, size, call) in sweep.one_in(
+        3,
+        [
+            (64 * MIB, 3, 10, SECOND * 2),
+            (64 * MIB, 3, 10, SECOND * 600),
+            (64 * MIB, 40, 10, SECOND * 2),
+            (4 * MIB, 8, 2000, SECOND),
+        ],
+    ) {
         run(async {
             let broker = two_topics(slow, 3);
             for first in (0..7000).step_by(100) {

@@ -1,5 +1,6 @@
 //! Records start while the coordinator confirms the membership, and only then.
 
+use actor_kit::{Sweep, sweep};
 use test_broker::{ApiKey, Fault, GroupState};
 
 use super::*;
@@ -132,9 +133,9 @@ async fn rebalancing(broker: &TestBroker, pending: Pending) -> Busy {
     busy
 }
 
-#[test]
-fn retained_partitions_continue_while_a_request_waits_for_other_members() {
-    for pending in PENDING {
+sweep!(retained_partitions_continue_while_a_request_waits_for_other_members);
+fn retained_partitions_continue_while_a_request_waits_for_other_members(sweep: &Sweep) {
+    for pending in sweep.one_of(PENDING) {
         run(async {
             let broker = broker(PARTITIONS);
             let busy = rebalancing(&broker, pending).await;
@@ -145,10 +146,12 @@ fn retained_partitions_continue_while_a_request_waits_for_other_members() {
     }
 }
 
-#[test]
-fn a_member_cut_off_during_a_rebalance_stops_within_its_session_and_resumes_afterwards() {
-    for pending in PENDING {
-        for wait in 0..8 {
+sweep!(a_member_cut_off_during_a_rebalance_stops_within_its_session_and_resumes_afterwards);
+fn a_member_cut_off_during_a_rebalance_stops_within_its_session_and_resumes_afterwards(
+    sweep: &Sweep,
+) {
+    for pending in sweep.one_of(PENDING) {
+        for wait in sweep.one_of(0..8) {
             run(async {
                 let broker = broker(PARTITIONS);
                 let busy = rebalancing(&broker, pending).await;
@@ -209,9 +212,9 @@ fn a_long_eager_rebalance_logs_no_warning() {
     assert!(!log.contains("no heartbeat has succeeded"), "{log}");
 }
 
-#[test]
-fn the_fence_follows_the_brokers_heartbeat_interval_under_kip_848() {
-    for (interval, session) in [(500, 6_000), (5_000, 45_000), (60_000, 180_000)] {
+sweep!(the_fence_follows_the_brokers_heartbeat_interval_under_kip_848);
+fn the_fence_follows_the_brokers_heartbeat_interval_under_kip_848(sweep: &Sweep) {
+    for (interval, session) in sweep.one_of([(500, 6_000), (5_000, 45_000), (60_000, 180_000)]) {
         run(async {
             let session = Duration::from_millis(session);
             let broker = TestBroker::builder()

@@ -3,6 +3,7 @@
 mod breakers;
 mod retry_topics;
 
+use actor_kit::{Sweep, sweep};
 use consumer_app::processor::Permanent;
 use test_broker::{ApiKey, Fault, ResponseError};
 
@@ -35,10 +36,10 @@ async fn reject(_: Delivery) -> Handled {
     Err(Permanent::new("malformed").into())
 }
 
+sweep!(a_paused_partition_that_is_revoked_and_returns_resumes_after_the_outage);
 /// franz-go #1272.
-#[test]
-fn a_paused_partition_that_is_revoked_and_returns_resumes_after_the_outage() {
-    for (key, value) in PROTOCOLS {
+fn a_paused_partition_that_is_revoked_and_returns_resumes_after_the_outage(sweep: &Sweep) {
+    for (key, value) in sweep.one_of(PROTOCOLS) {
         println!("{key}={value}");
         run(async {
             let (broker, journal) = (backlog(), Journal::default());
@@ -82,10 +83,10 @@ fn a_partition_added_beside_stuck_ones_is_handled_and_committed() {
     }
 }
 
+sweep!(a_key_never_runs_twice_at_once_when_calls_outlast_the_drains_of_a_flapping_group);
 /// Confluent parallel-consumer #843, through astubbs/parallel-consumer #517.
-#[test]
-fn a_key_never_runs_twice_at_once_when_calls_outlast_the_drains_of_a_flapping_group() {
-    for (key, value) in PROTOCOLS {
+fn a_key_never_runs_twice_at_once_when_calls_outlast_the_drains_of_a_flapping_group(sweep: &Sweep) {
+    for (key, value) in sweep.one_of(PROTOCOLS) {
         println!("{key}={value}");
         run(async {
             let broker = keyed(2, 24, 4);

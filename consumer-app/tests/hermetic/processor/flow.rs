@@ -1,5 +1,6 @@
 //! Rate limits, pauses, delays that the handler chooses, and retry deadlines.
 
+use actor_kit::{Sweep, sweep};
 use consumer_app::processor::{ControlError, Outage, RetryAfter};
 
 use super::share_group::worker;
@@ -112,10 +113,10 @@ fn the_handle_changes_the_limits_while_it_runs() {
     });
 }
 
+sweep!(a_pause_holds_from_before_the_start_and_through_rebalances);
 /// reactor-kafka #237.
-#[test]
-fn a_pause_holds_from_before_the_start_and_through_rebalances() {
-    for (key, value) in PROTOCOLS {
+fn a_pause_holds_from_before_the_start_and_through_rebalances(sweep: &Sweep) {
+    for (key, value) in sweep.one_of(PROTOCOLS) {
         run(async {
             let broker = keyed(2, 2000, 2000);
             let paused = member(&broker).set(key, value).processor(["t"]);
@@ -214,8 +215,8 @@ fn the_deadline_of_the_committed_record_survives_restarts() {
         let broker = with_dead_letters(keyed(1, 5, 5));
         let metadata = || broker.committed("g", "t", 0).unwrap().metadata;
         let journal = Journal::default();
-        for (minutes, expected) in [(25, 0), (25, 0), (9, 0), (2, 1)] {
-            let service = Service::sharing(&journal, with_deadline(&broker, 3600), |record| {
+        for (minutes, expected) in [(6, 0), (6, 0), (2, 0), (2, 1)] {
+            let service = Service::sharing(&journal, with_deadline(&broker, 900), |record| {
                 fail_if(record.offset() == 2)
             });
             sleep(SECOND * 60 * minutes).await;

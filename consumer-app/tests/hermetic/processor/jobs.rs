@@ -1,5 +1,6 @@
 //! `Ok` from a job, and readiness, cover every record that the topics held at the start.
 
+use actor_kit::{Sweep, sweep};
 use consumer_app::health::Health;
 use consumer_app::processor::Route;
 use test_broker::{ApiKey, BatchBuilder, Fault, FaultId, ResponseError};
@@ -12,7 +13,11 @@ use crate::support::run;
 type Protocol = (&'static str, &'static str);
 
 fn each(test: impl AsyncFn(Protocol)) {
-    for protocol in PROTOCOLS {
+    each_of(&PROTOCOLS, test);
+}
+
+fn each_of(protocols: &[Protocol], test: impl AsyncFn(Protocol)) {
+    for &protocol in protocols {
         println!("{protocol:?}");
         run(test(protocol));
     }
@@ -98,10 +103,10 @@ fn open_transaction(commits: bool) -> TestBroker {
     broker
 }
 
-#[test]
-fn no_member_returns_while_a_partition_changes_its_owner() {
+sweep!(no_member_returns_while_a_partition_changes_its_owner);
+fn no_member_returns_while_a_partition_changes_its_owner(sweep: &Sweep) {
     for is_static in [false, true] {
-        each(async |protocol| {
+        each_of(&sweep.one_of(PROTOCOLS), async |protocol| {
             let (broker, journal) = (broker(2), Journal::default());
             append(&broker, 0, [0], 1);
             append(&broker, 1, [0; 3], 1);
@@ -147,10 +152,10 @@ fn a_job_waits_for_a_crashed_static_member_however_long_its_session_is() {
     });
 }
 
-#[test]
-fn members_do_not_wait_for_each_other_on_a_live_topic_or_for_a_commit_interval() {
+sweep!(members_do_not_wait_for_each_other_on_a_live_topic_or_for_a_commit_interval);
+fn members_do_not_wait_for_each_other_on_a_live_topic_or_for_a_commit_interval(sweep: &Sweep) {
     for mode in [MODES[0], MODES[1]] {
-        each(async |protocol| {
+        each_of(&sweep.one_of(PROTOCOLS), async |protocol| {
             let broker = pipeline::cluster(TestBroker::builder(), 3, 20);
             keep_writing(&broker, "t", 3);
             let mut members = Vec::new();
@@ -196,14 +201,14 @@ fn members_finish_live_partitions_that_had_no_leader_at_the_start() {
     }
 }
 
-#[test]
-fn a_job_and_readiness_wait_for_a_topic_that_is_briefly_unavailable() {
+sweep!(a_job_and_readiness_wait_for_a_topic_that_is_briefly_unavailable);
+fn a_job_and_readiness_wait_for_a_topic_that_is_briefly_unavailable(sweep: &Sweep) {
     use ResponseError::{LeaderNotAvailable, UnknownTopicOrPartition};
     for subscribe in SUBSCRIPTIONS {
-        for error in [LeaderNotAvailable, UnknownTopicOrPartition] {
+        for error in sweep.one_of([LeaderNotAvailable, UnknownTopicOrPartition]) {
             for is_job in [true, false] {
                 println!("{error:?}, job: {is_job}");
-                each(async |protocol| {
+                each_of(&sweep.one_of(PROTOCOLS), async |protocol| {
                     let broker = two_topics(1);
                     let fault = hide(&broker, error);
                     let processor = subscribe(of(&broker, protocol).ready_when_caught_up(!is_job));
@@ -226,10 +231,10 @@ fn a_job_and_readiness_wait_for_a_topic_that_is_briefly_unavailable() {
     }
 }
 
-#[test]
-fn a_topic_that_stays_missing_fails_the_job_after_the_others_are_finished() {
+sweep!(a_topic_that_stays_missing_fails_the_job_after_the_others_are_finished);
+fn a_topic_that_stays_missing_fails_the_job_after_the_others_are_finished(sweep: &Sweep) {
     for has_pattern in [false, true] {
-        each(async |protocol| {
+        each_of(&sweep.one_of(PROTOCOLS), async |protocol| {
             let broker = keyed(1, 5, 5);
             let other = if has_pattern {
                 Route::pattern("t.*", succeed)
@@ -246,8 +251,8 @@ fn a_topic_that_stays_missing_fails_the_job_after_the_others_are_finished() {
     }
 }
 
-#[test]
-fn a_member_does_not_wait_for_records_that_no_longer_exist() {
+sweep!(a_member_does_not_wait_for_records_that_no_longer_exist);
+fn a_member_does_not_wait_for_records_that_no_longer_exist(sweep: &Sweep) {
     let removals: [fn(&TestBroker); 4] = [
         |broker| broker.delete_records("u", 0, 5).unwrap(),
         |broker| broker.truncate("u", 0, 0).unwrap(),
@@ -259,7 +264,7 @@ fn a_member_does_not_wait_for_records_that_no_longer_exist() {
     ];
     for (index, remove) in removals.into_iter().enumerate() {
         println!("removal {index}");
-        each(async |protocol| {
+        each_of(&sweep.one_of(PROTOCOLS), async |protocol| {
             let broker = two_topics(1);
             let matching = |id| {
                 let builder = of(&broker, protocol).set("group.instance.id", id);
@@ -278,9 +283,12 @@ fn a_member_does_not_wait_for_records_that_no_longer_exist() {
     }
 }
 
-#[test]
-fn a_job_and_readiness_wait_for_committed_records_behind_an_open_transaction() {
-    for (commits, is_job) in [(false, false), (false, true), (true, false), (true, true)] {
+sweep!(a_job_and_readiness_wait_for_committed_records_behind_an_open_transaction);
+fn a_job_and_readiness_wait_for_committed_records_behind_an_open_transaction(sweep: &Sweep) {
+    for (commits, is_job) in sweep.one_in(
+        3,
+        [(false, false), (false, true), (true, false), (true, true)],
+    ) {
         run(async {
             let broker = open_transaction(commits);
             let builder = of(&broker, PROTOCOLS[0]).set("isolation.level", "read_committed");
@@ -342,9 +350,11 @@ fn readiness_waits_for_the_partitions_of_a_crashed_predecessor() {
     });
 }
 
-#[test]
-fn a_named_route_has_the_same_health_beside_a_pattern_and_starts_when_its_topic_appears() {
-    each(async |protocol| {
+sweep!(a_named_route_has_the_same_health_beside_a_pattern_and_starts_when_its_topic_appears);
+fn a_named_route_has_the_same_health_beside_a_pattern_and_starts_when_its_topic_appears(
+    sweep: &Sweep,
+) {
+    each_of(&sweep.one_of(PROTOCOLS), async |protocol| {
         let mut healths = Vec::new();
         for other in [Route::topic("t", succeed), Route::pattern("t.*", succeed)] {
             let broker = keyed(1, 5, 5);
@@ -434,9 +444,9 @@ fn polling_members_become_ready_whether_or_not_they_commit() {
     }
 }
 
-#[test]
-fn a_waiting_member_does_not_create_a_deleted_topic_of_its_pattern() {
-    each(async |protocol| {
+sweep!(a_waiting_member_does_not_create_a_deleted_topic_of_its_pattern);
+fn a_waiting_member_does_not_create_a_deleted_topic_of_its_pattern(sweep: &Sweep) {
+    each_of(&sweep.one_of(PROTOCOLS), async |protocol| {
         let builder = TestBroker::builder().topic("t", 1);
         let broker = builder.start_in_memory().unwrap();
         append(&broker, 0, 0..5, 1);

@@ -1,5 +1,6 @@
 //! A large assignment, of which rounds, reviews and commits visit only a part.
 
+use actor_kit::{Sweep, sweep};
 use record_batch::Compression;
 
 use super::*;
@@ -25,10 +26,10 @@ async fn until_committed(broker: &TestBroker) {
     until(|| (0..PARTITIONS).all(|partition| committed(broker, partition) == RECORDS)).await;
 }
 
-#[test]
-fn waiting_partitions_continue_after_a_pause_and_a_rebalance() {
+sweep!(waiting_partitions_continue_after_a_pause_and_a_rebalance);
+fn waiting_partitions_continue_after_a_pause_and_a_rebalance(sweep: &Sweep) {
     // The records fit a partition's share, need the pool, or exceed the buffer once they are decompressed.
-    for (size, codec) in [(1, Compression::None), (1000, Compression::Lz4)] {
+    for (size, codec) in sweep.one_of([(1, Compression::None), (1000, Compression::Lz4)]) {
         run(async {
             let (broker, journal) = (broker(PARTITIONS), Journal::default());
             for partition in 0..PARTITIONS {

@@ -1,3 +1,4 @@
+use actor_kit::{Sweep, sweep};
 use consumer_app::processor::Order;
 
 use super::*;
@@ -11,9 +12,9 @@ fn small(broker: &TestBroker) -> Processor {
         .processor(["t"])
 }
 
-#[test]
-fn p07_p08_failing_partitions_stay_within_the_budget_and_leave_room_for_another() {
-    for order in [Order::Key, Order::Unordered] {
+sweep!(p07_p08_failing_partitions_stay_within_the_budget_and_leave_room_for_another);
+fn p07_p08_failing_partitions_stay_within_the_budget_and_leave_room_for_another(sweep: &Sweep) {
+    for order in sweep.one_of([Order::Key, Order::Unordered]) {
         run(async {
             let broker = broker(4);
             let fill = |partition| (0..40).for_each(|_| append(&broker, partition, 0..25, 2000));

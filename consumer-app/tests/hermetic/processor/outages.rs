@@ -1,5 +1,6 @@
 //! An `Outage` of many keys is probed, and does not hold up the keys that succeed.
 
+use actor_kit::{Sweep, sweep};
 use consumer_app::health::HealthStatus;
 
 use super::*;
@@ -9,9 +10,9 @@ use crate::support::run;
 /// The default maximum backoff, with its jitter.
 const BACKOFF: Duration = Duration::from_secs(36);
 
-#[test]
-fn a_ten_minute_outage_is_probed_and_summarised() {
-    for (topics, partitions) in [(1, 1), (1, 4), (1, 400), (20, 2)] {
+sweep!(a_ten_minute_outage_is_probed_and_summarised);
+fn a_ten_minute_outage_is_probed_and_summarised(sweep: &Sweep) {
+    for (topics, partitions) in sweep.one_of([(1, 1), (1, 4), (1, 400), (20, 2)]) {
         let (log, failed) = logged(|| {
             run(async {
                 let names: Vec<_> = (0..topics).map(|index| format!("t{index}")).collect();
@@ -44,8 +45,8 @@ fn a_ten_minute_outage_is_probed_and_summarised() {
     }
 }
 
-#[test]
-fn keys_that_succeed_continue_during_an_outage_of_others() {
+sweep!(keys_that_succeed_continue_during_an_outage_of_others);
+fn keys_that_succeed_continue_during_an_outage_of_others(sweep: &Sweep) {
     type IsDown = fn(i32, i64) -> bool;
     // Which records fail, how many succeed, and the most failed calls.
     let cases: [(IsDown, usize, usize); 5] = [
@@ -55,7 +56,7 @@ fn keys_that_succeed_continue_during_an_outage_of_others() {
         (|_, offset| offset % 10 != 5, 2000, 20_000),
         (|_, offset| offset < 3000, 8000, 14_000),
     ];
-    for (index, (is_down, healthy, most)) in cases.into_iter().enumerate() {
+    for (index, (is_down, healthy, most)) in sweep.one_of(cases.into_iter().enumerate()) {
         run(async {
             let broker = keyed(4, 5000, 5000);
             let failed = Counter::default();

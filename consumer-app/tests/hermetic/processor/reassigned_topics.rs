@@ -1,5 +1,6 @@
 //! A partition returns to a member that knew the topic before it was recreated.
 
+use actor_kit::{Sweep, sweep};
 use consumer_app::processor::Order;
 use test_broker::{ApiKey, Fault, ResponseError};
 
@@ -89,13 +90,15 @@ async fn handled_beside_orphaned_commit(
     handled
 }
 
-#[test]
-fn the_commit_metadata_of_a_deleted_topic_skips_nothing_while_its_successor_is_unknown() {
+sweep!(the_commit_metadata_of_a_deleted_topic_skips_nothing_while_its_successor_is_unknown);
+fn the_commit_metadata_of_a_deleted_topic_skips_nothing_while_its_successor_is_unknown(
+    sweep: &Sweep,
+) {
     let absent = || Fault::error(ResponseError::UnknownTopicOrPartition).topic("t");
     for protocol in ["classic", "consumer"] {
         for is_exactly_once in [false, true] {
             let faults = [1, 2, 3, 6].map(|times| absent().times(times));
-            for fault in faults.into_iter().chain([Fault::delay(SECOND * 2)]) {
+            for fault in sweep.one_of(faults.into_iter().chain([Fault::delay(SECOND * 2)])) {
                 let case = format!("{protocol}, exactly-once: {is_exactly_once}, {fault:?}");
                 run(async {
                     let handled = handled_beside_orphaned_commit(protocol, is_exactly_once, fault);

@@ -1,3 +1,4 @@
+use actor_kit::{Sweep, sweep};
 use consumer_app::{RebalanceContext, RebalanceListener, TopicPartition};
 use futures_util::StreamExt;
 use test_broker::{ApiKey, Fault, ResponseError};
@@ -16,9 +17,9 @@ async fn work(_: Delivery) -> Handled {
     Ok(())
 }
 
-#[test]
-fn p05_graceful_changes_and_rejected_commits_repeat_nothing() {
-    for (key, value) in PROTOCOLS {
+sweep!(p05_graceful_changes_and_rejected_commits_repeat_nothing);
+fn p05_graceful_changes_and_rejected_commits_repeat_nothing(sweep: &Sweep) {
+    for (key, value) in sweep.one_of(PROTOCOLS) {
         run(async {
             let (broker, journal) = (keyed(4, 700, 7), Journal::default());
             let join = || {
@@ -195,9 +196,9 @@ fn a_dropped_processor_commits_what_is_finished_and_skips_nothing() {
     });
 }
 
-#[test]
-fn p10_no_record_starts_after_the_session_may_have_expired() {
-    for (key, value) in PROTOCOLS {
+sweep!(p10_no_record_starts_after_the_session_may_have_expired);
+fn p10_no_record_starts_after_the_session_may_have_expired(sweep: &Sweep) {
+    for (key, value) in sweep.one_of(PROTOCOLS) {
         run(async {
             let broker = keyed(1, 150, 1);
             let service = Service::start(member(&broker).set(key, value).processor(["t"]), work);

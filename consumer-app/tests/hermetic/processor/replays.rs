@@ -1,5 +1,6 @@
 //! `until_end` and `redrive`.
 
+use actor_kit::{Sweep, sweep};
 use consumer_app::OffsetReset;
 use consumer_app::processor::Permanent;
 use test_broker::{ApiKey, BatchBuilder, Fault};
@@ -167,9 +168,9 @@ fn a_job_that_is_restarted_after_crashes_finishes_the_partitions_of_its_predeces
     }
 }
 
-#[test]
-fn a_member_waits_for_the_partitions_of_others_and_takes_them_over() {
-    for is_stuck in [false, true] {
+sweep!(a_member_waits_for_the_partitions_of_others_and_takes_them_over);
+fn a_member_waits_for_the_partitions_of_others_and_takes_them_over(sweep: &Sweep) {
+    for is_stuck in sweep.one_of([false, true]) {
         run(async {
             let broker = keyed(1, 10, 10);
             let processor = || {

@@ -1,5 +1,6 @@
 //! Patterns, and a handler for each topic.
 
+use actor_kit::{Sweep, sweep};
 use consumer_app::processor::{Order, Route, with_state};
 
 use super::*;
@@ -23,9 +24,9 @@ fn counting(counter: &Counter) -> impl Fn(Delivery) -> std::future::Ready<Handle
     })
 }
 
-#[test]
-fn each_route_has_its_own_handler_slots_order_and_last_resort() {
-    for (key, value) in PROTOCOLS {
+sweep!(each_route_has_its_own_handler_slots_order_and_last_resort);
+fn each_route_has_its_own_handler_slots_order_and_last_resort(sweep: &Sweep) {
+    for (key, value) in sweep.one_of(PROTOCOLS) {
         println!("{key}={value}");
         run(async {
             let broker = topics(&["ev.slow", "evxslow", "ev.a", "bad", "lossy"], 100);

@@ -1,5 +1,6 @@
 //! `run_sink`: when it writes, and what follows a failed write.
 
+use actor_kit::{Sweep, sweep};
 use consumer_app::processor::{BadRecords, Outage, Permanent, with_state};
 use test_broker::ShareRecordState::Accepted;
 
@@ -249,9 +250,9 @@ fn a_named_record_that_stops_the_sink_is_not_overtaken() {
     });
 }
 
-#[test]
-fn an_outage_costs_few_writes_and_no_letter() {
-    for is_marked in [true, false] {
+sweep!(an_outage_costs_few_writes_and_no_letter);
+fn an_outage_costs_few_writes_and_no_letter(sweep: &Sweep) {
+    for is_marked in sweep.one_of([true, false]) {
         run(async {
             let (broker, store) = (with_dead_letters(keyed(3, 1000, 50)), Store::default());
             let end = Instant::now() + SECOND * 600;

@@ -1,5 +1,6 @@
 //! A stuck key with more waiting records than the commit metadata can list one by one.
 
+use actor_kit::{Sweep, sweep};
 use consumer_app::OffsetAndMetadata;
 use consumer_app::processor::{BadRecords, Order, RetryAfter};
 
@@ -52,14 +53,14 @@ async fn leave_stuck(broker: &TestBroker, processor: Processor) {
     assert!(metadata(broker).starts_with("done.v3:"));
 }
 
-#[test]
-fn a_clean_restart_repeats_nothing_whatever_the_order_of_each_owner() {
-    for (first, second) in [
+sweep!(a_clean_restart_repeats_nothing_whatever_the_order_of_each_owner);
+fn a_clean_restart_repeats_nothing_whatever_the_order_of_each_owner(sweep: &Sweep) {
+    for (first, second) in sweep.one_of([
         (Order::Key, Order::Key),
         (Order::Key, Order::Partition),
         (Order::Key, Order::Unordered),
         (Order::Unordered, Order::Key),
-    ] {
+    ]) {
         run(async {
             let broker = keyed(1, COUNT, KEYS);
             leave_stuck(&broker, processor(&broker).order(first)).await;

@@ -3,6 +3,7 @@
 mod field_reports;
 mod letters;
 
+use actor_kit::{Sweep, sweep};
 use consumer_app::TopicPartition;
 use consumer_app::health::HealthStatus;
 use consumer_app::processor::Output;
@@ -66,8 +67,8 @@ impl Trouble {
 
 /// Runs a test at least once, exactly once in both versions of the protocol, and exactly once in order. The broker creates no
 /// topics, and has `tenant` besides those of a [`cluster`].
-fn in_each_mode(test: impl AsyncFn(TestBroker, Mode)) {
-    for (index, version) in [(0, 2), (1, 1), (1, 2), (2, 2)] {
+fn in_each_mode(sweep: &Sweep, test: impl AsyncFn(TestBroker, Mode)) {
+    for (index, version) in sweep.one_of([(1, 2), (0, 2), (1, 1), (2, 2)]) {
         println!("mode {index}, version {version}");
         let builder = TestBroker::builder().auto_create_topics(false);
         let builder = builder.transaction_version(version).topic("tenant", 3);
@@ -75,10 +76,10 @@ fn in_each_mode(test: impl AsyncFn(TestBroker, Mode)) {
     }
 }
 
-fn with_each_trouble(test: impl AsyncFn(TestBroker, Mode, Trouble)) {
+fn with_each_trouble(sweep: &Sweep, test: impl AsyncFn(TestBroker, Mode, Trouble)) {
     for trouble in TROUBLES {
         println!("{trouble:?}");
-        in_each_mode(async |broker, mode| {
+        in_each_mode(sweep, async |broker, mode| {
             trouble.begin(&broker, "tenant");
             test(broker, mode, trouble).await;
         });
@@ -108,9 +109,9 @@ async fn health(handle: &ProcessorHandle) -> consumer_app::health::Health {
     handle.consumer().await.unwrap().health().await
 }
 
-#[test]
-fn the_default_stops_and_names_the_input() {
-    with_each_trouble(async |broker, mode, trouble| {
+sweep!(the_default_stops_and_names_the_input);
+fn the_default_stops_and_names_the_input(sweep: &Sweep) {
+    with_each_trouble(sweep, async |broker, mode, trouble| {
         let processor = || mode(processor(&broker)).dead_letter_topic("dead");
         let error = start_routing(processor(), is_victim).error().await;
         assert!(matches!(error, ProcessorError::CannotWrite(_)), "{error}");
@@ -124,9 +125,9 @@ fn the_default_stops_and_names_the_input() {
     });
 }
 
-#[test]
-fn a_failed_input_becomes_a_dead_letter_until_the_topic_is_writable() {
-    with_each_trouble(async |broker, mode, trouble| {
+sweep!(a_failed_input_becomes_a_dead_letter_until_the_topic_is_writable);
+fn a_failed_input_becomes_a_dead_letter_until_the_topic_is_writable(sweep: &Sweep) {
+    with_each_trouble(sweep, async |broker, mode, trouble| {
         let processor = mode(processor(&broker)).dead_letter_topic("dead");
         let service = start_routing(processor.on_unwritable_topic(FailRecord), |p, offset| {
             is_victim(p, offset % COUNT)
@@ -154,9 +155,9 @@ fn a_failed_input_becomes_a_dead_letter_until_the_topic_is_writable() {
     });
 }
 
-#[test]
-fn a_failed_input_without_a_last_resort_stops_the_processor() {
-    with_each_trouble(async |broker, mode, trouble| {
+sweep!(a_failed_input_without_a_last_resort_stops_the_processor);
+fn a_failed_input_without_a_last_resort_stops_the_processor(sweep: &Sweep) {
+    with_each_trouble(sweep, async |broker, mode, trouble| {
         let processor = mode(processor(&broker)).on_unwritable_topic(FailRecord);
         let error = start_routing(processor, is_victim).error().await;
         assert!(
@@ -168,10 +169,10 @@ fn a_failed_input_without_a_last_resort_stops_the_processor() {
     });
 }
 
+sweep!(only_the_first_input_waits_until_a_topic_counts_as_missing);
 /// Each of the records waits for the one before, and would need a timeout of its own.
-#[test]
-fn only_the_first_input_waits_until_a_topic_counts_as_missing() {
-    with_each_trouble(async |broker, mode, _| {
+fn only_the_first_input_waits_until_a_topic_counts_as_missing(sweep: &Sweep) {
+    with_each_trouble(sweep, async |broker, mode, _| {
         let processor = mode(processor(&broker)).order(consumer_app::processor::Order::Partition);
         let processor = processor.skip_failed().on_unwritable_topic(FailRecord);
         let service = start_routing(processor, |_, _| true);
@@ -180,9 +181,9 @@ fn only_the_first_input_waits_until_a_topic_counts_as_missing() {
     });
 }
 
-#[test]
-fn a_stream_of_failing_inputs_aborts_few_transactions() {
-    with_each_trouble(async |broker, mode, _| {
+sweep!(a_stream_of_failing_inputs_aborts_few_transactions);
+fn a_stream_of_failing_inputs_aborts_few_transactions(sweep: &Sweep) {
+    with_each_trouble(sweep, async |broker, mode, _| {
         let processor = mode(processor(&broker)).skip_failed();
         let service = start_routing(processor.on_unwritable_topic(FailRecord), |p, _| p == 0);
         until(|| committed(&broker, 0) == COUNT).await;
@@ -198,9 +199,9 @@ fn a_stream_of_failing_inputs_aborts_few_transactions() {
     });
 }
 
-#[test]
-fn a_topic_without_a_leader_fails_no_input() {
-    in_each_mode(async |broker, mode| {
+sweep!(a_topic_without_a_leader_fails_no_input);
+fn a_topic_without_a_leader_fails_no_input(sweep: &Sweep) {
+    in_each_mode(sweep, async |broker, mode| {
         (0..3).for_each(|partition| broker.remove_leader("tenant", partition).unwrap());
         let processor = mode(processor(&broker)).skip_failed();
         let _service = start_routing(processor.on_unwritable_topic(FailRecord), is_victim);
@@ -211,9 +212,9 @@ fn a_topic_without_a_leader_fails_no_input() {
     });
 }
 
-#[test]
-fn a_topic_that_clients_may_not_write_counts_as_denied() {
-    in_each_mode(async |broker, mode| {
+sweep!(a_topic_that_clients_may_not_write_counts_as_denied);
+fn a_topic_that_clients_may_not_write_counts_as_denied(sweep: &Sweep) {
+    in_each_mode(sweep, async |broker, mode| {
         let invalid = Fault::error(ResponseError::InvalidTopicException);
         broker.inject(invalid.on(ApiKey::Produce).topic("tenant"));
         let processor = mode(processor(&broker)).dead_letter_topic("dead");
@@ -223,9 +224,9 @@ fn a_topic_that_clients_may_not_write_counts_as_denied() {
     });
 }
 
-#[test]
-fn a_waiting_output_delays_only_later_records_and_is_written_once_in_the_end() {
-    with_each_trouble(async |broker, mode, trouble| {
+sweep!(a_waiting_output_delays_only_later_records_and_is_written_once_in_the_end);
+fn a_waiting_output_delays_only_later_records_and_is_written_once_in_the_end(sweep: &Sweep) {
+    with_each_trouble(sweep, async |broker, mode, trouble| {
         let processor = mode(processor(&broker)).dead_letter_topic("dead");
         let service = start_routing(processor.on_unwritable_topic(Wait), is_victim);
         sleep(SECOND * 5).await;
@@ -249,10 +250,10 @@ fn a_waiting_output_delays_only_later_records_and_is_written_once_in_the_end() {
     });
 }
 
+sweep!(an_output_waits_without_idempotence_too);
 /// Such a producer gives each write a deadline.
-#[test]
-fn an_output_waits_without_idempotence_too() {
-    for trouble in TROUBLES {
+fn an_output_waits_without_idempotence_too(sweep: &Sweep) {
+    for trouble in sweep.one_of(TROUBLES) {
         run(async {
             let builder = TestBroker::builder().auto_create_topics(false);
             let broker = cluster(builder.topic("tenant", 1), 2, COUNT);
@@ -269,9 +270,9 @@ fn an_output_waits_without_idempotence_too() {
     }
 }
 
-#[test]
-fn an_operator_can_give_up_a_waiting_output() {
-    with_each_trouble(async |broker, mode, trouble| {
+sweep!(an_operator_can_give_up_a_waiting_output);
+fn an_operator_can_give_up_a_waiting_output(sweep: &Sweep) {
+    with_each_trouble(sweep, async |broker, mode, trouble| {
         let processor = mode(processor(&broker)).dead_letter_topic("dead");
         let service = start_routing(processor.on_unwritable_topic(Wait), |_, at| at == 5);
         sleep(MISSING_AFTER * 2).await;
@@ -286,9 +287,9 @@ fn an_operator_can_give_up_a_waiting_output() {
     });
 }
 
-#[test]
-fn a_shutdown_leaves_a_waiting_output_to_the_next_start() {
-    with_each_trouble(async |broker, mode, trouble| {
+sweep!(a_shutdown_leaves_a_waiting_output_to_the_next_start);
+fn a_shutdown_leaves_a_waiting_output_to_the_next_start(sweep: &Sweep) {
+    with_each_trouble(sweep, async |broker, mode, trouble| {
         let processor = || mode(processor(&broker)).on_unwritable_topic(Wait);
         let service = start_routing(processor(), is_victim);
         sleep(SECOND * 10).await;

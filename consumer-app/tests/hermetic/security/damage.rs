@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, ready};
 
+use actor_kit::{Sweep, sweep};
 use consumer_app::connect::{Connect, ConnectFuture, Stream};
 use tokio::io::{AsyncRead, DuplexStream, ReadBuf, ReadHalf, join, split};
 
@@ -122,28 +123,28 @@ fn assert_reads_despite_damage(
     });
 }
 
+sweep!(a_disconnect_anywhere_in_the_handshake_is_retried_silently);
 /// The broker sends about 2,000 bytes for TLS 1.3, ApiVersions and SCRAM.
-#[test]
-fn a_disconnect_anywhere_in_the_handshake_is_retried_silently() {
-    for at in (0..2400).step_by(61) {
+fn a_disconnect_anywhere_in_the_handshake_is_retried_silently(sweep: &Sweep) {
+    for at in sweep.one_in(16, (0..2400).step_by(61)) {
         assert_reads_despite_damage("SASL_SSL", "SCRAM-SHA-256", at, Damage::Cut, false);
     }
     for mechanism in MECHANISMS {
-        for at in (0..700).step_by(23) {
+        for at in sweep.one_in(16, (0..700).step_by(23)) {
             assert_reads_despite_damage("SASL_PLAINTEXT", mechanism, at, Damage::Cut, false);
         }
     }
 }
 
-#[test]
-fn the_consumer_recovers_from_a_corrupt_byte_in_the_handshake() {
+sweep!(the_consumer_recovers_from_a_corrupt_byte_in_the_handshake);
+fn the_consumer_recovers_from_a_corrupt_byte_in_the_handshake(sweep: &Sweep) {
     let mut random = fastrand::Rng::with_seed(7);
-    for at in (0..2400).step_by(97) {
+    for at in sweep.one_in(25, (0..2400).step_by(97)) {
         let damage = Damage::Flip(random.u8(1..));
         assert_reads_despite_damage("SASL_SSL", "SCRAM-SHA-256", at, damage, true);
     }
     for mechanism in MECHANISMS {
-        for at in (0..700).step_by(11) {
+        for at in sweep.one_in(25, (0..700).step_by(11)) {
             let damage = Damage::Flip(random.u8(1..));
             assert_reads_despite_damage("SASL_PLAINTEXT", mechanism, at, damage, true);
         }

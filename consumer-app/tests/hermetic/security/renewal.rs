@@ -1,5 +1,7 @@
 //! Re-authentication, for brokers that limit the lifetime of a SASL session (`connections.max.reauth.ms`, KIP-368).
 
+use actor_kit::{Sweep, sweep};
+
 use super::*;
 use crate::support::delivered::Delivered;
 use crate::support::poll;
@@ -32,9 +34,9 @@ async fn member(broker: &TestBroker, mechanism: &str) -> Consumer {
     consumer
 }
 
-#[test]
-fn f054_b194_reauthentication_keeps_the_connections_and_loses_nothing() {
-    for mechanism in MECHANISMS {
+sweep!(f054_b194_reauthentication_keeps_the_connections_and_loses_nothing);
+fn f054_b194_reauthentication_keeps_the_connections_and_loses_nothing(sweep: &Sweep) {
+    for mechanism in sweep.one_of(MECHANISMS) {
         run(async {
             let broker = sasl_broker(true, with_reauthentication);
             let mut consumer = member(&broker, mechanism).await;

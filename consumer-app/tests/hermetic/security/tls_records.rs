@@ -3,6 +3,7 @@
 use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
+use actor_kit::{Sweep, sweep};
 use consumer_app::connect::{Connect, ConnectFuture, Stream};
 use consumer_app::processor::{BoxError, Delivery, Output};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, duplex, split};
@@ -182,19 +183,19 @@ fn assert_copies_despite(accident: Accident, version: &str, exactly_once: bool) 
     });
 }
 
-#[test]
-fn a_damaged_content_type_costs_only_its_connection() {
+sweep!(a_damaged_content_type_costs_only_its_connection);
+fn a_damaged_content_type_costs_only_its_connection(sweep: &Sweep) {
     for version in ["TLSv1.2", "TLSv1.3"] {
-        for index in [0, 1, 2, 3, 4, 5, 6, 12] {
+        for index in sweep.one_in(3, [0, 1, 2, 3, 4, 5, 6, 12]) {
             assert_copies_despite(Accident::ContentType(index), version, index % 2 == 0);
         }
     }
 }
 
-#[test]
-fn a_damaged_length_costs_only_its_connection() {
+sweep!(a_damaged_length_costs_only_its_connection);
+fn a_damaged_length_costs_only_its_connection(sweep: &Sweep) {
     for version in ["TLSv1.2", "TLSv1.3"] {
-        for index in [0, 2, 3, 4, 9] {
+        for index in sweep.one_in(3, [0, 2, 3, 4, 9]) {
             assert_copies_despite(Accident::Length(index), version, index % 2 == 0);
         }
     }

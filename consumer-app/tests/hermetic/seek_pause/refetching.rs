@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use actor_kit::{Sweep, sweep};
 use consumer_app::Consumer;
 use test_broker::{BatchBuilder, Fault};
 
@@ -85,14 +86,14 @@ fn a_forward_seek_in_buffered_records_still_omits_aborted_ones() {
     });
 }
 
-#[test]
-fn random_pauses_fetch_little_more_than_is_delivered() {
+sweep!(random_pauses_fetch_little_more_than_is_delivered);
+fn random_pauses_fetch_little_more_than_is_delivered(sweep: &Sweep) {
     // Bytes per batch and batches per poll, and whether the consumer has time to prefetch between polls.
-    for (size, per_poll, is_slow) in [
+    for (size, per_poll, is_slow) in sweep.one_of([
         (16_000, "3", true),
         (16_000, "30", false),
         (64_000, "8", true),
-    ] {
+    ]) {
         run(async {
             let broker = broker(10);
             let batches = 8_000_000 / size;

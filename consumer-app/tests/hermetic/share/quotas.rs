@@ -1,5 +1,6 @@
 //! A broker discards the records of a throttled ShareFetch, after it has acquired them.
 
+use actor_kit::{Sweep, sweep};
 use consumer_app::health::{HealthStatus, PartitionStatus, ProblemKind};
 use test_broker::ShareRecordState::{Accepted, Exhausted};
 use test_broker::{Fault, ProducerRecord};
@@ -86,18 +87,21 @@ fn a_lasting_throttle_costs_one_delivery_attempt() {
     });
 }
 
-#[test]
-fn no_record_is_dropped_under_a_quota() {
+sweep!(no_record_is_dropped_under_a_quota);
+fn no_record_is_dropped_under_a_quota(sweep: &Sweep) {
     run(async {
-        for (nodes, members, records_per_batch, key) in [
-            (1, 1, 16, ("max.poll.records", "500")),
-            (1, 1, 16, ("max.poll.records", "16")),
-            (1, 1, 16, ("max.poll.records", "5000")),
-            (1, 1, 400, ("share.acquire.mode", "batch_optimized")),
-            (1, 4, 16, ("max.poll.records", "500")),
-            (1, 4, 200, ("max.poll.records", "500")),
-            (3, 2, 16, ("max.poll.records", "500")),
-        ] {
+        for (nodes, members, records_per_batch, key) in sweep.one_in(
+            4,
+            [
+                (1, 1, 16, ("max.poll.records", "500")),
+                (1, 1, 16, ("max.poll.records", "16")),
+                (1, 1, 16, ("max.poll.records", "5000")),
+                (1, 1, 400, ("share.acquire.mode", "batch_optimized")),
+                (1, 4, 16, ("max.poll.records", "500")),
+                (1, 4, 200, ("max.poll.records", "500")),
+                (3, 2, 16, ("max.poll.records", "500")),
+            ],
+        ) {
             let broker = broker_of(nodes, 8);
             let total = fill(&broker, 8000 / records_per_batch, records_per_batch);
             broker.set_share_fetch_quota(QUOTA);

@@ -1,5 +1,6 @@
 //! Acquired ranges against the batches of a response.
 
+use actor_kit::{Sweep, sweep};
 use consumer_app::Error;
 use consumer_app::share::AcknowledgeType::{Accept, Release};
 use consumer_app::share::ShareError;
@@ -133,11 +134,14 @@ fn a_corrupt_batch_is_reported_and_released_without_affecting_the_others() {
     });
 }
 
-#[test]
-fn no_damaged_byte_turns_a_record_into_a_gap() {
+sweep!(no_damaged_byte_turns_a_record_into_a_gap);
+fn no_damaged_byte_turns_a_record_into_a_gap(sweep: &Sweep) {
     run(async {
         // Two batches of 75 bytes. No checksum covers their base offsets.
-        for (at, mask) in (8..75).chain(83..150).flat_map(|at| [(at, 1), (at, 0x20)]) {
+        for (at, mask) in sweep.one_in(
+            7,
+            (8..75).chain(83..150).flat_map(|at| [(at, 1), (at, 0x20)]),
+        ) {
             let broker = broker(1);
             produce_many(&broker, 0, 2, 1);
             broker.inject(

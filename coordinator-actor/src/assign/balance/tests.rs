@@ -2,6 +2,7 @@
 
 mod large;
 
+use actor_kit::{Sweep, sweep};
 use fastrand::Rng;
 use kafka_types::TopicPartition;
 
@@ -54,11 +55,16 @@ fn cheapest(choices: &[Choices], members: usize) -> Cost {
     best.expect("every partition has a subscriber")
 }
 
-#[test]
-fn f022_b148_sticky_matches_a_brute_force_optimum_in_balance_rack_locality_and_partitions_moved() {
+sweep!(
+    f022_b148_sticky_matches_a_brute_force_optimum_in_balance_rack_locality_and_partitions_moved
+);
+fn f022_b148_sticky_matches_a_brute_force_optimum_in_balance_rack_locality_and_partitions_moved(
+    sweep: &Sweep,
+) {
     let racks = ["a", "b", "c"];
     let (mut moved, mut far, mut uneven) = (0, 0, 0);
-    for seed in 0..3_000 {
+    let seeds: usize = sweep.size(300, 3_000);
+    for seed in 0..seeds as u64 {
         let mut rng = Rng::with_seed(seed);
         let members = rng.usize(1..=4);
         let mut cluster = TopicsMetadata::default();
@@ -153,7 +159,7 @@ fn f022_b148_sticky_matches_a_brute_force_optimum_in_balance_rack_locality_and_p
     // The test is meaningful only if enough random groups need partition moves, have partitions outside their member's
     // rack, and have unequal subscriptions.
     assert!(
-        moved > 500 && far > 100 && uneven > 500,
+        moved > seeds / 6 && far > seeds / 30 && uneven > seeds / 6,
         "{moved} {far} {uneven}"
     );
 }

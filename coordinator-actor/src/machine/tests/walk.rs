@@ -1,6 +1,8 @@
 //! Runs random sequences of application calls, responses, network failures and delays, and then lets every request
 //! succeed. In the end the member must be in the group, and every call must have a result.
 
+use actor_kit::{Sweep, sweep};
+
 use super::*;
 
 #[derive(Debug)]
@@ -303,8 +305,8 @@ impl Walk {
     }
 }
 
-fn walk(config: &GroupConfig) {
-    for seed in 0..200 {
+fn walk(sweep: &Sweep, config: &GroupConfig) {
+    for seed in sweep.one_in(25, 0..200) {
         let result = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
             let mut walk = Walk::new(config.clone(), seed);
             for _ in 0..400 {
@@ -319,30 +321,38 @@ fn walk(config: &GroupConfig) {
     }
 }
 
-#[test]
-fn after_random_faults_an_eager_member_rejoins_the_group_and_every_call_gets_a_result() {
-    walk(&eager());
-    walk(&without_listener(eager()));
-    walk(&without_listener(auto_commit(eager())));
+sweep!(after_random_faults_an_eager_member_rejoins_the_group_and_every_call_gets_a_result);
+fn after_random_faults_an_eager_member_rejoins_the_group_and_every_call_gets_a_result(
+    sweep: &Sweep,
+) {
+    walk(sweep, &eager());
+    walk(sweep, &without_listener(eager()));
+    walk(sweep, &without_listener(auto_commit(eager())));
 }
 
-#[test]
-fn after_random_faults_a_cooperative_member_rejoins_the_group_and_every_call_gets_a_result() {
-    walk(&cooperative());
-    walk(&auto_commit(cooperative()));
-    walk(&without_listener(cooperative()));
+sweep!(after_random_faults_a_cooperative_member_rejoins_the_group_and_every_call_gets_a_result);
+fn after_random_faults_a_cooperative_member_rejoins_the_group_and_every_call_gets_a_result(
+    sweep: &Sweep,
+) {
+    walk(sweep, &cooperative());
+    walk(sweep, &auto_commit(cooperative()));
+    walk(sweep, &without_listener(cooperative()));
 }
 
-#[test]
-fn after_random_faults_a_kip_848_member_rejoins_the_group_and_every_call_gets_a_result() {
-    walk(&consumer());
-    walk(&without_listener(consumer()));
-    walk(&auto_commit(consumer()));
-    walk(&without_listener(auto_commit(consumer())));
+sweep!(after_random_faults_a_kip_848_member_rejoins_the_group_and_every_call_gets_a_result);
+fn after_random_faults_a_kip_848_member_rejoins_the_group_and_every_call_gets_a_result(
+    sweep: &Sweep,
+) {
+    walk(sweep, &consumer());
+    walk(sweep, &without_listener(consumer()));
+    walk(sweep, &auto_commit(consumer()));
+    walk(sweep, &without_listener(auto_commit(consumer())));
 }
 
-#[test]
-fn after_random_faults_a_static_member_rejoins_the_group_and_every_call_gets_a_result() {
-    walk(&static_member(auto_commit(cooperative())));
-    walk(&static_member(consumer()));
+sweep!(after_random_faults_a_static_member_rejoins_the_group_and_every_call_gets_a_result);
+fn after_random_faults_a_static_member_rejoins_the_group_and_every_call_gets_a_result(
+    sweep: &Sweep,
+) {
+    walk(sweep, &static_member(auto_commit(cooperative())));
+    walk(sweep, &static_member(consumer()));
 }

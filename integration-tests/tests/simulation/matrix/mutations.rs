@@ -156,6 +156,8 @@ fn each_mutation_is_caught() {
                 "--locked",
                 "--test=simulation",
                 "every_pair_of",
+                "--",
+                "--ignored",
             ])
             .current_dir(directory.join("source"))
             .env("CARGO_TARGET_DIR", directory.join("target"))

@@ -1,15 +1,19 @@
 //! Records with a missing or future timestamp, whose partition moves more often than the delay.
 
+use actor_kit::{Sweep, sweep};
 use consumer_app::processor::Order;
 use test_broker::ApiKey;
 
 use super::super::pipeline::{cluster, start};
 use super::*;
 
-const DELAY: Duration = Duration::from_secs(600);
+const DELAY: Duration = Duration::from_secs(120);
+
+/// The time between two moves.
+const STAY: Duration = Duration::from_secs(DELAY.as_secs() / 10);
 
 /// The timestamps for a record that is written at the given time: none, a year ahead, and half a delay ahead.
-const STAMPS: [fn(i64) -> i64; 3] = [|_| -1, |now| now + 31_536_000_000, |now| now + 300_000];
+const STAMPS: [fn(i64) -> i64; 3] = [|_| -1, |now| now + 31_536_000_000, |now| now + 60_000];
 
 /// The value is the time of the write.
 fn write(broker: &TestBroker, stamp: fn(i64) -> i64) {
@@ -47,10 +51,10 @@ fn eager(broker: &TestBroker) -> Processor {
     delayed(member, DELAY)
 }
 
-async fn rebalance_each_minute(service: &Service, minutes: u32) {
+async fn rebalance_repeatedly(service: &Service, times: u32) {
     let consumer = service.handle.consumer().await.unwrap();
-    for _ in 0..minutes {
-        sleep(MINUTE).await;
+    for _ in 0..times {
+        sleep(STAY).await;
         consumer.enforce_rebalance("test").unwrap();
     }
 }
@@ -64,7 +68,7 @@ fn a_partition_that_returns_to_its_process_continues_its_wait() {
             write(&broker, |now| now);
             (0..20).for_each(|_| write(&broker, stamp));
             let service = waits.start(eager(&broker));
-            rebalance_each_minute(&service, 11).await;
+            rebalance_repeatedly(&service, 11).await;
             waits.assert(21, DELAY + SECOND * 10);
         });
     }
@@ -79,11 +83,11 @@ fn a_topic_that_is_recreated_during_a_rebalance_has_its_own_wait() {
         sleep(DELAY / 2).await;
         let delay = test_broker::Fault::delay(SECOND * 5).on(ApiKey::JoinGroup);
         broker.inject(delay.times(1));
-        rebalance_each_minute(&service, 1).await;
+        rebalance_repeatedly(&service, 1).await;
         sleep(SECOND * 2).await;
         broker.recreate_topic("t").unwrap();
         (0..8).for_each(|_| write(&broker, STAMPS[0]));
-        rebalance_each_minute(&service, 11).await;
+        rebalance_repeatedly(&service, 11).await;
         waits.assert(8, DELAY + SECOND * 10);
     });
 }
@@ -95,18 +99,18 @@ fn instance(broker: &TestBroker, is_exactly_once: bool) -> Processor {
     }
 }
 
-#[test]
-fn frequent_restarts_cost_a_steady_stream_one_delay() {
-    for (stamp, is_exactly_once) in STAMPS.into_iter().zip([false, true, false]) {
+sweep!(frequent_restarts_cost_a_steady_stream_one_delay);
+fn frequent_restarts_cost_a_steady_stream_one_delay(sweep: &Sweep) {
+    for (stamp, is_exactly_once) in sweep.one_of(STAMPS.into_iter().zip([false, true, false])) {
         run_timed(async {
             let (broker, waits) = (cluster(TestBroker::builder(), 1, 0), Waits::default());
-            for minute in 0..42 {
+            for restart in 0..42 {
                 let service = waits.start(instance(&broker, is_exactly_once));
                 for _ in 0..4 {
-                    if minute < 30 {
+                    if restart < 30 {
                         write(&broker, stamp);
                     }
-                    sleep(MINUTE / 4).await;
+                    sleep(STAY / 4).await;
                 }
                 service.stop().await;
             }
@@ -120,11 +124,18 @@ fn frequent_restarts_cost_a_steady_stream_one_delay() {
 fn frequent_crashes_cost_one_delay() {
     for (key, value) in PROTOCOLS {
         run_timed(async {
-            let (broker, waits) = (cluster(TestBroker::builder(), 1, 0), Waits::default());
+            let session = SECOND * 9;
+            let builder = TestBroker::builder().group_consumer_session_timeout(session);
+            let (broker, waits) = (cluster(builder, 1, 0), Waits::default());
             (0..20).for_each(|_| write(&broker, STAMPS[0]));
             for _ in 0..4 {
-                let service = waits.start(delayed(member(&broker).set(key, value), DELAY));
-                sleep(MINUTE * 3).await;
+                let member = member(&broker).set(key, value);
+                let member = match key {
+                    "group.protocol" => member,
+                    _ => member.set("session.timeout.ms", &session.as_millis().to_string()),
+                };
+                let service = waits.start(delayed(member, DELAY));
+                sleep(STAY * 3).await;
                 service.task.abort();
             }
             waits.assert(20, DELAY + SECOND * 10);
@@ -140,7 +151,7 @@ fn a_successor_neither_delays_an_unfinished_record_again_nor_repeats_later_ones(
             let instance = || instance(&broker, is_exactly_once).order(Order::Unordered);
             (0..5).for_each(|_| write(&broker, STAMPS[0]));
             let first = start(instance(), |record| hang_if(record.offset() == 1));
-            sleep(DELAY + MINUTE).await;
+            sleep(DELAY + STAY).await;
             assert_eq!(first.stop().await.len(), 4);
             let second = start(instance(), succeed);
             sleep(SECOND * 20).await;
@@ -161,7 +172,7 @@ fn records_that_replace_truncated_ones_between_two_owners_have_their_own_wait() 
         broker.move_leader("t", 0, 2).unwrap();
         (0..8).for_each(|_| write(&broker, STAMPS[0]));
         let _second = waits.start(eager(&broker));
-        sleep(DELAY + MINUTE).await;
+        sleep(DELAY + STAY).await;
         waits.assert(8, DELAY + SECOND * 10);
     });
 }
@@ -174,7 +185,7 @@ fn valid_timestamps_add_nothing_to_the_commit_metadata() {
         for _ in 0..20 {
             // The producer's clock is slightly ahead.
             write(&broker, |now| now + 2_000);
-            sleep(MINUTE).await;
+            sleep(STAY).await;
             assert_eq!(broker.committed("g", "t", 0).unwrap().metadata, "");
         }
     });

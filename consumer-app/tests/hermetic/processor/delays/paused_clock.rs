@@ -26,19 +26,19 @@ fn a_delay_and_a_retry_topic_follow_the_paused_clock() {
             }
         };
         let first = Route::topic("t", handler(true)).dead_letter_topic("retry");
-        let router = member(&broker).router().local().route(first.delay(HOUR));
-        let router = router.route(Route::topic("retry", handler(false)).delay(MINUTE * 10));
+        let router = member(&broker).router().local().route(first.delay(MINUTE));
+        let router = router.route(Route::topic("retry", handler(false)).delay(SECOND * 10));
         spawn_local(router.run_routes());
         // By now, the paused clock is ahead of the system clock by more than either delay.
-        sleep(HOUR * 2).await;
+        sleep(MINUTE * 2).await;
         let written = Instant::now();
         broker.produce("t", 0, ["a chair"]).unwrap();
-        sleep(HOUR * 2).await;
+        sleep(MINUTE * 2).await;
         let calls = calls.lock().unwrap();
         assert_eq!(calls.len(), 2);
         for (wait, delay) in [
-            (calls[0] - written, HOUR),
-            (calls[1] - calls[0], MINUTE * 10),
+            (calls[0] - written, MINUTE),
+            (calls[1] - calls[0], SECOND * 10),
         ] {
             // Timestamps have whole milliseconds.
             let earliest = delay - Duration::from_millis(1);

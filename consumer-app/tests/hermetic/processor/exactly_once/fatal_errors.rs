@@ -1,5 +1,7 @@
 //! A fatal error ends the processor, also if the transaction cannot be aborted.
 
+use actor_kit::{Sweep, sweep};
+
 use super::*;
 
 /// Returns the error that ends the processor within the transaction timeout, and a little more.
@@ -16,8 +18,8 @@ async fn error_after(version: i16, faults: [Fault; 2]) -> String {
     error.expect("the processor is still running").to_string()
 }
 
-#[test]
-fn a_fatal_error_is_the_result_whatever_follows_it() {
+sweep!(a_fatal_error_is_the_result_whatever_follows_it);
+fn a_fatal_error_is_the_result_whatever_follows_it(sweep: &Sweep) {
     let later = [
         Fault::error(ResponseError::ConcurrentTransactions),
         Fault::error(ResponseError::CoordinatorNotAvailable),
@@ -28,7 +30,7 @@ fn a_fatal_error_is_the_result_whatever_follows_it() {
     for version in VERSIONS {
         for first in [ApiKey::Produce, ApiKey::TxnOffsetCommit] {
             for step in [ApiKey::EndTxn, ApiKey::InitProducerId] {
-                for (index, later) in later.iter().enumerate() {
+                for (index, later) in sweep.one_of(later.iter().enumerate()) {
                     println!("version {version}, {first:?}, {step:?}, fault {index}");
                     let fatal = Fault::error(ResponseError::UnsupportedVersion).on(first);
                     let faults = [fatal.times(1), later.clone().on(step)];

@@ -1,5 +1,6 @@
 //! An abort delays only the records that have caused it, and costs a bounded number of writes.
 
+use actor_kit::{Sweep, sweep};
 use consumer_app::health::HealthStatus;
 use consumer_app::processor::{ControlError, Output, TransactionMetrics};
 
@@ -53,9 +54,9 @@ fn too_few_replicas(topic: &str) -> Fault {
     fault.on(ApiKey::Produce).topic(topic)
 }
 
-#[test]
-fn an_unavailable_output_delays_only_its_keys_and_its_retries_write_nothing_else() {
-    for (version, has_leader) in [(1, false), (1, true), (2, false), (2, true)] {
+sweep!(an_unavailable_output_delays_only_its_keys_and_its_retries_write_nothing_else);
+fn an_unavailable_output_delays_only_its_keys_and_its_retries_write_nothing_else(sweep: &Sweep) {
+    for (version, has_leader) in sweep.one_in(3, [(1, false), (1, true), (2, false), (2, true)]) {
         run(async {
             let broker = with_audit(version, 2, 70);
             match has_leader {

@@ -1,5 +1,6 @@
 //! An operator can give up the record that keeps the last transaction before a revocation from committing.
 
+use actor_kit::{Sweep, sweep};
 use consumer_app::processor::{DeadLetter, DeadLetterSink, Output};
 
 use super::*;
@@ -45,10 +46,10 @@ async fn give_up(service: &Service, remedy: Remedy, partition: i32, offset: i64)
     assert_eq!(result, Ok(()), "{remedy:?} of {partition} at {offset}");
 }
 
-#[test]
-fn records_can_be_given_up_while_the_last_transaction_is_failing() {
+sweep!(records_can_be_given_up_while_the_last_transaction_is_failing);
+fn records_can_be_given_up_while_the_last_transaction_is_failing(sweep: &Sweep) {
     for remedy in [Remedy::Skip, Remedy::LetterInTopic, Remedy::LetterInSink] {
-        for (key, value) in PROTOCOLS {
+        for (key, value) in sweep.one_of(PROTOCOLS) {
             run(async {
                 let broker = versioned(2, 2, 7);
                 broker.create_topic("audit", 1).unwrap();

@@ -1,5 +1,6 @@
 //! Staged outputs stay within the budget and the running calls, and all of them commit in the end.
 
+use actor_kit::{Sweep, sweep};
 use consumer_app::processor::{Outage, Output, RetryAfter};
 
 use super::*;
@@ -99,9 +100,9 @@ fn a_rare_key_does_not_exempt_the_backlog_of_a_frequent_one() {
     .check();
 }
 
-#[test]
-fn partitions_whose_share_is_smaller_than_an_output_do_not_each_exceed_it() {
-    for order in [Order::Key, Order::Partition, Order::Unordered] {
+sweep!(partitions_whose_share_is_smaller_than_an_output_do_not_each_exceed_it);
+fn partitions_whose_share_is_smaller_than_an_output_do_not_each_exceed_it(sweep: &Sweep) {
+    for order in sweep.one_of([Order::Key, Order::Partition, Order::Unordered]) {
         Case {
             partitions: 100,
             records: 2,
@@ -123,9 +124,9 @@ fn retries_wait_for_memory_too() {
     .check();
 }
 
-#[test]
-fn outputs_that_wait_for_a_failing_record_do_not_keep_it_from_its_retry() {
-    for (partitions, records) in [(1, 200), (50, 4)] {
+sweep!(outputs_that_wait_for_a_failing_record_do_not_keep_it_from_its_retry);
+fn outputs_that_wait_for_a_failing_record_do_not_keep_it_from_its_retry(sweep: &Sweep) {
+    for (partitions, records) in sweep.one_of([(1, 200), (50, 4)]) {
         Case {
             partitions,
             records,

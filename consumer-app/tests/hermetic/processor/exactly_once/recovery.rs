@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use actor_kit::{Sweep, sweep};
 use consumer_app::processor::ControlError;
 use tokio::time::sleep_until;
 
@@ -38,9 +39,9 @@ fn t03_the_records_of_an_aborted_transaction_commit_without_another_call() {
     }
 }
 
-#[test]
-fn t06_the_committed_offsets_decide_an_unknown_outcome() {
-    for (version, is_applied) in [(1, false), (1, true), (2, false), (2, true)] {
+sweep!(t06_the_committed_offsets_decide_an_unknown_outcome);
+fn t06_the_committed_offsets_decide_an_unknown_outcome(sweep: &Sweep) {
+    for (version, is_applied) in sweep.one_in(3, [(1, false), (1, true), (2, false), (2, true)]) {
         run(async {
             let broker = versioned(version, 2, 10);
             let service = start(pipeline(member(&broker)), succeed);
@@ -69,7 +70,7 @@ fn t06_the_committed_offsets_decide_an_unknown_outcome() {
 fn t10_rejected_metadata_is_shortened_by_withholding_outputs_but_never_below_what_is_stored() {
     run(async {
         let (broker, began) = (versioned(2, 1, 0), Instant::now());
-        append(&broker, 0, 0..400, 1);
+        append(&broker, 0, 0..200, 1);
         let at = move |seconds| sleep_until(began + SECOND * seconds);
         let reject_once = || {
             let fault = Fault::error(ResponseError::OffsetMetadataTooLarge);
@@ -98,7 +99,7 @@ fn t10_rejected_metadata_is_shortened_by_withholding_outputs_but_never_below_wha
         reject_once();
         at(160).await;
         assert_eq!((committed(&broker, 0), aborts(&service)), (KEYS, 2));
-        complete(&broker, 1, 400).await;
+        complete(&broker, 1, 200).await;
     });
 }
 

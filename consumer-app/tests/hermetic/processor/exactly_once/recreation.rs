@@ -1,5 +1,6 @@
 //! Input topics that are deleted or recreated, on brokers whose TxnOffsetCommit has topic ids (KIP-1319).
 
+use actor_kit::{Sweep, sweep};
 use consumer_app::processor::Output;
 
 use super::super::pipeline::start_with;
@@ -50,10 +51,10 @@ async fn end_after_a_recreation(protocol: &str, delay: Duration, crashes: bool) 
     );
 }
 
-#[test]
-fn a_successor_skips_nothing_however_soon_after_a_recreation_a_member_ends() {
+sweep!(a_successor_skips_nothing_however_soon_after_a_recreation_a_member_ends);
+fn a_successor_skips_nothing_however_soon_after_a_recreation_a_member_ends(sweep: &Sweep) {
     for protocol in PROTOCOLS {
-        for delay in [Duration::ZERO, SECOND, SECOND * 7] {
+        for delay in sweep.one_of([Duration::ZERO, SECOND, SECOND * 7]) {
             for crashes in [false, true] {
                 run(end_after_a_recreation(protocol, delay, crashes));
             }
@@ -85,9 +86,11 @@ fn a_renewal_that_a_recreation_overtakes_commits_nothing_to_the_new_topic() {
     }
 }
 
-#[test]
-fn an_unknown_topic_id_does_not_delay_the_other_topics() {
-    for (protocol, is_recreated) in PROTOCOLS.map(|own| [(own, false), (own, true)]).concat() {
+sweep!(an_unknown_topic_id_does_not_delay_the_other_topics);
+fn an_unknown_topic_id_does_not_delay_the_other_topics(sweep: &Sweep) {
+    for (protocol, is_recreated) in
+        sweep.one_in(3, PROTOCOLS.map(|own| [(own, false), (own, true)]).concat())
+    {
         run(async {
             let broker = versioned(2, 1, 0);
             broker.create_topic("gone", 1).unwrap();

@@ -1,11 +1,13 @@
 //! Situations from public reports about other clients' missing, deleted and denied topics, with our own inputs.
 
+use actor_kit::{Sweep, sweep};
+
 use super::*;
 
+sweep!(a_job_that_skips_failures_ends_although_its_output_topic_is_missing);
 /// KAFKA-16508, where Kafka Streams retried a missing output topic endlessly, although its handler was set to continue.
-#[test]
-fn a_job_that_skips_failures_ends_although_its_output_topic_is_missing() {
-    in_each_mode(async |broker, mode| {
+fn a_job_that_skips_failures_ends_although_its_output_topic_is_missing(sweep: &Sweep) {
+    in_each_mode(sweep, async |broker, mode| {
         Trouble::Missing.begin(&broker, "tenant");
         let processor = mode(processor(&broker)).skip_failed().until_end();
         let service = start_routing(processor.on_unwritable_topic(FailRecord), |_, _| true);
@@ -15,10 +17,10 @@ fn a_job_that_skips_failures_ends_although_its_output_topic_is_missing() {
     });
 }
 
+sweep!(one_tenants_missing_topic_delays_no_transaction_of_the_others);
 /// LittleHorse #2439, where one tenant's missing topic made the Kafka Streams transactions of all tenants time out.
-#[test]
-fn one_tenants_missing_topic_delays_no_transaction_of_the_others() {
-    in_each_mode(async |broker, mode| {
+fn one_tenants_missing_topic_delays_no_transaction_of_the_others(sweep: &Sweep) {
+    in_each_mode(sweep, async |broker, mode| {
         Trouble::Missing.begin(&broker, "tenant");
         let processor = mode(processor(&broker)).on_unwritable_topic(Wait);
         let _service = start_routing(processor, |partition, _| partition == 0);
@@ -35,10 +37,10 @@ fn one_tenants_missing_topic_delays_no_transaction_of_the_others() {
     });
 }
 
+sweep!(inputs_that_each_name_another_missing_topic_fail_and_delay_no_other);
 /// Beats #4166, where an event whose fields named no existing topic was retried endlessly. Here each names another one.
-#[test]
-fn inputs_that_each_name_another_missing_topic_fail_and_delay_no_other() {
-    in_each_mode(async |broker, mode| {
+fn inputs_that_each_name_another_missing_topic_fail_and_delay_no_other(sweep: &Sweep) {
+    in_each_mode(sweep, async |broker, mode| {
         let processor = mode(processor(&broker)).dead_letter_topic("dead");
         let processor = processor.order(consumer_app::processor::Order::Unordered);
         let _service = start_with(processor.on_unwritable_topic(FailRecord), async |record| {
@@ -58,10 +60,10 @@ fn inputs_that_each_name_another_missing_topic_fail_and_delay_no_other() {
     });
 }
 
+sweep!(a_denied_topic_fails_no_later_write_to_another);
 /// KafkaJS #1346, where one write to a denied topic made all later writes to permitted topics fail.
-#[test]
-fn a_denied_topic_fails_no_later_write_to_another() {
-    in_each_mode(async |broker, mode| {
+fn a_denied_topic_fails_no_later_write_to_another(sweep: &Sweep) {
+    in_each_mode(sweep, async |broker, mode| {
         Trouble::Denied.begin(&broker, "tenant");
         // Every write needs a new lookup.
         let builder = member(&broker).set("metadata.max.age.ms", "1000");
@@ -74,11 +76,11 @@ fn a_denied_topic_fails_no_later_write_to_another() {
     });
 }
 
+sweep!(outputs_resume_when_a_deleted_topic_returns_with_fewer_partitions);
 /// librdkafka #3009, where a producer never wrote to a recreated topic again, and franz-go #377, where it kept failing the records
 /// of the partitions that the new topic lacks.
-#[test]
-fn outputs_resume_when_a_deleted_topic_returns_with_fewer_partitions() {
-    in_each_mode(async |broker, mode| {
+fn outputs_resume_when_a_deleted_topic_returns_with_fewer_partitions(sweep: &Sweep) {
+    in_each_mode(sweep, async |broker, mode| {
         let processor = mode(processor(&broker)).on_unwritable_topic(Wait);
         let service = start_with(processor, async |record| Ok(outputs(&record)));
         complete(&broker, 2, COUNT).await;
@@ -92,10 +94,10 @@ fn outputs_resume_when_a_deleted_topic_returns_with_fewer_partitions() {
     });
 }
 
+sweep!(a_topic_that_is_unknown_for_a_while_fails_no_input);
 /// librdkafka #4401, where a broker reported an existing topic as unknown during a rolling restart, and the producer failed.
-#[test]
-fn a_topic_that_is_unknown_for_a_while_fails_no_input() {
-    in_each_mode(async |broker, mode| {
+fn a_topic_that_is_unknown_for_a_while_fails_no_input(sweep: &Sweep) {
+    in_each_mode(sweep, async |broker, mode| {
         let processor = mode(processor(&broker)).skip_failed();
         let service = start_routing(processor.on_unwritable_topic(FailRecord), |_, _| false);
         complete(&broker, 2, COUNT).await;
@@ -115,10 +117,10 @@ fn a_topic_that_is_unknown_for_a_while_fails_no_input() {
     });
 }
 
+sweep!(an_unwritable_dead_letter_topic_does_not_matter_until_a_record_fails);
 /// kafka-connect-storage-cloud #275, where a connector did not start because it could not set up its dead-letter topic.
-#[test]
-fn an_unwritable_dead_letter_topic_does_not_matter_until_a_record_fails() {
-    with_each_trouble(async |broker, mode, _| {
+fn an_unwritable_dead_letter_topic_does_not_matter_until_a_record_fails(sweep: &Sweep) {
+    with_each_trouble(sweep, async |broker, mode, _| {
         let processor = mode(processor(&broker)).dead_letter_topic("tenant");
         let service = start_routing(processor, |_, _| false);
         complete(&broker, 2, COUNT).await;

@@ -1,5 +1,6 @@
 //! A dead letter for a missing or denied topic waits or stops the processor, and is never dropped.
 
+use actor_kit::{Sweep, sweep};
 use consumer_app::processor::{BadRecords, Permanent, UnwritableTopic};
 
 use super::*;
@@ -56,10 +57,10 @@ fn start(broker: &TestBroker, api: Api, action: UnwritableTopic) -> Service {
     }
 }
 
-fn in_each_api(test: impl AsyncFn(TestBroker, Api, Trouble)) {
+fn in_each_api(sweep: &Sweep, test: impl AsyncFn(TestBroker, Api, Trouble)) {
     use Api::{ExactlyOnce, Run, ShareRun, ShareSink, Sink, Transform};
     for api in [Run, Sink, ShareRun, ShareSink, Transform, ExactlyOnce] {
-        for trouble in TROUBLES {
+        for trouble in sweep.one_of(TROUBLES) {
             println!("{api:?}, {trouble:?}");
             run(async {
                 let broker = cluster(TestBroker::builder().auto_create_topics(false), 2, COUNT);
@@ -70,10 +71,10 @@ fn in_each_api(test: impl AsyncFn(TestBroker, Api, Trouble)) {
     }
 }
 
-#[test]
-fn a_letter_waits_for_its_topic_while_other_records_continue() {
-    for action in [FailRecord, Wait] {
-        in_each_api(async |broker, api, trouble| {
+sweep!(a_letter_waits_for_its_topic_while_other_records_continue);
+fn a_letter_waits_for_its_topic_while_other_records_continue(sweep: &Sweep) {
+    for action in sweep.one_of([FailRecord, Wait]) {
+        in_each_api(sweep, async |broker, api, trouble| {
             let service = start(&broker, api, action);
             sleep(MISSING_AFTER + SECOND * 15).await;
             let metrics = service.handle.metrics();
@@ -92,9 +93,9 @@ fn a_letter_waits_for_its_topic_while_other_records_continue() {
     }
 }
 
-#[test]
-fn a_letter_stops_the_processor_by_default_and_is_written_after_a_restart() {
-    in_each_api(async |broker, api, trouble| {
+sweep!(a_letter_stops_the_processor_by_default_and_is_written_after_a_restart);
+fn a_letter_stops_the_processor_by_default_and_is_written_after_a_restart(sweep: &Sweep) {
+    in_each_api(sweep, async |broker, api, trouble| {
         let error = start(&broker, api, Default::default()).error().await;
         trouble.assert_named(&error, "dead");
         assert!(error.to_string().contains("t-0 at offset 5:"), "{error}");
@@ -104,9 +105,9 @@ fn a_letter_stops_the_processor_by_default_and_is_written_after_a_restart() {
     });
 }
 
-#[test]
-fn an_operator_can_skip_a_waiting_letter() {
-    in_each_api(async |broker, api, _| {
+sweep!(an_operator_can_skip_a_waiting_letter);
+fn an_operator_can_skip_a_waiting_letter(sweep: &Sweep) {
+    in_each_api(sweep, async |broker, api, _| {
         let service = start(&broker, api, Wait);
         sleep(SECOND * 10).await;
         let partition = TopicPartition::new("t", 0);
@@ -116,9 +117,9 @@ fn an_operator_can_skip_a_waiting_letter() {
     });
 }
 
-#[test]
-fn the_letter_of_an_unwritable_output_waits_for_its_own_topic() {
-    with_each_trouble(async |broker, mode, trouble| {
+sweep!(the_letter_of_an_unwritable_output_waits_for_its_own_topic);
+fn the_letter_of_an_unwritable_output_waits_for_its_own_topic(sweep: &Sweep) {
+    with_each_trouble(sweep, async |broker, mode, trouble| {
         trouble.begin(&broker, "dead");
         let processor = mode(processor(&broker)).dead_letter_topic("dead");
         let service = start_routing(processor.on_unwritable_topic(FailRecord), is_victim);
