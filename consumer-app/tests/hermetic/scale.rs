@@ -1,10 +1,12 @@
 //! With many partitions, idle ones add no requests or messages, and the cost of active ones grows at most linearly.
 
 use actor_kit::{Sweep, sweep};
-use consumer_app::{Consumer, Metrics};
+use consumer_app::{Consumer, Metrics, TopicPartition};
 use futures_util::future::join_all;
-use test_broker::{ApiKey, RequestSummary, TestBroker};
+use test_broker::{ApiKey, Fault, RequestSummary, ResponseError, TestBroker};
+use tokio::task::yield_now;
 
+use crate::support::delivered::Delivered;
 use crate::support::traffic::fetches;
 use crate::support::{broker_of, poll, produce, produce_each, reader_of, run, settle, tp};
 
@@ -163,4 +165,36 @@ fn concurrent_offset_lookups_share_a_few_requests_per_node() {
             assert!(requests <= 60, "{requests} requests for {count} partitions");
         });
     }
+}
+
+/// One failed lookup sends the buffer a message for each partition. Actix handles at most 256 of them before it runs
+/// the other actors, whose responses, offers and leader changes must keep their order.
+#[test]
+fn m13_fetching_continues_while_1000_messages_wait_for_the_buffer() {
+    run(async {
+        let broker = broker_of(2, 2);
+        broker.create_topic("denied", 2_000).unwrap();
+        let denial = Fault::error(ResponseError::TopicAuthorizationFailed);
+        broker.inject(denial.on(ApiKey::ListOffsets).topic("denied"));
+        let mut consumer = reader_of(&broker, 2, &[]).await;
+        assert!(poll(&mut consumer).await.is_empty());
+        // These partitions have the same leader.
+        let denied = (0..1_000).map(|index| TopicPartition::new("denied", 2 * index));
+        let before = metrics(&consumer).await.messages;
+        consumer.assign(denied.chain([tp(0), tp(1)])).await.unwrap();
+        broker.move_leader("t", 0, 2).unwrap();
+        // The paused clock stands still meanwhile, so some responses arrive in the middle of the burst.
+        for _ in 0..50 {
+            produce_each(&broker, 0..2, 1);
+            yield_now().await;
+        }
+        settle().await;
+        assert!(metrics(&consumer).await.messages - before > 1_000);
+        consumer.assign([tp(0), tp(1)]).await.unwrap();
+        let mut delivered = Delivered::default();
+        delivered.read_to(&mut consumer, 100).await;
+        produce_each(&broker, 0..2, 1);
+        delivered.read_to(&mut consumer, 102).await;
+        assert_eq!(metrics(&consumer).await.unasked_partitions, 0);
+    });
 }
