@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
+use actor_kit::{Sweep, sweep};
 use consumer_app::health::{Health, ProblemKind};
 use consumer_app::processor::{Order, Overloaded, Route};
 
@@ -165,19 +166,23 @@ fn the_limit_follows_a_capacity_that_falls_and_returns() {
     });
 }
 
+sweep!(varying_call_times_do_not_lower_the_limit);
 /// Also Vector #7371, in which varying call times keep the limit far below the capacity.
-#[test]
-fn varying_call_times_do_not_lower_the_limit() {
+fn varying_call_times_do_not_lower_the_limit(sweep: &Sweep) {
+    let slots: usize = sweep.size(30, 100);
+    let records = 600 * slots;
     let handled = |configure: fn(ConsumerBuilder) -> Processor| {
         run(async {
-            let broker = backlog(18_000);
-            let service =
-                Service::start(configure(member(&broker)).concurrency(30), async |record| {
+            let broker = backlog(records as i64);
+            let service = Service::start(
+                configure(member(&broker)).concurrency(slots),
+                async |record| {
                     // Exponential, with a mean of one usual call.
                     let uniform = fastrand::Rng::with_seed(record.offset() as u64).f64();
                     sleep(CALL.mul_f64(-(1.0 - uniform).ln())).await;
                     Ok(())
-                });
+                },
+            );
             until(|| service.journal.len() > 0).await;
             sleep(SECOND * 10).await;
             service.journal.len()
@@ -186,7 +191,7 @@ fn varying_call_times_do_not_lower_the_limit() {
     let fixed = handled(|member| member.processor(["t"]).order(Order::Unordered));
     let adapted = handled(adaptive);
     println!("{adapted} of {fixed}");
-    assert!(fixed < 18_000 && adapted * 100 >= fixed * 95);
+    assert!(fixed < records && adapted * 100 >= fixed * 95);
 }
 
 #[test]

@@ -309,8 +309,10 @@ fn a_slow_handler_holds_no_transaction_open_and_delays_only_what_the_mode_orders
     }
 }
 
-#[test]
-fn t04_t17_the_first_position_and_filtered_records_commit_and_an_idle_member_does_not() {
+sweep!(t04_t17_the_first_position_and_filtered_records_commit_and_an_idle_member_does_not);
+fn t04_t17_the_first_position_and_filtered_records_commit_and_an_idle_member_does_not(
+    sweep: &Sweep,
+) {
     run(async {
         let broker = versioned(2, 1, 2);
         let latest = || pipeline(member(&broker).auto_offset_reset(OffsetReset::Latest));
@@ -320,11 +322,11 @@ fn t04_t17_the_first_position_and_filtered_records_commit_and_an_idle_member_doe
                 .times(1),
         );
         let service = start(latest(), succeed);
-        sleep(SECOND * 200).await;
+        sleep(SECOND * sweep.size(200, 600)).await;
         assert_eq!((committed(&broker, 0), commits(&broker)), (2, 1));
         // The record at offset 2 has no output.
         extend(&broker, 0, 2..3);
-        sleep(SECOND * 200).await;
+        sleep(SECOND * sweep.size(200, 600)).await;
         assert_eq!((committed(&broker, 0), commits(&broker)), (3, 2));
         service.stop().await;
         extend(&broker, 0, 3..10);
