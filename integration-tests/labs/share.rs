@@ -133,7 +133,7 @@ pub(crate) fn run(arguments: Arguments) -> Result<bool> {
     let records = arguments.records;
     ensure!(
         arguments.binary.is_file(),
-        "{} does not exist; run `cargo build --profile dist`, or pass --binary",
+        "{} does not exist; run `cargo build -p consumer-app --profile dist`, or pass --binary",
         arguments.binary.display()
     );
     let kafka = Cluster::builder()

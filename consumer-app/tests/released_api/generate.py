@@ -5,7 +5,7 @@ Run it at each release. It keeps every line of the earlier releases, and adds no
 It reads the rustdoc JSON of Rust 1.95:
 
     RUSTC_BOOTSTRAP=1 RUSTDOCFLAGS='-Zunstable-options --output-format json --document-hidden-items' \\
-        cargo doc --workspace --exclude integration-tests --exclude stage-bench --lib --no-deps --all-features
+        cargo doc --workspace --exclude integration-tests --exclude stage-bench --exclude test-features --lib --no-deps --all-features
     consumer-app/tests/released_api/generate.py target/doc/*.json
 
 A visible path can lead into another crate's hidden module, so rustdoc must describe the hidden items too.

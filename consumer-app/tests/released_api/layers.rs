@@ -17,7 +17,7 @@ const LAYERS: [&[&str]; 8] = [
     ],
     &["fetch-actor", "processor-machine"],
     &["consumer-app"],
-    &["integration-tests", "stage-bench"],
+    &["integration-tests", "stage-bench", "test-features"],
 ];
 
 fn layer(name: &str) -> Option<usize> {
