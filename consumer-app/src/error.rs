@@ -6,7 +6,7 @@ use buffer_actor::PartitionError;
 use buffer_actor::messages::NoPosition;
 use coordinator_actor::GroupError;
 use coordinator_actor::assign::AssignError;
-use kafka_types::{ErrorCode, TopicPartition};
+use kafka_types::{ErrorCode, Recovery, TopicPartition};
 use kafka_wire::WireError;
 use record_batch::BatchError;
 use share_actor::ShareError;
@@ -240,7 +240,12 @@ impl Error {
     /// ```
     pub fn needs_operator(&self) -> bool {
         match self {
-            Self::Unreachable { source } => !source.is_retriable(),
+            // The consumer returns an ambiguous error only after it has lasted.
+            Self::Unreachable { source }
+            | Self::BrokerUnusable { source }
+            | Self::Share(ShareError::Coordinator(source) | ShareError::Session(source)) => {
+                !source.is_retriable() || source.is_ambiguous()
+            }
             Self::Partition(
                 PartitionError::TopicAuthorizationFailed { .. }
                 | PartitionError::CorruptMessage { .. }
@@ -273,7 +278,7 @@ impl Error {
                     | PartitionError::InvalidTopic { .. }
             ),
             Self::UnknownTopic { error, .. } | Self::OffsetsUnknown { error, .. } => {
-                error.is_retriable()
+                error.recovery() == Recovery::Transient
             }
             Self::GroupsUnknown { is_retriable, .. } => *is_retriable,
             Self::BrokerUnusable { source } => source.is_retriable(),

@@ -232,12 +232,15 @@ impl GroupError {
     /// Whether the call that returned this error may succeed if it is repeated later.
     pub const fn is_retriable(&self) -> bool {
         match self {
+            Self::TimedOut {
+                last: Some(cause), ..
+            } => !cause.is_ambiguous(),
             Self::RebalanceInProgress { .. }
             | Self::TimedOut { .. }
             | Self::PartitionsRevoked { .. } => true,
             Self::Refused { error, .. } => matches!(*error, ErrorCode::GROUP_MAX_SIZE_REACHED),
             Self::OffsetRefused { error, .. } | Self::OffsetsUnreadable { error, .. } => {
-                error.is_retriable()
+                error.is_retried()
             }
             Self::FinalCommitFailed { source, .. } => source.is_retriable(),
             _ => false,

@@ -300,9 +300,9 @@ impl WireError {
             | Self::Truncated { .. }
             | Self::Correlation { .. }
             | Self::ShutDown { .. } => true,
-            Self::Rejected { code, .. } if *code == ErrorCode::UNKNOWN_SERVER_ERROR => true,
+
             Self::Refused { .. } if self.is_misrouted() => true,
-            Self::Refused { code, .. } | Self::Rejected { code, .. } => code.is_retriable(),
+            Self::Refused { code, .. } | Self::Rejected { code, .. } => code.is_retried(),
             Self::Authentication { reason, .. } => reason.is_retriable(),
             Self::FrameLength { .. }
             | Self::HttpServer { .. }
@@ -312,6 +312,20 @@ impl WireError {
             | Self::Encode { .. }
             | Self::UnsupportedVersion { .. }
             | Self::Unguarded { .. } => false,
+        }
+    }
+
+    /// Whether the error is retriable at first, but final once it has lasted for `default.api.timeout.ms`.
+    #[doc(hidden)]
+    pub const fn is_ambiguous(&self) -> bool {
+        match self {
+            Self::Refused { code, .. }
+            | Self::Rejected { code, .. }
+            | Self::Authentication {
+                reason: AuthenticationError::Failed(code),
+                ..
+            } => code.is_ambiguous(),
+            _ => false,
         }
     }
 

@@ -80,7 +80,7 @@ impl PartitionCounts {
             }
             if let Some(&error) = errors.get(&call.topic) {
                 let is_rejected =
-                    error == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION || !error.is_retriable();
+                    error == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION || !error.is_retried();
                 call.error = error;
                 call.rejected_until =
                     is_rejected.then(|| call.rejected_until.unwrap_or(rejected_until));

@@ -87,7 +87,7 @@ impl Missing {
         } else if let Some(until) = self.unknown_until.take() {
             unknown.remove(&(until, name.clone()));
         }
-        code.filter(|code| !code.is_retriable())
+        code.filter(|code| !code.is_retried())
     }
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kafka_types::ErrorCode;
+use kafka_types::{ErrorCode, Recovery};
 use kafka_wire::WireError;
 
 /// A record was not acknowledged. It may still have been written, if a response was lost.
@@ -138,7 +138,7 @@ impl ProduceError {
     pub fn is_retriable(&self) -> bool {
         match self {
             Self::TimedOut { .. } => true,
-            Self::Rejected { code, .. } => code.is_retriable(),
+            Self::Rejected { code, .. } => code.recovery() == Recovery::Transient,
             Self::Connection { source, .. } => source.is_retriable(),
             Self::UnknownTopic { .. }
             | Self::UnknownPartition { .. }
@@ -171,9 +171,15 @@ impl ProduceError {
         }
     }
 
-    /// Whether the producer retries until the deadline. A new topic takes time to reach every broker.
+    /// Whether the producer sends the records again.
     pub(crate) fn is_transient(&self) -> bool {
-        self.is_retriable() || matches!(self, Self::UnknownTopic { .. })
+        self.is_retriable() || self.is_ambiguous()
+    }
+
+    /// Whether the error becomes final if it lasts for the delivery timeout. A new topic takes time to reach every broker.
+    pub(crate) fn is_ambiguous(&self) -> bool {
+        matches!(self, Self::UnknownTopic { .. })
+            || self.rejection().is_some_and(ErrorCode::is_ambiguous)
     }
 
     /// The topic, if it takes no record at all: it is missing, an ACL denies it, or it is one that clients may not write or create.

@@ -46,8 +46,8 @@ pub struct Unavailable {
     pub error: Option<ProduceError>,
     /// The consecutive failures, including those in earlier transactions.
     pub(crate) failures: u32,
-    /// Since when all of them have reported a missing topic.
-    pub(crate) missing_since: Option<Instant>,
+    /// Since when all of them have been ambiguous errors, such as a missing topic.
+    pub(crate) ambiguous_since: Option<Instant>,
 }
 
 impl Unavailable {
@@ -58,7 +58,7 @@ impl Unavailable {
             partition,
             error: None,
             failures: 0,
-            missing_since: None,
+            ambiguous_since: None,
         }
     }
 

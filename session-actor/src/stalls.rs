@@ -238,8 +238,8 @@ impl Stalls {
 /// all other codes at once.
 const fn is_retried_silently(code: ErrorCode) -> bool {
     match code {
-        ErrorCode::UNKNOWN_SERVER_ERROR | ErrorCode::OFFSET_OUT_OF_RANGE => true,
+        ErrorCode::OFFSET_OUT_OF_RANGE => true,
         ErrorCode::CORRUPT_MESSAGE => false,
-        _ => code.is_retriable(),
+        _ => code.is_retried(),
     }
 }

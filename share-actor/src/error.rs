@@ -90,11 +90,10 @@ impl ShareError {
         match self {
             Self::Coordinator(error) | Self::Session(error) => error.is_retriable(),
             Self::Rejected { error, .. } | Self::Partition { error, .. } => {
-                error.is_retriable()
+                error.is_retried()
                     || matches!(
                         *error,
-                        ErrorCode::UNKNOWN_SERVER_ERROR
-                            | ErrorCode::FENCED_STATE_EPOCH
+                        ErrorCode::FENCED_STATE_EPOCH
                             | ErrorCode::UNKNOWN_MEMBER_ID
                             | ErrorCode::FENCED_MEMBER_EPOCH
                             | ErrorCode::GROUP_MAX_SIZE_REACHED

@@ -393,7 +393,7 @@ impl<D> BufferMachine<D> {
             // The consumer's metadata is newer than the broker's, so the fetch is retried after a backoff, without a
             // metadata refresh.
             ErrorCode::UNKNOWN_LEADER_EPOCH => self.back_off(now, id, BackoffKind::Exponential),
-            ErrorCode::UNKNOWN_SERVER_ERROR => {
+            code if code.is_unexplained() => {
                 effects.push(Effect::Troubled {
                     name,
                     error_code,

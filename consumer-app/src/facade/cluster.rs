@@ -120,7 +120,7 @@ impl Failure {
     fn is_retriable(&self) -> bool {
         match self {
             Self::Wire(error) => error.is_retriable(),
-            Self::Response(.., code) => code.is_retriable(),
+            Self::Response(.., code) => code.is_retried(),
         }
     }
 }

@@ -313,10 +313,10 @@ fn a_response_without_the_partition_is_no_acknowledgement() {
     run(async {
         let test = Fixture::new().await;
         // The body is a Produce v12 response with no topics, throttle time or tags.
-        test.broker
-            .inject(Fault::answer_body(vec![1, 0, 0, 0, 0, 0]).on(ApiKey::Produce));
-        let error = test.send(0, 0).await.unwrap_err();
-        assert!(error.to_string().contains("omits the partition"), "{error}");
+        let empty = Fault::answer_body(vec![1, 0, 0, 0, 0, 0]);
+        test.broker.inject(empty.on(ApiKey::Produce).times(2));
+        test.send(0, 0).await.unwrap();
+        assert_eq!(test.requests(), 3);
     });
 }
 

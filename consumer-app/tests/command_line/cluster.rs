@@ -96,7 +96,7 @@ fn all_groups_never_omits_a_group_silently() {
     );
 
     broker.inject(
-        Fault::error(ResponseError::UnknownServerError)
+        Fault::error(ResponseError::InvalidRequest)
             .on(ApiKey::ListGroups)
             .node(2),
     );

@@ -189,6 +189,8 @@ sweep!(b185_b186_b188_every_fetch_partition_error_is_reported_or_retried);
 fn b185_b186_b188_every_fetch_partition_error_is_reported_or_retried(sweep: &Sweep) {
     // Java also retries these codes silently, because they clear by themselves or after a metadata refresh.
     let quiet = [-1, 1, 3, 6, 9, 56, 74, 75, 78, 100, 103];
+    // These are reported only if they last: the codes of hosted services, UNRELEASED_INSTANCE_ID and the undefined ones.
+    let ambiguous = [8, 44, 111, -2, 999, i16::MIN, i16::MAX];
     for code in sweep.one_in(6, all_codes()) {
         run(async {
             let broker = broker_with(&[3, 0]);
@@ -199,7 +201,7 @@ fn b185_b186_b188_every_fetch_partition_error_is_reported_or_retried(sweep: &Swe
             let errors = poll_for(&mut consumer, Duration::from_secs(20), &mut delivered).await;
             assert_eq!(delivered.next(&tp(0)), 0, "{code:?}");
             assert_eq!(delivered.next(&tp(1)), 2, "{code:?}");
-            let is_quiet = quiet.contains(&code.code());
+            let is_quiet = quiet.contains(&code.code()) || ambiguous.contains(&code.code());
             assert_eq!(errors.is_empty(), is_quiet, "{code:?}: {errors:?}");
             for error in errors {
                 assert_eq!(error.partition(), Some(&tp(0)), "{code:?}");

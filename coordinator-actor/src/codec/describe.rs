@@ -32,7 +32,7 @@ pub(super) async fn send(
         match ErrorCode(group.error_code) {
             ErrorCode::NONE => Ok(Some(description(group, version, config))),
             ErrorCode::GROUP_ID_NOT_FOUND => Ok(Some(Description::default())),
-            error if error.is_retriable() => Err(error),
+            error if error.is_retried() => Err(error),
             _ => Ok(None),
         },
     ))

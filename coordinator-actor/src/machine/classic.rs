@@ -30,7 +30,7 @@ use self::leaving::LastJoin;
 use self::restart::Restart;
 use self::topics::Topics;
 use super::context::{Context, Retry};
-use super::finder::{is_transient, rejection_error};
+use super::finder::rejection_error;
 use super::membership::{Membership, poll_deadline};
 use super::ownership::Ownership;
 use crate::assign::{AssignError, Assignments, Assignor, RebalanceProtocol, common_protocol};
@@ -592,7 +592,7 @@ impl Membership for Classic {
                     instance_id: context.config.instance_id.clone(),
                 });
             }
-            error if is_transient(error) => self.retry.failed(context),
+            error if error.is_retried() => self.retry.failed(context),
             error => {
                 self.retry.rejected(context);
                 context.reject(rejection_error(context, error));

@@ -24,7 +24,7 @@ use self::names::TopicNames;
 use self::recreation::IdCheck;
 use self::sent_fields::SentFields;
 use super::context::{Context, Retry};
-use super::finder::{is_transient, rejection_error};
+use super::finder::rejection_error;
 use super::membership::{Membership, poll_deadline};
 use super::ownership::Ownership;
 use crate::config::GroupConfig;
@@ -577,7 +577,10 @@ impl Membership for Consumer {
                 // creates the group again.
                 self.handle_group_error(ErrorCode::UNKNOWN_MEMBER_ID, message, context);
             }
-            error if is_transient(error) => self.retry.failed(context),
+            // As in Java, a poll reports a static id that is in use at once. The member retries it too.
+            error if error.is_retried() && error != ErrorCode::UNRELEASED_INSTANCE_ID => {
+                self.retry.failed(context)
+            }
             error => match (error, &self.subscription) {
                 (ErrorCode::INVALID_REGULAR_EXPRESSION, Some(Subscription::Pattern(pattern))) => {
                     context.fail(GroupError::InvalidPattern {

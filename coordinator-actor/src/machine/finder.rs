@@ -103,7 +103,7 @@ impl Finder {
                 self.last_known = Some(peer.clone());
                 self.state = State::Known(peer);
             }
-            Ok(Response::Coordinator(Err(error))) if !is_transient(error) => {
+            Ok(Response::Coordinator(Err(error))) if !error.is_retried() => {
                 self.next = self.next.wrapping_add(1);
                 self.retry.rejected(context);
                 return Err(rejection_error(context, error));
@@ -160,12 +160,6 @@ impl Finder {
             context.push(Effect::Disconnect);
         }
     }
-}
-
-/// Whether a request that failed with this error code is retried without an immediate error for the application.
-/// UNKNOWN_SERVER_ERROR is included, because the application cannot act on it unless it persists.
-pub(super) fn is_transient(error: ErrorCode) -> bool {
-    error.is_retriable() || error == ErrorCode::UNKNOWN_SERVER_ERROR
 }
 
 pub(super) fn rejection_error(context: &Context<'_>, error: ErrorCode) -> GroupError {

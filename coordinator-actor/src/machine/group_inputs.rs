@@ -47,7 +47,7 @@ impl CoordinatorMachine {
         });
         // As in Java, a topic that does not exist yet is not an error.
         let rejected_topics: BTreeMap<_, _> =
-            missing.filter(|(_, error)| !error.is_retriable()).collect();
+            missing.filter(|(_, error)| !error.is_retried()).collect();
         for (topic, error) in &rejected_topics {
             if self.rejected_topics.get(topic) != Some(error) {
                 effects.push(Effect::ReportOnce(GroupError::TopicRefused {

@@ -245,7 +245,7 @@ impl CommittedOffsets {
                 // OffsetFetch is also retried after UNKNOWN_MEMBER_ID and STALE_MEMBER_EPOCH, although Kafka does not
                 // mark them as retriable. The request can succeed once the member has rejoined or received its new
                 // epoch.
-                let is_retriable = error.is_retriable()
+                let is_retriable = error.is_retried()
                     || matches!(
                         error,
                         ErrorCode::UNKNOWN_MEMBER_ID | ErrorCode::STALE_MEMBER_EPOCH
@@ -305,7 +305,7 @@ impl CommittedOffsets {
                     positions.push((*partition, wanted.epoch, committed));
                     false
                 }
-                Some(Err(error)) if error.is_retriable() => {
+                Some(Err(error)) if error.is_retried() => {
                     again = true;
                     true
                 }
@@ -328,7 +328,7 @@ impl CommittedOffsets {
                 let found = fetched.iter();
                 let found = found.map(|(name, offset)| Ok((name.clone(), offset.clone()?)));
                 let found = match found.collect() {
-                    Err(error) if ErrorCode::is_retriable(error) => {
+                    Err(error) if ErrorCode::is_retried(error) => {
                         again = true;
                         return true;
                     }
@@ -350,7 +350,7 @@ impl CommittedOffsets {
                         call.found.insert(name.clone(), offset.clone());
                     }
                     Err(error)
-                        if error.is_retriable()
+                        if error.is_retried()
                             && *error != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION =>
                     {
                         again = true;

@@ -48,7 +48,7 @@ impl AuthenticationError {
     pub const fn is_retriable(&self) -> bool {
         match self {
             Self::NoToken(_) | Self::ProviderUnavailable(_) => true,
-            Self::Failed(code) => code.is_retriable(),
+            Self::Failed(code) => code.is_retried(),
             Self::Refused(_)
             | Self::Mechanism { .. }
             | Self::Impostor(_)

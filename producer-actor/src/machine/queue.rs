@@ -89,8 +89,8 @@ pub(super) struct Queue {
     pub(super) last_error: Option<ProduceError>,
     /// The time of the first of those failures.
     pub(super) failing_since: Option<Instant>,
-    /// Since when every failure has reported a missing topic.
-    pub(super) missing_since: Option<Instant>,
+    /// Since when every failure has been the same ambiguous error, such as a missing topic.
+    pub(super) ambiguous_since: Option<Instant>,
 }
 
 impl Queue {
@@ -141,6 +141,6 @@ impl Queue {
 
     pub(super) fn reset_failures(&mut self) {
         self.failing_since = None;
-        (self.failures, self.last_error, self.missing_since) = (0, None, None);
+        (self.failures, self.last_error, self.ambiguous_since) = (0, None, None);
     }
 }

@@ -238,7 +238,7 @@ impl Writer {
     /// Whether records wait for a missing topic, and fail at their deadline.
     pub(super) fn awaits_topic(&self) -> bool {
         self.queues.values().any(|queue| {
-            queue.missing_since.is_some()
+            queue.ambiguous_since.is_some()
                 && !queue.waiting.is_empty()
                 && self.policy_of(queue) != Some(UnwritableTopic::Wait)
         })
@@ -269,7 +269,7 @@ impl Writer {
         let not_before = match (self.policy_of(queue), self.sequences.mode) {
             (Some(UnwritableTopic::Wait), _) => return None,
             (None | Some(UnwritableTopic::Fail), Mode::Plain) => None,
-            _ => Some(queue.missing_since?),
+            _ => Some(queue.ambiguous_since?),
         };
         let (run, call) = queue
             .runs()

@@ -68,14 +68,15 @@ fn a_sequence_error_starts_a_new_epoch() {
 #[test]
 fn the_batch_after_an_abandoned_one_is_not_mistaken_for_it() {
     for fault in [
-        Fault::silence(),
+        Fault::silence().times(1),
         Fault::error(ResponseError::UnknownServerError),
     ] {
         run(async {
             let (broker, producer) = idempotent(TestBroker::builder());
-            broker.inject(fault.on(ApiKey::Produce).after_applying().times(1));
+            let fault = broker.inject(fault.on(ApiKey::Produce).after_applying());
             let result = timeout(SECOND, producer.send_all(numbered([0]))).await;
             assert!(!matches!(result, Ok(Ok(()))));
+            broker.remove_fault(fault);
             producer.send_all(numbered([1])).await.unwrap();
             assert_eq!(numbers(&broker).await, [0, 1]);
         });

@@ -59,7 +59,7 @@ fn renewal_interval(lock_timeout: Duration) -> Duration {
 /// Whether the same acknowledgement may succeed later, such as after the share coordinator has moved. Locks do not follow a
 /// partition to its next leader, and acknowledgements fail with their session.
 const fn is_retriable(code: ErrorCode) -> bool {
-    code.is_retriable()
+    code.is_retried()
         && !is_partition_gone(code)
         && !matches!(
             code,

@@ -344,7 +344,9 @@ impl Session {
 
     /// After a request-level error the broker's epoch is unknown, so the session is opened again. That keeps the locks.
     fn rejected(&mut self, api: ApiKey, code: ErrorCode, cx: &mut Context) {
-        if code == ErrorCode::SHARE_SESSION_NOT_FOUND || self.epoch == OPEN {
+        if code == ErrorCode::SHARE_SESSION_NOT_FOUND
+            || (self.epoch == OPEN && !code.is_unexplained())
+        {
             self.lose_locks(&AcknowledgeError::Rejected(code), cx);
         }
         for ledger in self.ledgers.values_mut() {

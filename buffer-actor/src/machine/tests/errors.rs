@@ -33,7 +33,8 @@ fn b185_b186_b188_partition_with_a_fetch_error_is_retried_after_a_backoff_while_
         (-1, false, false, 120),
         (29, false, true, 1200),
         (2, false, true, 1200),
-        (4242, false, true, 1200),
+        (42, false, true, 1200),
+        (4242, false, false, 120),
     ];
     for (code, refresh, reported, backoff_ms) in table {
         let (mut world, first) = World::fetching(2);

@@ -362,11 +362,6 @@ const fn is_transient(error: &GroupError) -> bool {
         || is_too_large(error)
         || matches!(
             error,
-            GroupError::CommitFailed { .. }
-                | GroupError::NotAssigned { .. }
-                | GroupError::OffsetRefused {
-                    error: ErrorCode::UNKNOWN_SERVER_ERROR,
-                    ..
-                }
+            GroupError::CommitFailed { .. } | GroupError::NotAssigned { .. }
         )
 }

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use buffer_actor::{MovedEnds, PartitionState, ReadLimit};
 use futures_util::future::Either;
+use kafka_types::Recurrence;
 use processor_machine::{Arrival, LogId, LogView, OrderKey, Oversized, Position, Shortage};
 use record_batch::{PackedRecord, Record};
 use tokio::time::sleep;
@@ -24,11 +25,14 @@ use crate::processor::model::settings::{Order, RECORD_OVERHEAD};
 use crate::processor::shared::position::follow_jump;
 use crate::processor::shared::{Shared, State};
 use crate::reader::{Demand, Sink};
-use crate::{Consumer, Records, TopicPartition};
+use crate::{Consumer, Error, GroupError, Records, TopicPartition};
 
 /// The time between reviews of the partitions whose records wait in the consumer.
 const REVIEW_INTERVAL: Duration = Duration::from_millis(100);
 const POLL_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The brokers' default `group.consumer.max.session.timeout.ms`.
+const LONGEST_SESSION: Duration = Duration::from_secs(60);
 
 pub(crate) struct Intake<'a> {
     shared: &'a Shared,
@@ -45,6 +49,8 @@ pub(crate) struct Intake<'a> {
     /// In a redrive, the latest letter's original partition.
     last_origin: Option<TopicPartition>,
     has_reported_missing_origin: bool,
+    /// The rejections of the member that may end by themselves.
+    rejections: Recurrence,
 }
 
 impl<'a> Intake<'a> {
@@ -59,6 +65,7 @@ impl<'a> Intake<'a> {
             moved_ends: shared.settings.has_delay().then(MovedEnds::default),
             last_origin: None,
             has_reported_missing_origin: false,
+            rejections: Recurrence::default(),
         }
     }
 
@@ -85,7 +92,7 @@ impl<'a> Intake<'a> {
             let polled = yielding(polling).await;
             match polled {
                 Ok(()) => {}
-                Err(error) if !error.needs_operator() => shared.tolerate(error),
+                Err(error) if !self.is_final(&error) => shared.tolerate(error),
                 // The first error is the result; this one repeats until the close.
                 Err(_) if shared.with(|state| state.scheduler.is_halted()) => {
                     sleep(REVIEW_INTERVAL).await
@@ -93,6 +100,20 @@ impl<'a> Intake<'a> {
                 Err(error) => shared.fail(error.into()),
             }
         }
+    }
+
+    /// A poll reports at once that the member's static id is in use, although the session of a crashed predecessor expires.
+    fn is_final(&mut self, error: &Error) -> bool {
+        if let Error::Group(error) = error
+            && let GroupError::Refused { error, .. } = **error
+            && error.is_ambiguous()
+        {
+            let limit = self.shared.consumer.config().default_api_timeout();
+            return self
+                .rejections
+                .has_lasted(actor_kit::now(), limit.max(LONGEST_SESSION));
+        }
+        error.needs_operator()
     }
 
     fn review(&mut self, consumer: &Consumer) {

@@ -143,7 +143,6 @@ fn b127_permanent_commit_errors_map_to_their_variants() {
         (ResponseError::OffsetMetadataTooLarge, false),
         (ResponseError::InvalidCommitOffsetSize, false),
         (ResponseError::TopicAuthorizationFailed, false),
-        (ResponseError::UnknownServerError, false),
         (ResponseError::UnknownMemberId, true),
         (ResponseError::IllegalGeneration, true),
     ] {

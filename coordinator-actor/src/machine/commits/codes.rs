@@ -6,19 +6,6 @@ use crate::error::GroupError;
 use crate::machine::context::Context;
 use crate::machine::finder::rejection_error;
 
-/// Whether the error code is a transient coordinator or network failure, after which the member may send the same
-/// commit again.
-pub(super) const fn is_retried(code: ErrorCode) -> bool {
-    matches!(
-        code,
-        ErrorCode::COORDINATOR_LOAD_IN_PROGRESS
-            | ErrorCode::COORDINATOR_NOT_AVAILABLE
-            | ErrorCode::NOT_COORDINATOR
-            | ErrorCode::REQUEST_TIMED_OUT
-            | ErrorCode::NETWORK_EXCEPTION
-    )
-}
-
 /// Whether the coordinator does not know the topic or the partition.
 pub(super) const fn is_missing(code: ErrorCode) -> bool {
     matches!(

@@ -6,8 +6,8 @@ use kafka_types::{ErrorCode, TopicPartition};
 use kafka_wire::WireError;
 
 use super::codes::{
-    commit_error, is_about_the_member, is_about_the_partition, is_missing, is_retried,
-    may_be_too_large, severity,
+    commit_error, is_about_the_member, is_about_the_partition, is_missing, may_be_too_large,
+    severity,
 };
 use super::{Commits, Ended, Requester, Waiter, topics};
 use crate::error::GroupError;
@@ -138,7 +138,7 @@ impl Commits {
                         ErrorCode::ILLEGAL_GENERATION if epoch_moved && identity.is_some() => {
                             Fate::Retried(error)
                         }
-                        _ if is_retried(code) => Fate::Retried(error),
+                        _ if code.is_retried() => Fate::Retried(error),
                         _ => Fate::Failed(error),
                     };
                     // The retry backoff delays the commits of all partitions, so a non-retriable error that concerns

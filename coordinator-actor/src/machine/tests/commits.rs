@@ -62,6 +62,7 @@ fn b127_b128_a_manual_commit_is_retried_after_a_retriable_error_code_and_fails_o
         E::NOT_COORDINATOR,
         E::REQUEST_TIMED_OUT,
         E::REBALANCE_IN_PROGRESS,
+        E::UNKNOWN_SERVER_ERROR,
     ];
     for code in retried {
         let mut world = World::member(eager(), &["t-0"]);
@@ -90,7 +91,7 @@ fn b127_b128_a_manual_commit_is_retried_after_a_retriable_error_code_and_fails_o
         (E::TOPIC_AUTHORIZATION_FAILED, |e| {
             matches!(e, GroupError::OffsetRefused { .. })
         }),
-        (E::UNKNOWN_SERVER_ERROR, |e| {
+        (E::INVALID_REQUEST, |e| {
             matches!(e, GroupError::OffsetRefused { .. })
         }),
         (E::FENCED_INSTANCE_ID, |e| {
@@ -192,15 +193,15 @@ fn a_commit_made_during_a_rebalance_is_sent_after_the_member_has_rejoined() {
 }
 
 #[test]
-fn a_commit_fails_if_the_offset_commit_response_omits_its_partition() {
+fn a_commit_is_retried_if_the_offset_commit_response_omits_its_partition() {
     let mut world = World::new(eager());
     let call = world.commit(&[("t-0", 1)]);
     world.find();
     world.respond("OffsetCommit", Response::OffsetCommit(BTreeMap::new()));
-    assert!(matches!(
-        world.committed[&call],
-        Err(GroupError::OffsetRefused { .. })
-    ));
+    assert!(!world.committed.contains_key(&call));
+    world.pass(Duration::from_millis(120));
+    world.commit_ok();
+    assert!(world.committed[&call].is_ok());
 }
 
 #[test]

@@ -260,9 +260,9 @@ fn b165_b166_fenced_instance_id_is_the_only_heartbeat_error_that_stops_a_subscri
         ErrorCode::UNRELEASED_INSTANCE_ID,
         ErrorCode::INVALID_REGULAR_EXPRESSION,
         ErrorCode::TOPIC_AUTHORIZATION_FAILED,
-        ErrorCode(999),
     ];
     let passing = [
+        ErrorCode(999),
         ErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
         ErrorCode::COORDINATOR_NOT_AVAILABLE,
         ErrorCode::NOT_COORDINATOR,

@@ -40,9 +40,8 @@ const fn is_recoverable(code: ErrorCode) -> bool {
                 | ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER
                 | ErrorCode::TRANSACTION_COORDINATOR_FENCED
                 | ErrorCode::OPERATION_NOT_ATTEMPTED
-                | ErrorCode::BROKER_NOT_AVAILABLE
-                | ErrorCode::UNKNOWN_SERVER_ERROR
         )
+        || code.is_unexplained()
 }
 
 const fn is_membership(code: ErrorCode) -> bool {
@@ -81,7 +80,10 @@ pub(super) fn of_output(id: &Arc<str>, failure: SendFailure) -> TransactionError
         _ if failure.error.is_caused_by_record() => {
             TransactionError::Aborted(AbortCause::Message(failure))
         }
-        Some(code) if is_recoverable(code) => transient(ApiKey::Produce, code),
+        // The writer returns an ambiguous error only after it has lasted.
+        Some(code) if is_recoverable(code) && !code.is_ambiguous() => {
+            transient(ApiKey::Produce, code)
+        }
         // The topic has lost the record's partition.
         Some(code @ ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => transient(ApiKey::Produce, code),
         Some(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED) => {
@@ -127,8 +129,8 @@ impl Failure {
             }
             _ if is_recoverable(code) && outside_transaction => return Self::Retry(source),
             // These codes show nothing about the transaction's state, and the abort must reach a result.
-            (ErrorCode::UNKNOWN_SERVER_ERROR | ErrorCode::BROKER_NOT_AVAILABLE, _)
-                if matches!(call.request, Request::End { commit: false, .. }) =>
+            _ if code.is_unexplained()
+                && matches!(call.request, Request::End { commit: false, .. }) =>
             {
                 return Self::Retry(source);
             }

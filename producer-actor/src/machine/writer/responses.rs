@@ -111,7 +111,7 @@ impl Writer {
         let patience = STALE_METADATA.min(self.config.delivery_timeout / 2);
         for route in strays {
             let queue = self.queue(&route);
-            let is_gone = (queue.missing_since).is_some_and(|since| now - since >= patience);
+            let is_gone = (queue.ambiguous_since).is_some_and(|since| now - since >= patience);
             if let Some(batch) = queue
                 .batch
                 .take_if(|batch| is_gone || !batch.may_be_written)
@@ -156,7 +156,7 @@ impl Writer {
             queue.state == State::Ready && self.lacks_producer_id(route)
         });
         let is_transient = match response {
-            Ok(Err(ErrorCode::UNKNOWN_SERVER_ERROR | ErrorCode::BROKER_NOT_AVAILABLE)) => {
+            Ok(Err(code)) if code.is_unexplained() => {
                 self.producer_id_failures += 1;
                 self.producer_id_failures <= PRODUCER_ID_RETRIES
             }
@@ -371,8 +371,10 @@ impl Writer {
         queue.state =
             State::BackingOff(now + self.config.retry.delay(queue.failures, self.jitter.next()));
         queue.failures = queue.failures.saturating_add(1);
-        let is_missing = matches!(error, ProduceError::UnknownTopic { .. });
-        queue.missing_since = is_missing.then(|| queue.missing_since.unwrap_or(now));
+        let is_same =
+            (queue.last_error.as_ref()).is_none_or(|last| last.rejection() == error.rejection());
+        let since = queue.ambiguous_since.filter(|_| is_same).unwrap_or(now);
+        queue.ambiguous_since = error.is_ambiguous().then_some(since);
         queue.last_error = Some(error);
     }
 }

@@ -217,9 +217,9 @@ impl Writer {
             found.error.clone_from(&queue.last_error);
             found.failures =
                 (earlier.map_or(0, |earlier| earlier.failures)).saturating_add(queue.failures);
-            found.missing_since = (queue.missing_since)
-                .map(|since| earlier.and_then(|it| it.missing_since).unwrap_or(since));
-            if (found.missing_since)
+            found.ambiguous_since = (queue.ambiguous_since)
+                .map(|since| earlier.and_then(|it| it.ambiguous_since).unwrap_or(since));
+            if (found.ambiguous_since)
                 .is_some_and(|since| now - since >= self.config.delivery_timeout)
                 && self.policy_of(queue) != Some(UnwritableTopic::Wait)
                 && queue.state != State::InFlight
