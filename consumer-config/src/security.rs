@@ -58,6 +58,7 @@ pub fn secured(
         config.socket_connection_setup_timeout(),
         config.socket_connection_setup_timeout_max(),
     );
+    adaptive.retry_refusals(config.default_api_timeout());
     if config.metadata_cluster_check_enable()
         && config.metadata_recovery_strategy() == MetadataRecoveryStrategy::Rebootstrap
     {

@@ -98,7 +98,9 @@ impl Connection {
             let (mut authenticator, mut authenticate_at) = (None, None);
             if let Some(method) = Method::of(connector) {
                 step = SetupStep::Authentication;
-                let ours = Authenticator::new(peer.clone(), method, &versions, client_id)?;
+                let refusals = Arc::clone(&history.refusals);
+                let ours =
+                    Authenticator::new(peer.clone(), method, &versions, client_id, refusals)?;
                 ours.begin(&mut writer);
                 writer.flush().await?;
                 authenticate_at = ours.finish(&mut reader, &mut writer).await?;

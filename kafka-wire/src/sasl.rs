@@ -8,6 +8,7 @@ mod error;
 mod oauthbearer;
 mod plain;
 mod provider;
+pub(crate) mod refusals;
 mod scram;
 #[cfg(test)]
 mod tests;

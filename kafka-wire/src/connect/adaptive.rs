@@ -11,6 +11,7 @@ use tokio::time::Instant;
 
 use super::{ClusterCheck, Connect, ConnectFuture};
 use crate::Address;
+use crate::sasl::refusals::Refusals;
 use crate::sasl::{Credentials, Provider};
 
 /// History older than this is discarded. A restarting broker also disconnects during ApiVersions, and must not stay on v0,
@@ -34,6 +35,12 @@ impl Adaptive {
     #[doc(hidden)]
     pub fn check_cluster(&mut self) {
         self.history.cluster_check = Some(Arc::default());
+    }
+
+    /// Makes the refusal of credentials that have worked retriable, until it has lasted for `limit`.
+    #[doc(hidden)]
+    pub fn retry_refusals(&mut self, limit: Duration) {
+        self.history.refusals = Arc::new(Mutex::new(Refusals::new(limit)));
     }
 
     /// Also limits the ApiVersions exchange to `request.timeout.ms`, as the Java client does.
@@ -75,6 +82,7 @@ pub struct SetupHistory {
     initial: AttemptParams,
     max_timeout: Duration,
     cluster_check: Option<Arc<ClusterCheck>>,
+    pub(crate) refusals: Arc<Mutex<Refusals>>,
     /// The parameters of each peer's next attempt, and the time of its last failure.
     peers: Mutex<HashMap<Address, (AttemptParams, Instant)>>,
 }
@@ -106,6 +114,7 @@ impl SetupHistory {
             },
             max_timeout: max_timeout.max(timeout),
             cluster_check: None,
+            refusals: Arc::default(),
             peers: Mutex::default(),
         }
     }

@@ -4,7 +4,7 @@
 //! This module also interprets the error codes of the exchange, and computes when re-authentication is due.
 
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -20,6 +20,7 @@ use tokio::time::Instant;
 use super::error::printable;
 use super::oauthbearer::OAuthBearer;
 use super::plain::Plain;
+use super::refusals::Refusals;
 use super::scram::Scram;
 use super::{
     AuthenticationError, BuiltIn, Conversation, Credentials, Exchange, Mechanism, Provider, Token,
@@ -70,6 +71,7 @@ pub struct Authenticator {
     handshake: Bytes,
     /// The negotiated version of SaslAuthenticate.
     version: i16,
+    refusals: Arc<Mutex<Refusals>>,
 }
 
 impl Authenticator {
@@ -78,6 +80,7 @@ impl Authenticator {
         method: Method,
         versions: &ApiVersionsMap,
         client_id: &str,
+        refusals: Arc<Mutex<Refusals>>,
     ) -> Result<Self, WireError> {
         let version = versions.choose(ApiKey::SaslHandshake, HANDSHAKE)?;
         let name = StrBytes::from_static_str(method.mechanism().as_str());
@@ -95,6 +98,7 @@ impl Authenticator {
             method,
             client_id: client_id.into(),
             handshake: frame.freeze(),
+            refusals,
         })
     }
 
@@ -118,11 +122,27 @@ impl Authenticator {
             self.decode(ApiKey::SaslHandshake, HANDSHAKE.max, body)?;
         self.check_handshake(&handshake)?;
         let authenticating = pin!(self.authenticate(reader, writer));
-        guarded(|| authenticating).await.map_err(|panic| {
+        let result = guarded(|| authenticating).await.map_err(|panic| {
             self.failed(AuthenticationError::Provider(format!(
                 "the SASL mechanism panicked: {panic}"
             )))
-        })?
+        })?;
+        self.classify(result)
+    }
+
+    /// Records the result of an exchange, and makes a refusal retriable unless it is final.
+    fn classify<T>(&self, mut result: Result<T, WireError>) -> Result<T, WireError> {
+        let mut refusals = self.refusals.lock().unwrap_or_else(PoisonError::into_inner);
+        let (broker, now) = (&self.peer.address, Instant::now().into_std());
+        if result.is_ok() {
+            refusals.accepted(broker);
+        } else if let Err(WireError::Authentication { reason, .. }) = &mut result
+            && let AuthenticationError::Refused(message) = reason
+            && !refusals.refused(broker, message, now)
+        {
+            *reason = AuthenticationError::TemporarilyRefused(std::mem::take(message));
+        }
+        result
     }
 
     async fn authenticate(

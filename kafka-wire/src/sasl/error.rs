@@ -41,13 +41,19 @@ pub enum AuthenticationError {
     /// A [`Provider`](super::Provider) failed temporarily, for example because the KDC is unreachable.
     #[error("{0}")]
     ProviderUnavailable(String),
+    /// The broker limits its rate of connections, or has rejected credentials that worked before. The latter becomes
+    /// [`Refused`](Self::Refused) if it lasts for `default.api.timeout.ms`.
+    #[error(
+        "the broker rejected the credentials (SASL_AUTHENTICATION_FAILED: {0}); if this lasts, check them and the broker's connection limits"
+    )]
+    TemporarilyRefused(String),
 }
 
 impl AuthenticationError {
     /// Whether a retry may succeed without intervention.
     pub const fn is_retriable(&self) -> bool {
         match self {
-            Self::NoToken(_) | Self::ProviderUnavailable(_) => true,
+            Self::NoToken(_) | Self::TemporarilyRefused(_) | Self::ProviderUnavailable(_) => true,
             Self::Failed(code) => code.is_retried(),
             Self::Refused(_)
             | Self::Mechanism { .. }

@@ -79,7 +79,7 @@ fn polls_back_off_while_an_error_lasts() {
 }
 
 #[test]
-fn an_authentication_failure_at_the_coordinator_is_reported_at_once() {
+fn an_authentication_failure_at_the_coordinator_is_final_once_it_has_lasted() {
     each(|protocol| async move {
         let broker = TestBroker::builder().nodes(2).topic("t", 1).sasl(["PLAIN"]);
         let broker = broker.start_in_memory().unwrap();
@@ -96,7 +96,8 @@ fn an_authentication_failure_at_the_coordinator_is_reported_at_once() {
             .set("sasl.jaas.config", jaas);
         let mut consumer = builder.spawn_local().unwrap();
         consumer.subscribe(["t"]).await.unwrap();
-        let errors = format!("{:?}", errors_within(&mut consumer, SECOND).await);
+        assert!(errors_within(&mut consumer, SECOND * 50).await.is_empty());
+        let errors = format!("{:?}", errors_within(&mut consumer, SECOND * 15).await);
         assert!(errors.contains("CoordinatorUnusable"), "{errors}");
         assert!(errors.contains("Authentication"), "{errors}");
         broker.clear_faults();
