@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, LocalBoxFuture};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use crate::processor::model::error::ProcessorError;
 use crate::processor::shared::completion::Completion;
@@ -21,6 +21,20 @@ use crate::{OffsetAndMetadata, Result, TopicPartition};
 pub(crate) type Stored = BTreeMap<TopicPartition, Option<OffsetAndMetadata>>;
 
 pub(crate) type Restored = std::result::Result<Stored, ProcessorError>;
+
+/// Reads the group's commits, however long that takes. Without their metadata, finished records would be repeated, and the
+/// consumer needs the same response for its positions.
+async fn read_stored(shared: &Shared, partitions: &[TopicPartition]) -> Stored {
+    const BACKOFF: Duration = Duration::from_millis(200);
+    loop {
+        match shared.consumer.committed(partitions).await {
+            Ok(stored) => return stored,
+            Err(error) if error.needs_operator() => shared.fail(error.into()),
+            Err(error) => shared.tolerate(error),
+        }
+        sleep(BACKOFF).await;
+    }
+}
 
 /// A shutdown's last commit, which may continue while the consumer closes.
 pub(crate) struct LastCommit<'a> {
@@ -33,12 +47,11 @@ pub(crate) trait Commits: Completion {
     /// Commits periodically, for as long as the processor runs.
     fn run<'a>(&self, shared: &'a Arc<Shared>) -> LocalBoxFuture<'a, Infallible>;
 
-    /// Reads the commits from which newly assigned partitions continue. It gives up after `limit` if repeats are acceptable.
+    /// Reads the commits from which newly assigned partitions continue.
     fn restore<'a>(
         &self,
         shared: &'a Shared,
         partitions: &'a [TopicPartition],
-        limit: Duration,
     ) -> BoxFuture<'a, Restored>;
 
     /// The scheduler has taken those partitions over.

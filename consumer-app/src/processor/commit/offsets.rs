@@ -72,19 +72,8 @@ impl Commits for Offsets {
         &self,
         shared: &'a Shared,
         partitions: &'a [TopicPartition],
-        limit: Duration,
     ) -> BoxFuture<'a, Restored> {
-        Box::pin(async move {
-            let fetched = timeout(limit, shared.consumer.committed(partitions))
-                .await
-                .ok();
-            let stored =
-                fetched.and_then(|fetched| fetched.map_err(|error| shared.tolerate(error)).ok());
-            Ok(stored.unwrap_or_else(|| {
-                warn!("cannot fetch the commit metadata; finished records after the committed offsets will be redelivered");
-                Stored::new()
-            }))
-        })
+        Box::pin(async move { Ok(super::read_stored(shared, partitions).await) })
     }
 
     fn hasten<'a>(

@@ -39,10 +39,10 @@ pub(super) async fn take_over(
         let next = async {
             let stable = tokio::select! {
                 biased;
-                stored = commits.restore(shared, &pending, limit) => return (pending.clone(), stored),
+                stored = commits.restore(shared, &pending) => return (pending.clone(), stored),
                 stable = some_with_positions(shared, &pending), if start == Start::Separately => stable,
             };
-            let stored = commits.restore(shared, &stable, limit).await;
+            let stored = commits.restore(shared, &stable).await;
             (stable, stored)
         };
         let (taken, stored) = tokio::select! {

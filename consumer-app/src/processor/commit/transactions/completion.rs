@@ -3,16 +3,15 @@
 use std::convert::Infallible;
 use std::future::ready;
 use std::sync::Arc;
-use std::time::Duration;
 
 use coordinator_actor::BoundOffset;
 use futures_util::future::{BoxFuture, LocalBoxFuture};
 use processor_machine::{Finish, Finished, Work};
 use producer_actor::Message;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::rebalances;
-use crate::processor::commit::{Commits, LastCommit, Restored, Stored};
+use crate::processor::commit::{Commits, LastCommit, Restored, Stored, read_stored};
 use crate::processor::model::delivery::Received;
 use crate::processor::model::error::ProcessorError;
 use crate::processor::model::metrics::TransactionMetrics;
@@ -20,8 +19,6 @@ use crate::processor::model::settings::CLOSE_TIMEOUT;
 use crate::processor::shared::completion::{Completion, Outputs};
 use crate::processor::shared::{Shared, State};
 use crate::{OffsetAndMetadata, Result, TopicPartition};
-
-const LOOKUP_BACKOFF: Duration = Duration::from_millis(200);
 
 pub(crate) struct Transactional;
 
@@ -51,23 +48,15 @@ impl Commits for Transactional {
         Box::pin(super::run(shared))
     }
 
-    /// Without the metadata, outputs would be written twice, so this waits without a limit.
     fn restore<'a>(
         &self,
         shared: &'a Shared,
         partitions: &'a [TopicPartition],
-        _: Duration,
     ) -> BoxFuture<'a, Restored> {
         Box::pin(async move {
             rebalances::settled(shared).await;
-            loop {
-                match shared.consumer.committed(partitions).await {
-                    Ok(stored) => return unreadable(&stored).map_or(Ok(stored), Err),
-                    Err(error) if error.needs_operator() => shared.fail(error.into()),
-                    Err(error) => shared.tolerate(error),
-                }
-                sleep(LOOKUP_BACKOFF).await;
-            }
+            let stored = read_stored(shared, partitions).await;
+            unreadable(&stored).map_or(Ok(stored), Err)
         })
     }
 
