@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 pub use actor_kit::testing::{Probe, paused_runtime, run};
 pub use test_broker::{
-    self, ApiKey, Fault, ProducerRecord, ResponseError, ShareGroupConfig, ShareOffsetReset,
+    self, ApiKey, Fault, Link, ProducerRecord, ResponseError, ShareGroupConfig, ShareOffsetReset,
     ShareRecordState, TestBroker,
 };
 pub use tokio::{sync::oneshot, time::sleep};

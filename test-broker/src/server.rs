@@ -4,6 +4,7 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::connection::Connection;
+use crate::link::MAX_CHUNK;
 use crate::listener::Listener;
 use crate::shared::Shared;
 
@@ -29,8 +30,22 @@ pub(crate) fn serve<L: Listener>(shared: &Arc<Shared>, node: i32, mut listener: 
     });
 }
 
-/// Spawns the task that serves one connection to `node`.
+/// Serves one connection to `node`, over its link if it has one.
 pub(crate) fn connect<S>(shared: &Arc<Shared>, node: i32, stream: S)
+where
+    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+{
+    let Some(tasks) = shared.node(node).filter(|_| shared.links.has(node)) else {
+        return spawn(shared, node, stream);
+    };
+    let (near, far) = tokio::io::duplex(MAX_CHUNK);
+    spawn(shared, node, far);
+    let shared = Arc::clone(shared);
+    tasks.spawn(async move { shared.links.carry(node, stream, near).await });
+}
+
+/// Spawns the task that reads a connection's requests.
+fn spawn<S>(shared: &Arc<Shared>, node: i32, stream: S)
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {

@@ -9,6 +9,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
 use crate::cluster::Cluster;
+use crate::link::Links;
 use crate::settings::Settings;
 
 /// The run state of a node.
@@ -40,11 +41,12 @@ pub(crate) struct Shared {
     /// The number of requests received by all nodes.
     pub(crate) arrived: watch::Sender<u64>,
     connections: Mutex<u64>,
+    pub(crate) links: Links,
     /// The task that ends transactions on time. It belongs to no node, and starts with the first transaction.
     transaction_timer: Mutex<JoinSet<()>>,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     // Poisoning is ignored: a panic under the lock is a bug in the test or the broker, and is reported by itself.
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -66,6 +68,7 @@ impl Shared {
             started: Instant::now(),
             arrived: watch::Sender::new(0),
             connections: Mutex::new(0),
+            links: Links::default(),
             transaction_timer: Mutex::default(),
         })
     }

@@ -1,9 +1,38 @@
 use super::TestBroker;
 use crate::builder::bind;
 use crate::error::Error;
+use crate::link::Link;
 use crate::shared::Phase;
 
 impl TestBroker {
+    /// Puts all nodes behind one simulated network link, whose bandwidth they share.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # fn example(broker: &test_broker::TestBroker) {
+    /// let link = test_broker::Link::default().round_trip(Duration::from_millis(100));
+    /// broker.set_link(link.bytes_per_second(1_000_000));
+    /// # }
+    /// ```
+    ///
+    /// A later call also changes the open connections. Only those that were opened before their node's first link stay direct.
+    pub fn set_link(&self, link: Link) {
+        let nodes = Vec::from_iter(self.shared().cluster().settings.nodes.keys().copied());
+        self.shared().links.set(nodes, link);
+    }
+
+    /// Like [`set_link`](Self::set_link), but gives one node a link of its own.
+    ///
+    /// # Errors
+    /// [`Error::UnknownNode`].
+    pub fn set_node_link(&self, node: i32, link: Link) -> Result<(), Error> {
+        self.shared()
+            .node(node)
+            .ok_or_else(|| self.unknown_node(node))?;
+        self.shared().links.set([node], link);
+        Ok(())
+    }
+
     /// Kills a node, dropping its listeners, connections and sessions. Partitions that it led get a new epoch and move to
     /// an in-sync replica, or have no leader. Its groups and transactional ids move to another node.
     /// Does nothing if the node is down.
