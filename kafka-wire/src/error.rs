@@ -212,6 +212,25 @@ pub enum WireError {
         /// The broker.
         peer: Peer,
     },
+    /// A response has begun to arrive, and is taking long. Only health checks report this.
+    #[error(
+        "the {api:?} response of {peer} is arriving slowly: {received} of {size} bytes in {} s ({} bytes/s); check the network",
+        after.as_secs(),
+        *received as u64 / after.as_secs().max(1)
+    )]
+    #[non_exhaustive]
+    SlowResponse {
+        /// The broker.
+        peer: Peer,
+        /// The request.
+        api: ApiKey,
+        /// The bytes that have arrived.
+        received: usize,
+        /// The size of the response.
+        size: usize,
+        /// The time since its first bytes arrived.
+        after: Duration,
+    },
 }
 
 /// A step of opening a connection.
@@ -282,6 +301,7 @@ impl WireError {
             | Self::Refused { peer, .. }
             | Self::Rejected { peer, .. }
             | Self::NoResponse { peer, .. }
+            | Self::SlowResponse { peer, .. }
             | Self::Authentication { peer, .. }
             | Self::ShutDown { peer } => Some(peer),
             Self::Unguarded { .. } => None,
@@ -295,6 +315,7 @@ impl WireError {
             Self::Connect { source, .. } | Self::Lost { source, .. } => !Refusal::is(source),
             Self::Timeout { .. }
             | Self::NoResponse { .. }
+            | Self::SlowResponse { .. }
             | Self::Closed { .. }
             | Self::ClosedAtOnce { .. }
             | Self::Truncated { .. }

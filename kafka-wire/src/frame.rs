@@ -11,12 +11,14 @@ mod tests;
 use super::connect::{Meter, Probation};
 use super::error::WireError;
 use bytes::{Buf, BufMut, BytesMut};
+use kafka_protocol::messages::ApiKey;
 use kafka_types::Peer;
 use std::future::poll_fn;
 use std::io;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 
 /// The size of a frame's length prefix.
@@ -25,6 +27,29 @@ const HEAD: usize = 4;
 const MIN_BODY: usize = 4;
 /// The size of the read-ahead buffer. A typical response without records fits, and so costs one system call.
 pub(crate) const READ_AHEAD: usize = 16 * 1024;
+
+/// A response body that is still arriving.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct PartialBody {
+    received: usize,
+    size: usize,
+}
+
+impl PartialBody {
+    /// The cause for a health check, if the body has been arriving for much longer than requests are sized for.
+    pub fn overdue(self, peer: &Peer, api: ApiKey, after: Duration) -> Option<WireError> {
+        const OVERDUE: Duration = Duration::from_secs(20);
+        let Self { received, size } = self;
+        (after >= OVERDUE).then(|| WireError::SlowResponse {
+            peer: peer.clone(),
+            api,
+            received,
+            size,
+            after,
+        })
+    }
+}
 
 /// Reads frames.
 ///
@@ -192,6 +217,32 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             self.body_left -= self.received(read)?;
         }
         Ok(())
+    }
+
+    /// How much of the current body has arrived; `None` between frames.
+    #[doc(hidden)]
+    pub fn partial_body(&self) -> Option<PartialBody> {
+        (self.body_left > 0).then(|| PartialBody {
+            received: self.body_len - self.body_left,
+            size: self.body_len,
+        })
+    }
+
+    /// Like [`read_body_into`](Self::read_body_into), but also returns when a part of the body has arrived and the rest has not.
+    #[doc(hidden)]
+    pub async fn read_part_into<B: BufMut>(
+        &mut self,
+        buf: &mut B,
+    ) -> Result<Option<PartialBody>, WireError> {
+        let missing = self.body_left;
+        poll_fn(|task| {
+            let read = pin!(self.read_body_into(buf)).poll(task);
+            match read {
+                Poll::Pending if self.body_left < missing => Poll::Ready(Ok(self.partial_body())),
+                read => read.map_ok(|()| None),
+            }
+        })
+        .await
     }
 
     /// The broker that sends the frames.

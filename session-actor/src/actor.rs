@@ -217,9 +217,9 @@ impl SessionActor {
         }
     }
 
-    const fn stop_waiting(&mut self) {
+    const fn begin_reading(&mut self) {
         if let Some((stalls, _)) = &mut self.stalls {
-            stalls.stop_waiting();
+            stalls.reading();
         }
     }
 
@@ -285,16 +285,16 @@ impl SessionActor {
                 self.machine.recycle(request.plan);
             }
             Effect::Read => {
-                self.stop_waiting();
+                self.begin_reading();
                 self.read_body(ctx);
             }
             Effect::Skip => {
-                self.stop_waiting();
+                self.begin_reading();
                 self.skip_body(ctx);
             }
             Effect::Disconnect => self.disconnect(ctx),
             Effect::NeedMore(ticket, more) => {
-                self.stop_waiting();
+                self.begin_reading();
                 self.neighbours.need_memory.do_send(NeedMemory {
                     ticket,
                     more,
@@ -314,7 +314,9 @@ impl SessionActor {
                 }
             }
             Effect::Idle(session) => {
-                self.stop_waiting();
+                if let Some((stalls, _)) = &mut self.stalls {
+                    stalls.stop_waiting();
+                }
                 self.neighbours.idle.do_send(LaneIdle {
                     node: self.node,
                     lane: self.lane,

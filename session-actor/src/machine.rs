@@ -9,7 +9,7 @@
 //! Each input is a method of [`SessionMachine`] that appends to a list of effects.
 //!
 //! - From the planner: `start` and `close`.
-//! - From the connection: `connected`, `authenticated`, `length`, `answer`, `skipped` and `failed`.
+//! - From the connection: `connected`, `authenticated`, `length`, `arriving`, `answer`, `skipped` and `failed`.
 //! - From the buffer: `memory`.
 //! - From the timer: `timeout`.
 //!
@@ -49,7 +49,7 @@ pub struct SessionConfig {
     /// `fetch.max.wait.ms`: how long a long poll may take.
     pub fetch_max_wait: Duration,
     /// `request.timeout.ms`. It limits the time from sending a request until the response's length prefix arrives, and
-    /// separately the time for reading the body.
+    /// then each wait for more of the body.
     pub request_timeout: Duration,
     /// `reconnect.backoff.ms` and `reconnect.backoff.max.ms`.
     pub reconnect: Backoff,
@@ -336,6 +336,13 @@ impl SessionMachine {
             && matches!(&work.job, Job::Fetch(grant) if grant.ticket == ticket)
         {
             *step = Step::read(now, &self.config, kept, effects);
+        }
+    }
+
+    /// Handles the arrival of a part of the body, which restarts its timeout.
+    pub(crate) fn arriving(&mut self, now: Instant) {
+        if let State::Busy(_, Step::Reading { deadline, .. }) = &mut self.state {
+            *deadline = now + self.config.request_timeout;
         }
     }
 

@@ -36,6 +36,8 @@ pub(crate) struct Stalls {
     max_gap: Duration,
     attempt: Option<Attempt>,
     last_attempt: Option<Instant>,
+    /// A response has begun to arrive. Only its end shows whether the earlier failures are over.
+    is_reading: bool,
     /// Whether the last response was throttled. A throttled response can be empty, so a partition that it omits has not
     /// necessarily recovered.
     pub(crate) is_throttled: bool,
@@ -57,6 +59,7 @@ impl Stalls {
             max_gap: max_backoff.saturating_mul(2).saturating_add(GRACE),
             attempt: None,
             last_attempt: None,
+            is_reading: false,
             is_throttled: false,
             broker: None,
             partitions: BTreeMap::new(),
@@ -87,10 +90,14 @@ impl Stalls {
         });
     }
 
-    /// Records that the lane no longer waits for the broker, because a response has begun to arrive or the lane is
-    /// idle. Time spent waiting for memory or reading a large body is not reported as a failure.
+    /// Records that a response has begun to arrive. Time spent waiting for memory or reading a large body is no failure.
+    pub(crate) const fn reading(&mut self) {
+        (self.attempt, self.is_reading) = (None, true);
+    }
+
+    /// Records that the lane is idle.
     pub(crate) const fn stop_waiting(&mut self) {
-        self.attempt = None;
+        (self.attempt, self.is_reading) = (None, false);
     }
 
     /// Records that the connection or the whole request failed.
@@ -201,7 +208,8 @@ impl Stalls {
         else {
             return self
                 .broker
-                .as_ref()?
+                .as_ref()
+                .filter(|_| !self.is_reading)?
                 .last_failure()
                 .checked_add(self.max_gap);
         };

@@ -43,8 +43,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use kafka_protocol::messages::ApiKey;
 use kafka_types::{ClusterSnapshot, NodeId, TopicPartition};
 use kafka_wire::WireError;
+use kafka_wire::frame::PartialBody;
 use kafka_wire::share::ShareResponse;
 use metadata_actor::messages::WatchTopics;
 
@@ -82,6 +84,7 @@ pub(crate) enum Input {
 #[derive(Debug)]
 pub(crate) enum LinkEvent {
     Connected { version: i16 },
+    Arriving(ApiKey, PartialBody),
     Responded(ShareResponse),
     Failed(WireError),
 }
@@ -205,6 +208,9 @@ impl ShareMachine {
                 (Some(session), LinkEvent::Connected { version }) => session.connected(version, cx),
                 (Some(session), LinkEvent::Responded(response)) => {
                     session.responded(response, &mut self.routes, cx)
+                }
+                (Some(session), LinkEvent::Arriving(api, body)) => {
+                    session.arriving(api, body, cx.now)
                 }
                 (Some(session), LinkEvent::Failed(error)) => session.disconnected(error, cx),
                 (None, _) => {}

@@ -2,7 +2,7 @@
 
 use crate::connection::{Connection, Reader, Writer};
 use crate::error::WireError;
-use crate::frame::FrameReader;
+use crate::frame::{FrameReader, PartialBody};
 use crate::header;
 use crate::sasl::Authenticator;
 use bytes::{Bytes, BytesMut};
@@ -101,7 +101,10 @@ impl ConnectionTask {
                 // Reading has priority, so a response that has arrived never times out.
                 biased;
                 read = read_response(&mut self.reader, &mut self.response) => {
-                    read?;
+                    if read?.is_some() {
+                        self.extend_deadlines();
+                        continue;
+                    }
                     let response = std::mem::take(&mut self.response);
                     self.handle_response(response.into())?;
                 }
@@ -150,6 +153,14 @@ impl ConnectionTask {
             self.send(call);
         }
         Ok(())
+    }
+
+    /// A response that is still arriving has not timed out, and neither have the calls that wait behind it.
+    fn extend_deadlines(&mut self) {
+        let now = Instant::now();
+        for call in self.waiting.iter_mut().chain(&mut self.held) {
+            call.deadline = now.checked_add(call.limit).unwrap_or(call.deadline);
+        }
     }
 
     fn pending(&self) -> impl Iterator<Item = &Call> {
@@ -201,12 +212,12 @@ impl ConnectionTask {
 async fn read_response<R: AsyncRead + Unpin>(
     reader: &mut FrameReader<R>,
     response: &mut Vec<u8>,
-) -> Result<(), WireError> {
+) -> Result<Option<PartialBody>, WireError> {
     /// The most bytes to allocate for a declared length before they arrive.
     const MAX_PREALLOCATION: usize = 64 * 1024;
     let len = reader.read_len().await?;
     if response.capacity() == 0 {
         response.reserve_exact(len.min(MAX_PREALLOCATION));
     }
-    reader.read_body_into(response).await
+    reader.read_part_into(response).await
 }

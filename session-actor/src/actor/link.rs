@@ -13,6 +13,7 @@ use kafka_protocol::messages::ApiKey;
 use kafka_types::ErrorCode;
 use kafka_wire::connection::{Connection, Reader, Writer};
 use kafka_wire::fetch::{self, FetchPartition, FetchRequest, FetchTopic, ForgottenPartition};
+use kafka_wire::frame::PartialBody;
 use kafka_wire::sasl::Authenticator;
 use kafka_wire::{RequestHeader, WireError, take_correlation_id};
 use metadata_actor::messages::NodeReached;
@@ -42,6 +43,8 @@ pub(super) struct Link {
     pub(super) read: Option<Read>,
     /// The length of the response body that is being read.
     pub(super) length: usize,
+    /// When that body first had to be waited for, and how much of it has arrived.
+    pub(super) arriving: Option<(Instant, PartialBody)>,
     /// The future that uses the `reader`.
     pub(super) reading: Option<SpawnHandle>,
     pub(super) writing: Option<SpawnHandle>,
@@ -99,6 +102,7 @@ impl SessionActor {
             awaits_response: false,
             read: None,
             length: 0,
+            arriving: None,
             reading: None,
             writing: None,
             authenticator: opened.authenticator.map(Arc::new),

@@ -2,7 +2,7 @@
 //! costs no new future.
 
 use std::pin::{Pin, pin};
-use std::task::{Context as TaskContext, Poll, ready};
+use std::task::{Context as TaskContext, Poll};
 
 use actix::{ActorFuture, AsyncContext, Context};
 use buffer_actor::ReplyBuffer;
@@ -63,7 +63,17 @@ impl ActorFuture<SessionActor> for Reading {
                 link.reading = None;
                 break;
             };
-            let result = ready!(read.poll(reader, &mut link.length, task));
+            let Poll::Ready(result) = read.poll(reader, &mut link.length, task) else {
+                if let Some(body) = reader.partial_body()
+                    && link.arriving.is_none_or(|(_, known)| known != body)
+                {
+                    let now = actor_kit::now();
+                    link.arriving = Some((link.arriving.map_or(now, |(since, _)| since), body));
+                    actor.machine.arriving(now);
+                }
+                return Poll::Pending;
+            };
+            link.arriving = None;
             let length = link.length;
             if let Some(read) = link.read.take() {
                 actor.handle_read(result.map(|()| read), length, ctx);

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use actix::{Context, Handler, MessageResult};
 use actor_kit::Inspect;
 use buffer_actor::{Lane, PartitionId};
+use kafka_protocol::messages::ApiKey;
 use kafka_types::{ErrorCode, NodeId};
 use kafka_wire::WireError;
 
@@ -47,7 +48,14 @@ impl Handler<Inspect<Option<LaneReport>>> for SessionActor {
         let now = actor_kit::now();
         let session = self.machine.session();
         let stalls = self.stalls.as_ref().map(|(stalls, _)| stalls);
-        let failure = stalls.and_then(|stalls| stalls.failure(now));
+        let slow = self.link.as_ref().and_then(|link| {
+            let (since, body) = link.arriving?;
+            Some((
+                body.overdue(&self.peer, ApiKey::Fetch, now - since)?,
+                now - since,
+            ))
+        });
+        let failure = slow.or_else(|| stalls?.failure(now));
         let is_throttled = failure.is_none() && stalls.is_some_and(|stalls| stalls.is_throttled);
         let throttled_until = self.machine.resting_until().filter(|_| is_throttled);
         MessageResult(self.closing.is_none().then(|| LaneReport {

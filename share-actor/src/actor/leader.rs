@@ -57,29 +57,67 @@ impl Leader {
                 }
                 Some(request) = requests.recv() => request,
             };
-            let (what, max_wait) = request
-                .fetch
-                .map_or(("ShareAcknowledge", Duration::ZERO), |limits| {
-                    ("ShareFetch", limits.max_wait)
-                });
-            let after = self.config.request_timeout + max_wait;
-            let response = timeout(after, self.call(&mut connection, version, &request)).await;
-            report(LinkEvent::Responded(response.map_err(|_| {
-                WireError::Timeout {
-                    peer: self.peer.clone(),
-                    what,
-                    after,
-                }
-            })??));
+            let response = self
+                .call(&mut connection, version, &request, &report)
+                .await?;
+            report(LinkEvent::Responded(response));
         }
     }
 
+    /// The timeout applies until the response begins, and then to each wait for more of it.
     async fn call(
         &self,
         connection: &mut Connection,
         version: i16,
         request: &ShareRequest,
+        report: &impl Fn(LinkEvent),
     ) -> Result<ShareResponse, WireError> {
+        let (api, peer) = (request.api(), || self.peer.clone());
+        let (what, max_wait) = request
+            .fetch
+            .map_or(("ShareAcknowledge", Duration::ZERO), |limits| {
+                ("ShareFetch", limits.max_wait)
+            });
+        let after = self.config.request_timeout + max_wait;
+        let timed_out = |_| WireError::Timeout {
+            peer: peer(),
+            what,
+            after,
+        };
+        let correlation_id = connection.next_correlation_id;
+        let length = timeout(after, self.send(connection, version, request))
+            .await
+            .map_err(timed_out)??;
+        let mut buffer = self.memory.reply(length.min(self.budget()));
+        while let Some(body) = timeout(after, connection.reader.read_part_into(&mut *buffer))
+            .await
+            .map_err(timed_out)??
+        {
+            report(LinkEvent::Arriving(api, body));
+        }
+        self.memory.charge(buffer.len() as u64);
+        let mut frame = buffer.seal();
+        let got = take_correlation_id(&mut frame).unwrap_or(-1);
+        if got != correlation_id {
+            return Err(WireError::Correlation {
+                peer: peer(),
+                expected: Some(correlation_id),
+                got,
+            });
+        }
+        ShareResponse::decode(api, version, &frame).map_err(|source| WireError::Malformed {
+            peer: peer(),
+            source,
+        })
+    }
+
+    /// Sends a request, and returns the length of its response.
+    async fn send(
+        &self,
+        connection: &mut Connection,
+        version: i16,
+        request: &ShareRequest,
+    ) -> Result<usize, WireError> {
         let Connection { reader, writer, .. } = connection;
         if let Some(authenticator) = &connection.authenticator
             && connection
@@ -113,24 +151,7 @@ impl Leader {
             })?;
         writer.flush().await?;
 
-        let mut buffer = self
-            .memory
-            .reply(reader.read_len().await?.min(self.budget()));
-        reader.read_body_into(&mut *buffer).await?;
-        self.memory.charge(buffer.len() as u64);
-        let mut frame = buffer.seal();
-        let got = take_correlation_id(&mut frame).unwrap_or(-1);
-        if got != correlation_id {
-            return Err(WireError::Correlation {
-                peer: peer(),
-                expected: Some(correlation_id),
-                got,
-            });
-        }
-        ShareResponse::decode(api, version, &frame).map_err(|source| WireError::Malformed {
-            peer: peer(),
-            source,
-        })
+        reader.read_len().await
     }
 
     fn budget(&self) -> usize {

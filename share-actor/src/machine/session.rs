@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use kafka_protocol::messages::ApiKey;
 use kafka_types::{Address, ErrorCode, NodeId, Peer};
 use kafka_wire::WireError;
+use kafka_wire::frame::PartialBody;
 use kafka_wire::share::{
     FetchLimits, PartitionKey, PartitionResponse, RENEWAL_SINCE, ShareRequest, ShareResponse,
 };
@@ -51,6 +52,8 @@ pub(super) struct Session {
     state: State,
     /// When the last request or connection attempt began.
     started: Instant,
+    /// The response that is still arriving, with the time of its first bytes.
+    arriving: Option<(ApiKey, PartialBody, Instant)>,
     version: i16,
     epoch: i32,
     pub(super) selection: Selection,
@@ -76,6 +79,7 @@ impl Session {
             address,
             state: State::Disconnected,
             started: now,
+            arriving: None,
             version: 0,
             epoch: OPEN,
             selection: Selection::default(),
@@ -246,7 +250,13 @@ impl Session {
         }
     }
 
+    pub(super) fn arriving(&mut self, api: ApiKey, body: PartialBody, now: Instant) {
+        let since = self.arriving.map_or(now, |(.., since)| since);
+        self.arriving = Some((api, body, since));
+    }
+
     pub(super) fn disconnected(&mut self, error: WireError, cx: &mut Context) {
+        self.arriving = None;
         let state = std::mem::replace(&mut self.state, State::Disconnected);
         let started = if state == State::Idle {
             cx.now
@@ -286,6 +296,7 @@ impl Session {
             ApiKey::ShareAcknowledge
         };
         let state = std::mem::replace(&mut self.state, State::Idle);
+        self.arriving = None;
         self.throttled_until = cx.now + response.throttle;
         cx.traffic.throttle.record_time(cx.now, response.throttle);
         let is_throttled = !response.throttle.is_zero();
@@ -417,9 +428,15 @@ impl Session {
             is_fetching: self.is_fetching(),
             throttle: self.unthrottled_at().saturating_duration_since(now),
             rate_limit: self.quota.rate(now),
-            failure: self.retry.failure(),
+            failure: self.slow_response(now).or_else(|| self.retry.failure()),
             recurring_failure: self.relapses.report(self.worked_until(now)),
         }
+    }
+
+    fn slow_response(&self, now: Instant) -> Option<(ShareError, Duration)> {
+        let (api, body, since) = self.arriving?;
+        let cause = body.overdue(&self.peer(), api, now - since)?;
+        Some((ShareError::Session(cause), now - since))
     }
 
     /// A session that does not fetch, for example beside a last delivery, shows nothing. It is assumed to work after a while.

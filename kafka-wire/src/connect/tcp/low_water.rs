@@ -2,12 +2,14 @@
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use nix::sys::socket::{GetSockOpt, SetSockOpt};
 use nix::{getsockopt_impl, setsockopt_impl, sockopt_impl};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
+use tokio::time::{Sleep, sleep};
 
 use crate::frame::READ_AHEAD;
 
@@ -17,6 +19,10 @@ const MAX_MARK: usize = 512 << 10;
 
 /// The receive window to request before the first mark is set; see [`reserve_window`].
 const WINDOW: usize = 2 * MAX_MARK;
+
+/// The mark is lowered for one read after each such interval. On a slow link, the reader could otherwise time out although bytes
+/// are arriving.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 
 sockopt_impl!(
     /// `SO_RCVLOWAT`: the socket becomes readable when it holds this many bytes, or at end of stream.
@@ -38,6 +44,8 @@ pub(super) struct LowWater {
     mark: usize,
     /// The highest mark that this socket allows; `None` until the first large read.
     max_mark: Option<usize>,
+    /// When a large read next returns whatever has arrived.
+    next_progress: Option<Pin<Box<Sleep>>>,
 }
 
 impl LowWater {
@@ -46,6 +54,7 @@ impl LowWater {
             stream,
             mark: 1,
             max_mark: None,
+            next_progress: None,
         }
     }
 
@@ -68,6 +77,13 @@ impl LowWater {
         LowWaterMark.set(&self.stream, &(mark as i32))?;
         self.mark = mark;
         Ok(())
+    }
+
+    fn is_progress_due(&mut self, context: &mut Context<'_>) -> bool {
+        let timer = self
+            .next_progress
+            .get_or_insert_with(|| Box::pin(sleep(PROGRESS_INTERVAL)));
+        timer.as_mut().poll(context).is_ready()
     }
 
     fn stream(self: Pin<&mut Self>) -> Pin<&mut TcpStream> {
@@ -110,8 +126,14 @@ impl AsyncRead for LowWater {
         context: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        self.set_mark(mark(buf.remaining()))?;
-        self.stream().poll_read(context, buf)
+        let wanted = mark(buf.remaining());
+        let is_due = wanted > 1 && self.is_progress_due(context);
+        self.set_mark(if is_due { 1 } else { wanted })?;
+        let read = ready!(self.as_mut().stream().poll_read(context, buf));
+        if is_due {
+            self.next_progress = None;
+        }
+        Poll::Ready(read)
     }
 }
 
