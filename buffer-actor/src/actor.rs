@@ -107,7 +107,7 @@ impl BufferActor {
         Self {
             memory_limit: config.buffer_memory,
             watchdog: Watchdog::new(config.unasked_limit),
-            machine: BufferMachine::new(config, seed),
+            machine: BufferMachine::new(config, seed).measuring_links(),
             claims: Claims::new(&memory),
             memory,
             shared,

@@ -12,6 +12,7 @@ mod consumed;
 mod depletion;
 mod error;
 mod ids;
+mod link_limit;
 #[doc(hidden)]
 pub mod machine;
 mod memory;
@@ -38,6 +39,8 @@ pub use consumed::{ConsumedCounts, Portion};
 pub use error::PartitionError;
 pub use ids::{FetchEpoch, Lane, PartitionId, TakeId, TicketId};
 pub use kafka_types::NodeId;
+#[doc(hidden)]
+pub use link_limit::LinkLimit;
 #[doc(hidden)]
 pub use memory::{BatchBuffers, ReplyBuffer, lend};
 pub use memory::{Claim, Memory};

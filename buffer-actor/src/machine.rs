@@ -60,6 +60,7 @@ mod cluster;
 mod done;
 mod fetch_limit;
 mod invariants;
+mod link;
 mod memory;
 #[cfg(feature = "mutants")]
 mod mutant;
@@ -173,6 +174,8 @@ pub struct BufferMachine<D> {
     /// Where a partition starts that has never had a position. `config.reset` applies to one that has lost it.
     first_start: ResetPolicy,
     sizing: sizing::Sizing,
+    /// The size of a node's requests until a response has shown its rate.
+    first_link_limit: u64,
     partitions: Partitions<D>,
     nodes: SmallMap<NodeId, Node>,
     /// The nodes with an idle lane for which the machine is about to try to grant a request, the longest-waiting node
@@ -226,6 +229,7 @@ impl<D> BufferMachine<D> {
             budget: Budget::new(config.buffer_memory),
             first_start: config.reset,
             sizing: sizing::Sizing::Configured,
+            first_link_limit: u64::MAX,
             config,
             partitions: Partitions::new(),
             nodes: SmallMap::new(),

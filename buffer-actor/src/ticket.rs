@@ -1,6 +1,7 @@
 //! The ticket: a guard for a lane's exclusive right to fetch the partitions of one granted request.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use actix::Recipient;
 use actor_kit::Spare;
@@ -30,6 +31,8 @@ pub struct Attachment {
     pub replies: Spare<PartitionReply<FetchedRecords>>,
     /// The session returns the grant's list of changes here.
     pub changes: Spare<Ask>,
+    /// The time from the response's first bytes to its last.
+    pub read_time: Duration,
 }
 
 /// The address to which a dropped ticket reports.

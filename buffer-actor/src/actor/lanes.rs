@@ -16,7 +16,9 @@ impl Handler<FetchDone> for BufferActor {
                 .truncated(id, std::mem::take(&mut attachment.truncated));
         }
         self.machine.spare_changes.put(attachment.changes.take(0));
+        let read_time = std::mem::take(&mut attachment.read_time);
         if let Outcome::Reply(replies) = &mut message.outcome {
+            self.machine.measured(id, message.received, read_time);
             let claim = self.claims.claim(message.received);
             for fetched in replies
                 .iter_mut()

@@ -44,6 +44,7 @@ mod security;
 mod seek_back_and_forth;
 mod seek_pause;
 mod share;
+mod slow_links;
 mod steady_state;
 mod support;
 mod telemetry;

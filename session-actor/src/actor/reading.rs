@@ -73,7 +73,9 @@ impl ActorFuture<SessionActor> for Reading {
                 }
                 return Poll::Pending;
             };
-            link.arriving = None;
+            if let Some(((since, _), ticket)) = link.arriving.take().zip(actor.ticket.as_mut()) {
+                ticket.attachment().read_time = actor_kit::now() - since;
+            }
             let length = link.length;
             if let Some(read) = link.read.take() {
                 actor.handle_read(result.map(|()| read), length, ctx);

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use buffer_actor::LinkLimit;
 use kafka_protocol::messages::ApiKey;
 use kafka_types::{Address, ErrorCode, NodeId, Peer};
 use kafka_wire::WireError;
@@ -27,6 +28,9 @@ const CLOSE: i32 = -1;
 
 /// Kafka's default, for a broker that states none.
 const DEFAULT_LOCK_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Takes a third of the default lock at 100 kB/s.
+const FIRST_LINK_LIMIT: u64 = 1 << 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum State {
@@ -65,6 +69,7 @@ pub(super) struct Session {
     lock_timeout: Duration,
     throttled_until: Instant,
     quota: Quota,
+    link_limit: LinkLimit,
     pub(super) pace: Pace,
     pub(super) retry: Retry,
     relapses: Relapses,
@@ -89,6 +94,7 @@ impl Session {
             lock_timeout: DEFAULT_LOCK_TIMEOUT,
             throttled_until: now,
             quota: Quota::default(),
+            link_limit: LinkLimit::new(FIRST_LINK_LIMIT),
             pace: Pace::default(),
             retry: Retry::default(),
             relapses: Relapses::default(),
@@ -207,7 +213,11 @@ impl Session {
             .config
             .max_partition_bytes
             .saturating_mul(self.selection.requested_count() as u64);
-        limits.max_bytes = limits.max_bytes.min(partition_bytes).max(1);
+        limits.max_bytes = limits
+            .max_bytes
+            .min(partition_bytes)
+            .min(self.link_limit.bytes())
+            .max(1);
         self.quota.restrict(&mut limits, cx.now);
         limits.min_bytes = limits.min_bytes.min(limits.max_bytes);
         self.max_records = limits.max_records;
@@ -296,7 +306,10 @@ impl Session {
             ApiKey::ShareAcknowledge
         };
         let state = std::mem::replace(&mut self.state, State::Idle);
-        self.arriving = None;
+        let read_time = self
+            .arriving
+            .take()
+            .map_or(Duration::ZERO, |(.., since)| cx.now - since);
         self.throttled_until = cx.now + response.throttle;
         cx.traffic.throttle.record_time(cx.now, response.throttle);
         let is_throttled = !response.throttle.is_zero();
@@ -345,6 +358,9 @@ impl Session {
                 .sum();
             if !is_throttled {
                 self.quota.passed(bytes, cx.now);
+                // Most of the time of a lock is left to the application.
+                self.link_limit
+                    .observe(bytes, read_time, self.lock_timeout / 6);
             }
             if bytes > 0 || !self.selection.is_turn() {
                 self.pace.fetched(bytes > 0, self.started, max_wait, cx.now);
