@@ -284,6 +284,12 @@ pub struct MetadataStale(pub TopicPartition);
 #[rtype(result = "()")]
 pub struct PositionsFound(pub Vec<(PartitionId, FetchEpoch, i64)>);
 
+/// Metadata -> Buffer: the leader epochs of the offsets in the next [`PositionsFound`].
+#[doc(hidden)]
+#[derive(Debug, Message)]
+#[rtype(result = "()")]
+pub struct PositionEpochs(pub Vec<(PartitionId, FetchEpoch, i32)>);
+
 /// Metadata -> Buffer: the end offsets of leader epochs (OffsetForLeaderEpoch), each with the fetch epoch of its
 /// lookup. The results of one response arrive together.
 #[derive(Debug, Message)]

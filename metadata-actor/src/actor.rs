@@ -13,8 +13,8 @@ use std::time::{Duration, Instant};
 use actix::{Actor, ActorContext, Context, Handler, Recipient};
 use actor_kit::{Alarm, Vital};
 use buffer_actor::messages::{
-    AssignmentChanged, EpochsEnd, LookUp, MetadataStale, PositionsFound, ReportError,
-    TopicIdChanged, WakeReader,
+    AssignmentChanged, EpochsEnd, LookUp, MetadataStale, PositionEpochs, PositionsFound,
+    ReportError, TopicIdChanged, WakeReader,
 };
 use kafka_types::{Address, ErrorCode, Peer};
 use kafka_wire::WireError;
@@ -112,6 +112,7 @@ pub struct MetadataActor {
     next_query: QueryId,
     effects: Vec<Effect>,
     alarm: Alarm,
+    position_epochs: Option<Recipient<PositionEpochs>>,
     vital: Vital,
     /// The request failures that were already logged, by broker address and kind of error; the value is the broker's
     /// id, if known. A failure is logged as a warning only once, until the broker at that address responds.
@@ -143,9 +144,18 @@ impl MetadataActor {
             next_query: QueryId(0),
             effects: Vec::new(),
             alarm: Alarm::default(),
+            position_epochs: None,
             vital: Vital::default(),
             logged: HashMap::new(),
         }
+    }
+
+    /// Sends `buffer` the leader epoch of each position that is looked up.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn reporting_epochs(mut self, buffer: Recipient<PositionEpochs>) -> Self {
+        self.position_epochs = Some(buffer);
+        self
     }
 
     /// Makes the actor notify the facade if it panics. `vital` is the guard that sends this notification when the actor
@@ -201,6 +211,11 @@ impl MetadataActor {
                     .retain(|(address, _), _| address.as_ref().is_none_or(is_broker));
                 for neighbour in &self.neighbours.snapshot {
                     neighbour.do_send(SnapshotChanged(Arc::clone(&snapshot)));
+                }
+            }
+            Effect::FoundEpochs(epochs) => {
+                if let Some(buffer) = &self.position_epochs {
+                    buffer.do_send(PositionEpochs(epochs));
                 }
             }
             Effect::Found(found) => self.neighbours.found.do_send(PositionsFound(found)),

@@ -104,6 +104,8 @@ pub(super) enum Effect {
     Publish(Arc<ClusterSnapshot>),
     /// Send the buffer the offsets that ListOffsets returned for partitions whose fetch position is being reset.
     Found(Vec<(PartitionId, FetchEpoch, i64)>),
+    /// Send the buffer the leader epochs of the positions that follow.
+    FoundEpochs(Vec<(PartitionId, FetchEpoch, i32)>),
     /// Send the buffer the end offsets of leader epochs, for position validation.
     EpochsEnd(Vec<(PartitionId, FetchEpoch, EpochAnswer)>),
     /// Notify the buffer that the id of this topic changed. The list has the topic's assigned partitions.

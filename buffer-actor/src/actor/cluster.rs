@@ -10,8 +10,8 @@ use kafka_types::ClusterSnapshot;
 use super::BufferActor;
 use crate::error::PartitionError;
 use crate::messages::{
-    CommittedFound, EpochsEnd, IdChange, LeadersChanged, PositionsFound, ReportError,
-    TopicIdChanged, TopicsRecreated, WakeReader,
+    CommittedFound, EpochsEnd, IdChange, LeadersChanged, PositionEpochs, PositionsFound,
+    ReportError, TopicIdChanged, TopicsRecreated, WakeReader,
 };
 use crate::model::CommittedOffset;
 
@@ -87,6 +87,16 @@ impl Handler<TopicIdChanged> for BufferActor {
             state.remember_predecessor(position);
             shared.topic_id_changed(&state);
             shared.count_jump();
+        }
+    }
+}
+
+impl Handler<PositionEpochs> for BufferActor {
+    type Result = ();
+
+    fn handle(&mut self, message: PositionEpochs, _: &mut Context<Self>) {
+        for (id, epoch, leader_epoch) in message.0 {
+            self.machine.position_epoch(id, epoch, leader_epoch);
         }
     }
 }

@@ -10,7 +10,7 @@ use super::{BufferMachine, Effects};
 use crate::error::PartitionError;
 use crate::ids::{FetchEpoch, PartitionId};
 use crate::messages::IdChange;
-use crate::model::{CommittedOffset, Effect, Item, Lookup, ResetPolicy, Sought};
+use crate::model::{CommittedOffset, Effect, Item, Lookup, ResetPolicy, ResetTo, Sought};
 use crate::shared::CommitBinding;
 
 /// What the caller must do after a change of a topic's id.
@@ -25,6 +25,17 @@ pub(crate) struct NewTopicId {
 }
 
 impl<D> BufferMachine<D> {
+    /// Notes the leader epoch of a lookup's result, so that a later leader's log is validated against it even before a record
+    /// was read. No election truncates a log below its start.
+    pub(crate) fn position_epoch(&mut self, id: PartitionId, epoch: FetchEpoch, leader_epoch: i32) {
+        if let Some(partition) = self.partitions.get_mut(id)
+            && partition.epoch == epoch
+            && matches!(partition.position, Position::Wanted(to) if to != ResetTo::Earliest)
+        {
+            partition.offset_epoch = Some(leader_epoch);
+        }
+    }
+
     /// Applies the results of offset lookups. A result is ignored unless its partition still waits for it.
     pub fn position_found(
         &mut self,
@@ -44,7 +55,7 @@ impl<D> BufferMachine<D> {
                 partition: id,
                 data_epoch: partition.data_epoch,
                 offset: Some(offset),
-                leader_epoch: None,
+                leader_epoch: partition.offset_epoch,
             });
             self.check_partition(id);
         }

@@ -187,7 +187,8 @@ impl<R: Route> Wiring<R> {
                 .map_or_else(|| route.to(&ports.buffer), |share| route.to(share)),
         };
         let status = Box::new(ports.status.clone());
-        let actor = MetadataActor::new(settings::metadata(config), options, neighbours, status);
+        let actor = MetadataActor::new(settings::metadata(config), options, neighbours, status)
+            .reporting_epochs(ports.buffer.clone().recipient());
         context.run(actor.watched(self.vital("metadata")))
     }
 

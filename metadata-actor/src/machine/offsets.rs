@@ -119,7 +119,7 @@ impl MetadataMachine {
         offsets: Vec<Offset>,
         effects: &mut Vec<Effect>,
     ) {
-        let mut found = Vec::new();
+        let (mut found, mut epochs) = (Vec::new(), Vec::new());
         let mut ended = Vec::new();
         let unknown_until = now + self.report_after();
         let missing = std::iter::repeat(Err(ErrorCode::UNKNOWN_SERVER_ERROR));
@@ -128,6 +128,7 @@ impl MetadataMachine {
                 (Requester::Position(id, epoch), Ok(Some(listed))) => {
                     if self.lookups.finish(requested) {
                         found.push((id, epoch, listed.offset));
+                        epochs.extend(listed.leader_epoch.map(|known| (id, epoch, known)));
                     }
                 }
                 // With `auto.offset.reset=by_duration`, no record was recent enough, so the end offset of the log is
@@ -186,6 +187,9 @@ impl MetadataMachine {
                     }
                 }
             }
+        }
+        if !epochs.is_empty() {
+            effects.push(Effect::FoundEpochs(epochs));
         }
         if !found.is_empty() {
             effects.push(Effect::Found(found));
