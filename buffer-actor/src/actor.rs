@@ -6,6 +6,7 @@ mod outbox;
 mod position;
 pub(crate) mod report;
 mod sizing;
+pub(crate) mod start;
 mod watch;
 
 use std::collections::BTreeMap;
@@ -16,7 +17,7 @@ use std::time::Instant;
 use actix::{Actor, ActorContext, AsyncContext, Context, Handler, Message, Recipient};
 use actor_kit::{Alarm, Command, Cursor, Stop, Vital, earlier};
 use kafka_types::{ClusterSnapshot, ErrorCode, TopicPartition};
-use tokio::sync::oneshot;
+use tokio::sync::{mpsc, oneshot};
 use tracing::{debug, warn};
 
 use self::outbox::Outbox;
@@ -75,6 +76,8 @@ pub struct BufferActor {
     awaited: BTreeMap<TopicPartition, Vec<oneshot::Sender<i64>>>,
     effects: Vec<Effect<FetchedRecords>>,
     outbox: Outbox,
+    held_starts: Option<mpsc::UnboundedSender<start::HeldStart>>,
+    chosen_starts: start::ChosenStarts,
     alarm: Alarm,
     watchdog: Watchdog,
     vital: Vital,
@@ -121,6 +124,8 @@ impl BufferActor {
             awaited: BTreeMap::new(),
             effects: Vec::new(),
             outbox: Outbox::default(),
+            held_starts: None,
+            chosen_starts: start::ChosenStarts::default(),
             alarm: Alarm::default(),
             vital: Vital::default(),
             ends: None,

@@ -77,6 +77,7 @@ mod seek;
 mod session_view;
 mod sizing;
 mod skip;
+mod start;
 mod take;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -173,6 +174,7 @@ pub struct BufferMachine<D> {
     config: BufferConfig,
     /// Where a partition starts that has never had a position. `config.reset` applies to one that has lost it.
     first_start: ResetPolicy,
+    start_mode: start::StartMode,
     sizing: sizing::Sizing,
     /// The size of a node's requests until a response has shown its rate.
     first_link_limit: u64,
@@ -228,6 +230,7 @@ impl<D> BufferMachine<D> {
         Self {
             budget: Budget::new(config.buffer_memory),
             first_start: config.reset,
+            start_mode: start::StartMode::AtOnce,
             sizing: sizing::Sizing::Configured,
             first_link_limit: u64::MAX,
             config,

@@ -72,6 +72,7 @@ impl Consumer {
             config: Arc::new(config),
             end,
         };
+        handle.keep_starts();
         if let Some(group) = group {
             reader.join(group.rebalances(handle.clone()));
         }

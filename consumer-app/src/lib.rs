@@ -126,6 +126,7 @@ mod producer;
 mod reader;
 mod records;
 mod signal;
+mod start;
 mod status;
 mod streams;
 mod telemetry;

@@ -86,6 +86,8 @@ pub struct CoordinatorActor {
     automatic: Settlement,
     fetches: HashMap<CallId, oneshot::Sender<Result<Committed, GroupError>>>,
     closing: Option<oneshot::Sender<()>>,
+    /// The work that precedes a subscription.
+    preparation: Option<SpawnHandle>,
     alarm: Alarm,
     vital: Vital,
     /// If this actor panics, this channel passes the request for leaving the group to a separate task, which sends it
@@ -127,6 +129,7 @@ impl CoordinatorActor {
             automatic: Settlement::default(),
             fetches: HashMap::new(),
             closing: None,
+            preparation: None,
             alarm: Alarm::default(),
             vital: Vital::default(),
             last_request: None,
@@ -152,6 +155,7 @@ impl CoordinatorActor {
     #[doc(hidden)]
     pub fn reset_safely(&mut self) {
         self.machine.reset_safely();
+        self.holdings.reset_safely();
     }
 
     /// Makes the lookup of a position wait for its topic's metadata.

@@ -48,6 +48,8 @@ pub(crate) struct Holdings {
     is_classic: bool,
     /// A commit carries only stored offsets, rather than the position of every partition.
     stores_manually: bool,
+    /// `auto.offset.reset.safe`, under which an expired offset would make the group start at the end again.
+    resets_safely: bool,
 }
 
 impl Holdings {
@@ -65,6 +67,7 @@ impl Holdings {
             last_call: None,
             is_classic,
             stores_manually: false,
+            resets_safely: false,
         }
     }
 
@@ -221,6 +224,10 @@ impl Holdings {
         }
     }
 
+    pub(crate) const fn reset_safely(&mut self) {
+        self.resets_safely = true;
+    }
+
     pub(crate) const fn store_offsets_manually(&mut self) {
         self.stores_manually = true;
     }
@@ -239,7 +246,7 @@ impl Holdings {
             return (!self.is_classic).then_some(Tenure::Member);
         }
         let is_assigned = || (self.shared.get(name)).is_some_and(|state| !state.is_revoked());
-        (self.stores_manually && is_assigned()).then_some(Tenure::Manual)
+        ((self.stores_manually || self.resets_safely) && is_assigned()).then_some(Tenure::Manual)
     }
 
     /// Notes the group's offsets in an OffsetFetch response.

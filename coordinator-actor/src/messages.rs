@@ -4,6 +4,7 @@
 //! channel.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -222,3 +223,26 @@ pub struct Rebalance {
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct GroupFailed(pub GroupError);
+
+/// Handle -> Coordinator: like [`SubscribeNamed`], but a consumer without a subscription first runs the future. Its commits have no
+/// member id, so the coordinator accepts them only while the group is empty.
+#[doc(hidden)]
+#[derive(Message)]
+#[rtype(result = "Result<(), GroupError>")]
+pub struct SubscribeAfter(
+    pub Pin<Box<dyn Future<Output = ()> + Send>>,
+    pub SubscribeNamed,
+);
+
+/// Handle -> Coordinator: lists the partitions that have an offset. Unlike [`FetchCommitted`], it does not wait for an open
+/// transaction, whose partitions are listed with `None`.
+#[doc(hidden)]
+#[derive(Debug, Message)]
+#[rtype(result = "()")]
+pub struct ListCommitted(pub oneshot::Sender<Result<Committed, GroupError>>);
+
+/// Handle -> Coordinator: renews the offsets that are due, even if the application commits nothing.
+#[doc(hidden)]
+#[derive(Debug, Message)]
+#[rtype(result = "()")]
+pub struct RenewOffsets;

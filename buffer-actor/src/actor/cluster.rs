@@ -125,6 +125,7 @@ impl Handler<CommittedFound> for BufferActor {
     type Result = ();
 
     fn handle(&mut self, mut message: CommittedFound, ctx: &mut Context<Self>) {
+        let mut chosen = Vec::new();
         for (id, epoch, found) in &mut message.0 {
             if let Some(state) = self.state(*id) {
                 let is_stale = |found: CommittedOffset| {
@@ -136,10 +137,21 @@ impl Handler<CommittedFound> for BufferActor {
                 *found = state.end_second_lookup(*epoch, *found);
                 if let Some(found) = found.filter(|found| found.offset >= 0) {
                     state.inherit_commit(found.offset);
+                } else {
+                    *found = self.chosen_starts.of(state, *found);
+                    chosen.extend(
+                        found
+                            .filter(|start| start.offset >= 0)
+                            .map(|start| (*id, *epoch, start)),
+                    );
                 }
             }
         }
         Self::handle(self, ctx, |machine, now, effects| {
+            // These partitions then no longer wait for a committed offset.
+            for (id, epoch, start) in chosen {
+                machine.start_at(id, epoch, start, effects);
+            }
             machine.committed_found(now, message.0, effects);
         });
     }

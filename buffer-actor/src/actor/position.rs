@@ -9,6 +9,7 @@ use super::BufferActor;
 use crate::ids::{FetchEpoch, PartitionId};
 use crate::machine::NotAssigned;
 use crate::messages::{AwaitPosition, NoPosition, Seek, SeekInEpoch, SeekTo};
+use crate::model::CommittedOffset;
 
 impl BufferActor {
     pub(super) fn position(
@@ -26,6 +27,14 @@ impl BufferActor {
         let Some(offset) = offset else {
             return;
         };
+        self.report_start(
+            id,
+            data_epoch,
+            CommittedOffset {
+                offset,
+                leader_epoch,
+            },
+        );
         let name = state.name().clone();
         for found in self.awaited.remove(&name).into_iter().flatten() {
             // A send error is ignored, because the caller that requested the position may have stopped waiting for it.

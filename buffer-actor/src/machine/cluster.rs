@@ -102,6 +102,7 @@ impl<D> BufferMachine<D> {
                         Some(CommittedOffset::MISSING) => reset,
                         _ => first,
                     };
+                    self.hold_start(id);
                     self.begin(now, id, effects);
                     self.notice_data(now, id, effects);
                 }
@@ -268,6 +269,7 @@ impl<D> BufferMachine<D> {
     ) {
         for id in partitions {
             self.jump_partition(now, id, self.reset_position(), None, effects);
+            self.hold_start(id);
         }
         self.notice_change(effects);
         self.settle(effects);

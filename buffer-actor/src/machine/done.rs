@@ -414,6 +414,7 @@ impl<D> BufferMachine<D> {
     fn reset(&mut self, now: Instant, id: PartitionId, effects: &mut Effects<D>) {
         let failures = self.partitions.get(id).map_or(0, |found| found.failures);
         self.jump_partition(now, id, self.reset_position(), None, effects);
+        self.hold_reset(id);
         if let Some(partition) = self.partitions.get_mut(id) {
             partition.failures = failures.max(1);
         }

@@ -79,7 +79,7 @@ impl<D> BufferMachine<D> {
             Reason::Blocked
         } else if partition.backoff_until.is_some() {
             Reason::Backoff
-        } else if !matches!(partition.position, Position::At(_)) {
+        } else if !matches!(partition.position, Position::At(_)) || partition.awaits_commit.0 {
             Reason::NoPosition
         } else if partition.validity != Validity::Valid {
             Reason::Validation

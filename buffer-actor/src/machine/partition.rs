@@ -91,6 +91,8 @@ pub(super) struct Partition<D> {
     pub(super) validity: Validity,
     /// The position began at the group's committed offset, and no seek or reset has followed.
     pub(super) is_from_commit: Derived<bool>,
+    /// The position is the result of a reset, and must be [committed first](super::start).
+    pub(super) awaits_commit: Derived<bool>,
     pub(super) paused: bool,
     pub(super) fetch_limit: FetchLimit,
     /// The request that has custody in the current epoch.
@@ -170,6 +172,7 @@ impl<D> Partition<D> {
             offset_epoch: None,
             validity: Validity::Valid,
             is_from_commit: Derived(false),
+            awaits_commit: Derived(false),
             paused: false,
             fetch_limit: FetchLimit::NONE,
             custody: Custody::Free,
@@ -212,7 +215,7 @@ impl<D> Partition<D> {
         if self.paused || self.blocked || self.backoff_until.is_some() {
             return Readiness::Excluded;
         }
-        if !matches!(self.validity, Validity::Valid) {
+        if !matches!(self.validity, Validity::Valid) || self.awaits_commit.0 {
             return Readiness::Excluded;
         }
         let Position::At(offset) = self.position else {
@@ -284,6 +287,7 @@ impl<D> Partition<D> {
         self.data_epoch = epoch;
         self.position = position;
         self.is_from_commit.0 = false;
+        self.awaits_commit.0 = false;
         self.offset_epoch = None;
         self.validity = Validity::Valid;
         self.blocked = false;

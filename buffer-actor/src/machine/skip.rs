@@ -18,7 +18,12 @@ impl<D> Partition<D> {
             return None;
         };
         let has_error = self.queue.iter().any(|item| matches!(item, Item::Error(_)));
-        if has_error || self.blocked || self.is_recovering || self.validity != Validity::Valid {
+        if has_error
+            || self.awaits_commit.0
+            || self.blocked
+            || self.is_recovering
+            || self.validity != Validity::Valid
+        {
             return None;
         }
         Some(match self.queue.front() {

@@ -171,7 +171,13 @@ impl<D> BufferMachine<D> {
                 Some(end) => (Position::At(end.offset), Some(end.leader_epoch)),
                 None => (self.reset_position(), None),
             };
+            let was_held = partition.awaits_commit.0;
             self.jump_partition(now, id, position, offset_epoch, effects);
+            if was_held {
+                self.hold_start(id);
+            } else if end.is_none() {
+                self.hold_reset(id);
+            }
             self.notice_change(effects);
         }
     }

@@ -41,6 +41,8 @@ pub(super) struct Progress {
     pub(super) committed: Option<i64>,
     /// The group's committed offset when the partition was assigned.
     pub(super) inherited: Option<i64>,
+    /// The position that a reset has chosen, until its commit is acknowledged.
+    uncommitted_start: Option<i64>,
     pub(super) topic_ids: TopicIds,
     /// Why the position last jumped, for example by a seek or a reset. It is `None` once [`PartitionState::take_jump`]
     /// has reported the jump with its new position.
@@ -88,6 +90,7 @@ impl Progress {
             has_foreign_epochs: false,
             committed: None,
             inherited: None,
+            uncommitted_start: None,
             topic_ids: TopicIds::UNKNOWN,
             unreported_jump: None,
             entry: Entry::UNLISTED,
@@ -385,6 +388,7 @@ impl PartitionState {
     pub fn acknowledge(&self, offset: i64) {
         let mut progress = self.lock();
         progress.committed = Some(offset);
+        progress.uncommitted_start.take_if(|start| *start == offset);
         progress.uncommitted.start = progress.uncommitted.start.max(offset);
         progress.undecoded.retain(|first| *first >= offset);
         if let Store::Manual(stored) = &mut progress.store {
@@ -395,6 +399,15 @@ impl PartitionState {
     /// The offset of the last acknowledged commit under this assignment.
     pub fn last_committed(&self) -> Option<i64> {
         self.lock().committed
+    }
+
+    pub(crate) fn await_start_commit(&self) {
+        let mut progress = self.lock();
+        progress.uncommitted_start = progress.offsets.given;
+    }
+
+    pub(crate) fn has_uncommitted_start(&self) -> bool {
+        self.lock().uncommitted_start.is_some()
     }
 
     pub(crate) fn inherit_commit(&self, offset: i64) {

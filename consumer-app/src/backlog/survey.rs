@@ -9,7 +9,7 @@ use actor_kit::Inspect;
 use coordinator_actor::Subscription;
 use kafka_types::{ErrorCode, TopicPartition};
 use metadata_actor::messages::LeaderUnknown;
-use metadata_actor::{MetadataReport, OffsetSpec, SurveyTopics};
+use metadata_actor::{MetadataReport, OffsetSpec};
 use regex::Regex;
 use tokio::time::{Instant, sleep};
 
@@ -143,12 +143,7 @@ impl<'a> Survey<'a> {
         let Ok(pattern) = Regex::new(&format!("^(?:{pattern})$")) else {
             return Ok(Outlines::new());
         };
-        let ports = &self.consumer.ports;
-        let listing = match ports.metadata.send(SurveyTopics::default()).await {
-            Ok(Ok(listing)) => listing,
-            Ok(Err(Some(source))) => return Err(Error::Unreachable { source }),
-            Ok(Err(None)) | Err(_) => return Err(ports.status.gone()),
-        };
+        let listing = self.consumer.survey_topics().await?;
         let excludes_internal = self.consumer.config().exclude_internal_topics();
         let matching = listing.ids.iter().filter_map(|(name, id)| {
             let info = listing.topics.get(name);

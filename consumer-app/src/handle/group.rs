@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix::Addr;
+use buffer_actor::ChosenStarts;
 use buffer_actor::messages::Assign;
 use coordinator_actor::messages::{
     AreCommitsHeld, CommitBound, Committed, Confirm, EnforceRebalance, FetchCommitted,
-    GetGroupMetadata, Selection, SubscribeNamed, Unsubscribe,
+    GetGroupMetadata, Selection, SubscribeAfter, SubscribeNamed, Unsubscribe,
 };
 use coordinator_actor::{
     BoundOffset, BoundOffsets, Changes, CommitOutcome, CoordinatorActor, EventId, GroupError,
@@ -25,6 +26,7 @@ use super::ConsumerHandle;
 use crate::config::GroupProtocol;
 use crate::error::{Error, Result};
 use crate::handle::topics::check_subscribed_name;
+use crate::start::choice;
 use crate::status::{Inputs, Mode};
 
 impl ConsumerHandle {
@@ -114,9 +116,15 @@ impl ConsumerHandle {
         }
         self.survey_for_readiness();
         let subscribe = SubscribeNamed::new(inputs.subscription.clone(), inputs.named.clone());
-        let response = self.ports.status.subscribe(Arc::new(inputs), || {
+        let inputs = Arc::new(inputs);
+        let response = self.ports.status.subscribe(Arc::clone(&inputs), || {
             (self.ports.metadata).do_send(NameTopics::new(subscribe.named.clone()));
-            self.command(coordinator, subscribe)
+            if !self.starts_safely() {
+                return Either::Left(self.command(coordinator, subscribe));
+            }
+            self.ports.buffer.do_send(ChosenStarts::default());
+            let choice = Box::pin(choice::before_joining(self.clone(), inputs));
+            Either::Right(self.command(coordinator, SubscribeAfter(choice, subscribe)))
         })?;
         Ok(async move { Ok(response.await??) })
     }
@@ -140,6 +148,7 @@ impl ConsumerHandle {
             self.send_to_share(ShareCommand::Subscribe(BTreeSet::new()));
             match (&self.ports.coordinator, mode) {
                 (Some(coordinator), Mode::Subscribed) => {
+                    self.ports.buffer.do_send(ChosenStarts::default());
                     Either::Left(self.command(coordinator, Unsubscribe))
                 }
                 _ => Either::Right(self.command(&self.ports.buffer, Assign(Vec::new()))),
@@ -376,7 +385,7 @@ impl ConsumerHandle {
         Ok(())
     }
 
-    fn coordinator(&self) -> Result<&Addr<CoordinatorActor>> {
+    pub(crate) fn coordinator(&self) -> Result<&Addr<CoordinatorActor>> {
         if self.ports.share.is_some() {
             return Err(ShareError::NotApplicable.into());
         }

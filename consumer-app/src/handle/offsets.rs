@@ -62,12 +62,22 @@ impl ConsumerHandle {
         spec: OffsetSpec,
     ) -> Result<BTreeMap<TopicPartition, i64>> {
         let wanted = partitions.iter().map(|name| (name.clone(), spec));
-        let request = (self.ports.metadata).send(ListAvailableOffsets::new(wanted.collect()));
-        let listed = request.await.map_err(|_| self.ports.status.gone())??;
-        let found = listed.into_iter();
-        Ok(found
+        let listed = self
+            .list_available_offsets(wanted.collect())
+            .await?
+            .into_iter();
+        Ok(listed
             .filter_map(|(name, listed)| Some((name, listed?.offset)))
             .collect())
+    }
+
+    /// Like [`list_offsets`](Self::list_offsets), but may omit partitions, so that one without a leader does not delay the others.
+    pub(crate) async fn list_available_offsets(
+        &self,
+        wanted: BTreeMap<TopicPartition, OffsetSpec>,
+    ) -> Result<BTreeMap<TopicPartition, Option<ListedOffset>>> {
+        let request = (self.ports.metadata).send(ListAvailableOffsets::new(wanted));
+        Ok(request.await.map_err(|_| self.ports.status.gone())??)
     }
 
     /// The first offset of each partition; Java's `beginningOffsets`.

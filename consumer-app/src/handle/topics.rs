@@ -5,7 +5,9 @@ use std::future::Future;
 use std::sync::Arc;
 
 use kafka_types::TopicPartition;
-use metadata_actor::{AskPartitions, ListTopics, PartitionsUnknown, TopicInfo};
+use metadata_actor::{
+    AskPartitions, ListTopics, Listing, PartitionsUnknown, SurveyTopics, TopicInfo,
+};
 
 use super::ConsumerHandle;
 use crate::error::{Error, Result};
@@ -59,6 +61,15 @@ impl ConsumerHandle {
                 Err(PartitionsUnknown::Refused(error)) => Err(Error::UnknownTopic { topic, error }),
                 Err(PartitionsUnknown::Unreachable(source)) => Err(Error::Unreachable { source }),
             }
+        }
+    }
+
+    /// Like [`list_topics`](Self::list_topics), with each topic's id or error.
+    pub(crate) async fn survey_topics(&self) -> Result<Arc<Listing>> {
+        match self.ports.metadata.send(SurveyTopics::default()).await {
+            Ok(Ok(listing)) => Ok(listing),
+            Ok(Err(Some(source))) => Err(Error::Unreachable { source }),
+            Ok(Err(None)) | Err(_) => Err(self.ports.status.gone()),
         }
     }
 

@@ -57,7 +57,8 @@ pub(crate) trait Commits: Completion {
     /// The scheduler has taken those partitions over.
     fn restored(&self, _: &mut State, _: Stored) {}
 
-    /// Commits before the interval is over, for a job that has read all its records. Returns whether all are known to be committed.
+    /// Commits before the interval is over, for a start position or for a job that has read all its records. Returns whether all
+    /// are known to be committed.
     fn hasten<'a>(
         &self,
         shared: &'a Shared,

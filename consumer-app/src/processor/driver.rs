@@ -3,6 +3,7 @@
 
 pub(crate) mod control;
 pub(crate) mod fence;
+mod first_commit;
 pub(crate) mod handle;
 pub(crate) mod handover;
 pub(crate) mod intake;
@@ -22,6 +23,7 @@ use std::sync::Arc;
 use futures_util::FutureExt;
 use tokio::time::{Instant, timeout_at};
 
+use self::first_commit::FirstCommits;
 use self::intake::Intake;
 use self::stuck::StuckWatch;
 use crate::processor::attempt::letters;
@@ -31,7 +33,7 @@ use crate::processor::shared::{Shared, log};
 use crate::{Consumer, Error, ShareConsumer};
 
 pub(crate) enum Member {
-    Consumer(Box<Consumer>, &'static dyn Commits),
+    Consumer(Box<Consumer>, &'static dyn Commits, Box<FirstCommits>),
     Share(Box<ShareConsumer>),
 }
 
@@ -39,8 +41,8 @@ pub(crate) async fn drive(shared: &Arc<Shared>, mut member: Member) {
     let stuck = StuckWatch::register(shared);
     let run = async {
         match &mut member {
-            Member::Consumer(consumer, commits) => {
-                run_consumer_group(shared, consumer, *commits).await
+            Member::Consumer(consumer, commits, first) => {
+                run_consumer_group(shared, consumer, *commits, first).await
             }
             Member::Share(consumer) => share_group::run(shared, consumer).await,
         }
@@ -68,6 +70,7 @@ async fn run_consumer_group(
     shared: &Arc<Shared>,
     consumer: &mut Consumer,
     commits: &dyn Commits,
+    first: &mut FirstCommits,
 ) -> Result<(), Error> {
     let drained = async {
         shared.stopping.wait().await;
@@ -87,6 +90,7 @@ async fn run_consumer_group(
         never = fence::watch_membership(shared) => match never {},
         never = until_end::run(shared, commits) => match never {},
         never = commits.run(shared) => match never {},
+        never = first.run(shared, commits) => match never {},
         never = Intake::new(shared).run(consumer) => match never {},
     };
     // The close revokes the partitions, which must not start a second final commit.

@@ -11,7 +11,9 @@ use super::CoordinatorActor;
 use crate::commit::{BoundOffset, BoundOffsets, CommitOutcome};
 use crate::error::{GroupError, list};
 use crate::holdings::{Committer, Prepared, Settlement};
-use crate::messages::{AreCommitsHeld, Commit, CommitBound, Selection, ToCommit, UseTransactions};
+use crate::messages::{
+    AreCommitsHeld, Commit, CommitBound, RenewOffsets, Selection, ToCommit, UseTransactions,
+};
 use crate::model::{CallId, Effect};
 use crate::renewal::RENEWAL_TIMEOUT;
 
@@ -131,9 +133,9 @@ impl CoordinatorActor {
             settlement,
         }) = self.commits.remove(&call)
         else {
-            // Only the renewal before leaving has no caller.
+            // Only a renewal has no caller.
             if let Some(error) = outcome.error() {
-                info!(group, %error, "cannot renew the offsets of quiet partitions before leaving the group");
+                info!(group, %error, "cannot renew the offsets of quiet partitions");
             }
             return;
         };
@@ -195,6 +197,21 @@ impl Handler<Commit> for CoordinatorActor {
             ToCommit::GivenByNow => Selection::DeliveredByNow,
         };
         self.begin_commit(selection, None, Reply::Result(message.reply), ctx);
+    }
+}
+
+impl Handler<RenewOffsets> for CoordinatorActor {
+    type Result = ();
+
+    fn handle(&mut self, _: RenewOffsets, ctx: &mut Context<Self>) {
+        let Prepared {
+            offsets, lookups, ..
+        } = self.holdings.renewed(actor_kit::now());
+        let call = self.next_call();
+        self.run(ctx, |machine, now, effects| {
+            machine.renew(now, None, lookups);
+            machine.commit(now, call, offsets, Some(RENEWAL_TIMEOUT), effects);
+        });
     }
 }
 

@@ -9,7 +9,7 @@ use metadata_actor::messages::SnapshotChanged;
 
 use super::CoordinatorActor;
 use crate::messages::{
-    Close, Confirm, FetchCommitted, GetGroupCounts, GetGroupMetadata, GetMemberId,
+    Close, Confirm, FetchCommitted, GetGroupCounts, GetGroupMetadata, GetMemberId, ListCommitted,
     UsePartitionStreams,
 };
 
@@ -73,6 +73,18 @@ impl Handler<FetchCommitted> for CoordinatorActor {
     }
 }
 
+impl Handler<ListCommitted> for CoordinatorActor {
+    type Result = ();
+
+    fn handle(&mut self, message: ListCommitted, ctx: &mut Context<Self>) {
+        let call = self.next_call();
+        self.fetches.insert(call, message.0);
+        self.run(ctx, |machine, now, effects| {
+            machine.list_committed(now, call, effects)
+        });
+    }
+}
+
 impl Handler<UsePartitionStreams> for CoordinatorActor {
     type Result = ();
 
@@ -121,6 +133,7 @@ impl Handler<Close> for CoordinatorActor {
     type Result = ();
 
     fn handle(&mut self, message: Close, ctx: &mut Context<Self>) {
+        self.cancel_preparation(ctx);
         self.renew_before_leaving(message.timeout, ctx);
         self.closing = Some(message.done);
         self.run(ctx, |machine, now, effects| {

@@ -2,11 +2,14 @@
 
 use std::time::Duration;
 
-use actix::{Context, Handler};
+use actix::fut::wrap_future;
+use actix::{ActorFutureExt, AsyncContext, Context, Handler};
 
 use super::CoordinatorActor;
 use crate::error::GroupError;
-use crate::messages::{EnforceRebalance, Subscribe, SubscribeNamed, Unsubscribe};
+use crate::messages::{
+    EnforceRebalance, GroupFailed, Subscribe, SubscribeAfter, SubscribeNamed, Unsubscribe,
+};
 use crate::model::LeaveOption;
 
 impl Handler<Subscribe> for CoordinatorActor {
@@ -29,10 +32,41 @@ impl Handler<SubscribeNamed> for CoordinatorActor {
     }
 }
 
+impl Handler<SubscribeAfter> for CoordinatorActor {
+    type Result = Result<(), GroupError>;
+
+    fn handle(
+        &mut self,
+        SubscribeAfter(preparation, subscribe): SubscribeAfter,
+        ctx: &mut Context<Self>,
+    ) -> Self::Result {
+        self.cancel_preparation(ctx);
+        if self.machine.is_subscribed() {
+            return self.handle(subscribe, ctx);
+        }
+        let joining = wrap_future::<_, Self>(preparation).map(|(), actor, ctx| {
+            if let Err(error) = actor.handle(subscribe, ctx) {
+                actor.neighbours.failed.do_send(GroupFailed(error));
+            }
+        });
+        self.preparation = Some(ctx.spawn(joining));
+        Ok(())
+    }
+}
+
+impl CoordinatorActor {
+    pub(super) fn cancel_preparation(&mut self, ctx: &mut Context<Self>) {
+        if let Some(preparation) = self.preparation.take() {
+            ctx.cancel_future(preparation);
+        }
+    }
+}
+
 impl Handler<Unsubscribe> for CoordinatorActor {
     type Result = ();
 
     fn handle(&mut self, _: Unsubscribe, ctx: &mut Context<Self>) {
+        self.cancel_preparation(ctx);
         self.renew_before_leaving(Duration::MAX, ctx);
         self.run(ctx, |machine, now, effects| {
             machine.unsubscribe(now, LeaveOption::Default, effects);

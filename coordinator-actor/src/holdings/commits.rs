@@ -105,6 +105,13 @@ impl Holdings {
         self.prepare_unstamped(offsets, &states, now)
     }
 
+    /// Prepares a commit that has only renewals.
+    pub(crate) fn renewed(&mut self, now: Instant) -> Prepared {
+        let mut states = self.shared.all();
+        states.retain(|state| !state.is_revoked());
+        self.prepare_unstamped(BoundOffsets::new(), &states, now)
+    }
+
     /// Returns the renewals that the last call has postponed, for a member that is about to leave without an automatic commit.
     pub(crate) fn postponed(&mut self, now: Instant) -> BoundOffsets {
         let mut offsets = BoundOffsets::new();

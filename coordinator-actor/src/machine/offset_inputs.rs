@@ -8,6 +8,7 @@ use kafka_types::TopicPartition;
 
 use super::CoordinatorMachine;
 use super::commits::Requester;
+use super::offsets::Unstable;
 use crate::commit::{BoundOffsets, Lookups};
 use crate::model::{CallId, Effect};
 
@@ -120,7 +121,15 @@ impl CoordinatorMachine {
         effects: &mut Vec<Effect>,
     ) {
         let deadline = now + self.config.api_timeout;
-        self.committed.call(call, partitions, deadline);
+        self.committed
+            .call(call, partitions, Unstable::Awaited, deadline);
+        self.handle(now, effects, |_, _| ());
+    }
+
+    /// Like [`fetch_committed`](Self::fetch_committed) for all partitions, but does not wait for open transactions.
+    pub(crate) fn list_committed(&mut self, now: Instant, call: CallId, effects: &mut Vec<Effect>) {
+        let deadline = now + self.config.api_timeout;
+        self.committed.call(call, None, Unstable::Listed, deadline);
         self.handle(now, effects, |_, _| ());
     }
 }

@@ -72,6 +72,14 @@ struct Wanted {
     needs_siblings: bool,
 }
 
+/// What a call for all offsets does with one that an open transaction is about to change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Unstable {
+    Awaited,
+    /// Only such partitions are returned without an offset.
+    Listed,
+}
+
 #[derive(Debug)]
 struct Call {
     id: CallId,
@@ -79,6 +87,7 @@ struct Call {
     /// Whether the application requested all of the group's committed offsets, which needs a separate OffsetFetch
     /// request without a partition list.
     wants_all: bool,
+    unstable: Unstable,
     found: BTreeMap<TopicPartition, Option<OffsetAndMetadata>>,
     deadline: Instant,
     is_requested: bool,
@@ -121,11 +130,13 @@ impl CommittedOffsets {
         &mut self,
         id: CallId,
         partitions: Option<Vec<TopicPartition>>,
+        unstable: Unstable,
         deadline: Instant,
     ) {
         self.calls.push(Call {
             id,
             wants_all: partitions.is_none(),
+            unstable,
             missing: partitions.into_iter().flatten().collect(),
             found: BTreeMap::new(),
             deadline,
@@ -326,7 +337,13 @@ impl CommittedOffsets {
             }
             if call.wants_all {
                 let found = fetched.iter();
-                let found = found.map(|(name, offset)| Ok((name.clone(), offset.clone()?)));
+                let found = found.filter_map(|(name, offset)| match (offset, call.unstable) {
+                    (Ok(None), Unstable::Listed) => None,
+                    (Err(ErrorCode::UNSTABLE_OFFSET_COMMIT), Unstable::Listed) => {
+                        Some(Ok((name.clone(), None)))
+                    }
+                    _ => Some(offset.clone().map(|offset| (name.clone(), offset))),
+                });
                 let found = match found.collect() {
                     Err(error) if ErrorCode::is_retried(error) => {
                         again = true;

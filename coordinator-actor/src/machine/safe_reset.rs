@@ -2,7 +2,7 @@
 //! (`auto.offset.reset.safe`). Only then may it start at the log end.
 //!
 //! A broker does not report when a partition was added. The evidence is therefore an offset of another partition, or a
-//! change of the topic that this member has seen itself.
+//! change of the topic that this member has seen itself. What a member has found before it joined takes precedence.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

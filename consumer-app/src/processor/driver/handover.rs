@@ -34,10 +34,7 @@ impl Callbacks for Listener {
     /// The partitions that stay continue during a drain, and while a new partition waits for its former owner's transaction.
     fn prepare(self: Arc<Self>, event: &RebalanceEvent) -> Option<Callback> {
         let (shared, event) = (self.processor.shared()?, event.clone());
-        let start = self
-            .application
-            .as_ref()
-            .map_or(Start::Separately, |_| Start::Together);
+        let start = Start::new(self.application.is_some());
         let is_change = event != RebalanceEvent::Checkpoint;
         is_change.then(|| -> Callback {
             Box::pin(async move { rebalance(&shared, self.commits, start, &event).await })

@@ -12,8 +12,10 @@ use tokio::sync::oneshot;
 use tokio::sync::watch;
 
 use super::control::{self, EarlyControls};
+use super::first_commit::FirstCommits;
 use super::handle::ProcessorHandle;
 use super::handover::Listener;
+use super::takeover::Start;
 use super::workers::Worker;
 use super::{Member, drive};
 use crate::ConsumerBuilder;
@@ -28,6 +30,7 @@ use crate::processor::model::topics::{self, Topics};
 use crate::processor::shared::completion::Completion;
 use crate::processor::shared::{Shared, log};
 use crate::producer::{Writes, keys};
+use crate::start::HeldStarts;
 use crate::{Error, ShareConsumer};
 
 /// Configures and runs concurrent handlers; see the [module](crate::processor). `S` is the shutdown signal.
@@ -104,6 +107,7 @@ impl<S> Processor<S> {
         // The application's listener may block, which must not delay heartbeats. Outputs keep the actors' thread busy enough.
         let needs_thread =
             self.builder.has_listener() || !matches!(self.settings.writes(), Writes::DeadLetters);
+        let start = Start::new(self.builder.has_listener());
         let (builder, group) = Group::configure(&self.settings, self.builder, processor);
         let (consumer, host) = if self.settings.is_local {
             (builder.spawn_local()?, Host::Local)
@@ -129,8 +133,15 @@ impl<S> Processor<S> {
                 if self.settings.has_delay() {
                     handle.ports.buffer.do_send(DivideBudget::default());
                 }
+                let first = Box::new(FirstCommits {
+                    held: HeldStarts::new(&handle),
+                    start,
+                });
                 topics::subscribe(&handle, &self.settings.routes).await?;
-                (Member::Consumer(Box::new(consumer), commits), commits)
+                (
+                    Member::Consumer(Box::new(consumer), commits, first),
+                    commits,
+                )
             }
         };
         let shared = Arc::new(Shared::new(self.settings, completion, handle, runtime));

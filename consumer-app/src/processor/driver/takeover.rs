@@ -27,6 +27,16 @@ pub(super) enum Start {
     Separately,
 }
 
+impl Start {
+    pub(super) const fn new(has_listener: bool) -> Self {
+        if has_listener {
+            Self::Together
+        } else {
+            Self::Separately
+        }
+    }
+}
+
 pub(super) async fn take_over(
     shared: &Shared,
     commits: &dyn Commits,

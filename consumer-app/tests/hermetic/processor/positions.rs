@@ -1,5 +1,6 @@
 //! Commits follow the consumer's position through resets and seeks.
 
+use consumer_app::testing::{ApiKey, Fault};
 use consumer_app::{OffsetReset, RebalanceContext, RebalanceListener, TopicPartition};
 
 use super::*;
@@ -155,4 +156,35 @@ fn p09_finished_offsets_of_a_deleted_topic_do_not_hide_records_of_its_successor(
         append(&broker, 0, 20..22, 1);
         until(|| service.journal.offsets(0).ends_with(&[20, 21])).await;
     });
+}
+
+#[test]
+fn no_call_starts_before_the_position_of_a_reset_is_committed() {
+    for guarantee in [std::convert::identity, Processor::exactly_once] {
+        for is_out_of_range in [false, true] {
+            run(async {
+                let broker = pipeline::cluster(TestBroker::builder(), 1, 10);
+                if is_out_of_range {
+                    broker.set_committed("g", "t", 0, 50).unwrap();
+                }
+                for api in [ApiKey::OffsetCommit, ApiKey::TxnOffsetCommit] {
+                    broker.inject(Fault::delay(SECOND * 3).on(api));
+                }
+                let processor = member(&broker)
+                    .set("auto.offset.reset", "latest")
+                    .processor(["t"]);
+                let (own, processor) = (
+                    broker.clone(),
+                    guarantee(processor).commit_interval(SECOND * 3600),
+                );
+                let service = pipeline::start(processor.max_attempts(1), move |_| {
+                    fail_if(committed(&own, 0) != 10)
+                });
+                sleep(SECOND * 2).await;
+                pipeline::extend(&broker, 0, 10..11);
+                sleep(SECOND * 8).await;
+                assert_eq!(service.stop().await.offsets(0), [10]);
+            });
+        }
+    }
 }

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use consumer_app::Consumer;
-use test_broker::TestBroker;
+use test_broker::{ApiKey, Fault, TestBroker};
 use tokio::time::Instant;
 
-use crate::group::support::{Protocol, each, manual};
+use crate::group::support::{Protocol, committed, each, manual};
 use crate::support::{broker_with, produce};
 
 async fn member(broker: &TestBroker, protocol: Protocol, is_safe: bool) -> Consumer {
@@ -107,4 +107,92 @@ fn a_restart_repeats_a_partitions_first_record_if_only_another_partition_was_com
             consumer.close(Duration::from_secs(5)).await.unwrap();
         }
     });
+}
+
+#[test]
+fn the_start_of_every_partition_is_committed_before_the_join() {
+    each(async |protocol| {
+        let broker = broker_with(&[5, 7]);
+        for api in protocol.membership() {
+            broker.inject(Fault::silence().on(*api));
+        }
+        let _consumer = member(&broker, protocol, true).await;
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        assert_eq!(
+            [committed(&broker, 0), committed(&broker, 1)],
+            [Some(5), Some(7)]
+        );
+    });
+}
+
+/// The group has a member, so the commit before the join is rejected.
+#[test]
+fn a_topic_that_is_new_to_a_running_group_starts_where_it_was_subscribed() {
+    each(async |protocol| {
+        let broker = broker_with(&[5, 7]);
+        broker.create_topic("other", 1).unwrap();
+        let mut first = manual(&broker, protocol).spawn_local().unwrap();
+        first.subscribe(["other"]).await.unwrap();
+        crate::group::support::owns(&mut first, 1).await;
+        broker.inject(Fault::delay(Duration::from_secs(2)).on(ApiKey::OffsetCommit));
+        let mut second = member(&broker, protocol, true).await;
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        // Another new member is faster with its partition.
+        broker.set_committed("g", "t", 0, 5).unwrap();
+        produce(&broker, 1, 1);
+        let first_record = async {
+            let records = second.poll(Duration::from_secs(30)).await.unwrap();
+            assert_eq!(
+                committed(&broker, 1),
+                Some(7),
+                "the commit precedes the delivery"
+            );
+            crate::support::offsets(&records)
+        };
+        assert_eq!(tokio::join!(delivered(&mut first), first_record).1, [7]);
+    });
+}
+
+#[test]
+fn the_start_outlasts_the_retention_without_any_commit_of_the_application() {
+    each(async |protocol| {
+        let cluster = TestBroker::builder().offsets_retention(Duration::from_secs(60));
+        let broker = cluster.topic("t", 1).start_in_memory().unwrap();
+        let mut consumer = member(&broker, protocol, true).await;
+        assert!(
+            consumer
+                .poll(Duration::from_secs(70))
+                .await
+                .unwrap()
+                .is_empty()
+        );
+        consumer.close(Duration::from_secs(5)).await.unwrap();
+        produce(&broker, 0, 1);
+        assert_eq!(
+            delivered(&mut member(&broker, protocol, true).await).await,
+            [(0, 0)]
+        );
+    });
+}
+
+#[test]
+fn a_position_from_a_reset_detects_a_truncation() {
+    for is_safe in [false, true] {
+        each(async |protocol| {
+            let broker = broker_with(&[0]);
+            (0..5).for_each(|_| produce(&broker, 0, 1));
+            let mut consumer = member(&broker, protocol, is_safe).await;
+            assert!(
+                consumer
+                    .poll(Duration::from_secs(6))
+                    .await
+                    .unwrap()
+                    .is_empty()
+            );
+            broker.truncate("t", 0, 4).unwrap();
+            broker.bump_leader_epoch("t", 0).unwrap();
+            produce(&broker, 0, 2);
+            assert_eq!(crate::support::read(&mut consumer, 2).await, [4, 5]);
+        });
+    }
 }

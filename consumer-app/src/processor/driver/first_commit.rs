@@ -1,0 +1,53 @@
+//! Commits the [start positions](crate::start) in the processor's own way. Under exactly-once that is a transaction, because a
+//! delayed OffsetCommit could undo a later one.
+
+use std::convert::Infallible;
+
+use buffer_actor::HeldStart;
+
+use super::takeover::Start;
+use crate::processor::commit::Commits;
+use crate::processor::shared::position::follow_jump;
+use crate::processor::shared::{Shared, State};
+use crate::start::HeldStarts;
+
+pub(crate) struct FirstCommits {
+    pub(super) held: Option<HeldStarts>,
+    pub(super) start: Start,
+}
+
+impl FirstCommits {
+    pub(super) async fn run(&mut self, shared: &Shared, commits: &dyn Commits) -> Infallible {
+        // The application's listener may seek if it finds no committed offset.
+        let is_ready = |state: &State, held: &HeldStart| {
+            state.assignments.contains_key(held.state.name())
+                && (self.start == Start::Separately || state.is_assignment_settled)
+        };
+        let commit = async |held: &mut Vec<HeldStart>| {
+            let names = shared.with(|state| {
+                let ready = held.iter().filter(|held| is_ready(state, held));
+                Vec::from_iter(ready.map(|held| held.state.name().clone()))
+            });
+            commits.hasten(shared, &names, true).await;
+            shared.with(|state| {
+                held.extract_if(.., |held| is_ready(state, held) && is_covered(state, held))
+                    .collect()
+            })
+        };
+        if let Some(held) = self.held.take() {
+            held.run(commit).await;
+        }
+        std::future::pending().await
+    }
+}
+
+/// Whether no commit of the position itself will follow: the group has it already, or the commit must stay at an unfinished record
+/// from before the reset.
+fn is_covered(state: &mut State, held: &HeldStart) -> bool {
+    let (name, offset) = (held.state.name(), held.position.offset);
+    follow_jump(state, &held.state);
+    let next = (state.scheduler.tracker(name)).and_then(|tracker| tracker.checkpoint());
+    let stored = state.commits.stored_for(name, held.state.topic_id());
+    next.is_some_and(|next| next.position.offset != offset)
+        || stored.is_some_and(|stored| stored.offset == offset)
+}

@@ -1,0 +1,161 @@
+//! Chooses the start positions of the topics that are new to a group, before the member joins it.
+//!
+//! If each member committed its own partitions, the slower ones would find offsets of the others, take their own partitions for
+//! added ones, and replay them. So a member commits all partitions at once, as a client outside the group. The coordinator accepts
+//! that only while the group is empty, so it cannot overwrite a position from which a member is reading.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use buffer_actor::{ChosenStarts, CommittedOffset, TopicStart};
+use coordinator_actor::messages::ListCommitted;
+use coordinator_actor::{BoundOffset, BoundOffsets, Subscription};
+use kafka_types::TopicPartition;
+use metadata_actor::OffsetSpec;
+use regex::Regex;
+use tokio::sync::oneshot;
+use tokio::time::timeout;
+use tracing::{debug, warn};
+
+use crate::status::Inputs;
+use crate::{ConsumerHandle, OffsetAndMetadata, OffsetReset, Result};
+
+/// The longest time for which a partition without a leader delays the join.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The commit is not retried for longer, because the proof that the group has no offsets grows old.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(2);
+
+type Positions = BTreeMap<TopicPartition, CommittedOffset>;
+
+/// After a failure the member joins nevertheless, and chooses the positions of its own partitions.
+pub(crate) async fn before_joining(consumer: ConsumerHandle, inputs: Arc<Inputs>) {
+    if let Err(error) = choose(&consumer, &inputs).await {
+        warn!(%error, "cannot choose the group's start positions before joining");
+        consumer.fail_poll(error);
+    }
+}
+
+async fn choose(consumer: &ConsumerHandle, inputs: &Inputs) -> Result<()> {
+    let known = committed_topics(consumer).await?;
+    let pattern = match &inputs.subscription {
+        Subscription::Topics(names) if names.is_subset(&known) => return Ok(()),
+        Subscription::Topics(_) => None,
+        Subscription::Pattern(pattern) => Regex::new(&format!("^(?:{pattern})$")).ok(),
+    };
+    let listing = consumer.survey_topics().await?;
+    let new = listing.topics.iter().filter_map(|(name, info)| {
+        let is_excluded = info.internal && consumer.config().exclude_internal_topics();
+        let is_subscribed = inputs.named.contains(name)
+            || (pattern.as_ref()).is_some_and(|pattern| pattern.is_match(name) && !is_excluded);
+        let id = listing
+            .ids
+            .get(name)?
+            .ok()
+            .filter(|_| is_subscribed && !known.contains(name))?;
+        let partitions = (0..).take(info.partitions.len());
+        Some((
+            name,
+            id,
+            Vec::from_iter(partitions.map(|index| TopicPartition::new(Arc::clone(name), index))),
+        ))
+    });
+    let new = Vec::from_iter(new);
+    let positions = look_up(
+        consumer,
+        new.iter()
+            .flat_map(|(.., partitions)| partitions.clone())
+            .collect(),
+    )
+    .await;
+
+    let mut topics = BTreeMap::from_iter(
+        listing
+            .ids
+            .keys()
+            .map(|name| (Arc::clone(name), TopicStart::Other)),
+    );
+    let mut offsets = BoundOffsets::new();
+    for (name, id, partitions) in new {
+        let starts = partitions
+            .iter()
+            .map(|partition| positions.get(partition).copied());
+        topics.insert(Arc::clone(name), TopicStart::New(id, starts.collect()));
+        offsets.extend(partitions.into_iter().filter_map(|partition| {
+            let CommittedOffset {
+                offset,
+                leader_epoch,
+            } = *positions.get(&partition)?;
+            let next = OffsetAndMetadata {
+                leader_epoch,
+                ..offset.into()
+            };
+            Some((
+                partition,
+                BoundOffset::new((!id.is_nil()).then_some(id), next),
+            ))
+        }));
+    }
+    consumer.ports.buffer.do_send(ChosenStarts(Some(topics)));
+    if offsets.is_empty() {
+        return Ok(());
+    }
+    // During the lookups, another member may have started and left the group empty again.
+    let known = committed_topics(consumer).await?;
+    offsets.retain(|partition, _| !known.contains(partition.topic()));
+    if let Some(error) = consumer
+        .send_commit(Some(offsets), Some(COMMIT_TIMEOUT))
+        .await?
+        .error()
+    {
+        debug!(%error, "the start positions were not committed; each partition's owner commits its own unless it finds one");
+    }
+    Ok(())
+}
+
+async fn committed_topics(consumer: &ConsumerHandle) -> Result<BTreeSet<Arc<str>>> {
+    let (reply, response) = oneshot::channel();
+    consumer.coordinator()?.do_send(ListCommitted(reply));
+    let committed = response.await.map_err(|_| consumer.ports.status.gone())??;
+    Ok(committed.keys().map(TopicPartition::shared_topic).collect())
+}
+
+/// Applies `auto.offset.reset` to as many partitions as possible. The owners of the others report their errors.
+async fn look_up(consumer: &ConsumerHandle, partitions: Vec<TopicPartition>) -> Positions {
+    let spec = match consumer.config().auto_offset_reset() {
+        OffsetReset::ByDuration(age) => {
+            let now = SystemTime::now()
+                .duration_since(UNIX_EPOCH)
+                .unwrap_or_default();
+            OffsetSpec::Timestamp(now.saturating_sub(age).as_millis() as i64)
+        }
+        _ => OffsetSpec::Latest,
+    };
+    let mut wanted = BTreeMap::from_iter(partitions.into_iter().map(|name| (name, spec)));
+    let mut found = Positions::new();
+    let lookups = async {
+        while !wanted.is_empty()
+            && let Ok(listed) = consumer.list_available_offsets(wanted.clone()).await
+        {
+            for (name, listed) in listed {
+                let requested = wanted.remove(&name);
+                if let Some(listed) = listed {
+                    let (offset, leader_epoch) = (listed.offset, listed.leader_epoch);
+                    found.insert(
+                        name,
+                        CommittedOffset {
+                            offset,
+                            leader_epoch,
+                        },
+                    );
+                } else if requested != Some(OffsetSpec::Latest) {
+                    // No record is recent enough.
+                    wanted.insert(name, OffsetSpec::Latest);
+                }
+            }
+        }
+    };
+    let _ = timeout(LOOKUP_TIMEOUT, lookups).await;
+    found
+}
