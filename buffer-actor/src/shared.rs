@@ -29,7 +29,7 @@ use kafka_types::NodeId;
 pub use self::jump::{Jump, JumpCause};
 pub use self::lease::SharedLease;
 pub use self::moved_ends::MovedEnds;
-use self::progress::{Markers, Progress};
+use self::progress::{CommitRules, Progress};
 pub use self::settled::Stamp;
 pub use self::topic_id::CommitBinding;
 use self::unstored::Unstored;
@@ -266,7 +266,7 @@ struct Inner {
     revoked: DashMap<TopicPartition, Arc<PartitionState>>,
     index: Arc<Mutex<settled::Index>>,
     stores_manually: AtomicBool,
-    markers: OnceLock<Markers>,
+    rules: OnceLock<CommitRules>,
     /// Offsets that this consumer committed before their topic was deleted and recreated. If a later lookup returns
     /// such an offset, it is ignored.
     stale_commits: DashMap<TopicPartition, i64>,
@@ -381,10 +381,10 @@ impl SharedState {
         }
     }
 
-    /// Makes commits stop at the stored offset, before any transaction markers. Call it before the first assignment.
+    /// Makes commits carry only offsets that were consumed or stored. Call it before the first assignment.
     #[doc(hidden)]
-    pub fn leave_markers_uncommitted(&self) {
-        self.0.markers.get_or_init(|| Markers::Left);
+    pub fn commit_like_librdkafka(&self) {
+        self.0.rules.get_or_init(|| CommitRules::Librdkafka);
     }
 
     /// All assigned partitions, in no order.
@@ -446,8 +446,8 @@ impl SharedState {
         if self.0.stores_manually.load(Ordering::Relaxed) {
             state.store_manually();
         }
-        if let Some(markers) = self.0.markers.get() {
-            state.lock().markers = *markers;
+        if let Some(rules) = self.0.rules.get() {
+            state.lock().rules = *rules;
         }
         self.list(&state);
         if let Some(replaced) = self.0.partitions.insert(state.name.clone(), state) {

@@ -217,10 +217,10 @@ impl ConsumerConfig {
         Ok(self.overridden_by(&read(empty)?))
     }
 
-    /// Whether commits stop at the application's stored offsets, before any transaction markers, as librdkafka's do.
+    /// Whether commits carry only offsets that were consumed or stored, as librdkafka's do.
     #[doc(hidden)]
     #[must_use]
-    pub fn leaves_markers_uncommitted(&self) -> bool {
+    pub fn commits_like_librdkafka(&self) -> bool {
         self.source.dialect == Dialect::Librdkafka
     }
 

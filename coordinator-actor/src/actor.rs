@@ -158,6 +158,13 @@ impl CoordinatorActor {
         self.holdings.reset_safely();
     }
 
+    /// Makes commits carry only offsets that were consumed or stored.
+    #[doc(hidden)]
+    pub fn commit_like_librdkafka(&mut self) {
+        self.shared.commit_like_librdkafka();
+        self.holdings.commit_like_librdkafka();
+    }
+
     /// Makes the lookup of a position wait for its topic's metadata.
     #[doc(hidden)]
     #[must_use]

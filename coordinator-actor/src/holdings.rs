@@ -50,6 +50,8 @@ pub(crate) struct Holdings {
     stores_manually: bool,
     /// `auto.offset.reset.safe`, under which an expired offset would make the group start at the end again.
     resets_safely: bool,
+    /// A commit carries only offsets that were consumed or stored.
+    is_like_librdkafka: bool,
 }
 
 impl Holdings {
@@ -68,6 +70,7 @@ impl Holdings {
             is_classic,
             stores_manually: false,
             resets_safely: false,
+            is_like_librdkafka: false,
         }
     }
 
@@ -224,6 +227,15 @@ impl Holdings {
         }
     }
 
+    pub(crate) const fn commit_like_librdkafka(&mut self) {
+        self.is_like_librdkafka = true;
+    }
+
+    /// Whether a commit of all partitions has no offset for a quiet one, which therefore needs [renewals].
+    const fn omits_quiet(&self) -> bool {
+        self.stores_manually || self.is_like_librdkafka
+    }
+
     pub(crate) const fn reset_safely(&mut self) {
         self.resets_safely = true;
     }
@@ -246,7 +258,12 @@ impl Holdings {
             return (!self.is_classic).then_some(Tenure::Member);
         }
         let is_assigned = || (self.shared.get(name)).is_some_and(|state| !state.is_revoked());
-        ((self.stores_manually || self.resets_safely) && is_assigned()).then_some(Tenure::Manual)
+        let tenure = if self.is_like_librdkafka && !self.resets_safely {
+            Tenure::Reader
+        } else {
+            Tenure::Manual
+        };
+        ((self.omits_quiet() || self.resets_safely) && is_assigned()).then_some(tenure)
     }
 
     /// Notes the group's offsets in an OffsetFetch response.
@@ -301,8 +318,8 @@ impl Holdings {
         now: Instant,
     ) -> BoundOffsets {
         let offsets = found.into_iter().filter_map(|(name, found)| {
-            let state = self.tenure(&name).and(self.shared.owned(&name))?;
-            let offset = self.renewals.looked_up(&state, found, now)?;
+            let (tenure, state) = self.tenure(&name).zip(self.shared.owned(&name))?;
+            let offset = self.renewals.looked_up(&state, tenure, found, now)?;
             (!self.shared.is_stale_commit(&name, offset.next.offset)).then_some((name, offset))
         });
         offsets.collect()

@@ -26,7 +26,9 @@ pub(super) struct Progress {
     /// Delivered records that no acknowledged commit covers.
     uncommitted: Range<i64>,
     store: Store,
-    pub(super) markers: Markers,
+    pub(super) rules: CommitRules,
+    /// The offset after the latest delivery, until a commit of it is acknowledged. A seek can lower it, but not raise it.
+    consumed: Option<i64>,
     pub(super) unstored: Unstored,
     pub(super) dates: Dates,
     /// The first offsets of batches that the application received undecoded and has not finished decoding. Automatic
@@ -61,12 +63,13 @@ enum Store {
     Manual(Option<CommittedOffset>),
 }
 
-/// What a commit of a stored offset does with the transaction markers and aborted records that follow it.
+/// Which client's rules decide what a commit carries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Markers {
-    Passed,
-    /// They stay uncommitted, as with librdkafka.
-    Left,
+pub(super) enum CommitRules {
+    /// A commit carries the position, and a stored offset passes the transaction markers and aborted records after it.
+    Java,
+    /// A commit carries only an offset that was consumed or stored since the last one.
+    Librdkafka,
 }
 
 impl Progress {
@@ -82,7 +85,8 @@ impl Progress {
             is_revoked: false,
             uncommitted: 0..0,
             store: Store::Automatic,
-            markers: Markers::Passed,
+            rules: CommitRules::Java,
+            consumed: None,
             unstored: Unstored::NONE,
             dates: Dates::new(),
             undecoded: Vec::new(),
@@ -142,6 +146,7 @@ impl Progress {
         let position = self.position();
         let limit = position.map_or(0, |position| position.offset);
         self.uncommitted.end = self.uncommitted.end.min(limit);
+        self.consumed = self.consumed.min(self.offsets.given);
         if let Store::Manual(Some(stored)) = self.store
             && stored.offset > limit
         {
@@ -161,10 +166,26 @@ impl Progress {
     fn store_markers(&mut self) {
         if let (Store::Manual(_), Some(position)) = (self.store, self.position())
             && self.unstored.pass_markers(position.offset)
-            && self.markers == Markers::Passed
+            && self.rules == CommitRules::Java
         {
             self.store = Store::Manual(Some(position));
         }
+    }
+
+    /// What a commit carries if the application has processed everything before `offset`.
+    fn to_commit(&self, mut offset: i64) -> Option<CommittedOffset> {
+        if self.rules == CommitRules::Librdkafka {
+            offset = offset.min(self.consumed?);
+        }
+        // The leader epoch is that of the last delivered record, so it is true only of the offset right after that.
+        let leader_epoch = self
+            .offsets
+            .leader_epoch
+            .filter(|_| self.offsets.given == Some(offset));
+        Some(CommittedOffset {
+            offset,
+            leader_epoch,
+        })
     }
 
     fn processed_end(&self) -> Option<i64> {
@@ -245,6 +266,7 @@ impl PartitionState {
             progress.unstored.deliver(end);
         }
         progress.offsets.given = Some(next);
+        progress.consumed = Some(next);
         progress.offsets.leader_epoch = leader_epoch;
         progress.date_position(following);
         progress.entry.change();
@@ -353,7 +375,7 @@ impl PartitionState {
         match progress.store {
             Store::Automatic => {
                 progress.process();
-                progress.position()
+                progress.to_commit(progress.offsets.given?)
             }
             Store::Manual(stored) => stored,
         }
@@ -365,29 +387,15 @@ impl PartitionState {
         if let Store::Manual(stored) = progress.store {
             return stored;
         }
-        let Offsets {
-            given,
-            processed,
-            leader_epoch,
-            ..
-        } = progress.offsets;
-        let offset = progress
-            .undecoded
-            .iter()
-            .copied()
-            .fold(processed?, i64::min);
-        Some(CommittedOffset {
-            offset,
-            // The stored leader epoch is that of the last delivered record. It is committed only if the offset to
-            // commit is the one right after that record.
-            leader_epoch: leader_epoch.filter(|_| given == Some(offset)),
-        })
+        let undecoded = progress.undecoded.iter().copied();
+        progress.to_commit(undecoded.fold(progress.offsets.processed?, i64::min))
     }
 
     /// Records that the group coordinator has acknowledged a commit of `offset`.
     pub fn acknowledge(&self, offset: i64) {
         let mut progress = self.lock();
         progress.committed = Some(offset);
+        progress.consumed.take_if(|consumed| *consumed <= offset);
         progress.uncommitted_start.take_if(|start| *start == offset);
         progress.uncommitted.start = progress.uncommitted.start.max(offset);
         progress.undecoded.retain(|first| *first >= offset);

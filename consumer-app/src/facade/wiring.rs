@@ -70,9 +70,9 @@ impl<R: Route> Wiring<R> {
             .reporting_stale_metadata(route.to(&ports.metadata));
         if !config.enable_auto_offset_store() {
             actor.store_offsets_manually();
-            if config.leaves_markers_uncommitted() {
-                ports.shared.leave_markers_uncommitted();
-            }
+        }
+        if config.commits_like_librdkafka() {
+            actor.commit_like_librdkafka();
         }
         if config.auto_offset_reset_safe() {
             actor.reset_safely();

@@ -123,7 +123,7 @@ impl ConsumerHandle {
         };
         let next = state
             .as_ref()
-            .filter(|_| !self.config.leaves_markers_uncommitted())
+            .filter(|_| !self.config.commits_like_librdkafka())
             .map_or(next, |state| state.after_markers(next));
         self.store(partition, state, next).map(|()| next)
     }

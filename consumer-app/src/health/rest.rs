@@ -32,7 +32,9 @@ pub(super) fn obstacle(
     let mut backlog = ports.registry.backlog.get()?.lock();
     backlog.follow(Some(inputs));
     let commits_all = reports.handlers.metrics.is_some()
-        || (config.enable_auto_commit() && config.enable_auto_offset_store());
+        || (config.enable_auto_commit()
+            && config.enable_auto_offset_store()
+            && !config.commits_like_librdkafka());
     let is_overdue =
         (backlog.last_end_found()).is_some_and(|at| reports.now >= at + MANUAL_COMMIT_WAIT);
     if is_overdue && !commits_all {

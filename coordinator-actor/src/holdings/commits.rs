@@ -63,7 +63,7 @@ impl Holdings {
                 }
                 self.retain_owned(&mut offsets, is_subscribed);
                 let mut states = self.shared.all();
-                states.retain(|state| self.stores_manually && !state.is_revoked());
+                states.retain(|state| self.omits_quiet() && !state.is_revoked());
                 return Ok(self.prepare_unstamped(offsets, &states, now));
             }
             Selection::Changed(changes) => changes,
@@ -181,7 +181,7 @@ impl Holdings {
     ) {
         prepared.offsets = offsets;
         let states = stamps.iter().map(Stamp::state);
-        let states = states.filter(|state| self.stores_manually && !state.is_revoked());
+        let states = states.filter(|state| self.omits_quiet() && !state.is_revoked());
         let states: Vec<_> = states.cloned().collect();
         (prepared.lookups).extend(self.renew(&mut prepared.offsets, &states, now));
         let renewal = now + omission_period(self.assigned.len());
@@ -198,7 +198,7 @@ impl Holdings {
                     continue;
                 }
                 // The result of the last renewal is not known here, so the next one must not wait for a whole period.
-                None if self.stores_manually => self.renewals.recent_until(name),
+                None if self.omits_quiet() => self.renewals.recent_until(name),
                 None => None,
             };
             prepared.settlement.0.push((stamp, until));

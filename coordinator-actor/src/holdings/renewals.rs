@@ -25,6 +25,8 @@ pub(super) enum Tenure {
     Member,
     /// The application has assigned it, and any process may commit for it.
     Manual,
+    /// Like `Manual`, but as with librdkafka, the consumer writes no offset that it has not committed itself.
+    Reader,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -119,6 +121,7 @@ impl Renewals {
             // The OffsetFetch response can precede the topic's first metadata.
             last.offset.topic_id = last.offset.topic_id.or(topic_id);
             match (&last.offset.next, tenure) {
+                (_, Tenure::Reader) if last.source != Source::Committed => return,
                 _ if self.is_identity_shared => {}
                 (None, _) => return,
                 (Some(next), Tenure::Member) if last.is_current(state) => {
@@ -140,6 +143,7 @@ impl Renewals {
     pub(super) fn looked_up(
         &mut self,
         state: &PartitionState,
+        tenure: Tenure,
         found: GroupOffset,
         now: Instant,
     ) -> Option<BoundOffset> {
@@ -160,10 +164,13 @@ impl Renewals {
         // The coordinator may still have the offset of a deleted topic of the same name.
         let is_of_predecessor = last.offset.topic_id.is_some_and(|id| Some(id) != topic_id);
         let is_contested = matches!(last.source, Source::Foreign(after) if now < after + GIVE_WAY);
-        // A transaction of the application may commit the delivered records at any time.
-        let awaits_transaction =
-            self.is_identity_shared && last.source != Source::Committed && !covers(next, state);
-        let is_safe = !(is_of_predecessor || is_contested || awaits_transaction);
+        let is_of_another = last.source != Source::Committed
+            && match tenure {
+                // A transaction of the application may commit the delivered records at any time.
+                Tenure::Member | Tenure::Manual => self.is_identity_shared && !covers(next, state),
+                Tenure::Reader => true,
+            };
+        let is_safe = !(is_of_predecessor || is_contested || is_of_another);
         is_safe.then(|| BoundOffset::new(topic_id, next.clone()))
     }
 }
