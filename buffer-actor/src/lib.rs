@@ -20,6 +20,7 @@ pub mod messages;
 mod model;
 mod policy;
 mod records;
+mod recreation;
 mod shared;
 mod small_map;
 mod take_slot;
@@ -49,6 +50,8 @@ pub use memory::{Claim, Memory};
 pub use model::*;
 pub use policy::{Policy, UnknownPolicy};
 pub use records::{FetchedRecords, LeasedError, LeasedItem};
+#[doc(hidden)]
+pub use recreation::TOPIC_ID_RETENTION;
 #[doc(hidden)]
 pub use shared::{CommitBinding, Jump, JumpCause, MovedEnds, SharedLease, Stamp};
 pub use shared::{EndWatch, Lags, Offsets, PartitionEof, PartitionState, ReadLimit, SharedState};

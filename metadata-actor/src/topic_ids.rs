@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use buffer_actor::TOPIC_ID_RETENTION;
 use buffer_actor::messages::IdChange;
 use uuid::Uuid;
 
@@ -14,9 +15,6 @@ const RETURN_RESPONSES: u32 = 3;
 /// for this long. Until then, the responses may come from brokers that have not yet learned that the topic was
 /// recreated.
 const RETURN_AFTER: Duration = Duration::from_secs(1);
-/// How long a topic's id is remembered after the consumer last used the topic. This is long enough to detect a topic
-/// that is recreated during a rebalance, which can take the default `max.poll.interval.ms`.
-const RETENTION: Duration = Duration::from_secs(300);
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct TopicIds(HashMap<Arc<str>, Ids>);
@@ -105,7 +103,7 @@ impl TopicIds {
         };
         match ids
             .released
-            .filter(|(_, at)| by_group && now < *at + RETENTION)
+            .filter(|(_, at)| by_group && now < *at + TOPIC_ID_RETENTION)
         {
             Some((id, _)) if id == ids.current => Assigned::Ready,
             Some(_) => Assigned::Changed,
@@ -116,7 +114,7 @@ impl TopicIds {
         }
     }
 
-    /// Forgets the ids of the topics that the consumer has not needed for [`RETENTION`], and returns the names of those
+    /// Forgets the ids of the topics that the consumer has not needed for [`TOPIC_ID_RETENTION`], and returns the names of those
     /// topics, in no order.
     pub(super) fn expire(
         &mut self,
@@ -126,7 +124,7 @@ impl TopicIds {
         let expired = self.0.extract_if(|name, ids| {
             ids.unused_since = (!is_used(name)).then(|| ids.unused_since.unwrap_or(now));
             ids.unused_since
-                .is_some_and(|since| since + RETENTION <= now)
+                .is_some_and(|since| since + TOPIC_ID_RETENTION <= now)
         });
         expired.map(|(name, _)| name).collect()
     }
@@ -179,7 +177,7 @@ mod tests {
         assert_eq!(ids.assign(now, "t", true), Assigned::Changed);
         assert_eq!(ids.assign(now, "t", false), Assigned::Unconfirmed);
         assert_eq!(
-            ids.assign(now + RETENTION, "t", true),
+            ids.assign(now + TOPIC_ID_RETENTION, "t", true),
             Assigned::Unconfirmed
         );
     }
@@ -192,6 +190,9 @@ mod tests {
         }
         let is_used = |name: &Arc<str>| &**name == "used";
         assert!(ids.expire(now, is_used).is_empty());
-        assert_eq!(ids.expire(now + RETENTION, is_used), [Arc::from("unused")]);
+        assert_eq!(
+            ids.expire(now + TOPIC_ID_RETENTION, is_used),
+            [Arc::from("unused")]
+        );
     }
 }

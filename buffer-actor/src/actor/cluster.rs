@@ -14,6 +14,7 @@ use crate::messages::{
     ReportError, TopicIdChanged, TopicsRecreated, WakeReader,
 };
 use crate::model::CommittedOffset;
+use crate::recreation::Trust;
 
 impl BufferActor {
     /// Copies each partition's topic id from the metadata in `cluster` to its shared state. If an id has changed, the
@@ -69,19 +70,21 @@ impl Handler<TopicIdChanged> for BufferActor {
         let errors: Vec<_> = errors.collect();
         let shared = self.shared.clone();
         let binding = shared.commit_binding();
-        let new = Self::handle(self, ctx, |machine, now, effects| {
-            let new = machine.topic_id_changed(now, partitions.clone(), change, binding, effects);
-            if new.may_skip {
+        let (recreation, looked_up) = Self::handle(self, ctx, |machine, now, effects| {
+            let new = machine.topic_id_changed(now, &partitions, change, binding, effects);
+            if new.0.may_skip() {
                 shared.add_notices(errors);
                 machine.wake_reader(effects);
             }
             new
         });
-        for state in new.resumed.iter().filter_map(|id| self.state(*id)) {
-            if new.was_read {
-                shared.distrust_released_commit(state.name());
+        for (id, trust) in looked_up {
+            if let Some(state) = self.state(id).filter(|_| trust != Trust::AsFirstLookup) {
+                if recreation.was_read() {
+                    shared.distrust_released_commit(state.name());
+                }
+                state.begin_second_lookup(trust);
             }
-            state.begin_second_lookup();
         }
         for (state, position) in positions {
             state.remember_predecessor(position);

@@ -10,19 +10,9 @@ use super::{BufferMachine, Effects};
 use crate::error::PartitionError;
 use crate::ids::{FetchEpoch, PartitionId};
 use crate::messages::IdChange;
-use crate::model::{CommittedOffset, Effect, Item, Lookup, ResetPolicy, ResetTo, Sought};
+use crate::model::{CommittedOffset, Effect, Item, Lookup, ResetTo, Sought};
+use crate::recreation::{Recreation, Step, Trust, keeps_positions};
 use crate::shared::CommitBinding;
-
-/// What the caller must do after a change of a topic's id.
-#[derive(Debug)]
-pub(crate) struct NewTopicId {
-    /// The reset policy may skip records of the new topic, so the application must get an error.
-    pub(crate) may_skip: bool,
-    /// The consumer may have read the deleted topic, so the offsets that it knows from there are stale.
-    pub(crate) was_read: bool,
-    /// The partitions whose committed offsets are being looked up again, and are bound to the new topic.
-    pub(crate) resumed: Vec<PartitionId>,
-}
 
 impl<D> BufferMachine<D> {
     /// Notes the leader epoch of a lookup's result, so that a later leader's log is validated against it even before a record
@@ -185,52 +175,45 @@ impl<D> BufferMachine<D> {
         self.settle(effects);
     }
 
-    /// Handles a change of the topic id of these partitions.
+    /// Handles a change of the topic id of these partitions. Also returns those whose committed offsets are looked up again.
     pub(crate) fn topic_id_changed(
         &mut self,
         now: Instant,
-        mut partitions: Vec<PartitionId>,
+        partitions: &[PartitionId],
         change: IdChange,
         binding: CommitBinding,
         effects: &mut Effects<D>,
-    ) -> NewTopicId {
+    ) -> (Recreation, Vec<(PartitionId, Trust)>) {
         let mut assigned = partitions.iter().filter_map(|id| self.partitions.get(*id));
         let was_fetched = assigned.any(|partition| partition.high_watermark >= 0);
-        let is_unread = change == IdChange::AroundAssignment && !was_fetched;
-        let keeps_positions = self.keeps_positions();
-        // Another member may have committed to the new topic before this one learned of it, and a reset would repeat
-        // those records. But an offset that was committed by name may be one of the deleted topic, and skip records.
-        let may_resume = is_unread || (binding == CommitBinding::ById && !keeps_positions);
-        let is_at_commit = |id: &mut PartitionId| may_resume && self.is_unfetched_commit(*id);
-        let mut resumed = Vec::from_iter(partitions.extract_if(.., is_at_commit));
-        // The first lookup may have returned an offset just before the coordinator deleted it with its topic.
-        for id in &resumed {
-            self.jump_partition(now, *id, Position::Committed, None, effects);
-        }
-        if is_unread {
-            self.settle(effects);
-        } else if keeps_positions {
-            // With `auto.offset.reset=latest` the position is kept. That skips no more records than a reset to the log
-            // end would, and skips none after a failover to a standby cluster with the same offsets.
-            for id in partitions {
-                self.forget_leader_epochs(id);
+        let recreation = Recreation {
+            change,
+            was_fetched,
+            binding,
+            reset: self.config.reset,
+        };
+        let (mut looked_up, mut reset) = (Vec::new(), Vec::new());
+        for &id in partitions {
+            match recreation.step(self.is_unfetched_commit(id)) {
+                Step::Resume => {}
+                Step::Keep => self.forget_leader_epochs(id),
+                Step::LookUpAgain(trust) => {
+                    self.jump_partition(now, id, Position::Committed, None, effects);
+                    looked_up.push((id, trust));
+                }
+                Step::Reset => reset.push(id),
             }
+        }
+        if reset.is_empty() {
             self.settle(effects);
         } else {
-            self.topics_recreated(now, partitions, effects);
+            self.topics_recreated(now, reset, effects);
         }
-        resumed.retain(|_| binding == CommitBinding::ById);
-        let may_skip = keeps_positions || matches!(self.config.reset, ResetPolicy::Since(_));
-        NewTopicId {
-            may_skip: may_skip && !is_unread,
-            was_read: !is_unread,
-            resumed,
-        }
+        (recreation, looked_up)
     }
 
-    /// Whether offsets of a former topic stay in use, because the reset policy would skip at least as many records.
     pub(crate) fn keeps_positions(&self) -> bool {
-        self.config.reset == ResetPolicy::Latest
+        keeps_positions(self.config.reset)
     }
 
     /// Whether the partition's position is the group's offset, and no Fetch has succeeded from there.

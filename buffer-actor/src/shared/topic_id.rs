@@ -12,10 +12,7 @@ use uuid::Uuid;
 use super::{JumpCause, PartitionState, SharedState};
 use crate::ids::FetchEpoch;
 use crate::model::CommittedOffset;
-
-/// For how long the offsets of an unassigned partition are remembered. The metadata actor remembers its topic's id for
-/// half as long.
-const RETENTION: Duration = Duration::from_secs(600);
+use crate::recreation::{OFFSET_RETENTION, Trust};
 
 /// What the coordinator checks before it stores an offset of this consumer's group.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -43,6 +40,8 @@ pub(super) struct CommitEvidence {
 struct Reach {
     topic_id: Uuid,
     end: i64,
+    /// The highest offset that an earlier assignment knew the log to have.
+    log_end: Option<i64>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -53,7 +52,7 @@ pub(super) struct TopicIds {
     /// How far the partition was read in a deleted topic, or under an earlier assignment of a topic that may be deleted.
     predecessor: Option<Reach>,
     /// The data epoch under which the committed offset is looked up again, after a change of the id.
-    second_lookup: Option<FetchEpoch>,
+    second_lookup: Option<(FetchEpoch, Trust)>,
 }
 
 impl TopicIds {
@@ -82,7 +81,7 @@ impl PartitionState {
     pub fn topic_id_of(&self, offset: i64) -> Option<Uuid> {
         let progress = self.lock();
         match progress.topic_ids.predecessor {
-            Some(Reach { topic_id, end })
+            Some(Reach { topic_id, end, .. })
                 if progress.offsets.given < Some(offset) && offset <= end =>
             {
                 Some(topic_id)
@@ -113,10 +112,10 @@ impl PartitionState {
         }
     }
 
-    /// Notes that the committed offset is being looked up again, and is bound to the new topic.
-    pub(crate) fn begin_second_lookup(&self) {
+    /// Notes that the committed offset is being looked up again.
+    pub(crate) fn begin_second_lookup(&self, trust: Trust) {
         let progress = &mut *self.lock();
-        progress.topic_ids.second_lookup = Some(progress.offsets.data_epoch);
+        progress.topic_ids.second_lookup = Some((progress.offsets.data_epoch, trust));
     }
 
     /// Returns the result of a lookup under `epoch`. If the second lookup finds no offset, the reset policy applies.
@@ -126,10 +125,15 @@ impl PartitionState {
         found: Option<CommittedOffset>,
     ) -> Option<CommittedOffset> {
         let progress = &mut *self.lock();
-        if progress.topic_ids.second_lookup != Some(epoch) || progress.offsets.data_epoch != epoch {
+        let (ids, current) = (&mut progress.topic_ids, progress.offsets.data_epoch);
+        let Some((_, trust)) = ids
+            .second_lookup
+            .take_if(|(own, _)| *own == epoch && epoch == current)
+        else {
             return found;
-        }
-        progress.topic_ids.second_lookup = None;
+        };
+        let seen = ids.predecessor.and_then(|reach| reach.log_end);
+        let found = found.filter(|found| trust.accepts(found.offset, seen));
         if found.is_some_and(|found| found.offset >= 0) {
             // The assignment began with this commit, so what its metadata lists as finished is true of the new topic.
             progress.unreported_jump = Some(JumpCause::Lookup);
@@ -146,7 +150,12 @@ impl PartitionState {
             (progress.offsets.given, ids.current, position)
         {
             let end = (ids.predecessor).map_or(position, |earlier| earlier.end.max(position));
-            ids.predecessor = Some(Reach { topic_id, end });
+            let log_end = ids.predecessor.and_then(|earlier| earlier.log_end);
+            ids.predecessor = Some(Reach {
+                topic_id,
+                end,
+                log_end,
+            });
         }
     }
 
@@ -154,7 +163,11 @@ impl PartitionState {
     fn reach(&self) -> Option<Reach> {
         let progress = self.lock();
         let own = progress.topic_ids.current.zip(progress.offsets.given);
-        let own = own.map(|(topic_id, end)| Reach { topic_id, end });
+        let own = own.map(|(topic_id, end)| Reach {
+            topic_id,
+            end,
+            log_end: Some(self.high_watermark().max(end)),
+        });
         let candidates = progress.topic_ids.predecessor.into_iter().chain(own);
         candidates.max_by_key(|reach| reach.end)
     }
@@ -229,14 +242,14 @@ impl SharedState {
     }
 }
 
-/// Adds `new` entries, and drops those whose [`RETENTION`] has passed.
+/// Adds `new` entries, and drops those whose [`OFFSET_RETENTION`] has passed.
 fn remember<V>(
     entries: &mut HashMap<TopicPartition, (V, Instant)>,
     new: Vec<(TopicPartition, V)>,
     now: Instant,
 ) {
     if !new.is_empty() {
-        entries.retain(|_, (_, at)| now < *at + RETENTION);
+        entries.retain(|_, (_, at)| now < *at + OFFSET_RETENTION);
         entries.extend(new.into_iter().map(|(name, value)| (name, (value, now))));
     }
 }

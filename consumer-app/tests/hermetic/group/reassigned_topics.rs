@@ -26,7 +26,7 @@ async fn former_owner(broker: &TestBroker, protocol: Protocol) -> Consumer {
 /// Recreates `t` with the committed `offset`, and returns the first offset that the member then reads.
 async fn resumes_at(broker: &TestBroker, mut consumer: Consumer, offset: i64) -> i64 {
     broker.recreate_topic("t").unwrap();
-    produce(broker, 0, 15);
+    produce(broker, 0, 25);
     broker.set_committed("g", "t", 0, offset).unwrap();
     consumer.subscribe(["t", "u"]).await.unwrap();
     offsets(&consumer.poll(SECOND * 30).await.unwrap())[0]
@@ -58,6 +58,15 @@ fn an_offset_that_was_committed_by_topic_name_skips_nothing() {
         let broker = older_broker(1, ApiKey::OffsetCommit, 2..=9);
         let consumer = former_owner(&broker, protocol).await;
         assert_eq!(resumes_at(&broker, consumer, 12).await, 0);
+    });
+}
+
+#[test]
+fn an_offset_far_beyond_the_deleted_log_is_resumed_although_it_was_committed_by_name() {
+    each(|protocol| async move {
+        let broker = older_broker(1, ApiKey::OffsetCommit, 2..=9);
+        let consumer = former_owner(&broker, protocol).await;
+        assert_eq!(resumes_at(&broker, consumer, 21).await, 21);
     });
 }
 
