@@ -231,7 +231,12 @@ impl PartitionState {
         self.last_stable_offset.store(stable, Ordering::Relaxed);
         self.log_start_offset.store(start, Ordering::Relaxed);
         self.watermarks_received();
-        if let Some(position) = self.offsets().given {
+        let position = {
+            let mut progress = self.lock();
+            progress.topic_ids.see_log_end(high);
+            progress.offsets.given
+        };
+        if let Some(position) = position {
             // The log end is passed as -1 (unknown), so only the lead is sampled: the distance from the log start to
             // the position. The reader samples the lag, because the log end depends on the isolation level.
             self.observe_lag(now, position, -1);

@@ -164,6 +164,20 @@ impl Tracker {
         self.advance(to);
     }
 
+    /// Discards the restored ranges if a log that ends at `end` is another than their owner has read, such as a lagging mirror.
+    /// Returns whether it has. Call it before the first record is received.
+    ///
+    /// A later leader of the same log may report a lower end for a moment. Its new records have a higher epoch, which reveals them.
+    pub(crate) fn check_log_end(&mut self, end: Position) -> bool {
+        let is_later_leader =
+            self.restored_epoch.is_some() && end.leader_epoch > self.restored_epoch;
+        let is_foreign = self.restored.end() > Some(end.offset) && !is_later_leader;
+        if is_foreign {
+            (self.restored, self.restored_epoch, self.written_end) = (Restored::default(), None, 0);
+        }
+        is_foreign
+    }
+
     /// From a restored commit to the end of what its owner had finished, if that is beyond it.
     pub fn read_ahead(&self) -> Option<Range<i64>> {
         Some(self.position?.offset..self.restored.end()?)

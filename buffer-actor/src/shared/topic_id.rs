@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use actor_kit::Cursor;
 use kafka_types::{TopicMetadata, TopicPartition};
@@ -53,6 +53,8 @@ pub(super) struct TopicIds {
     predecessor: Option<Reach>,
     /// The data epoch under which the committed offset is looked up again, after a change of the id.
     second_lookup: Option<(FetchEpoch, Trust)>,
+    /// The high watermark in the assignment's first Fetch response, and the leader epoch at that time.
+    first_log_end: Option<CommittedOffset>,
 }
 
 impl TopicIds {
@@ -61,7 +63,18 @@ impl TopicIds {
         leader_epoch: None,
         predecessor: None,
         second_lookup: None,
+        first_log_end: None,
     };
+
+    pub(super) fn see_log_end(&mut self, offset: i64) {
+        if offset >= 0 {
+            let leader_epoch = self.leader_epoch;
+            self.first_log_end.get_or_insert(CommittedOffset {
+                offset,
+                leader_epoch,
+            });
+        }
+    }
 }
 
 impl PartitionState {
@@ -95,6 +108,12 @@ impl PartitionState {
     pub fn log_id(&self) -> (Option<Uuid>, Option<i32>) {
         let ids = self.lock().topic_ids;
         (ids.current, ids.leader_epoch)
+    }
+
+    /// The high watermark in the assignment's first Fetch response, and the leader epoch at that time.
+    #[doc(hidden)]
+    pub fn first_log_end(&self) -> Option<CommittedOffset> {
+        self.lock().topic_ids.first_log_end
     }
 
     /// Updates the partition's topic id and leader epoch from the cluster metadata. If the metadata lacks one, the

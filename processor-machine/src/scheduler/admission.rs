@@ -257,6 +257,17 @@ impl<T> Scheduler<T> {
         })
     }
 
+    /// Compares the commit from which a partition was taken over with its log end. Returns whether its ranges were discarded.
+    #[doc(hidden)]
+    pub fn check_log_end(&mut self, name: &TopicPartition, end: Position) -> bool {
+        let Some(&id) = self.by_name.get(name) else {
+            return false;
+        };
+        self.changes.add(id);
+        let tracker = self.partitions[id].assigned.tracker.as_mut();
+        tracker.is_some_and(|tracker| tracker.check_log_end(end))
+    }
+
     /// Applies a jump of the consumer's position.
     pub fn follow(&mut self, name: &TopicPartition, to: Position, cause: JumpCause) {
         let Some(&id) = self.by_name.get(name) else {

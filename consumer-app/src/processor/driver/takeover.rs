@@ -124,6 +124,13 @@ async fn adopt(
             return;
         }
         state.takeovers += 1;
+        let ahead = trackers
+            .iter()
+            .filter(|(_, tracker)| tracker.read_ahead().is_some());
+        state
+            .commits
+            .unchecked
+            .extend(ahead.map(|(name, _)| name.clone()));
         let added = trackers.into_iter().zip(&routes);
         (state.scheduler)
             .assign(added.map(|((partition, tracker), route)| (partition, *route, tracker)));

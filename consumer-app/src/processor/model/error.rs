@@ -62,7 +62,7 @@ pub enum ProcessorError {
     CannotWrite(BoxError),
     /// An exactly-once processor cannot read which records the previous owner has written.
     #[error(
-        "{partition} at offset {offset}: the commit metadata is damaged or from a newer version, so outputs could be duplicated; upgrade, or reset the group's offset to accept that"
+        "{partition} at offset {offset}: the commit metadata is damaged or from a newer version, or a mirror has translated its offset, so outputs could be duplicated; upgrade, or reset the group's offset to accept that (--reset-offsets --to-current)"
     )]
     #[non_exhaustive]
     UnreadableCommit {

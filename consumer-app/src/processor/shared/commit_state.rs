@@ -1,6 +1,6 @@
 //! What the processor remembers of each partition's commits.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use coordinator_actor::{BoundOffsets, RenewalSchedule};
@@ -25,6 +25,8 @@ pub(crate) struct CommitState {
     /// Under transactions, what the group has stored for each partition. An offset that a takeover has found has no topic id at first.
     pub(crate) stored: BoundOffsets,
     pub(crate) renewal: RenewalSchedule,
+    /// The partitions whose restored ranges have yet to be compared with the log end.
+    pub(crate) unchecked: BTreeSet<TopicPartition>,
     /// The consumer's count of jumps when the latest periodic commit began.
     pub(crate) jumps: u64,
 }
@@ -33,6 +35,7 @@ impl CommitState {
     pub(crate) fn forget(&mut self, partition: &TopicPartition) {
         self.sent.remove(partition);
         self.limits.remove(partition);
+        self.unchecked.remove(partition);
         self.stored.remove(partition);
         self.renewal.forget(partition);
     }

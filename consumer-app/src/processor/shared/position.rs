@@ -1,12 +1,16 @@
 //! Keeps the trackers in step with the consumer's position.
 
 use buffer_actor::{JumpCause, PartitionState};
+use tracing::warn;
 
 use super::{Shared, State};
 use crate::TopicPartition;
 
 /// Passes a jump of the consumer's position to the tracker. Returns false while the new position is being looked up.
 pub(crate) fn follow_jump(state: &mut State, partition: &PartitionState) -> bool {
+    if !state.commits.unchecked.is_empty() {
+        check_log_end(state, partition);
+    }
     let Some(jump) = partition.take_jump() else {
         return true;
     };
@@ -19,6 +23,17 @@ pub(crate) fn follow_jump(state: &mut State, partition: &PartitionState) -> bool
         .scheduler
         .follow(partition.name(), to.into(), jump.cause);
     true
+}
+
+#[cold]
+fn check_log_end(state: &mut State, partition: &PartitionState) {
+    let name = partition.name();
+    if let Some(end) = partition.first_log_end()
+        && state.commits.unchecked.remove(name)
+        && state.scheduler.check_log_end(name, end.into())
+    {
+        warn!(partition = %name, log_end = end.offset, "the commit metadata lists records beyond the log end, as after a failover to a mirror; delivering all records from the committed offset");
+    }
 }
 
 /// Brings a partition's tracker up to date for a commit. Returns false if it has nothing to commit: during a lookup of the position,
