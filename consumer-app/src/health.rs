@@ -5,6 +5,7 @@
 
 mod age;
 mod assess;
+mod bounds;
 mod catch_up;
 mod partition;
 mod processor;
@@ -21,7 +22,7 @@ pub(crate) use self::processor::ErrorText;
 pub use self::processor::{BlockingRecord, ProcessorSnapshot, RouteSnapshot};
 use self::reports::Reports;
 pub(crate) use self::reports::{
-    HandlerReport, Handlers, Registry, STALL, TransactionWait, Unfinished,
+    Bounds, GivenUp, HandlerReport, Handlers, Registry, STALL, TransactionWait, Unfinished,
 };
 pub use self::snapshot::{
     BrokerSnapshot, FetchSessionSnapshot, GroupSnapshot, MemorySnapshot, Rebalance, RebalanceKind,

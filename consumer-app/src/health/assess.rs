@@ -28,6 +28,7 @@ pub(super) fn assess(
         problems.extend(super::share::problems(reports));
         problems.extend(super::processor::problems(reports));
         problems.extend(stalls(reports, partitions));
+        problems.extend(super::bounds::problems(&reports.handlers));
         problems.extend(reports.catching_up.clone());
         problems.extend(job(reports));
         problems.extend(held_memory(memory));

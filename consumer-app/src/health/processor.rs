@@ -230,7 +230,7 @@ pub(super) fn problems(reports: &Reports) -> impl Iterator<Item = Problem> {
 /// A share group acquires nothing during an outage, so its partitions can stall without a stuck record.
 fn outage(reports: &Reports) -> Option<Problem> {
     let time = (reports.now).saturating_duration_since(reports.handlers.outage_since?);
-    (time >= STALL).then(|| {
+    (time >= STALL && !super::bounds::holds_outputs(&reports.handlers)).then(|| {
         let message = format!(
             "the handler has reported an outage for {} s, and no record has succeeded; check its dependency",
             time.as_secs()

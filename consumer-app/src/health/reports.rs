@@ -51,6 +51,8 @@ pub(crate) struct HandlerReport {
     pub(crate) is_stopping: bool,
     /// Since when calls have met an outage, and no record has succeeded.
     pub(crate) outage_since: Option<Instant>,
+    /// The name of a route that gives most records up.
+    pub(crate) given_up: Option<(String, GivenUp)>,
     /// `None` without a processor. It holds the handlers' errors, which must not reach a problem's message.
     pub(crate) metrics: Option<ProcessorMetrics>,
     pub(crate) transaction_wait: Option<TransactionWait>,
@@ -77,6 +79,22 @@ pub(crate) struct Unfinished {
     pub(crate) is_overtaken: bool,
     /// The processor takes no more of the partition's records, and may have paused it.
     pub(crate) is_partition_full: bool,
+    pub(crate) bounds: Bounds,
+}
+
+/// The limits of the processor that a partition has reached.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Bounds {
+    pub(crate) is_metadata_full: bool,
+    /// Records that wait for their keys fill its memory, while slots are free.
+    pub(crate) is_blocked_by_keys: bool,
+}
+
+/// How many of some finished records were skipped or written as dead letters.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct GivenUp {
+    pub(crate) records: u64,
+    pub(crate) finished: u64,
 }
 
 /// What an exactly-once processor's transactions have achieved lately.

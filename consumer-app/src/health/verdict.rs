@@ -104,6 +104,12 @@ pub enum ProblemKind {
     ConcurrencyAtMinimum,
     /// The processor's handler has reported an outage for 30 s, and no record has succeeded meanwhile.
     HandlerOutage,
+    /// Most of the processor's recent records were skipped or became dead letters.
+    RecordsGivenUp,
+    /// A partition's commit metadata cannot list all finished records. A restart repeats them; under exactly-once, their outputs wait.
+    CommitMetadataFull,
+    /// Records that have waited 30 s for their keys fill a partition's memory, so its other keys wait although slots are free.
+    PartitionMemoryFull,
 }
 
 impl Health {

@@ -18,7 +18,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
 use actor_kit::Jitter;
-use processor_machine::{RouteId, RouteSet, Scheduler, Stop, Work};
+use processor_machine::{Finish, RouteId, RouteSet, Scheduler, Stop, Work};
 use producer_actor::{Producer, RetriedError};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, OnceCell, Semaphore, SetOnce};
@@ -31,6 +31,7 @@ use self::outage_log::OutageLog;
 use self::spent::Spent;
 use self::time_slice::{Signal, TimeSlice};
 use self::transaction_state::Transactions;
+use crate::health::GivenUp;
 use crate::processor::model::assignment::Assignment;
 use crate::processor::model::delivery::Received;
 use crate::processor::model::error::ProcessorError;
@@ -83,6 +84,8 @@ pub(crate) struct State {
     /// In a share group, the finished records that the consumer has yet to acknowledge.
     pub(crate) acknowledgements: Vec<(Arc<Received>, AcknowledgeType)>,
     pub(crate) totals: ProcessorMetrics,
+    /// For each route.
+    pub(crate) given_up: Vec<GivenUp>,
     pub(crate) outage_log: OutageLog,
     pub(crate) error: Option<ProcessorError>,
     pub(crate) spent: Spent,
@@ -90,6 +93,17 @@ pub(crate) struct State {
     watched: Option<u64>,
     /// As of the latest access.
     signals: Signals,
+}
+
+impl State {
+    pub(crate) fn count(&mut self, route: RouteId, how: Finish, records: usize) {
+        self.totals.count(how, records);
+        let own = &mut self.given_up[route.index()];
+        own.finished += records as u64;
+        if how != Finish::Succeeded {
+            own.records += records as u64;
+        }
+    }
 }
 
 /// What tasks are woken for.
@@ -131,6 +145,7 @@ impl Shared {
             commits: CommitState::default(),
             acknowledgements: Vec::new(),
             totals: ProcessorMetrics::default(),
+            given_up: vec![GivenUp::default(); settings.routes.len()],
             outage_log: OutageLog::default(),
             watched: None,
             error: None,

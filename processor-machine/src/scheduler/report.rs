@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use kafka_types::TopicPartition;
 
 use super::breaker::Breaker;
+use super::wait::Wait;
 use super::{Floor, RouteId, Scheduler, Work};
 use crate::handler_time::HandlerTime;
 use crate::tracker::Tracker;
@@ -109,6 +110,25 @@ impl<T> Scheduler<T> {
             partition.assigned.last_finish.is_some_and(|(offset, at)| {
                 oldest.is_some_and(|(oldest, _)| oldest < offset) && (!is_stopped || at >= since)
             })
+        })
+    }
+
+    /// Whether staged records of the partition wait for room in its commit metadata.
+    #[doc(hidden)]
+    pub fn waits_for_metadata(&self, name: &TopicPartition) -> bool {
+        (self.get(name))
+            .is_some_and(|found| found.stage.is_metadata_full && found.stage.count() > 0)
+    }
+
+    /// Whether a slot is free, but records that wait for their keys fill the partition's memory, so that no other key can be read.
+    #[doc(hidden)]
+    pub fn is_blocked_by_keys(&self, name: &TopicPartition) -> bool {
+        self.by_name.get(name).is_some_and(|&id| {
+            let partition = &self.partitions[id];
+            (self.is_full(id) || partition.assigned.is_paused)
+                && partition.jobs > partition.running
+                && matches!(partition.wait, Some(Wait::NoRecord | Wait::Backoff))
+                && self.route_wait(self.route_of(id)).is_none()
         })
     }
 

@@ -150,6 +150,7 @@ impl<T> Scheduler<T> {
             .filter(|offset| chosen.skipped.is_none_or(|skipped| *offset < skipped));
         drop(unfinished);
         stage.held = chosen.held;
+        stage.is_metadata_full = best.as_ref().map_or(0, |(count, _)| *count) < most;
         let (count, commit) = best?;
         stage.is_sequential = is_in_order || count < most;
         chosen.offsets.truncate(count);

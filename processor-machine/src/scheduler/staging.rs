@@ -99,6 +99,8 @@ pub(super) struct Stage<T> {
     pub(super) awaited: Option<i64>,
     /// The latest selection could not take every record that has overtaken an unfinished one.
     pub(super) is_sequential: bool,
+    /// The commit metadata could not list all records of the latest selection.
+    pub(super) is_metadata_full: bool,
     /// The lowest record that the latest selection has left for a retry.
     pub(super) held: Option<i64>,
     /// The most bytes that staging one of its recent records has added; 0 before the first.
@@ -120,6 +122,7 @@ impl<T> Default for Stage<T> {
             bytes: 0,
             awaited: None,
             is_sequential: false,
+            is_metadata_full: false,
             held: None,
             usual_bytes: 0,
             is_resumed: false,

@@ -29,7 +29,7 @@ impl Completion for Acknowledgements {
         };
         let records = work.jobs().map(|job| (Arc::clone(&job.record), kind));
         state.acknowledgements.extend(records);
-        state.totals.count(how, work.len());
+        state.count(work.route(), how, work.len());
         state.scheduler.settle(work, how.outcome(), now);
     }
 

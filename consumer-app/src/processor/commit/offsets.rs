@@ -12,10 +12,10 @@ use futures_util::future::{BoxFuture, LocalBoxFuture};
 use futures_util::stream::FuturesUnordered;
 use processor_machine::{Finish, Work};
 use producer_actor::Message;
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout, timeout_at};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout_at};
 use tracing::warn;
 
-use super::{Commits, LastCommit, Restored, Stored};
+use super::{Commits, LastCommit, Restored};
 use crate::processor::model::delivery::Received;
 use crate::processor::model::settings::CLOSE_TIMEOUT;
 use crate::processor::shared::completion::Completion;
@@ -53,7 +53,7 @@ impl Completion for Offsets {
         _: &[Message],
         now: std::time::Instant,
     ) {
-        state.totals.count(how, work.len());
+        state.count(work.route(), how, work.len());
         state.scheduler.settle(work, how.outcome(), now);
     }
 
@@ -287,8 +287,13 @@ fn collect(shared: &Shared, partitions: &[TopicPartition], scope: Scope) -> Boun
             if scope == Scope::Renewal && previous.is_none() && !has_position {
                 state.commits.renewal.failed(now);
             }
-            let current = || {
-                let (next, _) = has_position.then(|| encode(state, partition))??;
+            let mut current = || {
+                let (next, is_complete) = has_position.then(|| encode(state, partition))??;
+                if is_complete {
+                    state.commits.incomplete.remove(partition);
+                } else {
+                    state.commits.incomplete.insert(partition.clone());
+                }
                 Some(BoundOffset::new(topic_id, next))
             };
             let next = match scope {

@@ -12,9 +12,11 @@ use processor_machine::Intent;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
+use super::given_up::Outcomes;
 use crate::TopicPartition;
-use crate::health::{HandlerReport, Handlers, Unfinished};
+use crate::health::{Bounds, GivenUp, HandlerReport, Handlers, Unfinished};
 use crate::processor::model::metrics::ProcessorMetrics;
+use crate::processor::model::settings::Order;
 use crate::processor::shared::Shared;
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
@@ -27,6 +29,7 @@ pub(crate) struct StuckWatch {
     /// For how many intervals each offset has been the lowest unfinished one of its partition.
     intervals: Mutex<Intervals>,
     outage: Mutex<Option<Outage>>,
+    outcomes: Mutex<Vec<Outcomes>>,
 }
 
 /// A time in which calls meet an outage and no record succeeds. Unlike the count of one record, it outlasts an operator's `skip`.
@@ -46,6 +49,7 @@ impl StuckWatch {
             shared: Arc::clone(shared),
             intervals: Mutex::default(),
             outage: Mutex::default(),
+            outcomes: Mutex::new(shared.routes().map(|_| Outcomes::new()).collect()),
         });
         shared.consumer.ports.registry.set_handlers(&watch);
         watch
@@ -59,6 +63,9 @@ impl StuckWatch {
             let (mut next, mut stuck) = (Intervals::new(), Vec::new());
             let metrics = self.shared.metrics();
             self.follow_outage(&metrics);
+            for (now, route) in self.given_up().zip(self.outcomes().iter_mut()) {
+                route.sample(now);
+            }
             for record in metrics.oldest_unfinished {
                 let id = (record.partition.clone(), record.offset);
                 let counted = self.intervals().get(&id).copied();
@@ -106,7 +113,12 @@ impl StuckWatch {
     fn follow_outage(&self, metrics: &ProcessorMetrics) -> Option<Instant> {
         let mut outage = self.outage.lock().unwrap_or_else(PoisonError::into_inner);
         let is_down = metrics.failing_keys > 0 && !metrics.oldest_unfinished.is_empty();
-        let (since, succeeded) = (actor_kit::now(), metrics.succeeded);
+        // A staged record has succeeded, although the total counts it only after its commit.
+        let staged = metrics
+            .transactions
+            .as_ref()
+            .map_or(0, |totals| totals.uncommitted);
+        let (since, succeeded) = (actor_kit::now(), metrics.succeeded + staged as u64);
         let earlier = outage.filter(|outage| outage.succeeded == succeeded);
         *outage = is_down.then(|| earlier.unwrap_or(Outage { since, succeeded }));
         outage.map(|outage| outage.since)
@@ -123,6 +135,40 @@ impl StuckWatch {
 
     fn intent(&self, partition: &TopicPartition) -> Option<Intent> {
         (self.shared).with(|state| state.scheduler.intent(partition, actor_kit::now()))
+    }
+
+    fn bounds(&self, name: &TopicPartition) -> Bounds {
+        self.shared.with(|state| {
+            let order = (state.assignments.get(name))
+                .and_then(|own| self.shared.settings.policy_of(own.route).order);
+            Bounds {
+                is_metadata_full: state.commits.incomplete.contains(name)
+                    || state.scheduler.waits_for_metadata(name),
+                is_blocked_by_keys: order != Some(Order::Partition)
+                    && state.scheduler.is_blocked_by_keys(name),
+            }
+        })
+    }
+
+    fn given_up(&self) -> impl Iterator<Item = GivenUp> + use<> {
+        self.shared
+            .with_quietly(|state| state.given_up.clone())
+            .into_iter()
+    }
+
+    /// Each route is judged alone, so that a busy one does not hide another's outage.
+    fn mostly_given_up(&self) -> Option<(String, GivenUp)> {
+        self.shared
+            .routes()
+            .zip(self.given_up())
+            .find_map(|(route, now)| {
+                let recent = self.outcomes()[route.index()].mostly_given_up(now)?;
+                Some((self.shared.settings.name_of(route), recent))
+            })
+    }
+
+    fn outcomes(&self) -> MutexGuard<'_, Vec<Outcomes>> {
+        self.outcomes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn intervals(&self) -> MutexGuard<'_, Intervals> {
@@ -158,6 +204,7 @@ impl Handlers for StuckWatch {
                     .shared
                     .with(|state| state.scheduler.is_overtaken(&record.partition, recently)),
                 is_partition_full: record.is_partition_full,
+                bounds: self.bounds(&record.partition),
             };
             (record.partition.clone(), unfinished)
         });
@@ -170,6 +217,7 @@ impl Handlers for StuckWatch {
             is_saturated: self.shared.with(|state| state.scheduler.is_saturated()),
             is_stopping: self.shared.stopping.initialized(),
             outage_since: self.follow_outage(&metrics),
+            given_up: self.mostly_given_up(),
             metrics: Some(metrics),
             transaction_wait: self.shared.transactions.wait(),
             retried_error: self.shared.retried_error(),

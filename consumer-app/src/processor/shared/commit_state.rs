@@ -25,6 +25,8 @@ pub(crate) struct CommitState {
     /// Under transactions, what the group has stored for each partition. An offset that a takeover has found has no topic id at first.
     pub(crate) stored: BoundOffsets,
     pub(crate) renewal: RenewalSchedule,
+    /// The partitions whose latest commit could not list all finished records.
+    pub(crate) incomplete: BTreeSet<TopicPartition>,
     /// The partitions whose restored ranges have yet to be compared with the log end.
     pub(crate) unchecked: BTreeSet<TopicPartition>,
     /// The consumer's count of jumps when the latest periodic commit began.
@@ -35,6 +37,7 @@ impl CommitState {
     pub(crate) fn forget(&mut self, partition: &TopicPartition) {
         self.sent.remove(partition);
         self.limits.remove(partition);
+        self.incomplete.remove(partition);
         self.unchecked.remove(partition);
         self.stored.remove(partition);
         self.renewal.forget(partition);

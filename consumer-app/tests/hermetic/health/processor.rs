@@ -10,7 +10,7 @@ use test_broker::{ApiKey, Fault, TestBroker};
 use tokio::task::spawn_local;
 use tokio::time::sleep;
 
-use super::{SECOND, assert_healthy, assert_problem, statuses};
+use super::{SECOND, assert_problem, statuses};
 use crate::support::{broker, broker_with, builder, produce_batches, run};
 
 /// Starts a processor that shuts down after 100 s. `duration` maps an offset to the time that its handler takes.
@@ -74,7 +74,13 @@ fn slow_handlers_are_busy_rather_than_stuck_or_paused() {
         sleep(SECOND * 80).await;
         assert_eq!(consumer.paused().len(), 1);
         assert_eq!(statuses(&consumer).await, [HandlersBusy]);
-        assert_healthy(&consumer).await;
+        // The records have no key, so they all wait for one call.
+        assert_problem(
+            &consumer,
+            HealthStatus::Degraded,
+            ProblemKind::PartitionMemoryFull,
+        )
+        .await;
         sleep(SECOND * 21).await;
         assert_problem(&consumer, HealthStatus::NotReady, ProblemKind::Stopping).await;
     });

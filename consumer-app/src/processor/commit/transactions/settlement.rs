@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use actor_kit::Backoff;
 use coordinator_actor::BoundOffset;
-use processor_machine::{Finish, Planner, Rejection, RejectionCause};
+use processor_machine::{Finish, Planner, Rejection, RejectionCause, RouteId};
 use producer_actor::{AbortCause, TransactionError, TransientCause, WriteReport};
 use tokio::time::{Instant, sleep};
 use tracing::{debug, warn};
@@ -160,10 +160,11 @@ fn end(
             state.scheduler.aborted(selection);
             continue;
         }
+        let route = (state.assignments.get(&partition)).map_or(RouteId::ONLY, |own| own.route);
         selection
             .records
             .iter()
-            .for_each(|record| state.totals.count(record.how, 1));
+            .for_each(|record| state.count(route, record.how, 1));
         finished.push(state.scheduler.committed(selection));
         if is_owned {
             acknowledge(shared, &partition, topic_id, next.offset);

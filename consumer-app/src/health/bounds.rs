@@ -1,0 +1,59 @@
+//! Reports the limits of a processor at which one of its promises ends. No clock, no I/O.
+
+use super::HealthStatus::Degraded;
+use super::reports::{GRACE, GivenUp, HandlerReport, STALL, Unfinished};
+use super::{Problem, ProblemKind};
+use crate::error::abridged;
+
+const PARTITIONS_SHOWN: usize = 3;
+
+pub(super) fn problems(handlers: &HandlerReport) -> impl Iterator<Item = Problem> {
+    let given_up = handlers.given_up.as_ref().map(|(route, GivenUp { records, finished })| { let of = if route.is_empty() { "" } else { " of the route " };
+        let message = format!(
+            "{records} of the last {finished} records{of}{route} were skipped or became dead letters; if a dependency is down, pause the \
+             processor, and return Outage or add circuit_breaker()"
+        );
+        Problem::new(ProblemKind::RecordsGivenUp, Degraded, message)
+    });
+    let metadata = with_full_metadata(handlers).map(|names| {
+        let effect = match is_transactional(handlers) {
+            true => "the outputs of later records wait",
+            false => "a restart or a rebalance would repeat finished records",
+        };
+        let message = format!("the commit metadata of {names} is full, so {effect}; let the oldest unfinished records succeed, or skip them");
+        Problem::new(ProblemKind::CommitMetadataFull, Degraded, message)
+    });
+    let memory = partitions(handlers, |oldest| oldest.bounds.is_blocked_by_keys && oldest.age >= STALL).map(|names| {
+        let message = format!(
+            "the memory of {names} is full of records that wait for slow or stuck keys, so other keys wait although slots are \
+             free; check those keys, or raise buffer.memory"
+        );
+        Problem::new(ProblemKind::PartitionMemoryFull, Degraded, message)
+    });
+    given_up.into_iter().chain(metadata).chain(memory)
+}
+
+/// Whether full metadata keeps records from finishing, so that a lack of successes shows nothing about the handler.
+pub(super) fn holds_outputs(handlers: &HandlerReport) -> bool {
+    is_transactional(handlers) && with_full_metadata(handlers).is_some()
+}
+
+/// Many short calls can fill the metadata too, but a drain finishes those.
+fn with_full_metadata(handlers: &HandlerReport) -> Option<String> {
+    partitions(handlers, |oldest| {
+        oldest.bounds.is_metadata_full && oldest.age >= GRACE
+    })
+}
+
+fn is_transactional(handlers: &HandlerReport) -> bool {
+    (handlers.metrics.as_ref()).is_some_and(|metrics| metrics.transactions.is_some())
+}
+
+fn partitions(handlers: &HandlerReport, is_affected: fn(&Unfinished) -> bool) -> Option<String> {
+    let affected = handlers
+        .unfinished
+        .iter()
+        .filter(|(_, oldest)| is_affected(oldest));
+    let names = Vec::from_iter(affected.map(|(name, _)| name));
+    (!names.is_empty()).then(|| abridged(&names, PARTITIONS_SHOWN))
+}
