@@ -31,7 +31,10 @@ impl Standstills {
         for (state, _) in &reports.buffer.partitions {
             let (offset, is_wanted) = match reports.handlers.unfinished.get(state.name()) {
                 Some(record) => (Some(record.offset), record.intent.is_some()),
-                None => (state.processed_end(), state.is_paused()),
+                None => (
+                    state.processed_end(),
+                    state.is_paused() || reports.handlers.delayed.contains_key(state.name()),
+                ),
             };
             let lag = offset.and_then(|offset| state.lag_from(offset, reports.read_limit));
             if !is_wanted && lag != Some(0) {
