@@ -12,7 +12,8 @@ use super::PartitionState;
 use crate::model::Completed;
 use crate::records::FetchedRecords;
 
-/// With more unprocessed polls, every second timestamp is dropped.
+/// With more unprocessed polls, the timestamp whose neighbours are closest in time is dropped. The error thus stays
+/// within about a sixteenth of the unprocessed time.
 const MAX_DATES: usize = 32;
 
 #[derive(Debug)]
@@ -21,6 +22,8 @@ pub(super) struct Dates {
     known: SmallVec<[(i64, i64); 2]>,
     /// The offset that the latest report has found waiting, and the time of the first report that did.
     waiting: Option<(i64, i64)>,
+    /// The target of a seek back and its timestamp, which serve until the record is fetched again.
+    sought: Option<(i64, i64)>,
 }
 
 impl Dates {
@@ -28,6 +31,20 @@ impl Dates {
         Self {
             known: SmallVec::new_const(),
             waiting: None,
+            sought: None,
+        }
+    }
+
+    /// What is still true after a seek back to `offset`. A record before all known ones is at least as old as the first of those.
+    pub(super) fn rewound(&self, offset: i64) -> Self {
+        let nearest = self
+            .before(offset)
+            .or(self.sought.filter(|(sought, _)| *sought >= offset))
+            .or(self.known.first().copied());
+        Self {
+            waiting: self.waiting,
+            sought: nearest.map(|(_, timestamp)| (offset, timestamp)),
+            ..Self::new()
         }
     }
 
@@ -47,11 +64,13 @@ impl Dates {
         self.known
             .retain(|(known, _)| (first..offset).contains(known));
         if self.known.len() >= MAX_DATES {
-            let mut keeps = false;
-            self.known.retain(|_| {
-                keeps = !keeps;
-                keeps
-            });
+            let gaps = self
+                .known
+                .windows(3)
+                .map(|near| near[0].1.abs_diff(near[2].1));
+            if let Some((_, index)) = gaps.zip(1..).min() {
+                self.known.remove(index);
+            }
         }
     }
 
@@ -119,7 +138,8 @@ impl PartitionState {
         let dates = &mut progress.dates;
         let noted = dates
             .before(offset)
-            .filter(|(known, _)| is_delivered || *known == offset);
+            .filter(|(known, _)| is_delivered || *known == offset)
+            .or(dates.sought.filter(|(sought, _)| *sought == offset));
         let timestamp = timestamp
             .or(noted.map(|(_, timestamp)| timestamp))
             .filter(|timestamp| *timestamp >= 0);
@@ -142,5 +162,18 @@ mod tests {
             assert!(dates.known.len() <= MAX_DATES);
         }
         assert_eq!((dates.before(19), dates.before(25)), (None, Some((20, 21))));
+    }
+
+    #[test]
+    fn the_error_stays_a_fraction_of_the_unprocessed_time() {
+        for behind in [50, 120, 1000] {
+            let mut dates = Dates::new();
+            for offset in 0..3000 {
+                let unprocessed = 0.max(offset - behind);
+                dates.note(offset, offset, unprocessed);
+                let error = unprocessed - dates.before(unprocessed).unwrap().1;
+                assert!(error <= behind / 10, "{error} at {offset}, {behind} behind");
+            }
+        }
     }
 }

@@ -114,6 +114,10 @@ impl Progress {
         leader_epoch: Option<i32>,
     ) {
         self.unstored.jump(self.offsets.given, offset);
+        self.dates = match offset {
+            Some(offset) if Some(offset) <= self.offsets.given => self.dates.rewound(offset),
+            _ => Dates::new(),
+        };
         self.epoch = epoch;
         self.offsets = Offsets {
             data_epoch: epoch,
@@ -121,7 +125,7 @@ impl Progress {
             processed: offset,
             leader_epoch,
         };
-        self.dates = Dates::new();
+
         self.undecoded.clear();
         self.is_blocked = false;
         self.has_foreign_epochs = false;

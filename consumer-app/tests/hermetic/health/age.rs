@@ -191,3 +191,18 @@ fn old_records_before_the_position_have_no_age() {
         });
     }
 }
+
+#[test]
+fn a_retry_by_pause_and_seek_keeps_the_age() {
+    run(async {
+        let broker = broker(1);
+        produce(&broker, &[5, 5]);
+        let mut consumer = reader_of(&broker, 1, &[]).await;
+        poll(&mut consumer).await;
+        consumer.pause([&tp(0)]).await.unwrap();
+        for offset in [1, 1, 0] {
+            consumer.seek(&tp(0), offset).await.unwrap();
+            assert_eq!(hours(&consumer).await, 5.0);
+        }
+    });
+}
