@@ -57,6 +57,7 @@ pub use self::model::metrics::{
 };
 pub use self::model::output::{IntoTopic, Output, UnwritableTopic};
 pub use self::model::settings::Order;
+pub(crate) use self::model::settings::Stopper;
 use self::model::settings::{FOREVER, GroupKind, LastResort};
 use self::model::topics::Topics;
 pub(crate) use self::model::wall_clock;
@@ -293,6 +294,15 @@ impl<S> Processor<S> {
     /// # }
     /// ```
     pub fn shutdown_on<T: IntoFuture>(self, signal: T) -> Processor<T::IntoFuture> {
+        self.stopped_by(Stopper::Application, signal)
+    }
+
+    pub(crate) fn stopped_by<T: IntoFuture>(
+        mut self,
+        stopper: Stopper,
+        signal: T,
+    ) -> Processor<T::IntoFuture> {
+        self.settings.stopper = stopper;
         Processor {
             builder: self.builder,
             settings: self.settings,

@@ -8,7 +8,7 @@ use std::{io, thread};
 use tokio::sync::oneshot;
 use tracing::{error, info};
 
-use crate::processor::Processor;
+use crate::processor::{Processor, Stopper};
 
 /// A future that completes when the process is asked to stop: on SIGTERM or SIGINT (Ctrl-C) under Unix, and on Ctrl-C, Ctrl-Break,
 /// a closed console or a shutdown under Windows. It works on any async runtime, and stays complete.
@@ -83,6 +83,8 @@ impl<S> Processor<S> {
     /// [Shuts down](Self::shutdown_on) on SIGTERM or Ctrl-C; see [`ShutdownSignal`]. It listens from this call on, so a signal
     /// during the start is not lost. If it cannot listen, it logs an error, and a signal ends the process without a final commit.
     ///
+    /// A [job](Self::until_end) that a signal stops returns [`Interrupted`](crate::processor::ProcessorError::Interrupted).
+    ///
     /// ```no_run
     /// # fn example(builder: consumer_app::ConsumerBuilder) {
     /// let processor = builder.processor(["orders"]).shutdown_on_signals();
@@ -91,7 +93,7 @@ impl<S> Processor<S> {
     pub fn shutdown_on_signals(self) -> Processor<impl Future<Output = ()> + Send + use<S>> {
         let signal = ShutdownSignal::listen()
             .inspect_err(|error| error!(%error, "cannot listen for shutdown signals"));
-        self.shutdown_on(async move {
+        self.stopped_by(Stopper::OperatingSystem, async move {
             match signal {
                 Ok(signal) => signal.await,
                 Err(_) => std::future::pending().await,

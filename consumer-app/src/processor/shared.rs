@@ -36,7 +36,7 @@ use crate::processor::model::assignment::Assignment;
 use crate::processor::model::delivery::Received;
 use crate::processor::model::error::ProcessorError;
 use crate::processor::model::metrics::ProcessorMetrics;
-use crate::processor::model::settings::{RouteSettings, Settings};
+use crate::processor::model::settings::{RouteSettings, Settings, Stopper};
 use crate::share::AcknowledgeType;
 use crate::{ConsumerHandle, Error, TopicPartition};
 
@@ -88,6 +88,8 @@ pub(crate) struct State {
     pub(crate) given_up: Vec<GivenUp>,
     pub(crate) outage_log: OutageLog,
     pub(crate) error: Option<ProcessorError>,
+    /// The result if there is no other error.
+    pub(crate) interruption: Option<ProcessorError>,
     pub(crate) spent: Spent,
     /// The revision of the scheduler that the tasks in [`Shared::until`] have seen, if there are any.
     watched: Option<u64>,
@@ -149,6 +151,7 @@ impl Shared {
             outage_log: OutageLog::default(),
             watched: None,
             error: None,
+            interruption: None,
             spent: Spent::new(0),
             signals: Signals::default(),
         };
@@ -276,6 +279,17 @@ impl Shared {
     pub(crate) fn stop(&self, cause: Stop) {
         let _ = self.stopping.set(());
         self.with(|state| state.scheduler.stop(cause));
+    }
+
+    /// Handles the completion of the shutdown future.
+    pub(crate) fn request_shutdown(&self) {
+        if self.settings.is_bounded
+            && self.settings.stopper == Stopper::OperatingSystem
+            && !self.stopping.initialized()
+        {
+            self.with(|state| state.interruption = Some(ProcessorError::Interrupted));
+        }
+        self.stop(Stop::Requested);
     }
 
     /// Stops because of an error. The first error becomes the processor's result.

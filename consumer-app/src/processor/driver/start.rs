@@ -70,7 +70,7 @@ impl Running {
     pub(crate) async fn result(&mut self) -> Result<(), ProcessorError> {
         let _ = (&mut self.ended).await;
         self.shared
-            .with(|state| state.error.take())
+            .with(|state| state.error.take().or(state.interruption.take()))
             .map_or(Ok(()), Err)
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, TryFutureExt};
-use processor_machine::{RouteId, Stop};
+use processor_machine::RouteId;
 use producer_actor::Message;
 use tokio::task::JoinSet;
 
@@ -98,7 +98,7 @@ impl<S: Future> Processor<S> {
         tokio::select! {
             biased;
             result = running.result() => return result,
-            () = Arc::clone(&shared.signal).watch(shutdown) => shared.stop(Stop::Requested),
+            () = Arc::clone(&shared.signal).watch(shutdown) => shared.request_shutdown(),
             () = &mut supervised => {}
         }
         // A drain may still start more calls than ever ran at once.

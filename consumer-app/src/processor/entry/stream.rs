@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use futures_util::stream::{self, Stream, StreamExt};
-use processor_machine::{Finish, RouteId, Stop};
+use processor_machine::{Finish, RouteId};
 use tracing::Span;
 
 use crate::processor::attempt::Attempt;
@@ -58,7 +58,7 @@ impl<S: Future + Send + 'static> Processor<S> {
             tokio::select! {
                 biased;
                 _ = shared.stopping.wait() => {}
-                () = Arc::clone(&shared.signal).watch(shutdown) => shared.stop(Stop::Requested),
+                () = Arc::clone(&shared.signal).watch(shutdown) => shared.request_shutdown(),
             }
         });
         let deliveries = stream::unfold(Some((running, TimeSlice::new())), |state| async {

@@ -74,6 +74,10 @@ pub enum ProcessorError {
     /// The actor has stopped, or the service's `poll_ready` has failed. No record is skipped or dead-lettered for that.
     #[error("the handler is unavailable: {0}")]
     HandlerUnavailable(BoxError),
+    /// [`shutdown_on_signals`](crate::processor::Processor::shutdown_on_signals) has stopped a job before its end. The finished
+    /// records are committed, so another run continues it.
+    #[error("a signal has stopped the job before the end of its topics; run it again to continue")]
+    Interrupted,
 }
 
 impl ProcessorError {

@@ -217,6 +217,14 @@ impl RouteSettings {
     }
 }
 
+/// Who requests a shutdown.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Stopper {
+    Application,
+    /// The application does not learn of the signal, except through the processor's result.
+    OperatingSystem,
+}
+
 #[derive(Debug)]
 pub(crate) struct Settings {
     /// The topics of the processor's own handler come first, unless it has only routes.
@@ -233,6 +241,7 @@ pub(crate) struct Settings {
     pub(crate) drain_timeout: Duration,
     pub(crate) unwritable_topic: UnwritableTopic,
     pub(crate) is_bounded: bool,
+    pub(crate) stopper: Stopper,
     pub(crate) is_redrive: bool,
     pub(crate) is_local: bool,
     pub(crate) wall_clock: Option<fn() -> SystemTime>,
@@ -253,6 +262,7 @@ impl Settings {
             drain_timeout: Duration::from_secs(15),
             unwritable_topic: UnwritableTopic::Stop,
             is_bounded: false,
+            stopper: Stopper::Application,
             is_redrive: false,
             is_local: false,
             wall_clock: None,
