@@ -73,11 +73,24 @@ pub struct Due {
     latest_timestamp: i64,
     /// The records before this offset were seen at least one delay ago.
     seen_end: i64,
+    /// The leader epoch at that time.
+    seen_epoch: Option<i32>,
     /// A job drops the records from this offset on, so it need not wait for them.
     bound: i64,
 }
 
 impl Due {
+    /// The selection among the records of this leader epoch. Those of a later leader were not there to be seen.
+    #[doc(hidden)]
+    #[inline]
+    #[must_use]
+    pub fn for_epoch(mut self, epoch: Option<i32>) -> Self {
+        if self.seen_epoch.is_some() && epoch > self.seen_epoch {
+            self.seen_end = 0;
+        }
+        self
+    }
+
     /// Whether the record is due. A negative timestamp is a missing one.
     #[inline]
     pub fn includes(self, offset: i64, timestamp: i64) -> bool {
@@ -123,6 +136,7 @@ impl<T> Scheduler<T> {
         Some(Due {
             latest_timestamp: wall.before(delay).map_or(-1, millis),
             seen_end: partition.assigned.delay.sightings.due_end(now),
+            seen_epoch: partition.assigned.delay.sightings.due_epoch(now),
             bound: partition.bound(),
         })
     }
@@ -198,6 +212,21 @@ impl<T> Scheduler<T> {
                 (self.partitions[id].assigned.delay.sightings).to_store(offset, delay)
         {
             seen.append(metadata, name, offset, limit);
+        }
+    }
+
+    /// Notes the leader epoch of the record that is passed to [`delay`](Self::delay) next.
+    #[doc(hidden)]
+    pub fn see_epoch(&mut self, name: &TopicPartition, offset: i64, epoch: i32, mut view: LogView) {
+        if let Some(id) = self.assigned_id(name)
+            && self.partitions[id]
+                .assigned
+                .delay
+                .sightings
+                .forget_replaced(offset, epoch)
+        {
+            view.log.leader_epoch = view.log.leader_epoch.max(Some(epoch));
+            self.see(id, view);
         }
     }
 

@@ -301,6 +301,11 @@ impl Sink for Intake<'_> {
         let (offset, timestamp, view) =
             (record.offset(), record.timestamp(), self.watch(partition));
         self.shared.with_quietly(|state| {
+            if let Some(epoch) = record.leader_epoch() {
+                state
+                    .scheduler
+                    .see_epoch(partition.name(), offset, epoch, view);
+            }
             (state.scheduler).delay(partition.name(), offset, timestamp, view)
         });
     }

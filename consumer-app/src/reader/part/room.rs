@@ -23,7 +23,10 @@ impl Room {
     }
 
     fn is_due(self, record: Record<'_>) -> bool {
-        (self.due).is_none_or(|due| due.includes(record.offset(), record.timestamp()))
+        (self.due).is_none_or(|due| {
+            due.for_epoch(record.leader_epoch())
+                .includes(record.offset(), record.timestamp())
+        })
     }
 
     pub(super) fn spend(&mut self, chunk: &Chunk) {

@@ -20,6 +20,8 @@ struct Sighting {
     due: Instant,
     /// When it had, in milliseconds since 1970.
     millis: u64,
+    /// A record of a later epoch was written after the sighting, in place of one that an unclean election has removed.
+    leader_epoch: Option<i32>,
 }
 
 /// Rounds up, so that no call is early.
@@ -67,7 +69,16 @@ impl Sightings {
     /// Notes that the log has reached `end`.
     pub(super) fn add(&mut self, end: i64, view: LogView, delay: Duration) {
         let (due, millis) = (view.now + delay, millis(view.wall));
-        self.push(Sighting { end, due, millis }, view.now, delay / SIGHTINGS);
+        self.push(
+            Sighting {
+                end,
+                due,
+                millis,
+                leader_epoch: view.log.leader_epoch,
+            },
+            view.now,
+            delay / SIGHTINGS,
+        );
     }
 
     /// Replaces the latest sighting if that delays its records by less than `step`.
@@ -101,6 +112,25 @@ impl Sightings {
     pub(super) fn due_end(&self, now: Instant) -> i64 {
         let due = self.entries.iter().take_while(|seen| seen.due <= now);
         due.last().map_or(0, |seen| seen.end)
+    }
+
+    /// The leader epoch at the time of [`due_end`](Self::due_end).
+    pub(super) fn due_epoch(&self, now: Instant) -> Option<i32> {
+        self.entries
+            .iter()
+            .take_while(|seen| seen.due <= now)
+            .last()?
+            .leader_epoch
+    }
+
+    /// Forgets the sightings of `offset` and beyond that a record of `epoch` disproves, and returns whether there were any.
+    pub(super) fn forget_replaced(&mut self, offset: i64, epoch: i32) -> bool {
+        let is_replaced = |seen: &Sighting| {
+            seen.end > offset && seen.leader_epoch.is_some_and(|then| then < epoch)
+        };
+        let count = self.entries.len();
+        self.entries.retain(|seen| !is_replaced(seen));
+        self.entries.len() < count
     }
 
     fn covering(&self, offset: i64) -> Option<&Sighting> {
@@ -156,6 +186,7 @@ impl Sightings {
         }
         self.subject = Subject::Inherited(stored.log);
         self.needed_end = self.needed_end.max(stored.needed_end);
+        let leader_epoch = stored.log.leader_epoch;
         let stored = stored.ends.into_iter().map(|(end, seen)| {
             // Another host's clock may be ahead.
             let seen = seen.min(millis(wall));
@@ -164,6 +195,7 @@ impl Sightings {
                 end,
                 due: now + delay.saturating_sub(age),
                 millis: seen,
+                leader_epoch,
             }
         });
         let mut all = Vec::from_iter(self.entries.drain(..).chain(stored));
