@@ -87,6 +87,7 @@ use crate::budget::Budget;
 use crate::handler_time::HandlerTime;
 use crate::queue::{Batch, Job, Queue};
 use crate::tracker::Tracker;
+use crate::wall_time::WallTime;
 
 /// A partition that becomes active counts as having used at most this much less slot time than the busy ones. After a long idle
 /// period it would otherwise take all slots.
@@ -160,6 +161,8 @@ pub struct Scheduler<T: 'static> {
     /// When the next record of each [delayed](delay) partition is due.
     delayed: BTreeSet<(Instant, usize)>,
     departed: Departed,
+    /// The two clocks at their latest comparison.
+    clocks: Option<(Instant, WallTime)>,
     jitter: Jitter,
     budget: Budget,
     gates: Gates,
@@ -220,6 +223,7 @@ impl<T> Scheduler<T> {
             rounds: BTreeSet::new(),
             delayed: BTreeSet::new(),
             departed: Departed::default(),
+            clocks: None,
             jitter,
             budget: Budget::new(limits.bytes, &[]),
             gates: Gates::default(),

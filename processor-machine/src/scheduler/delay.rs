@@ -22,6 +22,9 @@ use crate::wall_time::WallTime;
 /// For how long the sightings of a revoked partition are kept for its return.
 const RETENTION: Duration = Duration::from_secs(24 * 3_600);
 
+/// A smaller step of the system clock is not worth fetching the waiting records again.
+const CLOCK_STEP: Duration = Duration::from_secs(1);
+
 /// The resolution of timestamps.
 const MILLISECOND: Duration = Duration::from_millis(1);
 
@@ -263,6 +266,18 @@ impl<T> Scheduler<T> {
         self.set_delayed(id, None);
         if is_rewind {
             self.partitions[id].assigned.delay = Delay::default();
+        }
+    }
+
+    /// Compares the system clock with the monotonic one, on which the delays run. If it has jumped ahead, as after a suspension of
+    /// the host, each waiting record is examined again.
+    #[doc(hidden)]
+    pub fn compare_clocks(&mut self, now: Instant, wall: WallTime) {
+        let (then, wall_then) = self.clocks.replace((now, wall)).unwrap_or((now, wall));
+        if wall.since(wall_then) > now - then + CLOCK_STEP
+            && let Some(&(last, _)) = self.delayed.last()
+        {
+            self.end_delays(last);
         }
     }
 

@@ -140,9 +140,16 @@ impl<'a> Intake<'a> {
         let moved = self.moved_ends.iter().flat_map(MovedEnds::take);
         let moved = moved.filter_map(|name| Some((self.watch(&*ports.shared.get(&name)?), name)));
         let moved = Vec::from_iter(moved);
+        let wall = self
+            .moved_ends
+            .as_ref()
+            .map(|_| self.shared.settings.wall_time());
         self.has_backlog = self.shared.with(|State { scheduler, .. }| {
             for (view, name) in &moved {
                 scheduler.see_log_end(name, *view);
+            }
+            if let Some(wall) = wall {
+                scheduler.compare_clocks(now, wall);
             }
             scheduler.review(now, shortage, is_caught_up);
             scheduler.has_backlog()
