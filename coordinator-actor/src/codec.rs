@@ -134,10 +134,13 @@ async fn join_group(
         request.reason = Some(text(&join.reason));
     }
     let response = client.call_version(version, &request, limit).await?;
-    Ok(Response::JoinGroup(joined(response)))
+    Ok(Response::JoinGroup(joined(response, config)))
 }
 
-fn joined(response: JoinGroupResponse) -> Result<Joined, (ErrorCode, Arc<str>)> {
+fn joined(
+    response: JoinGroupResponse,
+    config: &GroupConfig,
+) -> Result<Joined, (ErrorCode, Arc<str>)> {
     let member_id: Arc<str> = response.member_id.as_str().into();
     checked(response.error_code).map_err(|error| (error, Arc::clone(&member_id)))?;
     let members = response.members.into_iter().map(|member| {
@@ -147,11 +150,17 @@ fn joined(response: JoinGroupResponse) -> Result<Joined, (ErrorCode, Arc<str>)> 
             member.metadata,
         )
     });
+    // Before KIP-814, a restarted static leader gets its former member id as the leader's, so that it computes no assignment. It
+    // must still watch the topics. The coordinator builds such an id from the instance id, a hyphen and a UUID.
+    let suffix = (config.instance_id.as_deref())
+        .and_then(|id| response.leader.strip_prefix(id)?.strip_prefix('-'));
+    let was_leader = response.leader != response.member_id
+        && suffix.is_some_and(|id| uuid::Uuid::try_parse(id).is_ok());
     Ok(Joined {
         generation: response.generation_id,
         protocol: response.protocol_name.unwrap_or_default().as_str().into(),
-        is_leader: response.leader == response.member_id,
-        skip_assignment: response.skip_assignment,
+        is_leader: response.leader == response.member_id || was_leader,
+        skip_assignment: response.skip_assignment || was_leader,
         members: members.collect(),
         member_id,
     })

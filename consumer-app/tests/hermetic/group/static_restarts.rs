@@ -212,3 +212,27 @@ fn a_restart_between_the_rounds_of_a_cooperative_rebalance_leaves_no_partition_u
         });
     }
 }
+
+#[test]
+fn a_restarted_leader_assigns_added_partitions_without_join_group_v9() {
+    use super::support::{each_of, joined, manual, owns};
+    each_of(
+        &[Protocol::Eager, Protocol::Cooperative],
+        async |protocol| {
+            let broker = crate::support::older_broker(2, ApiKey::JoinGroup, 2..=7);
+            let builder = || {
+                manual(&broker, protocol)
+                    .set("group.instance.id", "a")
+                    .set("metadata.max.age.ms", "2000")
+            };
+            joined(builder(), 2)
+                .await
+                .close(Duration::from_secs(5))
+                .await
+                .unwrap();
+            let mut successor = joined(builder(), 2).await;
+            broker.add_partitions("t", 4).unwrap();
+            owns(&mut successor, 4).await;
+        },
+    );
+}

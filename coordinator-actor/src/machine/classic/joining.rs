@@ -167,7 +167,8 @@ impl Classic {
         self.heartbeat.begin(context.now);
         self.resign();
         if joined.is_leader {
-            self.leader.set_members(&joined);
+            self.leader
+                .set_members(&joined, self.topics.as_ref().map(|topics| topics.names()));
             self.is_watch_stale = true;
         }
         let max_wait = self.session_timeout.min(context.config.max_poll_interval) / 2;

@@ -37,7 +37,9 @@ impl Leader {
     }
 
     /// Stores the members from a JoinGroup response. A member whose subscription cannot be decoded gets no partitions.
-    pub(super) fn set_members(&mut self, joined: &Joined) {
+    ///
+    /// An older broker sends a restarted static leader no members. It then watches its `own` topics.
+    pub(super) fn set_members(&mut self, joined: &Joined, own: Option<&BTreeSet<Arc<str>>>) {
         let members = joined.members.iter().map(|(id, instance_id, metadata)| {
             let subscription = Subscription::decode(metadata).unwrap_or_default();
             let member = Member::new(&**id, subscription);
@@ -52,7 +54,14 @@ impl Leader {
             .iter()
             .map(|member| &member.subscription.topics);
         // Most members subscribe to the same topics, so the names are deduplicated before they are sorted.
-        let distinct: HashSet<_> = subscribed.flatten().collect();
+        let distinct: HashSet<_> = subscribed
+            .flatten()
+            .chain(
+                own.filter(|_| joined.members.is_empty())
+                    .into_iter()
+                    .flatten(),
+            )
+            .collect();
         self.topics = distinct.into_iter().cloned().collect();
     }
 
