@@ -1,5 +1,7 @@
 //! The settings that librdkafka and the Java client interpret differently.
 
+pub(super) mod values;
+
 use std::collections::HashSet;
 use std::sync::LazyLock;
 use std::time::Duration;

@@ -74,6 +74,10 @@ impl ConsumerConfig {
         self.group.enable_auto_offset_store = false;
     }
 
+    pub(crate) fn set_instance_id(&mut self, id: String) {
+        self.group.group_instance_id = Some(id);
+    }
+
     /// Resets `group.id` and every other group key to its default.
     pub(crate) fn clear_group(&mut self) {
         self.group = Group::default();

@@ -50,6 +50,8 @@ fn check_commits(config: &ConsumerConfig, errors: &mut ConfigErrors) {
 
 fn check_group_protocol(config: &ConsumerConfig, errors: &mut ConfigErrors) {
     let excluded: &[&'static str] = match config.group_protocol() {
+        // librdkafka ignores the key.
+        GroupProtocol::Classic if config.source.dialect == Dialect::Librdkafka => &[],
         GroupProtocol::Classic => &["group.remote.assignor"],
         // With KIP-848, these are settings of the coordinator.
         GroupProtocol::Consumer => &[

@@ -207,7 +207,12 @@ impl ConsumerConfig {
             _ => text.to_owned(),
         };
         let mut parsed = Self::default();
-        (field.set)(&mut parsed, &value).map_err(invalid)?;
+        if let Err(detail) = (field.set)(&mut parsed, &value)
+            && !(self.source.dialect == dialect::Dialect::Librdkafka
+                && dialect::values::parse_leniently(&mut parsed, target, field, &value))
+        {
+            return Err(invalid(detail));
+        }
 
         let is_legacy = dialect::is_legacy(key.name);
         let is_outranked = is_legacy && self.has_current_key(target);

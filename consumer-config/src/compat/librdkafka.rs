@@ -154,6 +154,11 @@ pub(crate) static KEYS: &[ConfigKey] = &[
     rejected("stats_cb", NONE, CALLBACK),
     rejected("throttle_cb", NONE, CALLBACK),
     skipped("statistics.interval.ms", "read `Consumer::metrics` instead"),
+    skipped(
+        "enable_sasl_queue",
+        "tokens are refreshed in the background",
+    ),
+    skipped("test.mock.broker.rtt", "use `TestBroker::set_link`"),
     skipped("debug", LOGGING),
     skipped("log_level", LOGGING),
     skipped("log.queue", LOGGING),

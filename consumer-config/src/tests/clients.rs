@@ -75,6 +75,7 @@ fn skipped_keys_that_mention_security_or_delivery_affect_neither() {
     assert_eq!(
         names,
         [
+            "enable_sasl_queue",
             "internal.auto.downgrade.txn.commit",
             "produce.offset.report",
             "sasl.kerberos.min.time.before.relogin",

@@ -251,3 +251,42 @@ fn a_line_in_another_syntax_is_reported_once_with_its_cause() {
         parse("client.id=\ngroup.id=a")
     );
 }
+
+#[test]
+fn only_the_chosen_dialect_accepts_the_values_of_librdkafka() {
+    let load = |base: ConsumerConfig, line| {
+        let config = base.with_properties(&format!("bootstrap.servers=b:1\ngroup.id=g\n{line}"));
+        config.ok().filter(|config| config.validate().is_ok())
+    };
+    let lenient = |line| {
+        assert!(load(ConsumerConfig::default(), line).is_none(), "{line}");
+        load(ConsumerConfig::librdkafka(), line).expect(line)
+    };
+    assert_eq!(
+        lenient("group.instance.id=host:1").group_instance_id(),
+        Some("host:1")
+    );
+    assert_eq!(lenient("group.instance.id=").group_instance_id(), None);
+    assert_eq!(
+        lenient("group.remote.assignor=").group_remote_assignor(),
+        None
+    );
+    assert_eq!(
+        lenient("fetch.max.bytes=0x1000000").fetch_max_bytes(),
+        1 << 24
+    );
+    assert_eq!(
+        lenient("session.timeout.ms=10000.0")
+            .session_timeout()
+            .as_secs(),
+        10
+    );
+    assert_eq!(
+        lenient("partition.assignment.strategy=range,")
+            .partition_assignment_strategy()
+            .len(),
+        1
+    );
+    lenient("group.remote.assignor=uniform");
+    assert!(load(ConsumerConfig::librdkafka(), "max.poll.interval.ms=30s").is_none());
+}
