@@ -125,6 +125,22 @@ impl Holdings {
         states.any(|state| state.has_uncommitted())
     }
 
+    /// The current and former partitions with processed records that no acknowledged commit covers.
+    pub(crate) fn processed_but_uncommitted(&self) -> Vec<TopicPartition> {
+        let assigned = self.shared.all();
+        let states = assigned
+            .iter()
+            .chain(self.leaving.values())
+            .chain(self.released.values());
+        let behind = states.filter(|state| {
+            state.has_uncommitted()
+                && state.auto_commit_offset().map(|next| next.offset) > state.backlog_start()
+        });
+        BTreeSet::from_iter(behind.map(|state| state.name().clone()))
+            .into_iter()
+            .collect()
+    }
+
     /// Records that the coordinator has stored these offsets. `is_replaced` says whether a topic now has another id.
     pub(crate) fn acknowledge(
         &mut self,

@@ -12,6 +12,7 @@ mod librdkafka_mock;
 mod listener;
 mod membership;
 mod metrics;
+mod own_offsets;
 mod pace;
 mod partition_streams;
 mod reassigned_topics;

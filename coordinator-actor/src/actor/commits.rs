@@ -125,6 +125,19 @@ impl CoordinatorActor {
         }
     }
 
+    /// `close` returns `Ok` at its timeout, as in Java, so only the log shows that its commit was not made.
+    pub(super) fn warn_of_lost_commit(&self) {
+        let partitions = self.holdings.processed_but_uncommitted();
+        if (self.config.auto_commit.is_some() || !self.commits.is_empty()) && !partitions.is_empty()
+        {
+            warn!(
+                group = &*self.config.group_id,
+                partitions = list(&partitions),
+                "the consumer has closed without its last commit, so records will be redelivered; give close a longer timeout"
+            );
+        }
+    }
+
     pub(super) fn end_commit(&mut self, call: CallId, mut outcome: CommitOutcome) {
         let group = &*self.config.group_id;
         let Some(Call {

@@ -147,6 +147,7 @@ impl Handler<Stop> for CoordinatorActor {
     type Result = ();
 
     fn handle(&mut self, _: Stop, ctx: &mut Context<Self>) {
+        self.warn_of_lost_commit();
         self.vital.stopped();
         self.last_request = None;
         ctx.stop();
