@@ -4,6 +4,7 @@
 //! or be in a topic without metadata. Such a partition is therefore finished only when the group's commit has reached its end, or
 //! when its records no longer exist. [`survey`] makes the requests.
 
+pub(crate) mod gap;
 pub(crate) mod survey;
 
 use std::collections::{BTreeMap, BTreeSet};

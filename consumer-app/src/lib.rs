@@ -165,6 +165,8 @@ pub use signal::ShutdownSignal;
 pub use streams::PartitionStream;
 
 #[doc(hidden)]
+pub use backlog::gap::GapCheck;
+#[doc(hidden)]
 pub use buffer_actor::Policy;
 
 /// The examples of the README and the guide, as doctests.

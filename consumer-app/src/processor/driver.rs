@@ -4,6 +4,7 @@
 pub(crate) mod control;
 pub(crate) mod fence;
 mod first_commit;
+mod gaps;
 mod given_up;
 pub(crate) mod handle;
 pub(crate) mod handover;

@@ -6,7 +6,6 @@ mod arguments;
 mod begin;
 mod ends;
 mod format;
-mod gap;
 mod printer;
 #[cfg(feature = "schema-registry")]
 mod registry;

@@ -54,6 +54,7 @@ pub(crate) async fn run(shared: &Shared, commits: &dyn Commits) -> Infallible {
             _ = shared.stopping.wait() => {}
             never = survey.run(|| job.is_waiting.get(), |error| report(shared, error)) => match never {},
             never = job.look_up_ends() => match never {},
+            never = super::gaps::run(shared) => match never {},
             result = job.until_finished() => match result {
                 Ok(()) => shared.stop(Stop::Requested),
                 Err(error) => shared.fail(error.into()),

@@ -281,3 +281,15 @@ fn a_truncation_after_the_end_does_not_move_the_commit() {
         );
     });
 }
+
+#[test]
+fn a_job_ends_although_the_last_batches_of_its_log_are_gone() {
+    run(async {
+        let broker = keyed(1, 3, 3);
+        append(&broker, 0, [0], 1);
+        assert_eq!(broker.remove_batches("t", 0, &[3]).unwrap(), 1);
+        let job = Service::start(processor(&broker).until_end(), succeed);
+        until(|| job.task.is_finished()).await;
+        assert_eq!((job.stop().await.len(), committed(&broker, 0)), (3, 3));
+    });
+}

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use consumer_app::{Consumer, Error, PartitionEof, Result, TopicPartition};
+use consumer_app::{Consumer, Error, GapCheck, PartitionEof, Result, TopicPartition};
 
-use super::gap::GapCheck;
 use crate::log;
 
 /// The partitions that have not been read to their ends.

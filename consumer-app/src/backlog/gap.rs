@@ -7,34 +7,34 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use consumer_app::{Consumer, Error, ErrorCode, OffsetSpec, Result, TopicPartition};
+use actor_kit::now;
+use kafka_types::ErrorCode;
 use tokio::time::timeout;
 
-use super::ends::unless_revoked;
-use super::now;
+use crate::{ConsumerHandle, Error, OffsetSpec, Result, TopicPartition};
 
 /// The time from a Fetch response without records to the next probe.
 const QUIET: Duration = Duration::from_secs(1);
 /// How many probes must come back empty.
 const PROBES: u32 = 2;
-/// How long a ListOffsets request may keep the program from polling.
+/// How long a ListOffsets request may delay the caller.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 type Positions = BTreeMap<TopicPartition, i64>;
 
 /// The evidence that has been gathered since a position last moved.
 #[derive(Debug, Default)]
-pub(super) struct GapCheck {
+pub struct GapCheck {
     positions: Positions,
     quiet_since: Option<Instant>,
     probes: u32,
 }
 
 impl GapCheck {
-    /// Called after a poll that moved no position. Returns the partitions that have no records left, with their positions.
-    pub(super) async fn check(
+    /// Call it while no record of the `open` partitions is buffered. Returns the partitions that have no records left, with their positions.
+    pub async fn check(
         &mut self,
-        consumer: &Consumer,
+        consumer: &ConsumerHandle,
         open: impl Iterator<Item = &TopicPartition>,
     ) -> Result<Positions> {
         let positions: Positions = open
@@ -62,7 +62,7 @@ impl GapCheck {
         Ok(Positions::new())
     }
 
-    async fn probe(&mut self, consumer: &Consumer) -> Result<()> {
+    async fn probe(&mut self, consumer: &ConsumerHandle) -> Result<()> {
         // A broker also responds without records when a read from tiered storage times out.
         if self
             .may_find(consumer, OffsetSpec::MaxTimestamp, |newest, position| {
@@ -79,7 +79,14 @@ impl GapCheck {
         }
         // After a seek, `is_at_end` is unknown until a new Fetch request has been served.
         for (partition, &position) in &self.positions {
-            unless_revoked(consumer.seek(partition, position).await)?;
+            // Another task may have polled during the lookups, and a seek would then repeat records.
+            if consumer.position(partition) != Some(position) {
+                return Ok(());
+            }
+            match consumer.seek(partition, position).await {
+                Ok(()) | Err(Error::NoPosition(_)) => {}
+                Err(error) => return Err(error),
+            }
         }
         self.probes += 1;
         Ok(())
@@ -88,7 +95,7 @@ impl GapCheck {
     /// Whether the offset for `spec` and the position show that a partition has records left, or the lookup fails.
     async fn may_find(
         &self,
-        consumer: &Consumer,
+        consumer: &ConsumerHandle,
         spec: OffsetSpec,
         has_records: fn(i64, i64) -> bool,
     ) -> bool {

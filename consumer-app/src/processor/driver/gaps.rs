@@ -1,0 +1,72 @@
+//! Ends a job's partitions whose [last batches are gone](crate::backlog::gap).
+//!
+//! The commit stays at the position, so a wrong conclusion would not make the next run skip a record.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::time::Duration;
+
+use actor_kit::Inspect;
+use buffer_actor::{BufferReport, ReadLimit};
+use kafka_types::TopicPartition;
+use processor_machine::{Cut, Lookup};
+use tokio::time::sleep;
+use tracing::warn;
+
+use crate::backlog::gap::GapCheck;
+use crate::facade::read_limit;
+use crate::processor::shared::Shared;
+
+/// A probe discards the response in flight. This interval is twice the time for which responses are sized.
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+
+pub(super) async fn run(shared: &Shared) -> Infallible {
+    let (mut gap, limit) = (GapCheck::default(), read_limit(shared.consumer.config()));
+    loop {
+        sleep(CHECK_INTERVAL).await;
+        let reading =
+            shared.with(|state| BTreeMap::from_iter(state.scheduler.ends_to_look_up(|_| true)));
+        if reading.is_empty() || !are_starved(shared, &reading, limit).await {
+            gap = GapCheck::default();
+            continue;
+        }
+        // Only a closed consumer fails the check.
+        let ended = gap.check(&shared.consumer, reading.keys()).await;
+        for (partition, position) in ended.unwrap_or_default() {
+            warn!(%partition, position, "the broker has no records from the position to the end offset; the job ends there");
+            shared.with(|state| {
+                state
+                    .scheduler
+                    .set_end(&partition, reading[&partition], position, Cut::Final)
+            });
+        }
+    }
+}
+
+/// Whether each of these partitions waits for nothing but records. A probe's seek would discard the finished ranges that a
+/// partition has yet to pass.
+async fn are_starved(
+    shared: &Shared,
+    reading: &BTreeMap<TopicPartition, Lookup>,
+    limit: ReadLimit,
+) -> bool {
+    let report = shared
+        .consumer
+        .ports
+        .buffer
+        .send(Inspect::<BufferReport>::default())
+        .await;
+    report.is_ok_and(|report| {
+        let mut own = report
+            .partitions
+            .iter()
+            .filter(|(state, _)| reading.contains_key(state.name()));
+        own.all(|(state, fetch)| {
+            let ahead = shared.with(|own| own.scheduler.tracker(state.name())?.read_ahead());
+            ahead.is_none()
+                && !state.is_paused()
+                && fetch.position == state.offsets().given
+                && state.is_at_end(limit) != Some(true)
+        })
+    })
+}
