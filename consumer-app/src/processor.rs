@@ -1,14 +1,15 @@
 //! Concurrent handlers with at-least-once delivery, retries and dead letters.
 //!
 //! ```no_run
-//! use consumer_app::Consumer;
 //! use consumer_app::processor::{Delivery, Order};
+//! use consumer_app::{Consumer, OffsetReset};
 //!
 //! # async fn charge(_: Option<&[u8]>, _: Option<&[u8]>) -> std::io::Result<()> { Ok(()) }
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
 //! Consumer::builder()
 //!     .bootstrap_servers("localhost:9092")
 //!     .group_id("billing")
+//!     .auto_offset_reset(OffsetReset::Earliest)
 //!     .processor(["orders"])
 //!     .order(Order::Key)
 //!     .concurrency(64)
@@ -196,7 +197,7 @@ impl<S> Processor<S> {
     ///
     /// ```
     /// # fn example(builder: consumer_app::ConsumerBuilder) {
-    /// let processor = builder.processor(["orders"]).dead_letter_topic("orders.dlq");
+    /// let processor = builder.processor(["orders"]).circuit_breaker().dead_letter_topic("orders.dlq");
     /// # }
     /// ```
     pub fn dead_letter_topic(mut self, topic: &str) -> Self {
@@ -219,7 +220,7 @@ impl<S> Processor<S> {
     /// }
     ///
     /// # fn example(builder: consumer_app::ConsumerBuilder) {
-    /// let processor = builder.processor(["orders"]).dead_letter_sink(FailureTable);
+    /// let processor = builder.processor(["orders"]).circuit_breaker().dead_letter_sink(FailureTable);
     /// # }
     /// ```
     pub fn dead_letter_sink(self, sink: impl DeadLetterSink) -> Self {

@@ -2,7 +2,7 @@
 
 use consumer_app::inspector::Inspector;
 use consumer_app::processor::{Delivery, Permanent, with_state};
-use consumer_app::{Consumer, ConsumerConfig};
+use consumer_app::{Consumer, ConsumerConfig, OffsetReset};
 
 use crate::Database;
 
@@ -10,8 +10,10 @@ use crate::Database;
 pub(crate) async fn main() -> anyhow::Result<()> {
     let config = ConsumerConfig::from_properties_file("consumer.properties")?;
     let processor = Consumer::builder()
+        .auto_offset_reset(OffsetReset::Earliest) // The file can override this.
         .config(&config)
         .processor(["payments"])
+        .circuit_breaker()
         .dead_letter_topic("payments.dlq")
         .shutdown_on_signals();
 

@@ -28,7 +28,8 @@ async fn insert(rows: Vec<Delivery>) -> Result<()> {
 async fn main() -> Result<()> {
     if child::is_configured() {
         let config = ConsumerConfig::from_properties_file("consumer.properties")?;
-        return Ok(sink::run(Consumer::builder().config(&config)).await?);
+        let builder = Consumer::builder().set("auto.offset.reset", "earliest");
+        return Ok(sink::run(builder.config(&config)).await?);
     }
     assert!(child::code_lines(include_str!("sink.rs")) <= 10);
     let broker = demo::broker().await?;

@@ -7,6 +7,7 @@ mod commit_failures;
 mod commits;
 mod dead_letters;
 mod delays;
+mod deployment;
 mod entry_points;
 mod exactly_once;
 mod failures;

@@ -12,6 +12,7 @@ async fn main() -> Result<(), BoxError> {
         .group_id("billing")
         .auto_offset_reset(OffsetReset::Earliest)
         .processor(["orders"])
+        .circuit_breaker()
         .dead_letter_topic("orders.dlq")
         .until_end()
         .run(charge)

@@ -1,0 +1,122 @@
+//! The README's processor at its first start and in an outage, and what the health reports when a processor reaches a limit.
+
+use consumer_app::health::ProblemKind;
+use consumer_app::testing::Pipe;
+use consumer_app::{Consumer, OffsetReset};
+
+use super::*;
+use crate::support::run;
+
+/// Applies the calls to the builder, after checking that the README's first example has exactly these.
+macro_rules! as_in_readme {
+    ($builder:expr, $($calls:tt)+) => {{
+        let lines = include_str!("../../../../README.md").lines();
+        let code = String::from_iter(lines.flat_map(|line| line.split("//").take(1)).flat_map(str::split_whitespace));
+        let calls = String::from_iter(stringify!($($calls)+).split_whitespace());
+        assert!(code.contains(&format!("9092\"){calls}.shutdown_on_signals().run(")), "the README's example has changed");
+        $builder$($calls)+
+    }};
+}
+
+async fn has(service: &Service, kind: ProblemKind) -> bool {
+    let health = service.handle.consumer().await.unwrap().health().await;
+    health.problems.iter().any(|problem| problem.kind == kind)
+}
+
+#[test]
+fn the_readme_example_charges_earlier_orders_and_outlasts_an_outage() {
+    run(async {
+        let cluster = TestBroker::builder()
+            .topic("orders", 1)
+            .topic("orders.dlq", 1);
+        let broker = cluster.start_in_memory().unwrap();
+        append_to(&broker, "orders", 0, 0..20, 1);
+        let builder = Consumer::builder().bootstrap_servers(&broker.bootstrap_servers());
+        let processor = as_in_readme!(
+            builder.connector(Arc::new(Pipe::new(&broker))),
+            .group_id("billing")
+            .auto_offset_reset(OffsetReset::Earliest)
+            .processor(["orders"])
+            .concurrency(64)
+            .circuit_breaker()
+            .dead_letter_topic("orders.dlq")
+        );
+        let outage = Instant::now() + SECOND * 5..Instant::now() + SECOND * 305;
+        let service = Service::start(processor, move |_| {
+            fail_if(outage.contains(&Instant::now()))
+        });
+        sleep(SECOND * 6).await;
+        assert_eq!(service.journal.len(), 20);
+        for first in (20..120).step_by(10) {
+            append_to(&broker, "orders", 0, first..first + 10, 1);
+            sleep(SECOND * 29).await;
+            assert!(has(&service, ProblemKind::BreakerOpen).await);
+        }
+        until(|| service.journal.len() == 120).await;
+        assert_eq!(broker.records("orders.dlq").unwrap().len(), 0);
+    });
+}
+
+#[test]
+fn the_health_reports_while_most_records_are_given_up() {
+    run(async {
+        let broker = with_dead_letters(broker(1));
+        let processor = processor(&broker).max_attempts(1).dead_letter_topic("dead");
+        let service = Service::start(processor, |record| fail_if(record.key() == Some(b"0")));
+        for (keys, is_reported) in [([0, 1, 1], false), ([0, 0, 1], true), ([1, 1, 1], false)] {
+            for _ in 0..11 {
+                append(&broker, 0, keys, 1);
+                sleep(SECOND).await;
+            }
+            assert_eq!(
+                has(&service, ProblemKind::RecordsGivenUp).await,
+                is_reported,
+                "{keys:?}"
+            );
+        }
+    });
+}
+
+#[test]
+fn the_health_reports_full_commit_metadata_until_it_has_room() {
+    for guarantee in [std::convert::identity, Processor::exactly_once] {
+        run(async {
+            let broker =
+                pipeline::cluster(TestBroker::builder().offset_metadata_max_bytes(24), 1, 0);
+            append(&broker, 0, 0..100, 1);
+            let end = Instant::now() + SECOND * 45;
+            let service = pipeline::start(guarantee(processor(&broker)), move |record| {
+                down_if(record.offset() % 10 == 1 && Instant::now() < end)
+            });
+            sleep(SECOND * 40).await;
+            assert!(has(&service, ProblemKind::CommitMetadataFull).await);
+            until(|| committed(&broker, 0) == 100).await;
+            assert!(!has(&service, ProblemKind::CommitMetadataFull).await);
+        });
+    }
+}
+
+#[test]
+fn the_health_reports_a_key_that_fills_the_memory_but_not_a_backlog() {
+    for (keys, is_reported) in [(1, true), (500, false)] {
+        run(async {
+            let broker = broker(1);
+            (0..500).for_each(|index| append(&broker, 0, [index % keys], 3000));
+            let processor = member(&broker)
+                .set("buffer.memory", "1048576")
+                .processor(["t"]);
+            let service = Service::start(processor.concurrency(2), async |_| {
+                sleep(SECOND * 7 / 10).await;
+                Ok(())
+            });
+            sleep(SECOND * 40).await;
+            for _ in 0..5 {
+                sleep(SECOND).await;
+                assert_eq!(
+                    has(&service, ProblemKind::PartitionMemoryFull).await,
+                    is_reported
+                );
+            }
+        });
+    }
+}
