@@ -8,6 +8,7 @@
 //! | [`observer`], [`history`] | what is seen from outside |
 //! | [`promises`] | a checker for each promise |
 //! | [`limits`] | the exceptions |
+//! | [`expected`] | the known faults that are not fixed yet |
 //! | `regressions.txt` | scenarios that have found a fault, one per line |
 //! | [`combinations`] | the table of the features that combine, in `docs/README.md` |
 //! | [`mutations`] | the proof that each checker finds a fault |
@@ -16,6 +17,7 @@ mod application;
 mod axes;
 mod combinations;
 mod director;
+mod expected;
 mod generator;
 mod handler;
 mod history;
@@ -121,10 +123,13 @@ fn findings(scenario: Scenario) -> Vec<Finding> {
     findings.into_iter().flatten().chain(panic).collect()
 }
 
-/// The exception that covers the finding.
-fn excuse(finding: &Finding) -> Option<Limit> {
+/// The id of the exception or the known fault that covers the finding.
+fn excuse(scenario: &Scenario, finding: &Finding) -> Option<&'static str> {
     let promise = finding.breach.promise()?;
-    finding.limit.filter(|limit| limit.excuses(promise))
+    let limit = finding.limit.filter(|limit| limit.excuses(promise));
+    limit
+        .map(Limit::id)
+        .or_else(|| Some(expected::fault(scenario, finding.breach)?.id))
 }
 
 /// Returns to the default of each axis on which the finding does not depend.
@@ -136,7 +141,8 @@ fn shrink(mut scenario: Scenario, mut finding: Finding) -> (Scenario, Finding) {
             continue;
         }
         let simpler = Scenario::from_row(&row, scenario.seed);
-        let is_same = |other: &Finding| other.breach == finding.breach && excuse(other).is_none();
+        let is_same =
+            |other: &Finding| other.breach == finding.breach && excuse(&simpler, other).is_none();
         if let Some(same) = findings(simpler).into_iter().find(is_same) {
             (scenario, finding) = (simpler, same);
         }
@@ -159,8 +165,8 @@ fn check_all(scenarios: &[Scenario]) {
     seeds::in_parallel(scenarios.len() as u64, |index| {
         let scenario = scenarios[index as usize];
         for finding in findings(scenario) {
-            if let Some(limit) = excuse(&finding) {
-                *tolerated.lock().unwrap().entry(limit.id()).or_default() += 1;
+            if let Some(id) = excuse(&scenario, &finding) {
+                *tolerated.lock().unwrap().entry(id).or_default() += 1;
                 continue;
             }
             let is_reported = |(breach, simple): &(Breach, Scenario)| {

@@ -10,11 +10,12 @@ use consumer_app::processor::ProcessorError;
 use consumer_app::{Consumer, ConsumerBuilder, ConsumerConfig, OffsetReset};
 
 pub(super) use self::processor::route_name;
-use super::axes::{Api, Client, Group, Identity, Life, Load, Start, Topic};
+use super::axes::{Api, Broker, Client, Group, Identity, Life, Load, Start, Topic};
 use super::history::{EXTRA, LATE, MAIN, SIDE};
 use super::members::{Network, Process};
 use super::world::{
-    GROUP, HEARTBEAT_INTERVAL, MAX_REQUEST_BYTES, REQUEST_TIMEOUT, SECOND, SESSION_TIMEOUT, one_of,
+    GROUP, HEARTBEAT_INTERVAL, MAX_REQUEST_BYTES, PASSWORD, REQUEST_TIMEOUT, SECOND,
+    SESSION_TIMEOUT, USER, one_of,
 };
 
 /// Runs until the process is signalled, its job is done or an error needs an operator.
@@ -65,7 +66,12 @@ fn builder(process: &Arc<Process>) -> ConsumerBuilder {
     if scenario.life == Life::Ready {
         builder = builder.ready_when_caught_up(true);
     }
-    if scenario.start == Start::ResumedSafely {
+    if scenario.broker == Broker::RefusedLogins {
+        builder = builder
+            .sasl_plain(USER, PASSWORD)
+            .set("security.protocol", "SASL_PLAINTEXT");
+    }
+    if scenario.start.is_safe() {
         builder = builder.set("auto.offset.reset.safe", "true");
     }
     if scenario.start != Start::NewGroup {

@@ -52,6 +52,17 @@ axes! {
         Resumed,
         /// The same with `auto.offset.reset.safe`.
         ResumedSafely,
+        /// A new group with `latest`, whose members start together on topics that have a history.
+        AtEnd,
+        /// The same with `auto.offset.reset.safe`.
+        AtEndSafely,
+    }
+    /// The network between the members and the brokers.
+    link: Link {
+        /// A round trip of 2 ms.
+        Zone,
+        /// A round trip of 100 ms.
+        Region,
     }
     /// Settings that must change no promise.
     client: Client {
@@ -95,6 +106,8 @@ axes! {
         /// One key has nine records in ten.
         Hot,
         Null,
+        /// Each record has a key of its own.
+        Distinct,
     }
     load: Load {
         Light,
@@ -130,11 +143,15 @@ axes! {
         RetryAfter,
         SomeKeysDown,
         AllDown,
+        /// The same with plain errors and no breaker, so that the last resort applies to good records.
+        Unmarked,
         /// An outage in which every second record succeeds without the dependency.
         Filtered,
         /// The same, but those records return at once, and the handler does not exclude them from the breaker.
         FilteredAtOnce,
         Hang,
+        /// All calls of one partition hang.
+        PartitionHangs,
         /// A few calls take longer than a drain.
         Slow,
     }
@@ -170,6 +187,14 @@ axes! {
         Failovers,
         /// Offsets expire after a minute, and the group is idle for longer.
         ShortRetention,
+        /// Each type of request gets the codes with which hosted services report trouble that passes.
+        AmbiguousCodes,
+        /// Connections close, and authentications are then refused for a second.
+        RefusedLogins,
+        /// A response with large records takes longer than the request timeout.
+        LowBandwidth,
+        /// OffsetFetch fails for longer than `default.api.timeout.ms`, while the members restart.
+        LoadingOffsets,
     }
     member: Member {
         None,
@@ -219,7 +244,7 @@ pub(super) fn rules() -> Vec<Rule> {
         Rule::refused(of([Sink, ShareSink]), of([Slots::Adaptive]), "adaptive_concurrency cannot judge a sink's writes"),
         Rule::refused(share_processor, of([Timing::Delayed]), "delay needs a consumer group"),
         Rule::refused(share, of([Life::Ready]), "a share group does not report the ends of its partitions"),
-        Rule::refused(share, of([Start::Resumed, Start::ResumedSafely]), "set share.auto.offset.reset on the share group"),
+        Rule::refused(share, not([Start::NewGroup]), "set share.auto.offset.reset on the share group"),
 
         // Only a processor has these settings.
         Rule::meaningless(plain, routes),
@@ -237,7 +262,7 @@ pub(super) fn rules() -> Vec<Rule> {
         Rule::meaningless(share, not([Group::Range])),
         Rule::meaningless(share, of([Identity::Static])),
         Rule::meaningless(share, not([Cluster::Current])),
-        Rule::meaningless(share, of([Broker::ShortRetention, Broker::SlowAssignment])),
+        Rule::meaningless(share, of([Broker::ShortRetention, Broker::SlowAssignment, Broker::LoadingOffsets])),
         // Each of these needs the thing that it disturbs.
         Rule::meaningless(no_outputs, outputs),
         Rule::meaningless(no_outputs, of([Client::Partitioner])),
@@ -254,6 +279,13 @@ pub(super) fn rules() -> Vec<Rule> {
         Rule::meaningless(not([Run]), of([LastResort::RetryRoute])),
         Rule::meaningless(of([Subscription::Names, Subscription::Pattern]), of([LastResort::RetryRoute])),
         Rule::meaningless(of([Life::Redrive]), of([LastResort::RetryRoute])),
+        Rule::meaningless(of([Handler::Unmarked]), of([Controls::Breaker, Controls::BreakerAndRetryFor])),
+        Rule::meaningless(plain, of([Handler::Unmarked])),
+        // A job would give up all its records, and end before it has met another trouble.
+        Rule::meaningless(jobs, of([Handler::Unmarked])),
+        // Without the safe reset, a consumer starts as Java's does. A job that starts at the end has no work.
+        Rule::meaningless(of([Poll, Streams, StoringStreams]), of([Start::AtEnd])),
+        Rule::meaningless(jobs, of([Start::AtEnd, Start::AtEndSafely])),
         // A job would have ended by then.
         Rule::meaningless(jobs, of([Onset::Later])),
     ]
@@ -309,6 +341,26 @@ impl Life {
     }
 }
 
+impl Start {
+    pub(super) const fn is_at_end(self) -> bool {
+        matches!(self, Self::AtEnd | Self::AtEndSafely)
+    }
+
+    pub(super) const fn is_safe(self) -> bool {
+        matches!(self, Self::ResumedSafely | Self::AtEndSafely)
+    }
+}
+
+impl Link {
+    pub(super) fn to_broker(self) -> test_broker::Link {
+        let millis = match self {
+            Self::Zone => 2,
+            Self::Region => 100,
+        };
+        test_broker::Link::default().round_trip(std::time::Duration::from_millis(millis))
+    }
+}
+
 impl Controls {
     pub(super) const fn has_breaker(self) -> bool {
         matches!(self, Self::Breaker | Self::BreakerAndRetryFor)
@@ -321,7 +373,7 @@ impl Controls {
 
 impl Handler {
     pub(super) const fn is_poison(self) -> bool {
-        matches!(self, Self::Poison | Self::PoisonRun)
+        matches!(self, Self::Poison | Self::PoisonRun | Self::Unmarked)
     }
 
     pub(super) const fn is_full_outage(self) -> bool {
@@ -329,7 +381,7 @@ impl Handler {
     }
 
     pub(super) const fn has_long_calls(self) -> bool {
-        matches!(self, Self::Hang | Self::Slow)
+        matches!(self, Self::Hang | Self::Slow | Self::PartitionHangs)
     }
 }
 
@@ -368,7 +420,10 @@ impl Broker {
     pub(super) const fn loses_requests(self) -> bool {
         matches!(
             self,
-            Self::DamagedConnections | Self::FailingRequests | Self::Failovers
+            Self::DamagedConnections
+                | Self::FailingRequests
+                | Self::Failovers
+                | Self::RefusedLogins
         )
     }
 }

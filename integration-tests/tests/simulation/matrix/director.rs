@@ -125,6 +125,32 @@ impl Stage {
             .await;
     }
 
+    /// Returns as soon as each partition has had a position, which may not be durable yet.
+    async fn start_at_end(&self) {
+        self.world.write_earlier_records();
+        self.start_members();
+        let mut waiting =
+            Vec::from_iter(Input::ALL.into_iter().filter(|input| *input != Input::Late));
+        let have_positions = || {
+            for process in self.members.working() {
+                waiting.retain(|input| {
+                    let name = consumer_app::TopicPartition::new(input.topic(), input.partition());
+                    process
+                        .consumer
+                        .get()
+                        .is_none_or(|consumer| consumer.position(&name).is_none())
+                });
+            }
+            waiting.is_empty()
+        };
+        assert!(
+            self.world
+                .until(SESSION_TIMEOUT, SECOND / 100, have_positions)
+                .await,
+            "the group has not started"
+        );
+    }
+
     async fn direct(&self) {
         let (world, scenario) = (&self.world, self.world.scenario);
         world.write_first_records();
@@ -182,8 +208,8 @@ impl Stage {
                     .any(|id| history.records[*id].input == Input::Troubled)
             };
             world.until(3 * SECOND, SECOND / 100, has_begun).await;
-            // A job can end at once, whereas a service should have commits to lose.
-            if !world.scenario.life.is_job() {
+            // A job can end at once, whereas a service should have commits to lose. A new group has its start to lose.
+            if !world.scenario.life.is_job() && !world.scenario.start.is_at_end() {
                 sleep(Duration::from_millis(fastrand::u64(100..2_000))).await;
             }
             drop(self.trigger.set(()));
@@ -378,6 +404,9 @@ fn stage(scenario: Scenario, script: impl AsyncFnOnce(Rc<Stage>)) -> History {
 pub(super) fn run(scenario: Scenario) -> History {
     stage(scenario, async |stage| {
         spawn_local(Rc::clone(&stage).observe());
+        if scenario.start.is_at_end() {
+            stage.start_at_end().await;
+        }
         spawn_local(Rc::clone(&stage).produce());
         stage.direct().await;
     })

@@ -112,8 +112,10 @@ fn verdict(history: &mut History, victims: &mut Victims, id: RecordId, now: Dura
             Verdict::Outage
         }
         Handler::AllDown => outage,
+        Handler::Unmarked => Verdict::Error,
         Handler::Filtered | Handler::FilteredAtOnce if !is_filtered(record) => outage,
         Handler::Hang if is_victim(1) => Verdict::Hang,
+        Handler::PartitionHangs if is_troubled => Verdict::Hang,
         Handler::Slow if is_victim(3) => Verdict::Slow,
         _ => Verdict::Ok,
     };

@@ -303,6 +303,8 @@ pub(super) struct Totals {
 pub(super) struct History {
     pub(super) scenario: Scenario,
     pub(super) records: Vec<Record>,
+    /// How many of the first records precede a start at the end. Like aborted ones, they must not be delivered.
+    pub(super) earlier_records: usize,
     pub(super) calls: Vec<Call>,
     pub(super) processes: Vec<Process>,
     pub(super) samples: Vec<Sample>,
@@ -332,6 +334,7 @@ impl History {
         Self {
             scenario,
             records: Vec::new(),
+            earlier_records: 0,
             calls: Vec::new(),
             processes: Vec::new(),
             samples: Vec::new(),
@@ -360,6 +363,11 @@ impl History {
     pub(super) fn has_last_delivery(&self, input: Input, window: Range<Duration>) -> bool {
         let mut samples = self.samples_in(window).iter();
         samples.any(|sample| sample.of(input).has_last_delivery)
+    }
+
+    pub(super) fn finished_in(&self, during: Range<Duration>) -> impl Iterator<Item = Finish> {
+        let ends = self.records.iter().filter_map(|record| record.finish);
+        ends.filter_map(move |(at, how)| during.contains(&at).then_some(how))
     }
 
     pub(super) fn samples_in(&self, during: Range<Duration>) -> &[Sample] {

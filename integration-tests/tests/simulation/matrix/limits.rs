@@ -24,6 +24,7 @@ limits! {
     RecreatedInput = "recreated-input",
     ShareDeliveries = "share-delivery-limit",
     ShareLastDeliveries = "share-last-deliveries",
+    ShareLostLocks = "share-lost-locks",
     ShareTurns = "share-turns",
     ShareQuota = "share-quota",
     FormerOwner = "former-owner",
@@ -39,6 +40,7 @@ limits! {
     DeletedBeforeRewrite = "deleted-before-rewrite",
     OwnLoop = "own-loop",
     MetadataFull = "metadata-full",
+    PartitionMemory = "partition-memory",
     LibrdkafkaMarkers = "librdkafka-markers",
 }
 

@@ -172,6 +172,10 @@ impl Observer {
                     record.finish.get_or_insert((now, Finish::Handled));
                 }
             }
+            // A retry route may have yet to read its letters.
+            if topic == LETTERS && world.scenario.last_resort == LastResort::RetryRoute {
+                continue;
+            }
             // Each read decodes the whole log, so what has been read is removed.
             (world
                 .broker

@@ -15,7 +15,7 @@ use std::fmt::Display;
 
 pub(super) use self::explained::STALL;
 pub(super) use self::recovery::BURST_TIME;
-use super::axes::{Api, Cluster, Start, Topic};
+use super::axes::{Api, Client, Cluster, Start, Topic};
 use super::history::{History, Input, Record};
 use super::limits::Limit;
 
@@ -46,6 +46,8 @@ pub(super) enum Breach {
     UnhealthyAfterTrouble,
     StandbyNotReady,
     StallUnexplained,
+    /// The member is healthy while it gives most records up.
+    LossUnreported,
     /// The member waits for its group.
     RebalanceUnexplained,
     RemedyFailed,
@@ -75,6 +77,7 @@ impl Breach {
             | Self::UnhealthyAfterTrouble
             | Self::StandbyNotReady => 7,
             Self::StallUnexplained
+            | Self::LossUnreported
             | Self::RebalanceUnexplained
             | Self::RemedyFailed
             | Self::ShutdownLate => 8,
@@ -155,16 +158,17 @@ fn may_be_passed_over(history: &History, record: &Record) -> Option<Limit> {
                 other.deleted.is_none() && other.offset < record.offset && other.finish.is_some()
             })
     };
-    let is_unseen = record.calls == 0
-        || !scenario.member.is_graceful()
+    let is_start_durable = scenario.api.is_processor() || scenario.start.is_safe();
+    let may_lose_start = !scenario.member.is_graceful()
         || scenario.broker.loses_requests()
+        || scenario.client == Client::Librdkafka
         || has_stored_nothing();
+    let is_unseen = record.calls == 0 || may_lose_start && !is_start_durable;
     // Under `latest` a member keeps its position in a recreated topic, and may commit it before a Fetch shows it to be out of range.
     let is_handled = record.finish.is_some();
     if is_early
         && scenario.start != Start::NewGroup
-        && (was_overtaken && scenario.start == Start::Resumed
-            || has_new_log && (is_unseen || is_handled))
+        && (was_overtaken && !scenario.start.is_safe() || has_new_log && (is_unseen || is_handled))
     {
         Some(Limit::ResetToLatest)
     } else {

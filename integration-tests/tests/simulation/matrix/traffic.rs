@@ -48,6 +48,19 @@ pub(super) struct OpenTransaction {
 }
 
 impl World {
+    /// The history of the topics that the group starts at their end.
+    pub(super) fn write_earlier_records(&self) {
+        for input in Input::ALL.into_iter().filter(|input| *input != Input::Late) {
+            self.write_few(input);
+        }
+        let history = &mut *self.history();
+        history.earlier_records = history.records.len();
+        history
+            .records
+            .iter_mut()
+            .for_each(|record| record.committed = None);
+    }
+
     /// A few records in every partition.
     pub(super) fn write_first_records(&self) {
         for input in Input::ALL {
@@ -201,6 +214,7 @@ impl World {
                 Some(offset as u32 % KEYS)
             }
             (Input::Troubled, Keys::Null) => None,
+            (_, Keys::Distinct) => Some(offset as u32),
             _ => Some(offset as u32 % KEYS),
         }
     }

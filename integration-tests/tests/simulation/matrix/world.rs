@@ -13,6 +13,8 @@ use super::handler::FAN_OUT_BYTES;
 use super::history::{EXTRA, History, Input, LATE, MAIN, SIDE};
 
 pub(super) const GROUP: &str = "g";
+pub(super) const USER: &str = "user";
+pub(super) const PASSWORD: &str = "secret";
 /// The outputs of the troubled partition.
 pub(super) const TROUBLED_OUTPUTS: &str = "out-troubled";
 /// The outputs of the other inputs, with a partition for each, so that no open transaction hides those of another member.
@@ -75,6 +77,9 @@ impl World {
         if scenario.broker == Broker::ShortRetention {
             builder = builder.offsets_retention(RETENTION);
         }
+        if scenario.broker == Broker::RefusedLogins {
+            builder = builder.sasl(["PLAIN"]);
+        }
         builder = match scenario.cluster {
             Cluster::Current => builder.transaction_version(2),
             Cluster::OldTransactions => builder.transaction_version(1),
@@ -88,6 +93,8 @@ impl World {
             broker: builder.start_in_memory().unwrap(),
             history: Mutex::new(History::new(scenario)),
         };
+        world.broker.set_link(scenario.link.to_broker());
+        world.broker.set_user(USER, PASSWORD);
         for topic in [MAIN, SIDE, EXTRA, LATE, TROUBLED_OUTPUTS, OUTPUTS, LETTERS] {
             world.create_topic(topic);
         }
@@ -102,7 +109,8 @@ impl World {
                 .broker
                 .configure_share_group(GROUP, config.lock_duration(Duration::from_secs(15)));
         } else if scenario.start != Start::NewGroup {
-            for input in Input::ALL {
+            let is_resumed = |input: &Input| !scenario.start.is_at_end() || *input == Input::Late;
+            for input in Input::ALL.into_iter().filter(is_resumed) {
                 (world
                     .broker
                     .set_committed(GROUP, input.topic(), input.partition(), 0))

@@ -65,7 +65,11 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
         && scenario.member == Member::None
         && !scenario.topic.hides_input()
         && !scenario.broker.loses_requests();
-    if is_steady && !seeks && 2 * totals.fetched_bytes > 3 * totals.produced_bytes {
+    // A retry route also fetches the letters, whose bytes the history does not have.
+    let reads_letters = history.records.iter().any(|record| record.is_retried)
+        && scenario.handler == Handler::Unmarked;
+    if is_steady && !seeks && !reads_letters && 2 * totals.fetched_bytes > 3 * totals.produced_bytes
+    {
         let detail = format_args!(
             "{} bytes are fetched for a log of {}",
             totals.fetched_bytes, totals.produced_bytes

@@ -8,9 +8,9 @@ use consumer_app::processor::ControlError;
 use super::recovery::has_stale_pattern;
 use super::{Breach, Findings};
 use crate::matrix::axes::{Api, Broker, Handler, LastResort, Member, Remedy, Topic};
-use crate::matrix::history::{EXTRA, History, Input, Sample, Trouble, View};
+use crate::matrix::history::{EXTRA, Finish, History, Input, Sample, Trouble, View};
 use crate::matrix::limits::Limit;
-use crate::matrix::world::{DRAIN_TIMEOUT, LETTERS, MAX_BACKOFF, TROUBLED_OUTPUTS};
+use crate::matrix::world::{DRAIN_TIMEOUT, LETTERS, MAX_BACKOFF, SECOND, TROUBLED_OUTPUTS};
 
 pub(in crate::matrix) const STALL: Duration = Duration::from_secs(30);
 
@@ -83,6 +83,28 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
         }
     }
     remedies_work(history, findings);
+    reports_given_up_records(history, findings);
+}
+
+/// The history does not say which member has given a record up, so this judges the times at which there is only one.
+fn reports_given_up_records(history: &History, findings: &mut Findings) {
+    for sample in history.samples_in(STALL..Duration::MAX) {
+        let recently = sample.at - STALL / 2..sample.at;
+        if let [view] = &sample.views[..]
+            && view.snapshot.health.problems.is_empty()
+            && history.processes.len() == 1
+            && history
+                .finished_in(recently.start..recently.end + 2 * SECOND)
+                .all(|how| how == Finish::GivenUp)
+            && history.finished_in(recently).count() >= 10
+        {
+            findings.add(
+                Breach::LossUnreported,
+                None,
+                format_args!("every record is given up at {:?}", sample.at),
+            );
+        }
+    }
 }
 
 fn is_stalled(history: &History, input: Input, since: Duration, now: Duration) -> bool {
@@ -170,7 +192,10 @@ fn names_a_cause(history: &History, sample: &Sample, view: &View, input: Input) 
                 || text.contains("quota")
                 || status == Some(PartitionStatus::Throttled)
         }
-        Broker::None | Broker::ShortRetention | Broker::Slow => false,
+        Broker::LowBandwidth => {
+            text.contains("arriving slowly") || has(ProblemKind::TransactionsStalled)
+        }
+        Broker::None | Broker::ShortRetention | Broker::Slow | Broker::AmbiguousCodes => false,
         _ => !health.problems.is_empty(),
     };
     let of_member = !scenario.member.is_graceful()

@@ -1,11 +1,16 @@
 //! Promise 5: trouble delays only the work that is ordered after it or needs the same thing. The bystander keeps half its undisturbed
 //! rate. Good records become no dead letters.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
-use super::{Breach, Findings};
-use crate::matrix::axes::{Api, Broker, Group, Identity, Member, Scenario, Topic};
+use consumer_app::health::ProblemKind;
+
+use super::{Breach, Findings, STALL};
+use crate::matrix::axes::{
+    Api, Broker, Group, Handler, Identity, Load, Member, Order, Scenario, Topic,
+};
 use crate::matrix::history::{Call, Finish, History, Input, Record, Sample, Trouble};
 use crate::matrix::limits::Limit;
 use crate::matrix::traffic::INTERVAL;
@@ -20,7 +25,17 @@ fn window_length(scenario: Scenario) -> Duration {
 
 pub(super) fn check(history: &History, findings: &mut Findings) {
     for input in Input::BYSTANDERS {
-        keeps_half_its_rate(history, findings, input);
+        keeps_half_its_rate(history, findings, input, |_| true);
+    }
+    if has_independent_keys(history.scenario) {
+        let troubled = history
+            .calls
+            .iter()
+            .filter(|call| call.is_long || !call.failed.is_empty());
+        let keys = BTreeSet::from_iter(troubled.map(|call| history.records[call.records[0]].key));
+        keeps_half_its_rate(history, findings, Input::Troubled, |record| {
+            record.calls > 0 && !keys.contains(&record.key)
+        });
     }
     let given_up = history
         .records
@@ -66,11 +81,26 @@ pub(super) fn lacks_evidence(history: &History) -> bool {
             || Input::ALL.into_iter().any(has_last_deliveries))
 }
 
-fn keeps_half_its_rate(history: &History, findings: &mut Findings, input: Input) {
+/// Whether the trouble concerns single keys of its partition, and nothing orders the other keys after them.
+fn has_independent_keys(scenario: Scenario) -> bool {
+    matches!(scenario.api, Api::Run | Api::Stream | Api::Transform | Api::ExactlyOnce) && matches!(scenario.handler, Handler::Poison | Handler::RetryAfter | Handler::Hang | Handler::Slow)
+&& scenario.order != Order::Partition && !scenario.topic.blocks_outputs()
+// An open transaction hides all later records of the partition.
+&& scenario.load != Load::Transactional
+}
+
+fn keeps_half_its_rate(
+    history: &History,
+    findings: &mut Findings,
+    input: Input,
+    is_bystander: impl Fn(&Record) -> bool,
+) {
     let is_job = history.scenario.life.is_job();
     let records = (history.records_of(input))
         .filter(|record| !is_job || record.committed == Some(Duration::ZERO));
-    let records: Vec<_> = records.collect();
+    let records: Vec<_> = records
+        .filter(|record| is_bystander(record) && record.deleted.is_none())
+        .collect();
     let length = window_length(history.scenario);
     let undisturbed = (length.as_secs() / INTERVAL.as_secs()) as usize;
     for sample in history.samples_in(Duration::ZERO..history.settled.saturating_sub(length)) {
@@ -122,10 +152,14 @@ fn needs_the_same_thing(history: &History, input: Input, window: &Range<Duration
     let backoff = MAX_BACKOFF;
     // A poll loop has one thread, and a sink one write at a time.
     let has_one_slot = scenario.api.is_sink() || matches!(scenario.api, Api::Poll | Api::SharePoll);
-    let shares_handler =
-        scenario.handler.is_full_outage() || has_one_slot && scenario.handler.has_long_calls();
+    let shares_handler = scenario.handler.is_full_outage()
+        || scenario.handler == Handler::Unmarked
+        || has_one_slot && scenario.handler.has_long_calls();
     let shares_broker = scenario.broker.loses_requests()
-        || matches!(scenario.broker, Broker::Quota | Broker::SlowAssignment);
+        || matches!(
+            scenario.broker,
+            Broker::Quota | Broker::SlowAssignment | Broker::LowBandwidth | Broker::LoadingOffsets
+        );
     history.is_paused(input, window)
         || shares_handler && overlaps(history.handler_trouble, window, backoff)
         || shares_broker && overlaps(history.broker_trouble, window, backoff)
@@ -157,7 +191,22 @@ fn exception(history: &History, input: Input, window: &Range<Duration>) -> Optio
         calls(window.clone()).count() as u64 >= length.as_secs()
             && calls(turn).any(|call| history.records[call.records[0]].input == input)
     };
-    if scenario.api.is_share() && scenario.broker == Broker::Quota {
+    // A bound of this client is an exception only if the health reports it, which may take as long as for a stall.
+    let is_reported = |kind| {
+        let views = history
+            .samples_in(window.start..window.end + STALL)
+            .iter()
+            .flat_map(|sample| &sample.views);
+        input == Input::Troubled
+            && views
+                .flat_map(|view| &view.snapshot.health.problems)
+                .any(|problem| problem.kind == kind)
+    };
+    if scenario.api.is_exactly_once() && is_reported(ProblemKind::CommitMetadataFull) {
+        Some(Limit::MetadataFull)
+    } else if is_reported(ProblemKind::PartitionMemoryFull) {
+        Some(Limit::PartitionMemory)
+    } else if scenario.api.is_share() && scenario.broker == Broker::Quota {
         Some(Limit::ShareQuota)
     } else if is_classic
         && is_rebalancing

@@ -4,12 +4,23 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::{Breach, Findings};
-use crate::matrix::axes::{Cluster, LastResort, Order, Topic};
-use crate::matrix::history::{Effect, History, Input, Record};
+use crate::matrix::axes::{Cluster, LastResort, Member, Order, Topic};
+use crate::matrix::history::{Call, Effect, End, History, Input, Record};
 use crate::matrix::limits::Limit;
+use crate::matrix::world::SECOND;
 
 pub(super) fn check(history: &History, findings: &mut Findings) {
     let scenario = history.scenario;
+    if let Some(record) = history.records[..history.earlier_records]
+        .iter()
+        .find(|record| record.calls > 0)
+    {
+        findings.add(
+            Breach::Repeated,
+            None,
+            format_args!("{record} is delivered, although it precedes the start"),
+        );
+    }
     for record in &history.records {
         let is_atomic = scenario.api.is_exactly_once()
             && (record.letters.is_empty()
@@ -41,6 +52,7 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
             let limit = match is_atomic {
                 true => None,
                 false if scenario.topic == Topic::InputDenied => Some(Limit::InputDenied),
+                false if has_lost_leader(history, record) => Some(Limit::ShareLostLocks),
                 false if shared_a_cancelled_call(history, record) => Some(Limit::CancelledBatch),
                 false => is_beyond_metadata(history, record).then_some(Limit::MetadataFull),
             };
@@ -114,13 +126,32 @@ fn awaits_rewrite(history: &History, record: &Record, at: Duration) -> bool {
     (calls.rfind(|call| call.started < at)).is_some_and(|call| call.failed.iter().any(precedes))
 }
 
+/// Whether a share group's partition has lost its leader between the record's first call and its acknowledgement.
+fn has_lost_leader(history: &History, record: &Record) -> bool {
+    let scenario = history.scenario;
+    let is_around = |lost: Duration| {
+        record
+            .finish
+            .is_some_and(|(at, _)| at.abs_diff(lost) < 2 * SECOND)
+    };
+    scenario.api.is_share()
+        && (scenario.topic, record.input) == (Topic::InputLeaderless, Input::Extra)
+        && history.topic_trouble.began.is_some_and(is_around)
+}
+
 /// Whether every owner of the record could finish its calls and commit.
 fn is_graceful(history: &History, record: &Record) -> bool {
     let scenario = history.scenario;
     // Such a call includes the wait for the broker's acknowledgement.
     let waits_for_topic = record.input == Input::Troubled
         && (scenario.topic.blocks_outputs() || scenario.topic.blocks_letters());
-    scenario.member.is_graceful() && !scenario.broker.loses_requests() && !waits_for_topic
+    let has_failed = |call: &Call| {
+        let process = &history.processes[call.process];
+        process.frozen.is_some() || matches!(process.end, Some((_, End::Crashed)))
+    };
+    let has_lost_owner = scenario.member == Member::Expelled
+        || (history.calls.iter()).any(|call| has_failed(call) && call.records.contains(&record.id));
+    !has_lost_owner && !scenario.broker.loses_requests() && !waits_for_topic
 }
 
 fn is_needed(history: &History, record: &Record, first: Effect, second: Effect) -> bool {

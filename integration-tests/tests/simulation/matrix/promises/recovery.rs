@@ -7,14 +7,16 @@ use consumer_app::health::{HealthStatus, Problem, ProblemKind};
 use consumer_app::processor::ProcessorError;
 
 use super::isolation::lacks_evidence;
-use super::{Breach, Findings, is_owed};
+use super::{Breach, Findings, STALL, is_owed};
 use crate::matrix::axes::{
     Api, Broker, Group, Identity, LastResort, Life, Subscription, Topic, Unwritable,
 };
-use crate::matrix::history::{Call, EXTRA, End, History, Input, Process, ProcessId, Record};
+use crate::matrix::history::{
+    Call, EXTRA, End, Finish, History, Input, Process, ProcessId, Record,
+};
 use crate::matrix::limits::Limit;
 use crate::matrix::traffic::BURST;
-use crate::matrix::world::{DRAIN_TIMEOUT, LETTERS, TROUBLED_OUTPUTS};
+use crate::matrix::world::{DRAIN_TIMEOUT, LETTERS, SECOND, TROUBLED_OUTPUTS};
 
 /// Without trouble, the slowest scenario needs nearly this long for the burst: one record at a time, each written to a slow broker.
 pub(in crate::matrix) const BURST_TIME: Duration = Duration::from_secs(16);
@@ -155,6 +157,13 @@ fn judge(
         {
             (Breach::Ended, Some(Limit::StaticIdInUse))
         }
+        // Credentials that have never worked are taken to be wrong.
+        _ if scenario.broker == Broker::RefusedLogins
+            && text.contains("that the user exists")
+            && (process.end.as_ref()).is_some_and(|(at, _)| *at < process.started + 4 * SECOND) =>
+        {
+            return None;
+        }
         // A shutdown, or a job at its end, reports that it could not commit.
         _ if (process.signalled.is_some() || scenario.life.is_job())
             && is_commit
@@ -233,7 +242,9 @@ pub(super) fn is_chosen_stop(history: &History, error: &ProcessorError) -> bool 
 /// The broker reports the same as it would for a second instance with the static id.
 fn is_replaced(history: &History, error: &str) -> bool {
     let scenario = history.scenario;
-    let is_unreleased = scenario.group == Group::Kip848 && error.contains("UNRELEASED_INSTANCE_ID");
+    let is_unreleased = scenario.group == Group::Kip848
+        && !scenario.api.is_processor()
+        && error.contains("UNRELEASED_INSTANCE_ID");
     let is_fenced = scenario.broker.loses_requests()
         && (error.contains("PRODUCER_FENCED") || error.contains("FENCED_INSTANCE_ID"));
     is_unreleased || is_fenced
@@ -278,6 +289,9 @@ fn has_recovered(history: &History, findings: &mut Findings, burst: Duration) {
             .any(|record| record.committed < Some(burst) && record.is_open_at(sample.at));
         let is_justified = |problem: &Problem, process| match problem.kind {
             ProblemKind::CatchingUp => is_catching_up,
+            ProblemKind::RecordsGivenUp => history
+                .finished_in(sample.at.saturating_sub(STALL)..sample.at + 2 * SECOND)
+                .any(|how| how != Finish::Handled),
             ProblemKind::PartitionsStalled => is_searching(history, process, sample.at),
             _ => false,
         };

@@ -9,11 +9,28 @@ use crate::matrix::axes::{Broker, Cluster, Scenario};
 use crate::matrix::director::Stage;
 use crate::matrix::history::{History, Input, Trouble};
 use crate::matrix::world::{
-    GROUP, OUTPUTS, REQUEST_TIMEOUT, SECOND, SLOW_WRITE, World, millis, one_of,
+    GROUP, OUTPUTS, PASSWORD, REQUEST_TIMEOUT, SECOND, SLOW_WRITE, USER, World, millis, one_of,
 };
 
 /// It is shorter than the request timeout, and longer than two heartbeat intervals.
 const SLOW_ASSIGNMENT: Duration = Duration::from_secs(7);
+
+/// Bytes per second.
+const LOW_BANDWIDTH: u64 = 100_000;
+
+/// The requests that get an ambiguous code at once. [`api`] chooses further ones.
+const AMBIGUOUS: &[ApiKey] = &[
+    ApiKey::ApiVersions,
+    ApiKey::Metadata,
+    ApiKey::FindCoordinator,
+    ApiKey::JoinGroup,
+    ApiKey::SyncGroup,
+    ApiKey::Heartbeat,
+    ApiKey::ConsumerGroupHeartbeat,
+    ApiKey::ShareGroupHeartbeat,
+    ApiKey::OffsetFetch,
+    ApiKey::Produce,
+];
 
 const fn trouble(history: &mut History) -> &mut Trouble {
     &mut history.broker_trouble
@@ -52,7 +69,17 @@ pub(in crate::matrix) async fn run(stage: &Stage) {
             .into(),
         Broker::DamagedConnections => vec![inject(damage())],
         Broker::FailingRequests => vec![inject(failure(scenario, reads(scenario)[0]))],
-        Broker::Failovers => Vec::new(),
+        Broker::AmbiguousCodes => AMBIGUOUS
+            .iter()
+            .map(|api| inject(ambiguous(*api)))
+            .collect(),
+        Broker::LowBandwidth => {
+            world
+                .broker
+                .set_link(scenario.link.to_broker().bytes_per_second(LOW_BANDWIDTH));
+            Vec::new()
+        }
+        Broker::LoadingOffsets | Broker::Failovers | Broker::RefusedLogins => Vec::new(),
     };
     stage.begin(trouble);
     let mut is_first = true;
@@ -69,6 +96,27 @@ pub(in crate::matrix) async fn run(stage: &Stage) {
             stage.strike(trouble);
         }
         match scenario.broker {
+            Broker::AmbiguousCodes => faults.push(inject(ambiguous(api(scenario)))),
+            Broker::LowBandwidth => stage.strike(trouble),
+            Broker::LoadingOffsets if faults.is_empty() => {
+                stage.strike(trouble);
+                faults.push(inject(
+                    Fault::error(ResponseError::CoordinatorLoadInProgress).on(ApiKey::OffsetFetch),
+                ));
+                stage
+                    .members
+                    .working()
+                    .iter()
+                    .for_each(|process| process.signal());
+            }
+            Broker::RefusedLogins => {
+                stage.strike(trouble);
+                faults.push(inject(Fault::close().times(3)));
+                world.broker.set_user(USER, "another");
+                sleep(SECOND).await;
+                world.broker.set_user(USER, PASSWORD);
+                sleep(4 * SECOND).await;
+            }
             Broker::DamagedConnections => faults.push(inject(damage())),
             Broker::FailingRequests => faults.push(inject(failure(scenario, api(scenario)))),
             Broker::Failovers => {
@@ -100,7 +148,19 @@ pub(in crate::matrix) async fn run(stage: &Stage) {
             sleep(REQUEST_TIMEOUT + 4 * SECOND).await;
         }
     }
+    world.broker.set_link(scenario.link.to_broker());
     stage.end(trouble);
+}
+
+fn ambiguous(api: ApiKey) -> Fault {
+    use ResponseError::{BrokerNotAvailable, PolicyViolation, UnknownServerError};
+    Fault::error(one_of([
+        UnknownServerError,
+        BrokerNotAvailable,
+        PolicyViolation,
+    ]))
+    .on(api)
+    .times(1)
 }
 
 fn reads(scenario: Scenario) -> [ApiKey; 1] {
