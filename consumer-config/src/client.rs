@@ -36,7 +36,7 @@ section! {
     "security.protocol" => pub security_protocol: SecurityProtocol
         = Protocol, SecurityProtocol::Plaintext;
 
-    /// Timeout for a response; on expiry the connection is closed.
+    /// Timeout for the start of a response, and then for more of its bytes; on expiry the connection is closed.
     "request.timeout.ms" => pub request_timeout: Duration = Span::int_ms(0), Duration::from_secs(30);
 
     /// Timeout for calls such as commits and offset lookups, including retries; also how long the cluster may be
