@@ -303,7 +303,7 @@ impl Evidence<'_> {
         }
         // A cached leader may keep serving a partition despite a Metadata error.
         if let Some(&code) = metadata.partition_errors.get(name)
-            && (self.fetch.node.is_none() || self.fetch.keeps_failing)
+            && (self.fetch.node.is_none() || self.fetch.keeps_failing || self.awaits_lookup())
         {
             return Some(
                 PartitionStatus::of_code(code).because(format_args!("Metadata returned {code}")),
