@@ -30,6 +30,8 @@ pub(super) struct CommittedOffsets {
     /// Whether the last OffsetFetch request was for all of the group's partitions. Such requests alternate with
     /// requests for listed partitions, so that a partition that keeps failing cannot starve a call for all offsets.
     was_for_all: bool,
+    /// The coordinator did not know a topic id of the last request.
+    had_unknown_id: bool,
     pub(super) safe_reset: Option<SafeReset>,
     pub(super) start: Start,
 }
@@ -179,9 +181,14 @@ impl CommittedOffsets {
             return;
         }
         let all = partitions.is_empty() || (any_wants_all && !self.was_for_all);
+        // The metadata of a topic that is no longer assigned may never be refreshed. Only a position needs the id.
+        let topic_ids = match self.had_unknown_id && self.positions.is_empty() {
+            true => TopicIds::default(),
+            false => topic_ids(&partitions, context.cluster),
+        };
         let request = Request::OffsetFetch {
             identity: identity.clone(),
-            topic_ids: topic_ids(&partitions, context.cluster),
+            topic_ids,
             partitions: (!all).then(|| partitions.into_iter().collect()),
         };
         if let Some(id) = context.send(request) {
@@ -238,9 +245,10 @@ impl CommittedOffsets {
         match response {
             Ok(Response::OffsetFetch(Ok(fetched))) => {
                 let mut results = fetched.iter();
-                if let Some((name, _)) =
-                    results.find(|(_, found)| **found == Err(ErrorCode::UNKNOWN_TOPIC_ID))
-                {
+                let unknown =
+                    results.find(|(_, found)| **found == Err(ErrorCode::UNKNOWN_TOPIC_ID));
+                self.had_unknown_id = unknown.is_some();
+                if let Some((name, _)) = unknown {
                     context.push(Effect::RefreshMetadata(name.clone()));
                 }
                 let waits = self.found(&fetched, context);
