@@ -166,9 +166,19 @@ fn may_be_passed_over(history: &History, record: &Record) -> Option<Limit> {
     let is_unseen = record.calls == 0 || may_lose_start && !is_start_durable;
     // Under `latest` a member keeps its position in a recreated topic, and may commit it before a Fetch shows it to be out of range.
     let is_handled = record.finish.is_some();
+    // The broker has refused the commit of the start, so the group is still new when the ACL is granted.
+    let is_start_denied = (scenario.start, scenario.topic, record.input)
+        == (Start::AtEnd, Topic::InputDenied, Input::Extra)
+        && record.calls == 0
+        && (history
+            .samples_in(record.written..std::time::Duration::MAX)
+            .first())
+        .is_some_and(|sample| sample.of(Input::Extra).committed.is_none());
     if is_early
         && scenario.start != Start::NewGroup
-        && (was_overtaken && !scenario.start.is_safe() || has_new_log && (is_unseen || is_handled))
+        && (is_start_denied
+            || was_overtaken && !scenario.start.is_safe()
+            || has_new_log && (is_unseen || is_handled))
     {
         Some(Limit::ResetToLatest)
     } else {

@@ -267,9 +267,7 @@ fn has_recovered(history: &History, findings: &mut Findings, burst: Duration) {
             let limit = if scenario.api.is_share() && scenario.broker == Broker::Quota {
                 Some(Limit::ShareQuota)
             } else {
-                let is_slow_sink =
-                    scenario.api == Api::ShareSink && scenario.broker == Broker::Slow;
-                (is_slow_sink && Input::ALL.into_iter().any(has_last))
+                (scenario.api == Api::ShareSink && Input::ALL.into_iter().any(has_last))
                     .then_some(Limit::ShareLastDeliveries)
             };
             findings.add(
