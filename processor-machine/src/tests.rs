@@ -6,6 +6,7 @@ mod growth;
 mod scheduler;
 mod sink;
 mod stuck_keys;
+mod successors;
 mod tracker;
 
 fn no_view() -> crate::LogView {
