@@ -179,7 +179,8 @@ impl Commits {
             }
         }
         self.drop_unawaited_offsets();
-        if epoch_moved && is_about_the_member(worst) {
+        // A commit from outside the group shows nothing about a join that has begun since.
+        if (epoch_moved || !is_member) && is_about_the_member(worst) {
             ErrorCode::NONE
         } else {
             worst
