@@ -117,18 +117,20 @@ impl ConsumerHandle {
                 )
             },
         );
-        let outcome = self.send_commit(Some(offsets.collect()), None).await;
-        match outcome.map(|outcome| outcome.result()) {
-            Ok(Err(error @ GroupError::CommitFailed { .. }))
+        let Ok(outcome) = self.send_commit(Some(offsets.collect()), None).await else {
+            return Vec::new();
+        };
+        match outcome.result() {
+            Err(error @ GroupError::CommitFailed { .. })
                 if self.ports.status.mode() == Mode::Assigned =>
             {
                 warn!(%error, "a manual assignment cannot commit its start position while the group has members");
                 return std::mem::take(starts);
             }
-            Ok(Err(error @ (GroupError::Refused { .. } | GroupError::TimedOut { .. }))) => {
+            Err(error @ (GroupError::Refused { .. } | GroupError::TimedOut { .. })) => {
                 self.fail_poll(error.into())
             }
-            Ok(Err(error @ GroupError::OffsetRefused { .. })) if !error.is_retriable() => {
+            Err(error @ GroupError::OffsetRefused { .. }) if !error.is_retriable() => {
                 self.fail_poll(error.into())
             }
             // A rebalance, a recreation or a close makes the commit needless, or lets the next attempt succeed.
