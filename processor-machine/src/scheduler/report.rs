@@ -126,7 +126,8 @@ impl<T> Scheduler<T> {
         self.by_name.get(name).is_some_and(|&id| {
             let partition = &self.partitions[id];
             (self.is_full(id) || partition.assigned.is_paused)
-                && partition.jobs > partition.running
+                // A job also pauses a partition that has reached its end.
+&& partition.is_reading() && partition.jobs > partition.running
                 && matches!(partition.wait, Some(Wait::NoRecord | Wait::Backoff))
                 && self.route_wait(self.route_of(id)).is_none()
         })
