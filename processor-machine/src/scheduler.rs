@@ -508,8 +508,15 @@ impl<T> Scheduler<T> {
         self.running_records -= records;
         // Another partition may be waiting for the overdraft.
         self.is_intake_due |= self.holds_overdraft(id);
-        let is_crowded = self.routes[call.route.0].turns.is_crowded();
-        self.partitions[id].end_call(now.saturating_duration_since(call.started), is_crowded);
+        let route = &self.routes[call.route.0];
+        let spacing =
+            |limiter: &Option<Limiter>| limiter.as_ref().map_or(Duration::ZERO, Limiter::spacing);
+        let spacing = spacing(&route.limiter).max(spacing(&self.limiter));
+        self.partitions[id].end_call(
+            now.saturating_duration_since(call.started),
+            spacing,
+            route.turns.is_crowded(),
+        );
     }
 
     fn remove(&mut self, id: usize, job: &mut Job<T>) {

@@ -53,6 +53,14 @@ impl Limiter {
         }
     }
 
+    /// The part of the period that one call uses up.
+    pub(super) fn spacing(&self) -> Duration {
+        self.rate
+            .period
+            .checked_div(self.rate.calls)
+            .unwrap_or_default()
+    }
+
     /// Replaces the rate. The calls in the window count against the new one.
     pub(super) fn update(limiter: &mut Option<Self>, rate: Option<Rate>) {
         *limiter = rate.map(|rate| Self {
