@@ -66,6 +66,16 @@ pub(crate) trait Commits: Completion {
         are_finished: bool,
     ) -> BoxFuture<'a, bool>;
 
+    /// Commits a job that has finished all its records, and returns whether it may end. A shutdown's own commit has a deadline, at
+    /// which a transient error would fail the job. Records that finish in transactions are committed already.
+    fn commit_job<'a>(
+        &self,
+        _: &'a Shared,
+        _: &'a [TopicPartition],
+    ) -> BoxFuture<'a, crate::Result<bool>> {
+        Box::pin(std::future::ready(Ok(true)))
+    }
+
     /// Whether a drain should start the partition's waiting records, because the next owner would otherwise repeat finished ones.
     fn may_start_in_drain(&self, _: &mut State, _: &TopicPartition) -> bool {
         false

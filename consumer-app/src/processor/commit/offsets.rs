@@ -87,6 +87,29 @@ impl Commits for Offsets {
         Box::pin(async move { are_finished && commit.await.is_ok() })
     }
 
+    fn commit_job<'a>(
+        &self,
+        shared: &'a Shared,
+        partitions: &'a [TopicPartition],
+    ) -> BoxFuture<'a, Result<bool>> {
+        Box::pin(async move {
+            let takeovers = shared.with(|state| state.takeovers);
+            let mut failures = commit(shared, partitions.to_vec(), Scope::All, None).await?;
+            failures.retain(|_, error| !is_topic_gone(error));
+            // The shutdown reports an error that needs an operator.
+            if !failures.values().all(is_transient) {
+                return Ok(true);
+            }
+            let is_committed = failures.is_empty();
+            report(shared, Ok(failures));
+            Ok(shared.with(|state| {
+                let is_current = is_committed && state.takeovers == takeovers;
+                state.commits.completed_at = is_current.then_some(takeovers);
+                is_current
+            }))
+        })
+    }
+
     fn may_start_in_drain(&self, state: &mut State, partition: &TopicPartition) -> bool {
         encode(state, partition).is_some_and(|(_, fits)| !fits)
     }
@@ -104,9 +127,12 @@ impl Commits for Offsets {
     fn commit_at_shutdown<'a>(
         &self,
         shared: &'a Shared,
-        partitions: Vec<TopicPartition>,
+        mut partitions: Vec<TopicPartition>,
         close_at: Instant,
     ) -> LocalBoxFuture<'a, LastCommit<'a>> {
+        if shared.with(|state| state.commits.completed_at == Some(state.takeovers)) {
+            partitions.clear();
+        }
         let deadline = close_at + CLOSE_TIMEOUT;
         let mut commit =
             Box::pin(async move { Self.commit_finally(shared, &partitions, deadline).await });

@@ -152,6 +152,10 @@ impl Job<'_> {
             let is_complete = is_finished && obstacle.is_none();
             let stalled = shared.consumer.ports.registry.set_job_wait(obstacle);
             if is_complete {
+                if !self.commits.commit_job(shared, &assigned).await? {
+                    sleep(LOOKUP_INTERVAL).await;
+                    continue;
+                }
                 match empty_since {
                     None => info!(group, "all partitions have reached their end"),
                     Some(since) if now - since < HANDOVER_WAIT => continue,

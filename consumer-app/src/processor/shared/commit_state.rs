@@ -29,6 +29,8 @@ pub(crate) struct CommitState {
     pub(crate) incomplete: BTreeSet<TopicPartition>,
     /// The partitions whose restored ranges have yet to be compared with the log end.
     pub(crate) unchecked: BTreeSet<TopicPartition>,
+    /// The number of takeovers at which a job has committed all its records.
+    pub(crate) completed_at: Option<u64>,
     /// The consumer's count of jumps when the latest periodic commit began.
     pub(crate) jumps: u64,
 }
