@@ -198,7 +198,9 @@ impl Handlers for StuckWatch {
                 age: record.age,
                 // The latest sample can be from before a recovery.
                 is_stuck: intent.is_none()
-                    && (self.intervals().get(&id)).is_some_and(|count| *count >= STUCK_INTERVALS),
+                    && record.age >= SAMPLE_INTERVAL * STUCK_INTERVALS
+                    // The record became the lowest one up to an interval before its first sample.
+                    && (self.intervals().get(&id)).is_some_and(|count| count + 1 >= STUCK_INTERVALS),
                 intent,
                 is_overtaken: self
                     .shared
