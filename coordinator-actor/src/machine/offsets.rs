@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use buffer_actor::{CommittedOffset, FetchEpoch, PartitionId};
+use kafka_protocol::messages::ApiKey;
 use kafka_types::{ClusterSnapshot, ErrorCode, TopicPartition};
 use kafka_wire::WireError;
 
@@ -155,7 +156,9 @@ impl CommittedOffsets {
             }
             waits
         });
-        if self.in_flight.is_some()
+        // JoinGroup blocks the connection until all members have joined, so a request behind it would time out.
+        if context.requests.is_in_flight(ApiKey::JoinGroup)
+            || self.in_flight.is_some()
             || context.coordinator.is_none()
             || !self.retry.is_due(context.now)
         {
