@@ -136,6 +136,17 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_request_or_a_failure_brings_the_next_round_forward() {
+        let (mut schedule, now) = (RenewalSchedule::default(), actor_kit::now());
+        schedule.take_due(RenewalKind::Transaction, 1, [].iter(), now);
+        assert!(!schedule.is_round_due(1, now + RETRY_BACKOFF));
+        schedule.failed(now);
+        assert!(schedule.is_round_due(1, now + RETRY_BACKOFF) && !schedule.is_round_due(1, now));
+        schedule.request(now);
+        assert!(schedule.is_round_due(1, now));
+    }
+
+    #[test]
     fn rounds_of_a_large_assignment_are_rarer_but_well_within_the_shortest_retention() {
         for (partitions, seconds) in [(1, 5), (500, 5), (1_000, 10), (10_000, 20)] {
             let owned = Vec::from_iter((0..partitions).map(|at| TopicPartition::new("t", at)));

@@ -5,10 +5,12 @@
 //! may do so too, the machine looks the offset up first, and writes back what the group has.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use buffer_actor::{CommittedOffset, PartitionState};
 use kafka_types::TopicPartition;
+use uuid::Uuid;
 
 use crate::commit::{BoundOffset, BoundOffsets, GroupOffset, Lookups};
 use crate::model::OffsetAndMetadata;
@@ -17,6 +19,18 @@ use crate::renewal::RenewalSchedule;
 /// How long an offset is left to another client that has changed it. Kafka has no conditional commit, so a renewal would overwrite a
 /// commit that follows its lookup. The value is half of the shortest retention.
 const GIVE_WAY: Duration = Duration::from_secs(30);
+
+/// What a renewal needs to know of an owned partition.
+pub(super) trait Owned {
+    fn name(&self) -> &TopicPartition;
+    fn topic_id(&self) -> Option<Uuid>;
+    fn has_position(&self) -> bool;
+    fn has_delivered(&self) -> bool;
+    /// The offset from which the assignment has started, or which it has committed since.
+    fn group_offset(&self) -> Option<i64>;
+    /// Whether no delivered record lies at or after `offset`.
+    fn is_covered_by(&self, offset: i64) -> bool;
+}
 
 /// How the consumer came to own a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -106,14 +120,14 @@ impl Renewals {
     /// Renews a partition that the commit `offsets` lacks, if it is due: in that commit, or else after one of the `lookups`.
     pub(super) fn add(
         &mut self,
-        state: &PartitionState,
+        state: &impl Owned,
         tenure: Tenure,
         offsets: &mut BoundOffsets,
         lookups: &mut Lookups,
         now: Instant,
     ) {
         let (name, topic_id) = (state.name(), state.topic_id());
-        if self.schedule.is_recent(name, now) || state.offsets().given.is_none() {
+        if self.schedule.is_recent(name, now) || !state.has_position() {
             return;
         }
         let mut repeated = None;
@@ -142,13 +156,13 @@ impl Renewals {
     /// Notes the result of a renewal's lookup, and returns the offset to write back, if that is safe.
     pub(super) fn looked_up(
         &mut self,
-        state: &PartitionState,
+        state: &impl Owned,
         tenure: Tenure,
         found: GroupOffset,
         now: Instant,
     ) -> Option<BoundOffset> {
         let topic_id = found.topic_id;
-        if topic_id != state.topic_id() || state.offsets().given.is_none() {
+        if topic_id != state.topic_id() || !state.has_position() {
             return None;
         }
         let last = self.last.get_mut(state.name())?;
@@ -167,7 +181,9 @@ impl Renewals {
         let is_of_another = last.source != Source::Committed
             && match tenure {
                 // A transaction of the application may commit the delivered records at any time.
-                Tenure::Member | Tenure::Manual => self.is_identity_shared && !covers(next, state),
+                Tenure::Member | Tenure::Manual => {
+                    self.is_identity_shared && !state.is_covered_by(next.offset)
+                }
                 Tenure::Reader => true,
             };
         let is_safe = !(is_of_predecessor || is_contested || is_of_another);
@@ -192,7 +208,7 @@ impl Last {
     }
 
     /// Whether a member can take the group to have this offset without a lookup.
-    fn is_current(&self, state: &PartitionState) -> bool {
+    fn is_current(&self, state: &impl Owned) -> bool {
         let may_be_outdated = match self.source {
             // An application that receives records and commits none may commit them elsewhere.
             Source::Inherited => state.has_delivered(),
@@ -203,17 +219,41 @@ impl Last {
     }
 
     /// Whether the partition's current assignment has started from this offset, or has committed it successfully.
-    fn is_confirmed(&self, state: &PartitionState) -> bool {
+    fn is_confirmed(&self, state: &impl Owned) -> bool {
         self.offset.topic_id == state.topic_id()
             && state.group_offset() == self.offset.next.as_ref().map(|next| next.offset)
     }
 }
 
-/// Whether no delivered record lies at or after `next`.
-fn covers(next: &OffsetAndMetadata, state: &PartitionState) -> bool {
-    let next = state.after_markers(CommittedOffset {
-        offset: next.offset,
-        leader_epoch: None,
-    });
-    !state.has_delivered() || Some(next.offset) >= state.offsets().given
+impl Owned for Arc<PartitionState> {
+    fn name(&self) -> &TopicPartition {
+        PartitionState::name(self)
+    }
+
+    fn topic_id(&self) -> Option<Uuid> {
+        PartitionState::topic_id(self)
+    }
+
+    fn has_position(&self) -> bool {
+        self.offsets().given.is_some()
+    }
+
+    fn has_delivered(&self) -> bool {
+        PartitionState::has_delivered(self)
+    }
+
+    fn group_offset(&self) -> Option<i64> {
+        PartitionState::group_offset(self)
+    }
+
+    fn is_covered_by(&self, offset: i64) -> bool {
+        let next = self.after_markers(CommittedOffset {
+            offset,
+            leader_epoch: None,
+        });
+        !self.has_delivered() || Some(next.offset) >= self.offsets().given
+    }
 }
+
+#[cfg(test)]
+mod tests;

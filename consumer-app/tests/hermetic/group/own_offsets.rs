@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use consumer_app::ConsumerConfig;
-use test_broker::{ApiKey, Fault};
+use consumer_app::{ConsumerBuilder, ConsumerConfig};
+use test_broker::{ApiKey, Fault, TestBroker};
 use tokio::time::sleep;
 
 use super::support::{automatic, commits_of, each, joined};
@@ -12,15 +12,19 @@ use crate::support::{broker_with, builder, read, run, tp};
 
 const SECOND: Duration = Duration::from_secs(1);
 
+fn at_offset_10(broker: &TestBroker) -> ConsumerBuilder {
+    broker.set_committed("g", "t", 0, 10).unwrap();
+    builder(broker)
+        .config(&ConsumerConfig::librdkafka())
+        .group_id("g")
+}
+
 #[test]
 fn the_librdkafka_dialect_commits_no_seek_and_leaves_an_operators_reset() {
     for (consumed, expected) in [(0, &[][..]), (5, &[15])] {
         run(async {
             let broker = broker_with(&[100]);
-            broker.set_committed("g", "t", 0, 10).unwrap();
-            let builder = builder(&broker)
-                .config(&ConsumerConfig::librdkafka())
-                .group_id("g");
+            let builder = at_offset_10(&broker);
             let mut consumer = builder.set("max.poll.records", "5").spawn_local().unwrap();
             consumer.assign([tp(0)]).await.unwrap();
             read(&mut consumer, consumed).await;
@@ -38,10 +42,7 @@ fn the_librdkafka_dialect_commits_no_seek_and_leaves_an_operators_reset() {
 fn a_reader_that_stores_none_of_its_records_sends_no_commit() {
     run(async {
         let broker = broker_with(&[100]);
-        broker.set_committed("g", "t", 0, 10).unwrap();
-        let builder = builder(&broker)
-            .config(&ConsumerConfig::librdkafka())
-            .group_id("g");
+        let builder = at_offset_10(&broker);
         let mut consumer = builder
             .enable_auto_offset_store(false)
             .spawn_local()

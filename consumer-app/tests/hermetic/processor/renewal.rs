@@ -176,3 +176,50 @@ fn a_renewal_commits_no_offset_of_a_deleted_topic_to_its_successor() {
         assert!(committed(&broker, 0) <= 0);
     });
 }
+
+#[test]
+fn a_renewal_writes_back_the_groups_offset_and_not_the_members_older_one() {
+    run(async {
+        let broker = cluster(TestBroker::builder(), 2, 10);
+        let _service = start(modern(&broker).processor(["t"]).exactly_once(), succeed);
+        complete(&broker, 2, 10).await;
+        broker.set_committed("g", "t", 0, 15).unwrap();
+        broker.clear_requests();
+        until(|| !broker.requests_of(ApiKey::EndTxn).is_empty()).await;
+        sleep(SECOND).await;
+        assert_eq!(offsets(&broker), [15, 10]);
+    });
+}
+
+#[test]
+fn a_renewal_omits_a_partition_that_has_moved_during_its_lookup() {
+    run(async {
+        let broker = cluster(
+            TestBroker::builder().group_consumer_heartbeat_interval(SECOND / 2),
+            2,
+            10,
+        );
+        let first = modern(&broker)
+            .set("max.poll.interval.ms", "3000")
+            .processor(["t"]);
+        let _service = start(first.exactly_once(), succeed);
+        complete(&broker, 2, 10).await;
+        let fault = broker
+            .inject(Fault::error(ResponseError::CoordinatorLoadInProgress).on(ApiKey::OffsetFetch));
+        until(|| broker.fault_hits(fault) > 0).await;
+        let second = Service::start(modern(&broker).processor(["t"]), succeed);
+        let consumer = second.handle.consumer().await.unwrap();
+        until(|| consumer.assignment().len() == 1).await;
+        broker.clear_requests();
+        broker.remove_fault(fault);
+        until(|| !broker.requests_of(ApiKey::TxnOffsetCommit).is_empty()).await;
+        let renewal = broker
+            .requests_of(ApiKey::TxnOffsetCommit)
+            .remove(0)
+            .summary;
+        assert!(
+            matches!(&renewal, test_broker::RequestSummary::TxnOffsetCommit { offsets, .. } if offsets.len() == 1),
+            "{renewal:?}"
+        );
+    });
+}
