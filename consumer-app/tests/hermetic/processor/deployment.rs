@@ -1,5 +1,7 @@
 //! The README's processor at its first start and in an outage, and what the health reports when a processor reaches a limit.
 
+mod reports;
+
 use consumer_app::health::ProblemKind;
 use consumer_app::testing::Pipe;
 use consumer_app::{Consumer, OffsetReset};
