@@ -93,12 +93,18 @@ impl<S> Processor<S> {
     pub fn shutdown_on_signals(self) -> Processor<impl Future<Output = ()> + Send + use<S>> {
         let signal = ShutdownSignal::listen()
             .inspect_err(|error| error!(%error, "cannot listen for shutdown signals"));
-        self.stopped_by(Stopper::OperatingSystem, async move {
+        self.shutdown_as_on_signal(async move {
             match signal {
                 Ok(signal) => signal.await,
                 Err(_) => std::future::pending().await,
             }
         })
+    }
+
+    /// Lets a test signal one processor, whereas a real signal reaches the whole process.
+    #[doc(hidden)]
+    pub fn shutdown_as_on_signal<T: Future>(self, signal: T) -> Processor<T> {
+        self.stopped_by(Stopper::OperatingSystem, signal)
     }
 }
 

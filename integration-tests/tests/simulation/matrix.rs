@@ -6,6 +6,7 @@
 //! | [`generator`] | which scenarios run |
 //! | [`director`] | the phases of a run: it starts [`members`], which run the [`application`], and adds [`traffic`] and [`trouble`] |
 //! | [`observer`], [`history`] | what is seen from outside |
+//! | [`twin`] | the same scenario without its trouble, with which rates are compared |
 //! | [`promises`] | a checker for each promise |
 //! | [`limits`] | the exceptions |
 //! | [`expected`] | the known faults that are not fixed yet |
@@ -29,6 +30,7 @@ mod promises;
 mod scenario;
 mod traffic;
 mod trouble;
+mod twin;
 mod world;
 
 use std::collections::BTreeMap;
@@ -66,6 +68,12 @@ fn every_pair_of_values_keeps_the_promises(sweep: &Sweep) {
 #[ignore = "long; .ci/full matrix runs it"]
 fn every_triple_with_the_api_keeps_the_promises() {
     check_all(&generator::triples());
+}
+
+#[test]
+#[ignore = "long; .ci/full matrix runs it"]
+fn every_expensive_pair_keeps_the_promises() {
+    check_all(&generator::expensive_pairs());
 }
 
 #[test]

@@ -10,7 +10,7 @@ use consumer_app::processor::ProcessorError;
 use consumer_app::{Consumer, ConsumerBuilder, ConsumerConfig, OffsetReset};
 
 pub(super) use self::processor::route_name;
-use super::axes::{Api, Broker, Client, Group, Identity, Life, Load, Start, Topic};
+use super::axes::{Api, Broker, Client, Cluster, Group, Identity, Life, Load, Start, Topic};
 use super::history::{EXTRA, LATE, MAIN, SIDE};
 use super::members::{Network, Process};
 use super::world::{
@@ -97,11 +97,13 @@ fn builder(process: &Arc<Process>) -> ConsumerBuilder {
                     one_of(["none", "gzip", "snappy", "lz4", "zstd"])
                 },
             )
-            .set("max.request.size", &MAX_REQUEST_BYTES.to_string())
             .set(
                 "transaction.timeout.ms",
                 &millis(scenario.transaction_timeout()),
             );
+    }
+    if scenario.api.has_outputs() && scenario.cluster != Cluster::RequestLimit {
+        builder = builder.set("max.request.size", &MAX_REQUEST_BYTES.to_string());
     }
     if scenario.client != Client::Librdkafka {
         builder = builder.set("isolation.level", "read_committed");

@@ -3,7 +3,9 @@
 //! To add a value, name it here, give it its effect where the compiler asks for one, and add a rule if some API cannot express it. The
 //! generator then combines it with all other values. The first value of each axis is its default.
 
-use super::scenario::{Rule, axes, not, of};
+use std::time::Duration;
+
+use super::scenario::{Rule, Values, axes, not, of};
 
 axes! {
     /// How the application receives its records.
@@ -63,6 +65,8 @@ axes! {
         Zone,
         /// A round trip of 100 ms.
         Region,
+        /// Each read and write takes 300 ms, as with brokers on object storage.
+        Storage,
     }
     /// Settings that must change no promise.
     client: Client {
@@ -122,6 +126,10 @@ axes! {
         FanOut,
         /// The least `buffer.memory`, and bursts of large records.
         SmallBudget,
+        /// A backlog of small records that exceeds the least `buffer.memory`.
+        Flood,
+        /// `SmallBudget` with a busy key, beside 1,000 idle partitions.
+        Wide,
     }
     cluster: Cluster {
         Current,
@@ -133,6 +141,8 @@ axes! {
         ShortMetadata,
         /// It has room for one stuck key, but not for the holes that this key leaves in a backlog.
         KeyMetadata,
+        /// The broker closes the connection at a large request, and `max.request.size` is not set.
+        RequestLimit,
     }
     handler: Handler {
         None,
@@ -154,6 +164,12 @@ axes! {
         PartitionHangs,
         /// A few calls take longer than a drain.
         Slow,
+        /// Most keys of a partition need one dependency, and a few need another, which recovers first.
+        TwoDependencies,
+        /// Every second call of a partition returns at once, and the others are slow.
+        CacheHits,
+        /// The dependency accepts only a few calls in each second.
+        Quota,
     }
     topic: Topic {
         None,
@@ -170,6 +186,8 @@ axes! {
         RejectedOutputs,
         DeletedRecords,
         Recreated,
+        /// The members fail over to a mirror, which has the commits but lacks the latest records of a partition.
+        Mirrored,
     }
     /// `on_unwritable_topic`, where an output or dead-letter topic is missing or denied. No other scenario sets it.
     unwritable: Unwritable { Wait, FailRecord, Stop, }
@@ -195,6 +213,10 @@ axes! {
         LowBandwidth,
         /// OffsetFetch fails for longer than `default.api.timeout.ms`, while the members restart.
         LoadingOffsets,
+        /// One broker of three has a round trip of 2 s. It leads only the troubled partition.
+        SlowNode,
+        /// That broker does not respond at all.
+        FrozenNode,
     }
     member: Member {
         None,
@@ -221,6 +243,14 @@ axes! {
 }
 
 pub(super) const TROUBLES: [&str; 4] = ["handler", "topic", "broker", "member"];
+
+/// The values that need many records or partitions. `.ci/full matrix` runs their pairs.
+pub(super) fn expensive() -> [Values; 2] {
+    [
+        of([Load::Flood, Load::Wide]),
+        of([Handler::CacheHits, Handler::Quota]),
+    ]
+}
 
 #[rustfmt::skip]
 pub(super) fn rules() -> Vec<Rule> {
@@ -283,6 +313,11 @@ pub(super) fn rules() -> Vec<Rule> {
         Rule::meaningless(plain, of([Handler::Unmarked])),
         // A job would give up all its records, and end before it has met another trouble.
         Rule::meaningless(jobs, of([Handler::Unmarked])),
+        Rule::meaningless(not([Load::Backlog, Load::Flood]), of([Handler::CacheHits, Handler::Quota])),
+        // A mirror copies neither a share group's state nor open transactions, and a job would lose the end that it waits for.
+        Rule::meaningless(share, of([Topic::Mirrored])),
+        Rule::meaningless(jobs, of([Topic::Mirrored])),
+        Rule::meaningless(of([Load::Transactional]), of([Topic::Mirrored])),
         // Without the safe reset, a consumer starts as Java's does. A job that starts at the end has no work.
         Rule::meaningless(of([Poll, Streams, StoringStreams]), of([Start::AtEnd])),
         Rule::meaningless(jobs, of([Start::AtEnd, Start::AtEndSafely])),
@@ -292,6 +327,24 @@ pub(super) fn rules() -> Vec<Rule> {
 }
 
 impl Scenario {
+    /// Whether the handler's trouble concerns a dependency or a slot that all records need.
+    pub(super) fn shares_handler(&self) -> bool {
+        // A poll loop has one thread, and a sink one write at a time.
+        let has_one_slot = self.api.is_sink() || matches!(self.api, Api::Poll | Api::SharePoll);
+        self.handler.is_full_outage()
+            || matches!(self.handler, Handler::Unmarked | Handler::Quota)
+            || has_one_slot && (self.handler.has_long_calls() || self.handler == Handler::CacheHits)
+    }
+
+    /// Whether the broker's trouble concerns requests or a link that all partitions need.
+    pub(super) const fn shares_broker(&self) -> bool {
+        self.broker.loses_requests()
+            || matches!(
+                self.broker,
+                Broker::Quota | Broker::LowBandwidth | Broker::LoadingOffsets
+            )
+    }
+
     /// Whether the application has chosen that the troubled outputs fail their inputs.
     pub(super) fn fails_unwritable_outputs(&self) -> bool {
         self.unwritable == Unwritable::FailRecord && self.topic.blocks_outputs()
@@ -352,12 +405,23 @@ impl Start {
 }
 
 impl Link {
-    pub(super) fn to_broker(self) -> test_broker::Link {
-        let millis = match self {
-            Self::Zone => 2,
+    pub(super) const fn round_trip(self) -> Duration {
+        Duration::from_millis(match self {
+            Self::Zone | Self::Storage => 2,
             Self::Region => 100,
-        };
-        test_broker::Link::default().round_trip(std::time::Duration::from_millis(millis))
+        })
+    }
+
+    /// How long the broker needs for a read or a write.
+    pub(super) const fn storage_time(self) -> Duration {
+        Duration::from_millis(match self {
+            Self::Zone | Self::Region => 0,
+            Self::Storage => 300,
+        })
+    }
+
+    pub(super) fn to_broker(self) -> test_broker::Link {
+        test_broker::Link::default().round_trip(self.round_trip())
     }
 }
 
@@ -416,6 +480,10 @@ impl Topic {
 }
 
 impl Broker {
+    pub(super) const fn is_of_one_node(self) -> bool {
+        matches!(self, Self::SlowNode | Self::FrozenNode)
+    }
+
     /// Whether any request can fail or time out, including a final commit.
     pub(super) const fn loses_requests(self) -> bool {
         matches!(

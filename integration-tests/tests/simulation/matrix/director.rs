@@ -2,6 +2,7 @@
 //!
 //! 1. The members start on a backlog, and every partition but the quiet one receives steady traffic.
 //! 2. The troubles begin together, and last for [`TROUBLE`]. One that another has hidden so far lasts until the product has met it.
+//!    Halfway through, a bystander receives a backlog.
 //! 3. After one maximum backoff, a burst of records measures the recovery. A job is given time to end instead.
 //! 4. The traffic stops, and the members finish and commit. With a short retention they then idle for longer than it, and restart.
 //! 5. The members shut down.
@@ -22,8 +23,9 @@ use super::history::{End, History, Input, Record, Trouble};
 use super::members::{Members, SLOTS};
 use super::observer::Observer;
 use super::promises::{BURST_TIME, is_owed};
-use super::traffic::{BURST, INTERVAL};
+use super::traffic::INTERVAL;
 use super::trouble::{broker, member, operator, topic};
+use super::twin;
 use super::world::{
     DRAIN_TIMEOUT, MAX_BACKOFF, RETENTION, SECOND, SESSION_TIMEOUT, TROUBLED_OUTPUTS, World,
 };
@@ -214,6 +216,12 @@ impl Stage {
             }
             drop(self.trigger.set(()));
         };
+        let bystander = async {
+            let is_calm = || !world.history().troubles().iter().any(Trouble::is_active);
+            if !world.scenario.life.is_job() && !world.until(TROUBLE / 2, SECOND, is_calm).await {
+                world.write_bystander_backlog();
+            }
+        };
         tokio::join!(
             biased;
             handler,
@@ -224,6 +232,7 @@ impl Stage {
             operator::remedy(self),
             transaction,
             trigger,
+            bystander,
         );
     }
 
@@ -281,10 +290,8 @@ impl Stage {
                 break;
             }
         }
-        let (first, now) = (world.history().records.len(), world.now());
-        world.history().burst = Some(now);
-        world.write_traffic(BURST);
-        let burst = first..world.history().records.len();
+        world.history().burst = Some(world.now());
+        let burst = world.write_burst();
         let is_finished = || {
             world.history().records[burst.clone()]
                 .iter()
@@ -371,7 +378,7 @@ impl Stage {
     async fn produce(self: Rc<Self>) {
         sleep(INTERVAL).await;
         while self.has_traffic.get() {
-            self.world.write_traffic(1);
+            self.world.write_traffic();
             sleep(INTERVAL).await;
         }
     }
@@ -402,14 +409,22 @@ fn stage(scenario: Scenario, script: impl AsyncFnOnce(Rc<Stage>)) -> History {
 }
 
 pub(super) fn run(scenario: Scenario) -> History {
-    stage(scenario, async |stage| {
+    let mut history = stage(scenario, async |stage| {
         spawn_local(Rc::clone(&stage).observe());
         if scenario.start.is_at_end() {
             stage.start_at_end().await;
         }
         spawn_local(Rc::clone(&stage).produce());
         stage.direct().await;
-    })
+    });
+    history.twin = twin::of(scenario).map(|twin| {
+        Box::new(stage(twin, async |stage| {
+            spawn_local(Rc::clone(&stage).observe());
+            spawn_local(Rc::clone(&stage).produce());
+            twin::direct(&stage).await;
+        }))
+    });
+    history
 }
 
 /// Starts one member of a scenario that must be refused.

@@ -4,7 +4,7 @@
 
 use actor_kit::{Sweep, sweep};
 
-use super::axes::{Handler, Scenario};
+use super::axes::{Api, Broker, Cluster, Handler, Link, Load, Scenario, Slots, Timing, Topic};
 use super::promises::Breach;
 
 pub(super) struct Expected {
@@ -20,13 +20,109 @@ const EXPECTED: &[Expected] = &[
         id: "D11",
         example: "api=Run,keys=Distinct,handler=PartitionHangs",
         applies: |scenario| scenario.handler == Handler::PartitionHangs,
-        breaches: &[Breach::BystanderStarved],
+        breaches: &[Breach::BystanderStarved, Breach::BystanderSlowed],
     },
-    // After an outage with plain errors, a sink keeps searching its batches for bad records, in small writes.
+    // Keys that fail share a few retries, so one that has recovered waits for its turn.
+    Expected {
+        id: "D08",
+        example: "api=Run,keys=Distinct,handler=TwoDependencies,onset=Later",
+        applies: |scenario| scenario.handler == Handler::TwoDependencies,
+        breaches: &[Breach::KeyNotRecovered],
+    },
+    // A delay divides the memory among all partitions, also those that are idle or paused.
+    Expected {
+        id: "P02",
+        example: "api=Batches,link=Region,timing=Delayed,load=Wide",
+        applies: |scenario| {
+            scenario.timing == Timing::Delayed
+                && matches!(scenario.load, Load::Wide | Load::SmallBudget)
+        },
+        breaches: &[
+            Breach::TwinTooSlow,
+            Breach::BystanderSlowed,
+            Breach::BystanderStarved,
+        ],
+    },
+    // A backlog that advances slowly takes the memory that other partitions need, and is fetched again when it gives some back.
+    Expected {
+        id: "D07",
+        example: "api=Sink,load=Flood",
+        applies: |scenario| matches!(scenario.load, Load::Flood | Load::Wide),
+        breaches: &[
+            Breach::BystanderStarved,
+            Breach::BystanderSlowed,
+            Breach::TooManyFetches,
+            Breach::StallUnexplained,
+        ],
+    },
+    // One partition's slow calls lower the adaptive limit, and then take all of it.
+    Expected {
+        id: "P08",
+        example: "api=Run,slots=Adaptive,load=Backlog,handler=CacheHits",
+        applies: |scenario| {
+            scenario.slots == Slots::Adaptive && scenario.handler == Handler::CacheHits
+        },
+        breaches: &[Breach::BystanderSlowed],
+    },
+    // An output keeps its key and its slot until it is acknowledged.
+    Expected {
+        id: "N03",
+        example: "api=Transform,link=Region,load=Backlog",
+        applies: |scenario| scenario.api == Api::Transform && is_distant(scenario),
+        breaches: &[Breach::TwinTooSlow],
+    },
+    // Inputs leave no memory for outputs, so each transaction has few records.
+    Expected {
+        id: "N10",
+        example: "api=ExactlyOnce,link=Region,order=Partition,load=FanOut",
+        applies: |scenario| scenario.api.is_exactly_once() && scenario.budget() == 1 << 20,
+        breaches: &[Breach::TwinTooSlow],
+    },
+    // A share processor acquires fewer records per round trip than it has slots.
+    Expected {
+        id: "N08",
+        example: "api=ShareRun,link=Storage,controls=RetryFor,slots=Adaptive,load=Transactional,handler=Unmarked,topic=LettersLeaderless,onset=Later,remedy=Restart,seed=96",
+        applies: |scenario| {
+            matches!(scenario.api, Api::ShareRun | Api::ShareSink) && is_distant(scenario)
+        },
+        breaches: &[
+            Breach::BystanderSlowed,
+            Breach::TwinTooSlow,
+            Breach::SlowAfterTrouble,
+        ],
+    },
+    // A lookup at a frozen broker stops the outputs for the other brokers.
+    Expected {
+        id: "W02",
+        example: "api=Transform,broker=FrozenNode",
+        applies: |scenario| scenario.api.has_outputs() && scenario.broker == Broker::FrozenNode,
+        breaches: &[Breach::BystanderStarved, Breach::BystanderSlowed],
+    },
+    // A request at which the broker closes the connection is sent again unchanged.
+    Expected {
+        id: "M16",
+        example: "api=Transform,load=FanOut,cluster=RequestLimit",
+        applies: |scenario| {
+            scenario.cluster == Cluster::RequestLimit
+                && (scenario.load == Load::FanOut || scenario.topic == Topic::RejectedOutputs)
+        },
+        breaches: &[
+            Breach::Hangs,
+            Breach::Ended,
+            Breach::StallUnexplained,
+            Breach::TwinTooSlow,
+            Breach::FalseCause,
+        ],
+    },
+    // After an outage with plain errors or a bad record, a sink keeps searching its batches for bad records, in small writes.
     Expected {
         id: "S01",
         example: "api=Sink,handler=Unmarked,seed=101",
-        applies: |scenario| scenario.api.is_sink() && scenario.handler == Handler::Unmarked,
+        applies: |scenario| {
+            scenario.api.is_sink()
+                && (scenario.handler == Handler::Unmarked
+                    || scenario.handler.is_full_outage() && scenario.topic.blocks_letters())
+        },
         breaches: &[
             Breach::BystanderStarved,
             Breach::SlowAfterTrouble,
@@ -35,6 +131,10 @@ const EXPECTED: &[Expected] = &[
         ],
     },
 ];
+
+fn is_distant(scenario: &Scenario) -> bool {
+    scenario.request_time() > Link::Zone.round_trip()
+}
 
 pub(super) fn fault(scenario: &Scenario, breach: Breach) -> Option<&'static Expected> {
     (EXPECTED.iter()).find(|fault| (fault.applies)(scenario) && fault.breaches.contains(&breach))

@@ -4,9 +4,10 @@
 //! missing pairs. An axis that can add none keeps its default. A scenario has at most two troubles, because more would hide each other.
 
 use std::ops::Range;
+use std::sync::LazyLock;
 
-use super::axes::{AXES, Scenario, TROUBLES, Topic, rules};
-use super::scenario::{Rule, of};
+use super::axes::{AXES, Load, Scenario, TROUBLES, Topic, expensive, rules};
+use super::scenario::{Rule, Values, of};
 
 /// The index of an axis, and of one of its values.
 type Choice = (usize, usize);
@@ -69,19 +70,36 @@ fn is_between(rule: &Rule, one: Choice, other: Choice) -> bool {
     has(one) && has(other)
 }
 
+fn has_expensive(one: Choice, other: Choice) -> bool {
+    static EXPENSIVE: LazyLock<[Values; 2]> = LazyLock::new(expensive);
+    [one, other].iter().any(|(axis, value)| {
+        EXPENSIVE
+            .iter()
+            .any(|values| values.axis == *axis && values.contains(*value))
+    })
+}
+
 struct Space {
     forbidden: Pairs,
-    /// The index of the `topic` axis.
-    topic: usize,
+    /// The axes that other axes can leave without a value.
+    restricted: [usize; 3],
 }
 
 impl Space {
-    fn new() -> Self {
+    fn cheap() -> Self {
+        Self::without(has_expensive)
+    }
+
+    fn without(is_excluded: fn(Choice, Choice) -> bool) -> Self {
         let rules = rules();
-        let forbidden =
-            Pairs::of(|one, other| rules.iter().any(|rule| is_between(rule, one, other)));
-        let topic = of([Topic::None]).axis;
-        Self { forbidden, topic }
+        let forbidden = Pairs::of(|one, other| {
+            is_excluded(one, other) || rules.iter().any(|rule| is_between(rule, one, other))
+        });
+        let restricted = [of([Topic::None]).axis, of([Load::Light]).axis, API];
+        Self {
+            forbidden,
+            restricted,
+        }
     }
 
     /// Adds the choices, if the result can still be completed.
@@ -99,8 +117,8 @@ impl Space {
     }
 
     fn can_complete(&self, draft: &mut Draft) -> bool {
-        // Another axis can leave the topic's trouble no value, which must show before all axes between them have been tried.
-        let mut axes = std::iter::once(self.topic).chain(0..draft.len());
+        // A dead end must show before all other axes have been tried.
+        let mut axes = self.restricted.into_iter().chain(0..draft.len());
         let Some(axis) = axes.find(|axis| draft[*axis].is_none()) else {
             return true;
         };
@@ -138,9 +156,9 @@ impl Space {
         draft.into_iter().flatten().collect()
     }
 
-    /// Scenarios that extend `base`, and contain every pair that can.
-    fn cover(&self, base: &Draft) -> Vec<Scenario> {
-        let (mut scenarios, mut missing) = (Vec::new(), Pairs::of(|_, _| true));
+    /// Scenarios that extend `base`, and contain every wanted pair that can.
+    fn cover(&self, base: &Draft, is_wanted: fn(Choice, Choice) -> bool) -> Vec<Scenario> {
+        let (mut scenarios, mut missing) = (Vec::new(), Pairs::of(is_wanted));
         let mut pairs: Vec<_> = all_pairs().collect();
         // The pairs of the longest axes set the number of scenarios, and the others fit in beside them.
         fastrand::Rng::with_seed(base[API].unwrap_or(WIDTH) as u64).shuffle(&mut pairs);
@@ -182,18 +200,24 @@ fn empty() -> Draft {
 }
 
 pub(super) fn pairs() -> Vec<Scenario> {
-    Space::new().cover(&empty())
+    Space::cheap().cover(&empty(), |_, _| true)
+}
+
+pub(super) fn expensive_pairs() -> Vec<Scenario> {
+    Space::without(|_, _| false).cover(&empty(), has_expensive)
 }
 
 pub(super) fn triples() -> Vec<Scenario> {
-    let space = Space::new();
+    let space = Space::cheap();
     let bases = choices(API).map(|api| space.with(&empty(), &[api]).unwrap());
-    bases.flat_map(|base| space.cover(&base)).collect()
+    bases
+        .flat_map(|base| space.cover(&base, |_, _| true))
+        .collect()
 }
 
 /// A scenario for each seed. An axis other than the API keeps its default in a third of them, besides drawing it.
 pub(super) fn random(seeds: Range<u64>) -> Vec<Scenario> {
-    let space = Space::new();
+    let space = Space::cheap();
     let draw = |seed| {
         let mut random = fastrand::Rng::with_seed(seed);
         let row = space.complete(empty(), |_, (axis, value)| {

@@ -9,7 +9,7 @@ use consumer_app::processor::{
 };
 use tokio::time::sleep;
 
-use super::axes::{Client, Controls, Handler, Load, Slots, Topic};
+use super::axes::{Client, Controls, Handler, Load, Scenario, Slots, Topic};
 use super::director::TROUBLE;
 use super::history::{Call, Effect, Finish, History, Input, Record, RecordId};
 use super::members::Process;
@@ -24,10 +24,31 @@ const WRITE_TIME: Duration = Duration::from_millis(900);
 const SLOW_CALL_TIME: Duration = Duration::from_secs(30);
 pub(super) const FAN_OUT_BYTES: usize = 8_000;
 
+/// When the smaller of two dependencies recovers, from the start of the trouble.
+pub(super) const SHORT_OUTAGE: Duration = Duration::from_secs(16);
+/// The calls per second that a dependency with a quota accepts.
+const QUOTA: usize = 10;
+
+impl Scenario {
+    pub(super) fn call_time(&self, is_measured: bool) -> Duration {
+        match self.api {
+            api if api.is_sink() => WRITE_TIME,
+            api if api.is_processor() && is_measured => 6 * CALL_TIME,
+            // Fast calls let a backlog pile up before a transaction.
+            api if api.has_outputs() && matches!(self.load, Load::Backlog | Load::Flood) => {
+                CALL_TIME / 50
+            }
+            _ => CALL_TIME,
+        }
+    }
+}
+
 /// What the dependency does with one record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Verdict {
     Ok,
+    /// It succeeds after this time.
+    Takes(Duration),
     Hang,
     Slow,
     Error,
@@ -40,7 +61,7 @@ enum Verdict {
 impl Verdict {
     fn error(self) -> Option<BoxError> {
         match self {
-            Self::Ok | Self::Hang | Self::Slow => None,
+            Self::Ok | Self::Takes(_) | Self::Hang | Self::Slow => None,
             Self::Error => Some("rejected".into()),
             Self::Permanent => Some(Permanent::new("malformed").into()),
             Self::Outage => Some(Outage::new("unavailable").into()),
@@ -50,7 +71,7 @@ impl Verdict {
     }
 
     const fn is_failure(self) -> bool {
-        !matches!(self, Self::Ok | Self::Hang | Self::Slow)
+        !matches!(self, Self::Ok | Self::Takes(_) | Self::Hang | Self::Slow)
     }
 }
 
@@ -68,13 +89,24 @@ fn is_among(victims: &mut Vec<RecordId>, most: usize, id: RecordId) -> bool {
     victims.contains(&id)
 }
 
-/// Under [`Handler::Filtered`] and [`Handler::FilteredAtOnce`], whether the record needs no dependency.
+/// If the handler has a filter or a cache, whether the record needs no dependency.
 pub(super) const fn is_filtered(record: &Record) -> bool {
     record.offset % 2 == 1
 }
 
+/// Under [`Handler::TwoDependencies`], whether the record needs the one that recovers first.
+pub(super) fn has_short_outage(record: &Record) -> bool {
+    record.input == Input::Troubled && record.key.is_some_and(|key| key % 12 == 1)
+}
+
 fn verdict(history: &mut History, victims: &mut Victims, id: RecordId, now: Duration) -> Verdict {
     let (scenario, trouble) = (history.scenario, history.handler_trouble);
+    let is_over_quota = history
+        .calls
+        .iter()
+        .rev()
+        .nth(QUOTA - 1)
+        .is_some_and(|call| call.started.as_secs() == now.as_secs());
     let record = &mut history.records[id];
     let is_troubled = record.input == Input::Troubled;
     record.calls += 1;
@@ -111,6 +143,18 @@ fn verdict(history: &mut History, victims: &mut Victims, id: RecordId, now: Dura
         Handler::SomeKeysDown if is_troubled && record.key.is_none_or(|key| key % 4 != 3) => {
             Verdict::Outage
         }
+        Handler::TwoDependencies
+            if has_short_outage(record)
+                && trouble.began.is_some_and(|at| now >= at + SHORT_OUTAGE) =>
+        {
+            Verdict::Ok
+        }
+        Handler::TwoDependencies if is_troubled => Verdict::Outage,
+        Handler::CacheHits if is_troubled && is_filtered(record) => Verdict::Takes(Duration::ZERO),
+        Handler::CacheHits if is_troubled => Verdict::Takes(2 * SECOND),
+        Handler::Quota if is_over_quota => Verdict::Overloaded,
+        // An API with few calls stays within the quota.
+        Handler::Quota => Verdict::Takes(record.call_time),
         Handler::AllDown => outage,
         Handler::Unmarked => Verdict::Error,
         Handler::Filtered | Handler::FilteredAtOnce if !is_filtered(record) => outage,
@@ -164,7 +208,7 @@ impl Process {
 impl Running {
     /// Stores all records or none.
     pub(super) async fn store(self) -> Result<(), BoxError> {
-        self.write(CALL_TIME, |_| self.error().is_none()).await;
+        self.write(|_| self.error().is_none()).await;
         self.error().map_or(Ok(()), Err)
     }
 
@@ -172,11 +216,10 @@ impl Running {
     pub(super) async fn store_in_bulk(self) -> Result<(), BoxError> {
         let handler = self.process.world.scenario.handler;
         if handler.is_poison() || handler == Handler::AllDown {
-            self.write(WRITE_TIME, |_| self.error().is_none()).await;
+            self.write(|_| self.error().is_none()).await;
             return self.error().map_or(Ok(()), Err);
         }
-        self.write(WRITE_TIME, |verdict| !verdict.is_failure())
-            .await;
+        self.write(|verdict| !verdict.is_failure()).await;
         let errors = (self.records.iter().enumerate())
             .filter_map(|(index, (_, verdict))| Some((index, verdict.error()?)));
         let named = errors.fold(BadRecords::others_written(), |named, (index, error)| {
@@ -187,10 +230,7 @@ impl Running {
 
     /// The outputs name their record, their index and this call. The record is finished when a reader can see them.
     pub(super) async fn transform(self) -> Result<Vec<Output>, BoxError> {
-        // Fast calls let a backlog pile up before a transaction.
-        let is_fast = self.process.world.scenario.load == Load::Backlog;
-        self.write(if is_fast { CALL_TIME / 50 } else { CALL_TIME }, |_| false)
-            .await;
+        self.write(|_| false).await;
         if let Some(error) = self.error() {
             return Err(error);
         }
@@ -244,8 +284,8 @@ impl Running {
         self.records.iter().find_map(|(_, verdict)| verdict.error())
     }
 
-    /// The store applies a write when it receives it, and responds after `time`. A cancelled call can therefore have had its effect.
-    async fn write(&self, time: Duration, is_stored: impl Fn(Verdict) -> bool) {
+    /// The store applies a write when it receives it, and responds later. A cancelled call can therefore have had its effect.
+    async fn write(&self, is_stored: impl Fn(Verdict) -> bool) {
         let world = &self.process.world;
         let has = |wanted| self.records.iter().any(|(_, verdict)| *verdict == wanted);
         let hold = if has(Verdict::Hang) {
@@ -273,6 +313,11 @@ impl Running {
         let is_immediate = world.scenario.handler == Handler::FilteredAtOnce
             && is_filtered(&world.history().records[self.records[0].0]);
         if !is_immediate {
+            let times = self.records.iter().map(|(id, verdict)| match verdict {
+                Verdict::Takes(time) => *time,
+                _ => world.history().records[*id].call_time,
+            });
+            let time = times.max().unwrap_or_default();
             sleep(time).await;
         }
         self.process.thawed().await;
@@ -280,6 +325,14 @@ impl Running {
             .iter()
             .for_each(|id| world.finish(*id, Finish::Handled));
         let history = &mut *world.history();
+        let has_failed = self.records.iter().any(|(_, verdict)| verdict.is_failure());
+        for (id, _) in self
+            .records
+            .iter()
+            .filter(|(id, _)| !has_failed || stored.contains(id))
+        {
+            history.records[*id].handled.get_or_insert(world.now());
+        }
         for (id, verdict) in self
             .records
             .iter()

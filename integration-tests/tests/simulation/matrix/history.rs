@@ -3,12 +3,12 @@
 //! Times are on the paused clock, from the start of the run.
 
 use std::ops::Range;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use consumer_app::health::Snapshot;
 use consumer_app::processor::{ControlError, ProcessorError};
 
-use super::axes::Scenario;
+use super::axes::{Order, Scenario};
 
 pub(super) const MAIN: &str = "in-main";
 pub(super) const SIDE: &str = "in-side";
@@ -77,6 +77,11 @@ pub(super) struct Record {
     pub(super) offset: i64,
     pub(super) key: Option<u32>,
     pub(super) written: Duration,
+    pub(super) begins_batch: bool,
+    /// How long the handler needs for it without trouble.
+    pub(super) call_time: Duration,
+    /// When its first successful call returned.
+    pub(super) handled: Option<Duration>,
     /// When it was written, or its transaction committed. `None` in an open or aborted transaction.
     pub(super) committed: Option<Duration>,
     /// When retention or an operator removed it.
@@ -170,10 +175,23 @@ pub(super) struct Process {
     pub(super) has_resubscribed: bool,
     pub(super) signalled: Option<Duration>,
     pub(super) frozen: Option<Range<Duration>>,
+    pub(super) expelled: Option<Duration>,
     pub(super) end: Option<(Duration, End)>,
 }
 
 impl Process {
+    /// When it crashed, froze or was removed from the group.
+    pub(super) fn cut_off(&self) -> Option<Duration> {
+        match self.end {
+            Some((at, End::Crashed)) => Some(at),
+            _ => self
+                .frozen
+                .as_ref()
+                .map(|frozen| frozen.start)
+                .or(self.expelled),
+        }
+    }
+
     pub(super) fn reads(&self, input: Input) -> bool {
         input != Input::Late || self.has_resubscribed
     }
@@ -192,6 +210,8 @@ impl Process {
 #[derive(Debug)]
 pub(super) enum End {
     Ok,
+    /// A job reports that a signal has stopped it.
+    Interrupted,
     Failed(ProcessorError),
     Crashed,
 }
@@ -287,6 +307,17 @@ pub(super) struct Dismissal {
     pub(super) result: Option<Result<(), ControlError>>,
 }
 
+/// Records that were written at once, to measure a rate. A range is empty if the run has no such backlog.
+#[derive(Debug, Default)]
+pub(super) struct Backlogs {
+    /// The scenario's load, in a twin.
+    pub(super) load: Range<RecordId>,
+    /// That of a bystander, during the trouble.
+    pub(super) bystander: Range<RecordId>,
+    /// The burst after the trouble.
+    pub(super) burst: Range<RecordId>,
+}
+
 /// The broker's counters at the end.
 #[derive(Debug, Default)]
 pub(super) struct Totals {
@@ -320,6 +351,15 @@ pub(super) struct History {
     pub(super) jobs: Vec<Range<Duration>>,
     /// When the burst that measures the recovery was written.
     pub(super) burst: Option<Duration>,
+    pub(super) backlogs: Backlogs,
+    /// The run without the trouble. A job has none, because it would not read the backlogs.
+    pub(super) twin: Option<Box<Self>>,
+    /// For each request that a broker has failed or lost, the time within which that happened.
+    pub(super) lost_requests: Vec<Range<Duration>>,
+    /// The input whose producers have yet to follow the members to the mirror.
+    pub(super) without_producers: Option<Input>,
+    /// How far the clock of the product's lag is ahead of the records' timestamps.
+    pub(super) clock_offset: Duration,
     /// When the traffic had stopped, and the members had been given time to finish and commit.
     pub(super) settled: Duration,
     pub(super) totals: Totals,
@@ -347,6 +387,11 @@ impl History {
             dismissals: Vec::new(),
             jobs: Vec::new(),
             burst: None,
+            backlogs: Backlogs::default(),
+            twin: None,
+            lost_requests: Vec::new(),
+            without_producers: None,
+            clock_offset: SystemTime::UNIX_EPOCH.elapsed().unwrap(),
             settled: Duration::ZERO,
             totals: Totals::default(),
             wrong_deliveries: Vec::new(),
@@ -358,6 +403,51 @@ impl History {
         self.records
             .iter()
             .filter(move |record| record.input == input)
+    }
+
+    /// The time from the writing of a backlog until the handler has returned for all of it, or until the run's end.
+    pub(super) fn time_for(&self, backlog: &Range<RecordId>) -> Option<Range<Duration>> {
+        let records = self.records[backlog.clone()]
+            .iter()
+            .filter(|record| record.committed.is_some());
+        let end = records
+            .map(|record| {
+                record
+                    .handled
+                    .or(record.passed.map(|(at, _)| at))
+                    .unwrap_or(self.settled)
+            })
+            .max()?;
+        Some(self.records[backlog.start].written..end)
+    }
+
+    /// Whether the API must handle `later` after `earlier`.
+    pub(super) fn is_ordered(&self, earlier: &Record, later: &Record) -> bool {
+        earlier.offset < later.offset
+            && self
+                .lane(earlier)
+                .is_some_and(|lane| self.lane(later) == Some(lane))
+    }
+
+    /// What the records that are ordered with this one have in common.
+    pub(super) fn lane(&self, record: &Record) -> Option<(Input, Option<u32>)> {
+        let api = self.scenario.api;
+        let key = match self.scenario.order {
+            _ if api.is_share() => return None,
+            _ if !api.is_processor() => None,
+            Order::Unordered => return None,
+            Order::Partition => None,
+            Order::Key => record.key,
+            Order::NonNullKey => Some(record.key?),
+        };
+        Some((record.input, key))
+    }
+
+    pub(super) fn requests_lost_in(&self, during: Range<Duration>) -> usize {
+        self.lost_requests
+            .iter()
+            .filter(|lost| lost.start <= during.end && during.start <= lost.end)
+            .count()
     }
 
     pub(super) fn has_last_delivery(&self, input: Input, window: Range<Duration>) -> bool {

@@ -42,6 +42,14 @@ limits! {
     MetadataFull = "metadata-full",
     PartitionMemory = "partition-memory",
     LibrdkafkaMarkers = "librdkafka-markers",
+    LostCommit = "lost-commit",
+    Handover = "handover",
+    SentAgain = "sent-again",
+    FirstLogin = "first-login",
+    LetterWaits = "letter-waits",
+    RecentLosses = "recent-losses",
+    SinkSearch = "sink-search",
+    LaggingMirror = "lagging-mirror",
 }
 
 const PAGE: &str = include_str!("../../../../docs/limits.md");

@@ -106,7 +106,15 @@ impl Process {
             result = running => result,
         };
         drop(self.exit.set(()));
-        result.map_or_else(End::Failed, |()| End::Ok)
+        match result {
+            Ok(()) => End::Ok,
+            Err(ProcessorError::Interrupted)
+                if self.signal.initialized() && self.world.scenario.life.is_job() =>
+            {
+                End::Interrupted
+            }
+            Err(error) => End::Failed(error),
+        }
     }
 }
 
@@ -138,6 +146,8 @@ pub(super) struct Members {
     victims: Arc<Mutex<Victims>>,
     effects: Arc<AtomicUsize>,
     pub(super) has_resubscribed: Cell<bool>,
+    /// No process starts for now.
+    pub(super) are_held: Cell<bool>,
     /// When the first of the current members started.
     since: Cell<Duration>,
 }
@@ -150,11 +160,12 @@ impl Members {
             victims: Arc::default(),
             effects: Arc::default(),
             has_resubscribed: Cell::new(false),
+            are_held: Cell::new(false),
             since: Cell::default(),
         })
     }
 
-    /// Keeps a process running in the slot, or in a job until one has returned `Ok` by itself.
+    /// Keeps a process running in the slot, or in a job until one has returned `Ok`.
     pub(super) fn start(self: &Rc<Self>, slot: usize) {
         if self.are_gone() {
             self.since.set(self.world.now());
@@ -200,6 +211,10 @@ impl Members {
     async fn supervise(self: Rc<Self>, slot: usize) {
         let (world, mut has_completed) = (&self.world, false);
         while self.is_wanted(slot) {
+            if self.are_held.get() {
+                sleep(SECOND / 10).await;
+                continue;
+            }
             let process = self.launch(slot);
             let end = process.run().await;
             self.slots.borrow_mut()[slot].process = None;
@@ -209,8 +224,9 @@ impl Members {
                 }
                 end => world.note(format_args!("process {} ends: {end:?}", process.id)),
             }
-            has_completed = matches!(end, End::Ok) && !process.signal.initialized();
-            let delay = if matches!(end, End::Ok) {
+            has_completed = matches!(end, End::Ok)
+                && (world.scenario.life.is_job() || !process.signal.initialized());
+            let delay = if matches!(end, End::Ok | End::Interrupted) {
                 SECOND / 10
             } else {
                 2 * SECOND
@@ -236,6 +252,7 @@ impl Members {
             has_resubscribed,
             signalled: None,
             frozen: None,
+            expelled: None,
             end: None,
         });
         world.note(format_args!("process {id} starts in slot {slot}"));

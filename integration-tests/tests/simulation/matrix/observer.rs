@@ -154,6 +154,13 @@ impl Observer {
                 if written.offset() < from {
                     continue;
                 } else if topic == LETTERS {
+                    if world.scenario.last_resort == LastResort::RetryRoute {
+                        let headers = written.headers().iter().map(|header| {
+                            header.key().len() + header.value().map_or(0, <[u8]>::len)
+                        });
+                        history.totals.produced_bytes +=
+                            (value.len() + headers.sum::<usize>()) as u64;
+                    }
                     record.letters.push(now);
                     record.finish.get_or_insert((now, Finish::GivenUp));
                     continue;

@@ -1,6 +1,7 @@
 //! The checkers, one for each promise, and two for the run itself. Each is a function of the [`History`].
 
 mod bounded_cost;
+mod causes;
 mod done;
 mod explained;
 mod isolation;
@@ -18,6 +19,7 @@ pub(super) use self::recovery::BURST_TIME;
 use super::axes::{Api, Client, Cluster, Start, Topic};
 use super::history::{History, Input, Record};
 use super::limits::Limit;
+use super::world::SECOND;
 
 /// A way to break a promise.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -30,10 +32,16 @@ pub(super) enum Breach {
     ReadyEarly,
     LagTooLow,
     LagRemains,
+    /// The lag in seconds contradicts the timestamps.
+    WrongAge,
     BystanderStarved,
+    /// A bystander with a backlog has less than half of its rate in the twin.
+    BystanderSlowed,
     GoodRecordGivenUp,
     /// Trouble with an output or a dead letter has stopped all work.
     StoppedForOneTopic,
+    /// The twin has less than half of the rate that its settings allow.
+    TwinTooSlow,
     TooMuchMemory,
     TooManyWrites,
     TooManyFetches,
@@ -43,9 +51,13 @@ pub(super) enum Breach {
     /// Records stay unfinished, or a job does not end, although there is no trouble.
     Hangs,
     SlowAfterTrouble,
+    /// A key's own trouble has ended, and it waits for that of others.
+    KeyNotRecovered,
     UnhealthyAfterTrouble,
     StandbyNotReady,
     StallUnexplained,
+    /// The health names a trouble that does not exist.
+    FalseCause,
     /// The member is healthy while it gives most records up.
     LossUnreported,
     /// The member waits for its group.
@@ -65,9 +77,18 @@ impl Breach {
             Self::CommitPassedRecord | Self::OffsetExpired => 1,
             Self::Repeated => 2,
             Self::Reordered => 3,
-            Self::JobEndedEarly | Self::ReadyEarly | Self::LagTooLow | Self::LagRemains => 4,
-            Self::BystanderStarved | Self::GoodRecordGivenUp | Self::StoppedForOneTopic => 5,
-            Self::TooMuchMemory
+            Self::JobEndedEarly
+            | Self::ReadyEarly
+            | Self::LagTooLow
+            | Self::LagRemains
+            | Self::WrongAge => 4,
+            Self::BystanderStarved
+            | Self::BystanderSlowed
+            | Self::KeyNotRecovered
+            | Self::GoodRecordGivenUp
+            | Self::StoppedForOneTopic => 5,
+            Self::TwinTooSlow
+            | Self::TooMuchMemory
             | Self::TooManyWrites
             | Self::TooManyFetches
             | Self::TransactionsLeft => 6,
@@ -77,6 +98,7 @@ impl Breach {
             | Self::UnhealthyAfterTrouble
             | Self::StandbyNotReady => 7,
             Self::StallUnexplained
+            | Self::FalseCause
             | Self::LossUnreported
             | Self::RebalanceUnexplained
             | Self::RemedyFailed
@@ -126,6 +148,7 @@ pub(super) fn check(history: &History) -> Vec<Finding> {
         bounded_cost::check,
         recovery::check,
         explained::check,
+        causes::check,
         settings::check,
         proof::check,
     ] {
@@ -174,16 +197,43 @@ fn may_be_passed_over(history: &History, record: &Record) -> Option<Limit> {
             .samples_in(record.written..std::time::Duration::MAX)
             .first())
         .is_some_and(|sample| sample.of(Input::Extra).committed.is_none());
+    // The safe reset takes a topic's records for history only if they are there when a new member looks its offsets up.
+    let is_history = !scenario.start.is_safe()
+        || history
+            .processes
+            .iter()
+            .any(|process| process.started + SECOND > record.written)
+        || history
+            .samples_in(record.written.saturating_sub(SECOND)..record.written)
+            .iter()
+            .any(|sample| {
+                let has_joined = |id| {
+                    sample
+                        .view(id)
+                        .and_then(|view| view.snapshot.group.as_ref())
+                        .is_some_and(|group| !group.rebalances.is_empty())
+                };
+                history
+                    .processes
+                    .iter()
+                    .enumerate()
+                    .any(|(id, process)| process.is_working_at(sample.at) && !has_joined(id))
+            });
     if is_early
         && scenario.start != Start::NewGroup
         && (is_start_denied
             || was_overtaken && !scenario.start.is_safe()
-            || has_new_log && (is_unseen || is_handled))
+            || has_new_log && is_history && (is_unseen || is_handled))
     {
         Some(Limit::ResetToLatest)
     } else {
         let commits_by_name =
             scenario.api.is_exactly_once() && scenario.cluster == Cluster::OldTransactions;
-        (is_early && has_new_log && commits_by_name).then_some(Limit::RecreatedInput)
+        let recreated = history.topic_trouble.ended.unwrap_or_default();
+        let is_prompt = history
+            .samples_in(recreated..recreated + 6 * SECOND)
+            .iter()
+            .any(|sample| sample.of(record.input).committed > Some(record.offset));
+        (is_prompt && has_new_log && commits_by_name).then_some(Limit::RecreatedInput)
     }
 }

@@ -1,5 +1,6 @@
 //! Writes the input records, and enters each into the history.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use test_broker::{BatchBuilder, ProducerRecord};
@@ -17,6 +18,8 @@ pub(super) const BURST: usize = 12;
 /// The original topic that the letters of a redrive name. Their offsets are their ids.
 pub(super) const ORIGIN: &str = "origin";
 
+/// Those of the one input whose outputs nearly fill the budget.
+pub(super) const MOST_OUTPUTS: usize = 110;
 const KEYS: u32 = 12;
 const SMALL: usize = 20;
 
@@ -31,6 +34,8 @@ struct Shape {
     records: usize,
     bytes: usize,
     outputs: usize,
+    /// Longer calls let few records show a rate.
+    is_measured: bool,
 }
 
 const fn small(records: usize) -> Shape {
@@ -38,13 +43,14 @@ const fn small(records: usize) -> Shape {
         records,
         bytes: SMALL,
         outputs: 1,
+        is_measured: false,
     }
 }
 
 /// A transaction in the troubled partition that has not ended.
 pub(super) struct OpenTransaction {
     producer: i64,
-    records: std::ops::Range<RecordId>,
+    records: Range<RecordId>,
 }
 
 impl World {
@@ -80,7 +86,8 @@ impl World {
             Load::Light | Load::Quiet => batches(4, small(10)),
             Load::Backlog => batches(10, small(40)),
             Load::Large => batches(10, sized(4, 30_000)),
-            Load::SmallBudget => (0..8).for_each(|_| {
+            Load::Flood => batches(30, sized(40, 1_000)),
+            Load::SmallBudget | Load::Wide => (0..8).for_each(|_| {
                 batches(1, sized(10, 20_000));
                 batches(2, small(5));
             }),
@@ -95,7 +102,7 @@ impl World {
                 batches(
                     1,
                     Shape {
-                        outputs: 110,
+                        outputs: MOST_OUTPUTS,
                         ..small(1)
                     },
                 );
@@ -111,16 +118,58 @@ impl World {
         None
     }
 
-    /// Writes this many records to each partition that has steady traffic.
-    pub(super) fn write_traffic(&self, records: usize) {
+    pub(super) fn write_traffic(&self) {
+        self.write_to_each(small(1));
+    }
+
+    pub(super) fn write_burst(&self) -> Range<RecordId> {
+        let burst = self.written_by(|| {
+            self.write_to_each(Shape {
+                is_measured: true,
+                ..small(BURST)
+            })
+        });
+        self.history().backlogs.burst = burst.clone();
+        burst
+    }
+
+    pub(super) fn write_bystander_backlog(&self) -> Range<RecordId> {
+        let records = if self.scenario.order == Order::Partition {
+            BURST
+        } else {
+            3 * BURST
+        };
+        let backlog = self.written_by(|| {
+            self.write(
+                Input::Neighbour,
+                Shape {
+                    is_measured: true,
+                    ..small(records)
+                },
+                None,
+            )
+        });
+        self.history().backlogs.bystander = backlog.clone();
+        backlog
+    }
+
+    pub(super) fn written_by(&self, write: impl FnOnce()) -> Range<RecordId> {
+        let first = self.history().records.len();
+        write();
+        first..self.history().records.len()
+    }
+
+    /// Writes to each partition that has steady traffic.
+    fn write_to_each(&self, shape: Shape) {
+        let idle = self.history().without_producers;
         for input in Input::ALL
             .into_iter()
-            .filter(|input| self.scenario.has_traffic(*input))
+            .filter(|input| self.scenario.has_traffic(*input) && idle != Some(*input))
         {
             if input == Input::Troubled && self.scenario.load == Load::Transactional {
-                self.end(&self.begin(records), true);
+                self.end(&self.begin(shape.records), true);
             } else {
-                self.write(input, small(records), None);
+                self.write(input, shape, None);
             }
         }
     }
@@ -168,6 +217,9 @@ impl World {
                 offset,
                 key,
                 written: self.now(),
+                begins_batch: offset == offsets.log_end_offset,
+                call_time: self.scenario.call_time(shape.is_measured),
+                handled: None,
                 committed: producer.is_none().then(|| self.now()),
                 deleted: None,
                 outputs: shape.outputs,
@@ -202,6 +254,7 @@ impl World {
         // Memory is hardest to bound when some keys run far ahead of others.
         let keys = match (self.scenario.keys, self.scenario.load) {
             (Keys::Even, Load::FanOut) if offset > 20 => Keys::Hot,
+            (Keys::Even, Load::Wide) => Keys::Hot,
             (keys, _) => keys,
         };
         match (input, keys) {

@@ -5,10 +5,10 @@ use std::fmt::Display;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use test_broker::{Clock, ShareGroupConfig, ShareOffsetReset, TestBroker};
+use test_broker::{ApiKey, Clock, Fault, ShareGroupConfig, ShareOffsetReset, TestBroker};
 use tokio::time::{Instant, sleep};
 
-use super::axes::{Broker, Cluster, LastResort, Load, Member, Scenario, Start};
+use super::axes::{Broker, Cluster, LastResort, Link, Load, Member, Scenario, Start};
 use super::handler::FAN_OUT_BYTES;
 use super::history::{EXTRA, History, Input, LATE, MAIN, SIDE};
 
@@ -30,17 +30,25 @@ pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
 pub(super) const DRAIN_TIMEOUT: Duration = Duration::from_secs(15);
 /// No backoff or refresh interval of the members is longer, with its jitter.
 pub(super) const MAX_BACKOFF: Duration = Duration::from_secs(12);
+pub(super) const LOCK_DURATION: Duration = Duration::from_secs(15);
 pub(super) const RETENTION: Duration = Duration::from_secs(60);
+/// How long an application without a processor sleeps after a failure.
+pub(super) const RETRY_DELAY: Duration = Duration::from_millis(500);
 pub(super) const RETRY_FOR: Duration = Duration::from_secs(20);
 /// It exceeds the time between two records, so a partition with traffic always has one that is not due.
 pub(super) const DELAY: Duration = Duration::from_secs(3);
 pub(super) const CONCURRENCY: usize = 16;
+pub(super) const BATCH_RECORDS: usize = 20;
 /// Calls per second, under a rate limit.
 pub(super) const RATE: u32 = 20;
 /// `max.message.bytes` of the troubled outputs.
 pub(super) const MAX_OUTPUT_BYTES: usize = 100_000;
 /// `max.request.size`.
 pub(super) const MAX_REQUEST_BYTES: usize = 65_536;
+/// The largest request that a broker with a low limit reads.
+const REQUEST_LIMIT: usize = 150_000;
+/// Of three brokers, the one that is slow or frozen.
+pub(super) const TROUBLED_NODE: i32 = 3;
 /// How long a slow broker takes for each write.
 pub(super) const SLOW_WRITE: Duration = Duration::from_millis(500);
 
@@ -63,7 +71,11 @@ pub(super) struct World {
 impl World {
     pub(super) fn new(scenario: Scenario) -> Arc<Self> {
         let mut builder = TestBroker::builder()
-            .nodes(1 + i32::from(scenario.broker == Broker::Failovers))
+            .nodes(match scenario.broker {
+                Broker::SlowNode | Broker::FrozenNode => TROUBLED_NODE,
+                Broker::Failovers => 2,
+                _ => 1,
+            })
             .auto_create_topics(false)
             .seed(fastrand::u64(..))
             .clock(Clock::starting_at(0))
@@ -86,6 +98,7 @@ impl World {
             Cluster::LastEpochs => builder.first_producer_epoch(i16::MAX - 8),
             Cluster::KeyMetadata => builder.offset_metadata_max_bytes(104),
             Cluster::ShortMetadata => builder.offset_metadata_max_bytes(20),
+            Cluster::RequestLimit => builder.max_request_bytes(REQUEST_LIMIT),
         };
         START.set(Instant::now());
         let world = Self {
@@ -95,6 +108,23 @@ impl World {
         };
         world.broker.set_link(scenario.link.to_broker());
         world.broker.set_user(USER, PASSWORD);
+        if scenario.link == Link::Storage {
+            for api in [ApiKey::Fetch, ApiKey::ShareFetch, ApiKey::Produce] {
+                world
+                    .broker
+                    .inject(Fault::delay(scenario.link.storage_time()).on(api));
+            }
+        }
+        if scenario.broker.is_of_one_node() {
+            world.broker.move_coordinator(GROUP, 1).unwrap();
+            // These ids reach all 50 partitions of the transaction log.
+            (0..500).for_each(|id| {
+                world
+                    .broker
+                    .move_transaction_coordinator(&id.to_string(), 1)
+                    .unwrap()
+            });
+        }
         for topic in [MAIN, SIDE, EXTRA, LATE, TROUBLED_OUTPUTS, OUTPUTS, LETTERS] {
             world.create_topic(topic);
         }
@@ -107,7 +137,7 @@ impl World {
                 .session_timeout(SESSION_TIMEOUT);
             world
                 .broker
-                .configure_share_group(GROUP, config.lock_duration(Duration::from_secs(15)));
+                .configure_share_group(GROUP, config.lock_duration(LOCK_DURATION));
         } else if scenario.start != Start::NewGroup {
             let is_resumed = |input: &Input| !scenario.start.is_at_end() || *input == Input::Late;
             for input in Input::ALL.into_iter().filter(is_resumed) {
@@ -126,6 +156,7 @@ impl World {
     pub(super) fn create_topic(&self, topic: &str) {
         let partitions = match topic {
             MAIN => 3,
+            SIDE if self.scenario.load == Load::Wide => 1_000,
             OUTPUTS => Input::ALL.len() as i32,
             _ => 1,
         };
@@ -134,6 +165,16 @@ impl World {
         self.broker
             .create_topic_with(topic, partitions, configs)
             .unwrap();
+        if self.scenario.broker.is_of_one_node() {
+            for partition in 0..partitions {
+                let node = match Input::named(topic, partition) {
+                    Some(Input::Troubled) => TROUBLED_NODE,
+                    Some(Input::Side) => 2,
+                    _ => 1,
+                };
+                self.broker.move_leader(topic, partition, node).unwrap();
+            }
+        }
     }
 
     pub(super) fn now(&self) -> Duration {
@@ -175,7 +216,7 @@ impl Scenario {
     /// `buffer.memory`.
     pub(super) const fn budget(&self) -> u64 {
         match self.load {
-            Load::FanOut | Load::SmallBudget => 1 << 20,
+            Load::FanOut | Load::SmallBudget | Load::Flood | Load::Wide => 1 << 20,
             _ => 8 << 20,
         }
     }
@@ -183,9 +224,14 @@ impl Scenario {
     /// Whether the requests for this many outputs of one input alone take longer than a transaction may.
     pub(super) fn cannot_commit(&self, outputs: usize) -> bool {
         let requests = (outputs * FAN_OUT_BYTES).div_ceil(MAX_REQUEST_BYTES) as u32;
-        self.api.is_exactly_once()
-            && self.broker == Broker::Slow
-            && SLOW_WRITE * requests > self.transaction_timeout()
+        self.api.is_exactly_once() && self.request_time() * requests > self.transaction_timeout()
+    }
+
+    /// The time from a write to its response, without trouble that passes. No read takes longer.
+    pub(super) fn request_time(&self) -> Duration {
+        self.link.round_trip()
+            + self.link.storage_time()
+            + SLOW_WRITE * u32::from(self.broker == Broker::Slow)
     }
 
     pub(super) const fn transaction_timeout(&self) -> Duration {

@@ -17,10 +17,10 @@ use crate::matrix::axes::{Api, Subscription};
 use crate::matrix::history::RecordId;
 use crate::matrix::members::Process;
 use crate::matrix::traffic::id_of;
-use crate::matrix::world::{DRAIN_TIMEOUT, SECOND};
+use crate::matrix::world::{DRAIN_TIMEOUT, RETRY_DELAY, SECOND};
 
 const POLL_TIMEOUT: Duration = Duration::from_secs(2);
-const RETRY_DELAY: Duration = Duration::from_millis(500);
+
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(20);
 
 async fn subscribed(process: &Process, builder: ConsumerBuilder) -> Result<Consumer> {
@@ -74,7 +74,7 @@ pub(super) async fn poll(process: &Arc<Process>, builder: ConsumerBuilder) -> Re
             }
             Err(_) => continue,
         };
-        let mut has_failed = false;
+        let mut failed = Vec::new();
         for part in records.by_partition() {
             let Some(first) = part.iter().next().map(|record| record.offset()) else {
                 continue;
@@ -85,15 +85,19 @@ pub(super) async fn poll(process: &Arc<Process>, builder: ConsumerBuilder) -> Re
             )
             .await
             {
-                // This fails only for a partition that the member has lost, and can no longer commit.
+                // Each fails only for a partition that the member has lost, and can no longer commit.
+                drop(consumer.pause([part.topic_partition()]).await);
                 drop(consumer.seek(part.topic_partition(), first).await);
-                has_failed = true;
+                failed.push(part.topic_partition().clone());
             }
         }
         // The next commit makes up for one that fails or is abandoned.
         drop(unless_signalled(process, consumer.commit()).await);
-        if has_failed {
+        if !failed.is_empty() {
             sleep(RETRY_DELAY).await;
+        }
+        for partition in failed {
+            drop(consumer.resume([&partition]).await);
         }
     }
     let closed = consumer.close(8 * SECOND).await;

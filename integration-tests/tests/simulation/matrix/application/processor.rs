@@ -19,10 +19,8 @@ use crate::matrix::history::SIDE;
 use crate::matrix::members::Process;
 use crate::matrix::traffic::{ORIGIN, id_of};
 use crate::matrix::world::{
-    CONCURRENCY, DELAY, DRAIN_TIMEOUT, LETTERS, RATE, RETRY_FOR, SECOND, wall_time,
+    BATCH_RECORDS, CONCURRENCY, DELAY, DRAIN_TIMEOUT, LETTERS, RATE, RETRY_FOR, SECOND, wall_time,
 };
-
-const BATCH_RECORDS: usize = 20;
 
 pub(super) async fn run(
     process: &Arc<Process>,
@@ -49,7 +47,7 @@ pub(super) async fn run(
             own.consumer.get_or_init(|| consumer);
         }
     });
-    let processor = processor.shutdown_on(Arc::clone(process).signalled());
+    let processor = processor.shutdown_as_on_signal(Arc::clone(process).signalled());
     let own = Arc::clone(process);
     match scenario.api {
         Api::Run | Api::ShareRun if scenario.subscription.has_routes() => {

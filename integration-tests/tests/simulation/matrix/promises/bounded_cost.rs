@@ -1,5 +1,6 @@
 //! Promise 6: held bytes stay within the budget plus the calls that are running. Written bytes stay within 3 times the outputs, and
-//! fetched bytes within 1.5 times the delivered. A run leaves nothing behind on the broker.
+//! fetched bytes within 1.5 times the delivered. A run leaves nothing behind on the broker. The twin has half of the rate
+//! that its settings allow.
 
 use consumer_app::health::RebalanceKind;
 
@@ -10,10 +11,22 @@ use crate::matrix::handler::FAN_OUT_BYTES;
 use crate::matrix::history::{History, Input};
 use crate::matrix::limits::Limit;
 use crate::matrix::members::SLOTS;
+use crate::matrix::twin::{jitter, least_time};
 use crate::matrix::world::{CONCURRENCY, MAX_OUTPUT_BYTES};
 
 pub(super) fn check(history: &History, findings: &mut Findings) {
     let (scenario, totals) = (history.scenario, &history.totals);
+    if let Some(twin) = &history.twin
+        && let Some(time) = twin.time_for(&twin.backlogs.load)
+        && time.end - time.start > 2 * least_time(twin) + jitter(scenario)
+    {
+        let detail = format_args!(
+            "without trouble the load takes {:?}, although {:?} would do",
+            time.end - time.start,
+            least_time(twin)
+        );
+        findings.add(Breach::TwinTooSlow, None, detail);
+    }
     let running = running_bytes(history);
     for sample in &history.samples {
         for view in &sample.views {
@@ -38,10 +51,10 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
         .sum();
     // Each transaction adds at most one marker.
     let written = totals.output_entries.saturating_sub(totals.transactions);
-    if written > 3 * outputs as u64 && !scenario.broker.loses_requests() {
+    if written > 3 * outputs as u64 {
         findings.add(
             Breach::TooManyWrites,
-            None,
+            (!history.lost_requests.is_empty()).then_some(Limit::SentAgain),
             format_args!("at least {written} records are written for {outputs} outputs"),
         );
     }
@@ -65,24 +78,26 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
         && scenario.member == Member::None
         && !scenario.topic.hides_input()
         && !scenario.broker.loses_requests();
-    // A retry route also fetches the letters, whose bytes the history does not have.
-    let reads_letters = history.records.iter().any(|record| record.is_retried)
-        && scenario.handler == Handler::Unmarked;
-    if is_steady && !seeks && !reads_letters && 2 * totals.fetched_bytes > 3 * totals.produced_bytes
-    {
+    if 2 * totals.fetched_bytes > 3 * totals.produced_bytes {
         let detail = format_args!(
             "{} bytes are fetched for a log of {}",
             totals.fetched_bytes, totals.produced_bytes
         );
-        findings.add(Breach::TooManyFetches, None, detail);
+        findings.add(
+            Breach::TooManyFetches,
+            (seeks || !is_steady).then_some(Limit::SentAgain),
+            detail,
+        );
     }
 
-    let has_ended_cleanly = scenario.member.is_graceful()
-        && !scenario.broker.loses_requests()
-        && scenario.member != Member::Churn;
-    if totals.open_transactions > 0 && has_ended_cleanly {
+    let has_ended_cleanly = scenario.member.is_graceful() && !scenario.broker.loses_requests();
+    if totals.open_transactions > 0 {
         let detail = format_args!("{} transactions remain open", totals.open_transactions);
-        findings.add(Breach::TransactionsLeft, None, detail);
+        findings.add(
+            Breach::TransactionsLeft,
+            (!has_ended_cleanly).then_some(Limit::OpenTransaction),
+            detail,
+        );
     }
     if totals.transactional_ids > 2 * SLOTS {
         let is_one_per_start = scenario.identity == Identity::Dynamic

@@ -4,6 +4,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use super::explained::has_held;
 use super::{Breach, Findings, is_owed, may_be_passed_over};
 use crate::matrix::axes::{Api, Client, LastResort, Life, Load};
 use crate::matrix::history::{EXTRA, History, Input, Process, Record, View};
@@ -48,6 +49,7 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
     if !history.scenario.api.is_share() {
         lag_covers_the_unprocessed(history, findings);
         lag_reaches_zero(history, findings);
+        age_matches_the_timestamps(history, findings);
     }
 }
 
@@ -190,5 +192,64 @@ fn lag_reaches_zero(history: &History, findings: &mut Findings) {
                 view.snapshot.committed_lag
             ),
         );
+    }
+}
+
+/// The lag in seconds is at least the age of the next unprocessed record, once the member has delivered that, and at most the age of
+/// the first uncommitted one.
+fn age_matches_the_timestamps(history: &History, findings: &mut Findings) {
+    let input = Input::Troubled;
+    let records: Vec<_> = history.records_of(input).collect();
+    let calls: Vec<_> = history
+        .calls
+        .iter()
+        .filter(|call| call.is_long || !call.failed.is_empty())
+        .collect();
+    for sample in &history.samples {
+        let found = sample.of(input);
+        let Some((view, seconds)) = found
+            .owner
+            .and_then(|owner| sample.view(owner))
+            .and_then(|view| Some((view, view.of(input)?.lag_seconds?)))
+        else {
+            continue;
+        };
+        // An age that comes from a timestamp includes the difference of the clocks.
+        let reported = Duration::from_secs_f64(seconds) + 2 * SECOND;
+        let reported = reported
+            .checked_sub(history.clock_offset)
+            .unwrap_or(reported);
+        let age = |record: &&Record| sample.at.saturating_sub(record.written);
+        let is_delivered = |record: &&&Record| {
+            calls.iter().any(|call| {
+                call.process == view.process
+                    && call.started < sample.at
+                    && call.records.contains(&record.id)
+                    && has_held(input, view, call.started, sample.at)
+            })
+        };
+        let next = records.iter().find(|record| {
+            is_unprocessed(history, record, sample.at)
+                && record.handled.is_none_or(|at| at > sample.at)
+        });
+        let uncommitted = records
+            .iter()
+            .find(|record| Some(record.offset) >= found.committed);
+        if next
+            .filter(|record| reported < age(record))
+            .filter(is_delivered)
+            .is_some()
+            || uncommitted.is_some_and(|record| reported > age(record) + 4 * SECOND)
+                && found.committed <= view.of(input).and_then(|own| own.committed)
+        {
+            let detail = format_args!(
+                "the lag is {:?} at {:?}; the next record's age is {:?}, and the first uncommitted one's {:?}",
+                reported.saturating_sub(2 * SECOND),
+                sample.at,
+                next.map(age),
+                uncommitted.map(age)
+            );
+            findings.add(Breach::WrongAge, None, detail);
+        }
     }
 }

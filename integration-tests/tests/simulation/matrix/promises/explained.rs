@@ -5,17 +5,18 @@ use std::time::Duration;
 use consumer_app::health::{PartitionStatus, ProblemKind};
 use consumer_app::processor::ControlError;
 
+use super::causes::{self, Cause, is_of_broker, is_of_member, named};
 use super::recovery::has_stale_pattern;
 use super::{Breach, Findings};
-use crate::matrix::axes::{Api, Broker, Handler, LastResort, Member, Remedy, Topic};
+use crate::matrix::axes::{Api, Broker, Handler, LastResort, Remedy, Topic};
 use crate::matrix::history::{EXTRA, Finish, History, Input, Sample, Trouble, View};
 use crate::matrix::limits::Limit;
 use crate::matrix::world::{DRAIN_TIMEOUT, LETTERS, MAX_BACKOFF, SECOND, TROUBLED_OUTPUTS};
 
 pub(in crate::matrix) const STALL: Duration = Duration::from_secs(30);
 
-/// The processor looks for stuck records every 5 s, and a sample is taken every second.
-const DETECTION: Duration = Duration::from_secs(6);
+/// The history knows the start and the end of a stall only to the second.
+const DETECTION: Duration = Duration::from_secs(2);
 
 /// What the guide allows a shutdown beyond `drain_timeout`, and a millisecond for each of its timers.
 const SHUTDOWN_MARGIN: Duration = Duration::from_millis(10_010);
@@ -37,7 +38,6 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
             if let Some(view) = sample.of(input).owner.and_then(|owner| sample.view(owner))
                 && is_stalled(history, input, since, sample.at)
                 && history.steady_owner(input, since..sample.at) == Some(view.process)
-                && has_held(input, view, since, sample.at)
                 && !names_a_cause(history, sample, view, input)
             {
                 let is_own_loop = matches!(scenario.api, Api::Poll | Api::SharePoll)
@@ -47,7 +47,9 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
                     view.of(input).map(|found| found.status),
                     view.snapshot.health
                 );
-                let limit = is_own_loop.then_some(Limit::OwnLoop);
+                let limit = is_own_loop
+                    .then_some(Limit::OwnLoop)
+                    .or((!has_held(input, view, since, sample.at)).then_some(Limit::Handover));
                 let breach = if sample.is_group_stable {
                     Breach::StallUnexplained
                 } else {
@@ -146,7 +148,7 @@ fn has_begun_since(history: &History, input: Input, since: Duration, now: Durati
 }
 
 /// An eager rebalance ends the assignment, even if it gives the partition back at once.
-fn has_held(input: Input, view: &View, since: Duration, now: Duration) -> bool {
+pub(super) fn has_held(input: Input, view: &View, since: Duration, now: Duration) -> bool {
     let changes = view
         .snapshot
         .group
@@ -163,15 +165,11 @@ fn names_a_cause(history: &History, sample: &Sample, view: &View, input: Input) 
     let (scenario, health) = (history.scenario, &view.snapshot.health);
     let (text, status) = (health.to_string(), view.of(input).map(|found| found.status));
     let has = |kind| health.problems.iter().any(|problem| problem.kind == kind);
-    let is_recent = |trouble: Trouble| {
-        trouble.began.is_some_and(|at| at <= sample.at)
-            && trouble.ended.is_none_or(|at| sample.at <= at + STALL)
-    };
-    let is_stuck = view
-        .snapshot
-        .partitions
-        .iter()
-        .any(|found| found.status == PartitionStatus::HandlerStuck);
+    let is_recent = |trouble| causes::is_recent(trouble, sample.at);
+    // Another partition's stuck record explains only a wait for its slot or its dependency.
+    let is_stuck = status == Some(PartitionStatus::HandlerStuck)
+        || (status == Some(PartitionStatus::HandlersBusy) || scenario.shares_handler())
+            && named(view).any(|cause| cause == Cause::Partition(PartitionStatus::HandlerStuck));
     let of_handler = scenario.handler != Handler::None
         && (is_stuck || has(ProblemKind::BreakerOpen) || has(ProblemKind::NotPolling))
         || scenario.handler.is_full_outage() && has(ProblemKind::HandlerOutage);
@@ -196,21 +194,15 @@ fn names_a_cause(history: &History, sample: &Sample, view: &View, input: Input) 
             text.contains("arriving slowly") || has(ProblemKind::TransactionsStalled)
         }
         Broker::None | Broker::ShortRetention | Broker::Slow | Broker::AmbiguousCodes => false,
-        _ => !health.problems.is_empty(),
+        broker => named(view).any(|cause| is_of_broker(broker, cause)),
     };
-    let of_member = !scenario.member.is_graceful()
-        && (!health.problems.is_empty()
-            || scenario.member != Member::CrashInTransaction && !sample.is_group_stable);
-    // One write at a time cannot reach all partitions at once after an outage.
-    let is_queued = status == Some(PartitionStatus::HandlersBusy)
-        && scenario.api.is_sink()
-        && scenario.handler.is_full_outage()
-        && history
-            .handler_trouble
-            .ended
-            .is_some_and(|at| at <= sample.at);
+    let of_member = named(view).any(|cause| is_of_member(scenario.member, cause));
+    let is_uncommittable = history
+        .records_of(input)
+        .any(|record| scenario.cannot_commit(record.outputs));
     has(ProblemKind::ShareFetchThrottled)
-        || (of_handler || is_queued) && is_recent(history.handler_trouble)
+        || is_uncommittable && is_stuck
+        || of_handler && is_recent(history.handler_trouble)
         || of_topic && is_recent(history.topic_trouble)
         || of_broker && is_recent(history.broker_trouble)
         || of_member && is_recent(history.member_trouble)
@@ -220,18 +212,18 @@ fn remedies_work(history: &History, findings: &mut Findings) {
     let scenario = history.scenario;
     for dismissal in &history.dismissals {
         let needs_letters = scenario.remedy == Remedy::DeadLetter
-            && (scenario.topic.blocks_letters() || scenario.broker.loses_requests());
+            && (scenario.topic.blocks_letters() || !history.lost_requests.is_empty());
         let limit = match dismissal.result {
             // An error has just stopped the processor, which the other checkers judge.
             Some(Ok(()) | Err(ControlError::Stopped)) => continue,
             None | Some(Err(ControlError::NotWritten | ControlError::StillRunning { .. }))
                 if needs_letters =>
             {
-                continue;
+                Some(Limit::LetterWaits)
             }
-            // The record was in a transaction whose outcome was unknown, and which has committed.
+            // The record was in a write or a transaction whose outcome was unknown, and which has succeeded.
             Some(Err(ControlError::NotUnfinished { .. }))
-                if scenario.api.is_exactly_once()
+                if scenario.api.has_outputs()
                     && !history.records[dismissal.record].effects.is_empty() =>
             {
                 continue;

@@ -1,11 +1,11 @@
-//! Promise 5: trouble delays only the work that is ordered after it or needs the same thing. The bystander keeps half its undisturbed
-//! rate. Good records become no dead letters.
+//! Promise 5: trouble delays only the work that is ordered after it or needs the same thing. The bystander keeps half its rate in the
+//! twin. Good records become no dead letters.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
-use consumer_app::health::ProblemKind;
+use consumer_app::health::{PartitionStatus, ProblemKind};
 
 use super::{Breach, Findings, STALL};
 use crate::matrix::axes::{
@@ -14,7 +14,8 @@ use crate::matrix::axes::{
 use crate::matrix::history::{Call, Finish, History, Input, Record, Sample, Trouble};
 use crate::matrix::limits::Limit;
 use crate::matrix::traffic::INTERVAL;
-use crate::matrix::world::MAX_BACKOFF;
+use crate::matrix::twin::jitter;
+use crate::matrix::world::{DRAIN_TIMEOUT, MAX_BACKOFF, SECOND, SESSION_TIMEOUT};
 
 /// The time over which a rate is measured. A broker fills each ShareFetch response from the next partition in turn, and a sink that
 /// takes whole batches from a slow one needs 15 s to visit all partitions.
@@ -27,6 +28,7 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
     for input in Input::BYSTANDERS {
         keeps_half_its_rate(history, findings, input, |_| true);
     }
+    backlog_keeps_half_its_rate(history, findings);
     if has_independent_keys(history.scenario) {
         let troubled = history
             .calls
@@ -89,6 +91,26 @@ fn has_independent_keys(scenario: Scenario) -> bool {
 && scenario.load != Load::Transactional
 }
 
+fn backlog_keeps_half_its_rate(history: &History, findings: &mut Findings) {
+    let time = |run: &History| run.time_for(&run.backlogs.bystander);
+    let (Some(own), Some(twin)) = (time(history), history.twin.as_deref().and_then(time)) else {
+        return;
+    };
+    let window = own.start..own.start + 2 * (twin.end - twin.start + jitter(history.scenario));
+    if own.end > window.end && !needs_the_same_thing(history, Input::Neighbour, &window) {
+        let detail = format_args!(
+            "a bystander's backlog takes {own:?}, and {:?} in the twin",
+            twin.end - twin.start
+        );
+        findings.add(
+            Breach::BystanderSlowed,
+            exception(history, Input::Neighbour, &window),
+            detail,
+        );
+    }
+}
+
+/// Without a backlog, the undisturbed rate is that of the traffic.
 fn keeps_half_its_rate(
     history: &History,
     findings: &mut Findings,
@@ -106,17 +128,19 @@ fn keeps_half_its_rate(
     for sample in history.samples_in(Duration::ZERO..history.settled.saturating_sub(length)) {
         let window = sample.at..sample.at + length;
         // The broker offers a record to no other member until its lock expires.
-        let is_locked = |record: &Record| {
-            let mut samples = history.samples_in(window.clone()).iter();
-            samples.any(|sample| sample.of(input).frozen_locks.contains(&record.offset))
-        };
+        let locks = Vec::from_iter(
+            history
+                .samples_in(window.clone())
+                .iter()
+                .flat_map(|sample| &sample.of(input).frozen_locks),
+        );
         let is_offered = |record: &&&Record| {
             record
                 .committed
                 .is_some_and(|at| at < window.start + length / 2)
                 && !record.is_finished_by(window.start)
                 && record.passed.is_none()
-                && !is_locked(record)
+                && !locks.contains(&&record.offset)
         };
         let offered = records.iter().filter(is_offered);
         let finished = offered
@@ -124,11 +148,16 @@ fn keeps_half_its_rate(
             .filter(|record| record.is_finished_by(window.end))
             .count();
         if finished < offered.clone().count().min(undisturbed / 2)
-            && let Some(owner) = history.steady_owner(input, window.clone())
             && !needs_the_same_thing(history, input, &window)
         {
-            let health = (history.samples_in(window.clone()).last())
-                .and_then(|last| Some(last.view(owner)?.snapshot.health.to_string()));
+            let health = (history.samples_in(window.clone()).last()).and_then(|last| {
+                Some(
+                    last.view(last.of(input).owner?)?
+                        .snapshot
+                        .health
+                        .to_string(),
+                )
+            });
             let detail = format_args!(
                 "{input:?} finishes {finished} of {} records in {window:?}; health: {health:?}",
                 offered.count()
@@ -147,25 +176,25 @@ fn overlaps(trouble: Trouble, window: &Range<Duration>, aftermath: Duration) -> 
         && trouble.ended.is_none_or(|at| at + aftermath > window.start)
 }
 
-fn needs_the_same_thing(history: &History, input: Input, window: &Range<Duration>) -> bool {
+pub(super) fn needs_the_same_thing(
+    history: &History,
+    input: Input,
+    window: &Range<Duration>,
+) -> bool {
     let scenario = history.scenario;
     let backoff = MAX_BACKOFF;
-    // A poll loop has one thread, and a sink one write at a time.
-    let has_one_slot = scenario.api.is_sink() || matches!(scenario.api, Api::Poll | Api::SharePoll);
-    let shares_handler = scenario.handler.is_full_outage()
-        || scenario.handler == Handler::Unmarked
-        || has_one_slot && scenario.handler.has_long_calls();
-    let shares_broker = scenario.broker.loses_requests()
-        || matches!(
-            scenario.broker,
-            Broker::Quota | Broker::SlowAssignment | Broker::LowBandwidth | Broker::LoadingOffsets
-        );
+    let shares_broker =
+        scenario.shares_broker() || scenario.broker.is_of_one_node() && input == Input::Troubled;
     history.is_paused(input, window)
-        || shares_handler && overlaps(history.handler_trouble, window, backoff)
+        || scenario.shares_handler() && overlaps(history.handler_trouble, window, backoff)
         || shares_broker && overlaps(history.broker_trouble, window, backoff)
 }
 
-fn exception(history: &History, input: Input, window: &Range<Duration>) -> Option<Limit> {
+pub(super) fn exception(
+    history: &History,
+    input: Input,
+    window: &Range<Duration>,
+) -> Option<Limit> {
     let (scenario, samples) = (history.scenario, history.samples_in(window.clone()));
     let is_classic = scenario.group != Group::Kip848 && !scenario.api.is_share();
     let is_rebalancing = samples.iter().any(|sample| !sample.is_group_stable);
@@ -227,12 +256,42 @@ fn exception(history: &History, input: Input, window: &Range<Duration>) -> Optio
         Some(Limit::InputDenied)
     } else if scenario.member == Member::CrashInTransaction
         && overlaps(history.member_trouble, window, Duration::ZERO)
+        && history.in_open_transaction.contains(&input)
     {
-        history
-            .in_open_transaction
-            .contains(&input)
-            .then_some(Limit::OpenTransaction)
+        Some(Limit::OpenTransaction)
     } else {
-        None
+        is_handed_over(history, input, window).then_some(Limit::Handover)
     }
+}
+
+/// Whether the partition is between two owners, for no longer than a session and a drain after the event that moves it.
+fn is_handed_over(history: &History, input: Input, window: &Range<Duration>) -> bool {
+    let during = window.start.saturating_sub(2 * SECOND)..window.end;
+    let is_received = |sample: &Sample| {
+        sample
+            .of(input)
+            .owner
+            .and_then(|owner| sample.view(owner)?.of(input))
+            .is_some_and(|own| own.status != PartitionStatus::Starting)
+    };
+    let is_steady = history.steady_owner(input, during.clone()).is_some()
+        && history.samples_in(during).iter().all(is_received);
+    // A rebalance restarts the session of a static member that has stopped.
+    let sessions = 1 + u32::from(history.scenario.identity == Identity::Static);
+    let recently = window
+        .start
+        .saturating_sub(sessions * SESSION_TIMEOUT + DRAIN_TIMEOUT)
+        ..window.end + DRAIN_TIMEOUT;
+    let events = history.processes.iter().flat_map(|process| {
+        [
+            Some(process.started),
+            process.signalled,
+            process.end.as_ref().map(|(at, _)| *at),
+            process.cut_off(),
+            process.frozen.as_ref().map(|frozen| frozen.end),
+        ]
+    });
+    let is_slow = history.scenario.broker == Broker::SlowAssignment
+        && overlaps(history.broker_trouble, window, Duration::ZERO);
+    !is_steady && (is_slow || events.flatten().any(|at| recently.contains(&at)))
 }

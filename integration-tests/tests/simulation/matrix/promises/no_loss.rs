@@ -2,10 +2,13 @@
 //!
 //! An offset that expires while the group is in use breaks it too: the next start is then left to `auto.offset.reset`.
 
+use std::time::Duration;
+
 use super::{Breach, Findings, may_be_passed_over};
-use crate::matrix::axes::{Broker, Topic};
-use crate::matrix::history::{History, Input, Passing};
+use crate::matrix::axes::Topic;
+use crate::matrix::history::{History, Input, Passing, Record};
 use crate::matrix::limits::Limit;
+use crate::matrix::world::DRAIN_TIMEOUT;
 
 pub(super) fn check(history: &History, findings: &mut Findings) {
     for record in &history.records {
@@ -15,7 +18,7 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
         let limit = match passing {
             Passing::Commit => may_be_passed_over(history, record),
             Passing::DeliveryLimit => {
-                has_spent_its_deliveries(history, record.calls).then_some(Limit::ShareDeliveries)
+                has_spent_its_deliveries(history, record, at).then_some(Limit::ShareDeliveries)
             }
         };
         let detail = format_args!(
@@ -52,9 +55,19 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
 }
 
 /// The application has had the record five times, or acquisitions were lost with their processes or their responses.
-fn has_spent_its_deliveries(history: &History, calls: u32) -> bool {
-    let broker = history.scenario.broker;
-    calls as usize + history.processes.len() > 5
-        || broker.loses_requests()
-        || broker == Broker::Quota
+fn has_spent_its_deliveries(history: &History, record: &Record, at: Duration) -> bool {
+    let during = record.written..at;
+    let ends = history.processes.iter().flat_map(|process| {
+        [
+            process.cut_off(),
+            process
+                .signalled
+                .or(process.end.as_ref().map(|(at, _)| *at)),
+        ]
+    });
+    let ended = ends
+        .flatten()
+        .filter(|end| (during.start..at + DRAIN_TIMEOUT).contains(end))
+        .count();
+    record.calls as usize + ended + history.requests_lost_in(during) >= 5
 }

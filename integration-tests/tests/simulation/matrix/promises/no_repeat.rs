@@ -1,13 +1,16 @@
 //! Promise 2: a graceful stop or rebalance repeats nothing if calls are shorter than the drain timeout. Exactly-once repeats no output.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::time::Duration;
 
 use super::{Breach, Findings};
-use crate::matrix::axes::{Cluster, LastResort, Member, Order, Topic};
-use crate::matrix::history::{Call, Effect, End, History, Input, Record};
+use crate::matrix::axes::{Broker, Cluster, LastResort, Order, Topic};
+use crate::matrix::history::{Call, Effect, History, Input, Record, Trouble};
 use crate::matrix::limits::Limit;
-use crate::matrix::world::SECOND;
+use crate::matrix::world::{LOCK_DURATION, REQUEST_TIMEOUT, SECOND};
+
+const AUTO_COMMIT_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(super) fn check(history: &History, findings: &mut Findings) {
     let scenario = history.scenario;
@@ -31,12 +34,11 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
         let is_repeated = match is_atomic {
             true => record.effects.len() + record.letters.len() > 1,
             false => {
-                is_graceful(history, record)
-                    && (record.letters.len() > 1
-                        || record
-                            .effects
-                            .windows(2)
-                            .any(|pair| !is_needed(history, record, pair[0], pair[1])))
+                record.letters.len() > 1
+                    || record
+                        .effects
+                        .windows(2)
+                        .any(|pair| !is_needed(history, record, pair[0], pair[1]))
             }
         };
         if is_repeated {
@@ -50,9 +52,16 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
                 record.letters
             );
             let limit = match is_atomic {
+                _ if scenario.topic == Topic::Mirrored && precedes_lost_record(history, record) => {
+                    Some(Limit::LaggingMirror)
+                }
                 true => None,
-                false if scenario.topic == Topic::InputDenied => Some(Limit::InputDenied),
-                false if has_lost_leader(history, record) => Some(Limit::ShareLostLocks),
+                false if has_lost_its_commit(history, record) => Some(Limit::LostCommit),
+                false if (scenario.topic, record.input) == (Topic::InputDenied, Input::Extra) => {
+                    Some(Limit::InputDenied)
+                }
+                false if has_lost_its_lock(history, record) => Some(Limit::ShareLostLocks),
+
                 false if shared_a_cancelled_call(history, record) => Some(Limit::CancelledBatch),
                 false => is_beyond_metadata(history, record).then_some(Limit::MetadataFull),
             };
@@ -112,53 +121,98 @@ fn is_beyond_metadata(history: &History, record: &Record) -> bool {
 
 /// Whether a sink's store has last taken the record ahead of a rejected one that it is ordered after. It is then still unfinished.
 fn awaits_rewrite(history: &History, record: &Record, at: Duration) -> bool {
-    let precedes = |id: &usize| {
-        let other = &history.records[*id];
-        let is_ordered = match history.scenario.order {
-            Order::Key => other.key == record.key,
-            Order::NonNullKey => other.key == record.key && record.key.is_some(),
-            Order::Partition => true,
-            Order::Unordered => false,
-        };
-        is_ordered && other.input == record.input && other.offset < record.offset
-    };
+    let precedes = |id: &usize| history.is_ordered(&history.records[*id], record);
     let mut calls = (record.effects.iter()).map(|effect| &history.calls[effect.call]);
     (calls.rfind(|call| call.started < at)).is_some_and(|call| call.failed.iter().any(precedes))
 }
 
-/// Whether a share group's partition has lost its leader between the record's first call and its acknowledgement.
-fn has_lost_leader(history: &History, record: &Record) -> bool {
-    let scenario = history.scenario;
-    let is_around = |lost: Duration| {
-        record
-            .finish
-            .is_some_and(|(at, _)| at.abs_diff(lost) < 2 * SECOND)
-    };
-    scenario.api.is_share()
-        && (scenario.topic, record.input) == (Topic::InputLeaderless, Input::Extra)
-        && history.topic_trouble.began.is_some_and(is_around)
+/// Whether a finished record after this one is missing on the mirror.
+fn precedes_lost_record(history: &History, record: &Record) -> bool {
+    history.records_of(record.input).any(|other| {
+        other
+            .deleted
+            .is_some_and(|at| other.is_finished_by(at) && record.is_finished_by(at))
+    })
 }
 
-/// Whether every owner of the record could finish its calls and commit.
-fn is_graceful(history: &History, record: &Record) -> bool {
+/// Whether a share group's partition has lost its leader or its session between the record's acquisition and its acknowledgement.
+fn has_lost_its_lock(history: &History, record: &Record) -> bool {
     let scenario = history.scenario;
-    // Such a call includes the wait for the broker's acknowledgement.
-    let waits_for_topic = record.input == Input::Troubled
-        && (scenario.topic.blocks_outputs() || scenario.topic.blocks_letters());
-    let has_failed = |call: &Call| {
-        let process = &history.processes[call.process];
-        process.frozen.is_some() || matches!(process.end, Some((_, End::Crashed)))
+    let Some((finished, _)) = record.finish.filter(|_| scenario.api.is_share()) else {
+        return false;
     };
-    let has_lost_owner = scenario.member == Member::Expelled
-        || (history.calls.iter()).any(|call| has_failed(call) && call.records.contains(&record.id));
-    !has_lost_owner && !scenario.broker.loses_requests() && !waits_for_topic
+    // A sink renews the locks of the records that wait for its writes.
+    let held = if scenario.api.is_sink() {
+        2 * LOCK_DURATION
+    } else {
+        LOCK_DURATION
+    };
+    let locked = finished.saturating_sub(held)..finished + 2 * SECOND;
+    let is_struck = |trouble: Trouble| trouble.began.is_some_and(|at| locked.contains(&at));
+    history.requests_lost_in(locked.clone()) > 0
+        || (scenario.topic, record.input) == (Topic::InputLeaderless, Input::Extra)
+            && is_struck(history.topic_trouble)
+        || (scenario.broker, record.input) == (Broker::FrozenNode, Input::Troubled)
+            && is_struck(history.broker_trouble)
+}
+
+/// Whether the record's owner was cut off or lost a request, before it had one undisturbed commit interval.
+fn has_lost_its_commit(history: &History, record: &Record) -> bool {
+    let scenario = history.scenario;
+    let calls = || {
+        history
+            .calls
+            .iter()
+            .filter(|call| call.records.contains(&record.id))
+    };
+    let finished = record.finish.map_or(history.settled, |(at, _)| at);
+    let first = match record.effects.first() {
+        Some(effect) => Some(&history.calls[effect.call]),
+        None => calls().next(),
+    };
+    let (Some(first), Some(last)) = (first, calls().next_back()) else {
+        return false;
+    };
+    let lost = |during: Range<Duration>| {
+        history.requests_lost_in(during.start.saturating_sub(REQUEST_TIMEOUT)..during.end) > 0
+    };
+    let cut_off = calls()
+        .filter_map(|call| history.processes[call.process].cut_off())
+        .min();
+    let interval = match scenario.api.is_streams() {
+        true => AUTO_COMMIT_INTERVAL,
+        false => SECOND,
+    };
+    // The sample that shows a commit comes up to a second after it.
+    let needed = interval + SECOND + 2 * scenario.request_time();
+    let could_commit = history
+        .samples_in(finished..last.started)
+        .iter()
+        .any(|sample| {
+            let window = sample.at..sample.at + needed;
+            // A loop commits only between its calls.
+            let is_in_call = |call: &Call| {
+                call.process == first.process
+                    && call.started < window.end
+                    && call.ended.is_none_or(|at| at > window.start)
+                    && call.is_long
+            };
+            sample.of(record.input).committed > Some(record.offset)
+                && history.processes[last.process].cut_off().is_none()
+                || window.end < cut_off.unwrap_or(last.started).min(last.started)
+                    && !lost(window.clone())
+                    && history.steady_owner(record.input, window.clone()) == Some(first.process)
+                    && history
+                        .samples_in(window.clone())
+                        .iter()
+                        .all(|sample| sample.is_group_stable)
+                    && (scenario.api.is_processor() || !history.calls.iter().any(is_in_call))
+        });
+    (cut_off.is_some() || lost(first.started..last.started.max(finished))) && !could_commit
 }
 
 fn is_needed(history: &History, record: &Record, first: Effect, second: Effect) -> bool {
-    let is_earlier = |id: &usize| {
-        let other = &history.records[*id];
-        other.input == record.input && other.offset < record.offset
-    };
+    let is_earlier = |id: &usize| history.is_ordered(&history.records[*id], record);
     // A sink's store has taken the record ahead of one that it rejected, so the order may need it again.
     history.calls[first.call].failed.iter().any(is_earlier)
         || history.calls[first.call].is_long

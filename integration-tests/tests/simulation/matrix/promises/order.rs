@@ -5,38 +5,26 @@
 use std::collections::BTreeMap;
 
 use super::{Breach, Findings};
-use crate::matrix::axes::{Member, Order};
-use crate::matrix::history::{Effect, History, Record};
+use crate::matrix::axes::{Broker, Member};
+use crate::matrix::history::{Call, Effect, History, Record};
 use crate::matrix::limits::Limit;
+use crate::matrix::world::{HEARTBEAT_INTERVAL, SECOND, SESSION_TIMEOUT};
 
 pub(super) fn check(history: &History, findings: &mut Findings) {
     let scenario = history.scenario;
-    if scenario.order == Order::Unordered || scenario.api.is_share() {
-        return;
-    }
-    let is_by_key = scenario.order != Order::Partition && scenario.api.is_processor();
+    calls_do_not_overlap(history, findings);
     let mut previous: BTreeMap<_, (&Record, Effect)> = BTreeMap::new();
     for record in &history.records {
-        let Some(&last) = record.effects.last() else {
+        let (Some(&last), Some(lane)) = (record.effects.last(), history.lane(record)) else {
             continue;
         };
-        if scenario.order == Order::NonNullKey && record.key.is_none() {
-            continue;
-        }
         // What has been deleted cannot be written again.
-        let lane = (
-            record.input,
-            record.deleted,
-            record.key.filter(|_| is_by_key),
-        );
+        let lane = (lane, record.deleted);
         if let Some((earlier, effect)) = previous.insert(lane, (record, last))
             && effect.sequence > last.sequence
         {
             let call = &history.calls[effect.call];
-            let was_removed = history.processes[call.process].frozen.is_some()
-                || scenario.member == Member::Expelled;
-            let outlived_stream = scenario.api.is_streams() && call.is_long;
-            let limit = ((was_removed || outlived_stream) && !scenario.api.is_exactly_once())
+            let limit = (is_of_former_owner(history, call) && !scenario.api.is_exactly_once())
                 .then_some(Limit::FormerOwner);
             let is_gone = record.deleted.is_some()
                 && scenario.member != Member::None
@@ -48,6 +36,60 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
                 call.process, call.started
             );
             findings.add(Breach::Reordered, limit, detail);
+        }
+    }
+}
+
+/// Whether the call has outlasted its process's ownership, or began before the process could know of its removal.
+fn is_of_former_owner(history: &History, call: &Call) -> bool {
+    let process = &history.processes[call.process];
+    let unaware = match history.scenario.broker {
+        Broker::None => HEARTBEAT_INTERVAL + SECOND,
+        _ => SESSION_TIMEOUT,
+    };
+    let resumed = process
+        .frozen
+        .as_ref()
+        .map(|frozen| frozen.end)
+        .or(process.cut_off());
+    let was_removed = process
+        .cut_off()
+        .is_some_and(|at| call.ended.is_none_or(|ended| ended >= at))
+        && resumed.is_some_and(|at| call.started <= at + unaware);
+    was_removed || history.scenario.api.is_streams() && call.is_long
+}
+
+fn calls_do_not_overlap(history: &History, findings: &mut Findings) {
+    let mut latest: BTreeMap<_, &Call> = BTreeMap::new();
+    for call in &history.calls {
+        for record in call.records.iter().map(|id| &history.records[*id]) {
+            let is_running = |other: &Call| {
+                let exit = history.processes[other.process]
+                    .end
+                    .as_ref()
+                    .map(|(at, _)| *at);
+                !std::ptr::eq(other, call)
+                    && [other.ended, exit]
+                        .iter()
+                        .flatten()
+                        .all(|end| *end > call.started)
+            };
+            if let Some(lane) = history.lane(record)
+                && let Some(other) = latest.insert((lane, record.deleted), call)
+                && is_running(other)
+            {
+                let is_former =
+                    is_of_former_owner(history, other) || is_of_former_owner(history, call);
+                let detail = format_args!(
+                    "the call for {record} by process {} at {:?} overlaps one by process {} from {:?}",
+                    call.process, call.started, other.process, other.started
+                );
+                findings.add(
+                    Breach::Reordered,
+                    is_former.then_some(Limit::FormerOwner),
+                    detail,
+                );
+            }
         }
     }
 }

@@ -6,20 +6,21 @@ use std::time::Duration;
 use consumer_app::health::{HealthStatus, Problem, ProblemKind};
 use consumer_app::processor::ProcessorError;
 
-use super::isolation::lacks_evidence;
-use super::{Breach, Findings, STALL, is_owed};
+use super::causes::has_given_up;
+use super::isolation::{exception, lacks_evidence, needs_the_same_thing};
+use super::{Breach, Findings, is_owed};
 use crate::matrix::axes::{
-    Api, Broker, Group, Identity, LastResort, Life, Subscription, Topic, Unwritable,
+    Api, Broker, Group, Handler, Identity, LastResort, Life, Order, Subscription, Topic, Unwritable,
 };
-use crate::matrix::history::{
-    Call, EXTRA, End, Finish, History, Input, Process, ProcessId, Record,
-};
+use crate::matrix::handler::{SHORT_OUTAGE, has_short_outage};
+use crate::matrix::history::{Call, EXTRA, End, History, Input, Process, ProcessId, Record};
 use crate::matrix::limits::Limit;
 use crate::matrix::traffic::BURST;
-use crate::matrix::world::{DRAIN_TIMEOUT, LETTERS, SECOND, TROUBLED_OUTPUTS};
+use crate::matrix::twin::jitter;
+use crate::matrix::world::{DRAIN_TIMEOUT, LETTERS, MAX_BACKOFF, SECOND, TROUBLED_OUTPUTS};
 
 /// Without trouble, the slowest scenario needs nearly this long for the burst: one record at a time, each written to a slow broker.
-pub(in crate::matrix) const BURST_TIME: Duration = Duration::from_secs(16);
+pub(in crate::matrix) const BURST_TIME: Duration = Duration::from_secs(24);
 
 pub(super) fn check(history: &History, findings: &mut Findings) {
     for (id, process) in history.processes.iter().enumerate() {
@@ -33,8 +34,18 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
             );
         }
     }
-    if (history.records.iter()).any(|record| stops_for_good(history, record)) {
+    recovered_keys_continue(history, findings);
+    if let Some(record) = history
+        .records
+        .iter()
+        .find(|record| stops_for_good(history, record))
+    {
         // The trouble never ends, so there is no recovery to judge, and a job's other members must keep waiting.
+        findings.add(
+            Breach::Hangs,
+            Some(Limit::TransactionTimesOut),
+            format_args!("{record} stops every process"),
+        );
     } else if history.scenario.life.is_job() {
         let unended = (history.processes.iter()).position(|process| {
             process.end.as_ref().is_none_or(|(at, _)| {
@@ -120,7 +131,8 @@ fn judge(
     let (scenario, text) = (history.scenario, error.to_string());
     let is_disturbed = !scenario.member.is_graceful()
         || scenario.broker.loses_requests()
-        || scenario.broker == Broker::SlowAssignment;
+        || scenario.broker == Broker::SlowAssignment
+        || scenario.broker == Broker::FrozenNode && scenario.api.is_share();
     let is_commit = matches!(
         error,
         ProcessorError::Consumer(_) | ProcessorError::CannotWrite(_)
@@ -162,10 +174,10 @@ fn judge(
             && text.contains("that the user exists")
             && (process.end.as_ref()).is_some_and(|(at, _)| *at < process.started + 4 * SECOND) =>
         {
-            return None;
+            (Breach::Ended, Some(Limit::FirstLogin))
         }
-        // A shutdown, or a job at its end, reports that it could not commit.
-        _ if (process.signalled.is_some() || scenario.life.is_job())
+        // A shutdown reports that it could not commit.
+        _ if process.signalled.is_some()
             && is_commit
             && (is_disturbed
                 || has_lost_locks
@@ -173,10 +185,12 @@ fn judge(
                 || scenario.topic.blocks_outputs()
                 || scenario.topic.blocks_letters()) =>
         {
-            return None;
+            (Breach::Ended, Some(Limit::LostCommit))
         }
         // A shutdown must end in time, however many outputs the quota has yet to admit.
-        _ if is_commit && is_throttled_shutdown(history, process, &text) => return None,
+        _ if is_commit && is_throttled_shutdown(history, process, &text) => {
+            (Breach::Ended, Some(Limit::LostCommit))
+        }
         _ if is_chosen_stop(history, error) => return None,
         ProcessorError::CannotWrite(_)
             if scenario.topic.blocks_outputs() || scenario.topic.blocks_letters() =>
@@ -250,7 +264,79 @@ fn is_replaced(history: &History, error: &str) -> bool {
     is_unreleased || is_fenced
 }
 
+/// Judges the APIs in which a key's calls are independent of other keys, while nothing else disturbs them.
+fn recovered_keys_continue(history: &History, findings: &mut Findings) {
+    let scenario = history.scenario;
+    let Some(began) = history.handler_trouble.began.filter(|_| {
+        scenario.handler == Handler::TwoDependencies
+            && scenario.order != Order::Partition
+            && matches!(
+                scenario.api,
+                Api::Run | Api::Stream | Api::Transform | Api::ExactlyOnce
+            )
+    }) else {
+        return;
+    };
+    let window = began + SHORT_OUTAGE..began + SHORT_OUTAGE + MAX_BACKOFF + jitter(scenario);
+    let failed = history
+        .calls
+        .iter()
+        .filter(|call| call.started < window.start)
+        .flat_map(|call| &call.failed);
+    let mut waiting = failed
+        .map(|id| &history.records[*id])
+        .filter(|record| has_short_outage(record) && !record.is_bad && record.deleted.is_none());
+    if let Some(record) = waiting.find(|record| record.handled.is_none_or(|at| at > window.end))
+        && !scenario.topic.blocks_outputs()
+        && !needs_the_same_thing(history, Input::Troubled, &window)
+    {
+        let detail = format_args!(
+            "the dependency of {record} recovers at {:?}, and it is handled at {:?}",
+            window.start, record.handled
+        );
+        findings.add(
+            Breach::KeyNotRecovered,
+            exception(history, Input::Troubled, &window),
+            detail,
+        );
+    }
+}
+
+/// The time in which the handler has returned for as many records as the burst has. Records that the trouble has left count too.
+fn burst_time(run: &History) -> Duration {
+    let burst = &run.records[run.backlogs.burst.clone()];
+    let mut times = Vec::from_iter(
+        run.records
+            .iter()
+            .filter_map(|record| record.handled?.checked_sub(burst[0].written)),
+    );
+    times.sort_unstable();
+    times.get(burst.len() - 1).copied().unwrap_or(Duration::MAX)
+}
+
 fn has_recovered(history: &History, findings: &mut Findings, burst: Duration) {
+    let scenario = history.scenario;
+    // Last deliveries that outlast the trouble prolong its backlog.
+    let since = history.handler_trouble.ended.unwrap_or(burst);
+    let has_last = |input| history.has_last_delivery(input, since..burst + BURST_TIME);
+    let limit = if scenario.api.is_share() && scenario.broker == Broker::Quota {
+        Some(Limit::ShareQuota)
+    } else {
+        (scenario.api == Api::ShareSink && Input::ALL.into_iter().any(has_last))
+            .then_some(Limit::ShareLastDeliveries)
+    };
+    if let Some(twin) = history.twin.as_deref().map(burst_time)
+        && burst_time(history).saturating_sub(jitter(scenario)) / 10 > twin / 9
+    {
+        findings.add(
+            Breach::SlowAfterTrouble,
+            limit,
+            format_args!(
+                "the burst at {burst:?} takes {:?}, and {twin:?} in the twin",
+                burst_time(history)
+            ),
+        );
+    }
     for input in Input::ALL
         .into_iter()
         .filter(|input| history.scenario.has_traffic(*input))
@@ -260,16 +346,6 @@ fn has_recovered(history: &History, findings: &mut Findings, burst: Duration) {
             .filter(|record| record.finish.is_some_and(|(at, _)| is_recent(at)))
             .count();
         if 10 * finished < 9 * BURST {
-            let scenario = history.scenario;
-            // Last deliveries that outlast the trouble prolong its backlog.
-            let since = history.handler_trouble.ended.unwrap_or(burst);
-            let has_last = |input| history.has_last_delivery(input, since..burst + BURST_TIME);
-            let limit = if scenario.api.is_share() && scenario.broker == Broker::Quota {
-                Some(Limit::ShareQuota)
-            } else {
-                (scenario.api == Api::ShareSink && Input::ALL.into_iter().any(has_last))
-                    .then_some(Limit::ShareLastDeliveries)
-            };
             findings.add(
                 Breach::SlowAfterTrouble,
                 limit,
@@ -279,34 +355,45 @@ fn has_recovered(history: &History, findings: &mut Findings, burst: Duration) {
             );
         }
     }
-    for sample in history.samples_in(burst..history.settled) {
+    // The retry after the last backoff takes its own time.
+    for sample in history.samples_in(burst + scenario.call_time(false)..history.settled) {
         // A member that is working off the trouble's backlog is right to say so.
         let is_catching_up = history
             .records
             .iter()
             .any(|record| record.committed < Some(burst) && record.is_open_at(sample.at));
-        let is_justified = |problem: &Problem, process| match problem.kind {
-            ProblemKind::CatchingUp => is_catching_up,
-            ProblemKind::RecordsGivenUp => history
-                .finished_in(sample.at.saturating_sub(STALL)..sample.at + 2 * SECOND)
-                .any(|how| how != Finish::Handled),
-            ProblemKind::PartitionsStalled => is_searching(history, process, sample.at),
-            _ => false,
-        };
+        let is_justified =
+            |problem: &&Problem| problem.kind == ProblemKind::CatchingUp && is_catching_up;
         for view in sample
             .views
             .iter()
             .filter(|view| view.snapshot.health.status != HealthStatus::Healthy)
         {
             let health = &view.snapshot.health;
-            if !(health.problems.iter()).all(|problem| is_justified(problem, view.process)) {
-                let is_slowed = health
-                    .problems
-                    .iter()
-                    .any(|problem| problem.kind == ProblemKind::ShareFetchThrottled);
+            for problem in health
+                .problems
+                .iter()
+                .filter(|problem| !is_justified(problem))
+            {
+                let limit = match problem.kind {
+                    ProblemKind::RecordsGivenUp if has_given_up(history, sample.at) => {
+                        Some(Limit::RecentLosses)
+                    }
+                    ProblemKind::CommitMetadataFull => Some(Limit::MetadataFull),
+                    ProblemKind::PartitionsStalled
+                        if is_searching(history, view.process, sample.at) =>
+                    {
+                        Some(Limit::SinkSearch)
+                    }
+                    _ => health
+                        .problems
+                        .iter()
+                        .any(|problem| problem.kind == ProblemKind::ShareFetchThrottled)
+                        .then_some(Limit::ShareQuota),
+                };
                 findings.add(
                     Breach::UnhealthyAfterTrouble,
-                    is_slowed.then_some(Limit::ShareQuota),
+                    limit,
                     format_args!("process {} at {:?}: {health}", view.process, sample.at),
                 );
             }

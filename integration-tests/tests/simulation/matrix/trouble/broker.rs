@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
-use test_broker::{ApiKey, Fault, FaultId, ResponseError};
+use test_broker::{ApiKey, Fault, FaultId, Link, ResponseError};
 use tokio::time::sleep;
 
 use crate::matrix::axes::{Broker, Cluster, Scenario};
 use crate::matrix::director::Stage;
 use crate::matrix::history::{History, Input, Trouble};
 use crate::matrix::world::{
-    GROUP, OUTPUTS, PASSWORD, REQUEST_TIMEOUT, SECOND, SLOW_WRITE, USER, World, millis, one_of,
+    GROUP, OUTPUTS, PASSWORD, REQUEST_TIMEOUT, SECOND, SLOW_WRITE, TROUBLED_NODE, USER, World,
+    millis, one_of,
 };
 
 /// It is shorter than the request timeout, and longer than two heartbeat intervals.
@@ -54,16 +55,18 @@ pub(in crate::matrix) async fn run(stage: &Stage) {
                 )
             })
             .collect(),
-        Broker::Slow => [
-            ApiKey::Produce,
-            ApiKey::OffsetCommit,
-            ApiKey::TxnOffsetCommit,
-            ApiKey::EndTxn,
-            ApiKey::ShareAcknowledge,
-            ApiKey::ShareFetch,
-        ]
-        .map(|api| inject(Fault::delay(SLOW_WRITE).on(api)))
-        .into(),
+        Broker::Slow => slow_down(world),
+        Broker::SlowNode => {
+            world
+                .broker
+                .set_node_link(TROUBLED_NODE, Link::default().round_trip(2 * SECOND))
+                .unwrap();
+            Vec::new()
+        }
+        Broker::FrozenNode => {
+            world.broker.freeze_node(TROUBLED_NODE).unwrap();
+            Vec::new()
+        }
         Broker::SlowAssignment => [ApiKey::SyncGroup, ApiKey::ConsumerGroupHeartbeat]
             .map(|api| inject(Fault::delay(SLOW_ASSIGNMENT).on(api).times(5)))
             .into(),
@@ -82,22 +85,36 @@ pub(in crate::matrix) async fn run(stage: &Stage) {
         Broker::LoadingOffsets | Broker::Failovers | Broker::RefusedLogins => Vec::new(),
     };
     stage.begin(trouble);
-    let mut is_first = true;
+    let (mut is_first, mut counted, mut counted_at) = (true, 0, world.now());
+    let mut count_hits = |faults: &[FaultId]| {
+        let hits: u64 = faults
+            .iter()
+            .map(|fault| world.broker.fault_hits(*fault))
+            .sum();
+        // Kafka discards the records of a throttled ShareFetch.
+        if scenario.broker.loses_requests()
+            || scenario.broker == Broker::Quota && scenario.api.is_share()
+        {
+            world
+                .history()
+                .lost_requests
+                .extend((counted..hits).map(|_| counted_at..world.now()));
+        }
+        (counted, counted_at) = (hits, world.now());
+        hits
+    };
     while !stage.is_over(trouble) {
         // The first step comes early, because a job can be short.
         match std::mem::take(&mut is_first) {
             true => stage.triggered().await,
             false => sleep(millis(200..2_500)).await,
         }
-        if faults
-            .iter()
-            .any(|fault| world.broker.fault_hits(*fault) > 0)
-        {
+        if count_hits(&faults) > 0 {
             stage.strike(trouble);
         }
         match scenario.broker {
             Broker::AmbiguousCodes => faults.push(inject(ambiguous(api(scenario)))),
-            Broker::LowBandwidth => stage.strike(trouble),
+            Broker::LowBandwidth | Broker::SlowNode | Broker::FrozenNode => stage.strike(trouble),
             Broker::LoadingOffsets if faults.is_empty() => {
                 stage.strike(trouble);
                 faults.push(inject(
@@ -123,7 +140,9 @@ pub(in crate::matrix) async fn run(stage: &Stage) {
                 if !stage.members.are_gone() {
                     stage.strike(trouble);
                 }
+                let began = world.now();
                 fail_over(world).await;
+                world.history().lost_requests.push(began..world.now());
             }
             // Without a rebalance there would be no assignment to delay.
             Broker::SlowAssignment if world.history().broker_trouble.struck.is_none() => {
@@ -135,6 +154,10 @@ pub(in crate::matrix) async fn run(stage: &Stage) {
             }
             _ => {}
         }
+    }
+    count_hits(&faults);
+    if scenario.broker == Broker::FrozenNode {
+        world.broker.unfreeze_node(TROUBLED_NODE).unwrap();
     }
     if scenario.broker != Broker::Slow {
         faults
@@ -150,6 +173,21 @@ pub(in crate::matrix) async fn run(stage: &Stage) {
     }
     world.broker.set_link(scenario.link.to_broker());
     stage.end(trouble);
+}
+
+pub(in crate::matrix) fn slow_down(world: &World) -> Vec<FaultId> {
+    use ApiKey::{EndTxn, OffsetCommit, Produce, ShareAcknowledge, ShareFetch, TxnOffsetCommit};
+    let writes = [
+        Produce,
+        OffsetCommit,
+        TxnOffsetCommit,
+        EndTxn,
+        ShareAcknowledge,
+        ShareFetch,
+    ];
+    writes
+        .map(|api| world.broker.inject(Fault::delay(SLOW_WRITE).on(api)))
+        .into()
 }
 
 fn ambiguous(api: ApiKey) -> Fault {

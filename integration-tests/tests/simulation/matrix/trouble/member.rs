@@ -124,8 +124,12 @@ pub(in crate::matrix) async fn run(stage: &Stage) {
             world
                 .until(2 * TROUBLE, SECOND / 10, || member().is_some())
                 .await;
-            if !member().is_some_and(|member| world.broker.expel_member(GROUP, &member.member_id)) {
-                world.history().member_trouble.struck = None;
+            match member().filter(|member| world.broker.expel_member(GROUP, &member.member_id)) {
+                Some(member) => {
+                    world.history().processes[member.client_id.parse::<usize>().unwrap()].expelled =
+                        Some(world.now())
+                }
+                None => world.history().member_trouble.struck = None,
             }
             sleep(2 * HEARTBEAT_INTERVAL).await;
         }

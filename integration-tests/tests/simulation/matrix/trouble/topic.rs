@@ -1,9 +1,11 @@
 //! Trouble with an input, output or dead-letter topic.
 
+use std::ops::Range;
+
 use crate::matrix::axes::Topic;
 use crate::matrix::director::{Stage, TROUBLE};
 use crate::matrix::history::{EXTRA, History, Input, Trouble};
-use crate::matrix::world::{LETTERS, SECOND, TROUBLED_OUTPUTS, World};
+use crate::matrix::world::{GROUP, LETTERS, SECOND, TROUBLED_OUTPUTS, World};
 
 const fn trouble(history: &mut History) -> &mut Trouble {
     &mut history.topic_trouble
@@ -67,9 +69,10 @@ pub(in crate::matrix) async fn run(stage: &Stage) {
             let (topic, partition) = (Input::Troubled.topic(), Input::Troubled.partition());
             let start = broker.offsets(topic, partition).unwrap().high_watermark * 3 / 4;
             broker.delete_records(topic, partition, start).unwrap();
-            forget(world, Input::Troubled, start);
+            forget(world, Input::Troubled, 0..start);
             stage.strike(trouble);
         }
+        Topic::Mirrored => fail_over(stage).await,
         Topic::Recreated => {
             stage.triggered().await;
             delete(world, EXTRA);
@@ -79,6 +82,62 @@ pub(in crate::matrix) async fn run(stage: &Stage) {
         }
     }
     stage.end(trouble);
+}
+
+/// Stops the members, removes the batches after the committed one, and restarts them. The producers follow, as the guide advises.
+async fn fail_over(stage: &Stage) {
+    let (world, members, input) = (&stage.world, &stage.members, Input::Troubled);
+    stage.triggered().await;
+    tokio::time::sleep(4 * SECOND).await;
+    world.history().without_producers = Some(input);
+    members.are_held.set(true);
+    members
+        .processes()
+        .iter()
+        .for_each(|process| process.signal());
+    let is_idle = || {
+        members.processes().is_empty()
+            && !world
+                .broker
+                .transactions()
+                .iter()
+                .any(|found| found.state.is_open())
+    };
+    world.until(2 * TROUBLE, SECOND, is_idle).await;
+    stage.read_logs().await;
+    let committed = world
+        .broker
+        .committed(GROUP, input.topic(), input.partition())
+        .map_or(0, |found| found.offset);
+    let cut = world
+        .history()
+        .records_of(input)
+        .find(|record| record.begins_batch && record.offset > committed + 6)
+        .map(|record| record.offset);
+    if let Some(cut) = cut {
+        world
+            .broker
+            .truncate(input.topic(), input.partition(), cut)
+            .unwrap();
+        forget(world, input, cut..i64::MAX);
+    }
+    stage.strike(trouble);
+    members.are_held.set(false);
+    let moved = world.now();
+    // Five seconds are enough for a commit.
+    let has_resumed = || {
+        let history = world.history();
+        let views = history
+            .samples_in(moved..world.now())
+            .iter()
+            .flat_map(|sample| &sample.views);
+        views
+            .filter_map(|view| view.of(input)?.high_watermark)
+            .count()
+            >= 5
+    };
+    world.until(2 * TROUBLE, SECOND, has_resumed).await;
+    world.history().without_producers = None;
 }
 
 /// The outputs that the handler has already returned meet the trouble too, unless they have been written.
@@ -94,16 +153,16 @@ fn condemn_unwritten(world: &World) {
 fn delete(world: &World, topic: &str) {
     world.broker.delete_topic(topic).unwrap();
     if topic == EXTRA {
-        forget(world, Input::Extra, i64::MAX);
+        forget(world, Input::Extra, 0..i64::MAX);
     }
 }
 
-fn forget(world: &World, input: Input, end: i64) {
+fn forget(world: &World, input: Input, offsets: Range<i64>) {
     world.note(format_args!(
-        "the records of {input:?} before {end} are deleted"
+        "the records of {input:?} at {offsets:?} are deleted"
     ));
     for record in &mut world.history().records {
-        if record.input == input && record.offset < end {
+        if record.input == input && offsets.contains(&record.offset) {
             record.deleted.get_or_insert(world.now());
         }
     }
