@@ -157,6 +157,35 @@ impl ControlClient {
         .await
     }
 
+    /// Like [`call_version`](Self::call_version), for large requests that follow each other without a pause. The request is queued
+    /// before this returns, and `limit` counts only the time in which neither it nor an earlier one advances.
+    #[doc(hidden)]
+    pub fn pipeline<R: Request<Response: Send + 'static>>(
+        &self,
+        version: i16,
+        request: &R,
+        limit: Duration,
+    ) -> impl Future<Output = Result<R::Response, WireError>> + use<R> {
+        let queued = self.queue::<R, _>(
+            version,
+            version,
+            limit,
+            task::Timing::SinceProgress,
+            |out| {
+                out.reserve(request.compute_size(version).unwrap_or(0));
+                request
+                    .encode(out, version)
+                    .map_err(|error| error.to_string())
+            },
+        );
+        let client = self.clone();
+        async move {
+            queued?
+                .await
+                .unwrap_or_else(|_| Err(client.failure_or_shut_down()))
+        }
+    }
+
     /// Like [`call_version`](Self::call_version), with the body that `write` appends. The response is validated as `R`'s in
     /// `version`, and decoded as `T` in the version `layout`, which must have the same fields.
     async fn call_with<R: Request, T: Decodable + HeaderVersion + Send + 'static>(
@@ -166,6 +195,21 @@ impl ControlClient {
         limit: Duration,
         write: impl FnOnce(&mut BytesMut) -> Result<(), String>,
     ) -> Result<T, WireError> {
+        let response =
+            self.queue::<R, T>(version, layout, limit, task::Timing::SinceCall, write)?;
+        response
+            .await
+            .unwrap_or_else(|_| Err(self.failure_or_shut_down()))
+    }
+
+    fn queue<R: Request, T: Decodable + HeaderVersion + Send + 'static>(
+        &self,
+        version: i16,
+        layout: i16,
+        limit: Duration,
+        timing: task::Timing,
+        write: impl FnOnce(&mut BytesMut) -> Result<(), String>,
+    ) -> Result<oneshot::Receiver<Result<T, WireError>>, WireError> {
         let api = api::<R>();
         let Some(schema) = guard::response(api) else {
             return Err(WireError::Unguarded { api });
@@ -183,6 +227,8 @@ impl ControlClient {
         let (sender, response) = oneshot::channel();
         let peer = self.peer().clone();
         let call = task::Call {
+            size: frame.len(),
+            timing,
             frame,
             correlation_id,
             api: schema.api_name(),
@@ -200,10 +246,7 @@ impl ControlClient {
         if self.calls.send(call).is_err() {
             return Err(self.failure_or_shut_down());
         }
-        match response.await {
-            Ok(result) => result,
-            Err(_) => Err(self.failure_or_shut_down()),
-        }
+        Ok(response)
     }
 
     /// The error that ended the connection; `None` while the client is usable.

@@ -71,6 +71,13 @@ impl Pool {
         }
     }
 
+    /// The pooled link to `address` and its connection, if that is open.
+    #[doc(hidden)]
+    pub fn open(&self, address: &Address) -> Option<(&Link, &ControlClient)> {
+        let (link, _) = self.0.get(address).filter(|(link, _)| link.is_healthy())?;
+        Some((link, link.client.get()?))
+    }
+
     /// Keeps a link for reuse, unless it leads to a bootstrap address.
     pub fn keep(&mut self, now: Instant, link: Link) {
         if link.peer.node.is_some() {

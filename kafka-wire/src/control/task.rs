@@ -7,7 +7,9 @@ use crate::header;
 use crate::sasl::Authenticator;
 use bytes::{Bytes, BytesMut};
 use std::collections::VecDeque;
+use std::future::poll_fn;
 use std::pin::pin;
+use std::task::Poll;
 use std::time::Duration;
 use tokio::io::AsyncRead;
 use tokio::sync::{mpsc, watch};
@@ -17,6 +19,8 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 pub(super) struct Call {
     /// The encoded request, including its length.
     pub(super) frame: BytesMut,
+    pub(super) size: usize,
+    pub(super) timing: Timing,
     pub(super) correlation_id: i32,
     pub(super) api: &'static str,
     pub(super) deadline: Instant,
@@ -25,6 +29,14 @@ pub(super) struct Call {
     /// Receives the response without its correlation id, or the connection's error. An error that it returns ends the
     /// connection.
     pub(super) finish: Finish,
+}
+
+/// From when a call's timeout counts, until its response begins to arrive.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Timing {
+    SinceCall,
+    /// Since the oldest pending request has last advanced.
+    SinceProgress,
 }
 
 type Finish = Box<dyn FnOnce(Result<Bytes, WireError>) -> Result<(), WireError> + Send>;
@@ -97,12 +109,14 @@ impl ConnectionTask {
                 timer.as_mut().reset(deadline);
                 is_armed = true;
             }
+            let is_writing = !self.writer.is_flushed();
             tokio::select! {
                 // Reading has priority, so a response that has arrived never times out.
                 biased;
                 read = read_response(&mut self.reader, &mut self.response) => {
                     if read?.is_some() {
-                        self.extend_deadlines();
+                        // A response that is still arriving has not timed out, and neither have the calls behind it.
+                        self.extend_deadlines(|_| true);
                         continue;
                     }
                     let response = std::mem::take(&mut self.response);
@@ -113,7 +127,11 @@ impl ConnectionTask {
                     Some(call) => self.send(call),
                     None => return Ok(()),
                 },
-                flushed = self.writer.flush(), if !self.writer.is_flushed() => flushed?,
+                written = write_some(&mut self.writer), if is_writing => {
+                    if written? > self.waiting.iter().skip(1).map(|call| call.size).sum() {
+                        self.extend_deadlines(|call| call.timing == Timing::SinceProgress);
+                    }
+                }
                 () = &mut timer, if is_armed => {
                     if next_deadline.is_some_and(|deadline| deadline <= timer.deadline()) {
                         return Err(self.timeout_error());
@@ -125,8 +143,7 @@ impl ConnectionTask {
     }
 
     fn send(&mut self, mut call: Call) {
-        self.writer.queue().extend_from_slice(&call.frame);
-        call.frame = BytesMut::new();
+        self.writer.queue().unsplit(std::mem::take(&mut call.frame));
         self.waiting.push_back(call);
     }
 
@@ -155,11 +172,16 @@ impl ConnectionTask {
         Ok(())
     }
 
-    /// A response that is still arriving has not timed out, and neither have the calls that wait behind it.
-    fn extend_deadlines(&mut self) {
-        let now = Instant::now();
-        for call in self.waiting.iter_mut().chain(&mut self.held) {
-            call.deadline = now.checked_add(call.limit).unwrap_or(call.deadline);
+    fn extend_deadlines(&mut self, is_extended: fn(&Call) -> bool) {
+        for call in self
+            .waiting
+            .iter_mut()
+            .chain(&mut self.held)
+            .filter(|call| is_extended(call))
+        {
+            call.deadline = Instant::now()
+                .checked_add(call.limit)
+                .unwrap_or(call.deadline);
         }
     }
 
@@ -173,6 +195,7 @@ impl ConnectionTask {
         match self.waiting.pop_front() {
             Some(call) if got == expected => {
                 self.has_responded = true;
+                self.extend_deadlines(|call| call.timing == Timing::SinceProgress);
                 (call.finish)(Ok(response))
             }
             mismatched => {
@@ -207,6 +230,16 @@ impl ConnectionTask {
             after: late.map_or(Duration::ZERO, |call| call.limit),
         }
     }
+}
+
+/// Completes when the stream has taken some of the queued bytes. Returns how many were queued before.
+async fn write_some(writer: &mut Writer) -> Result<usize, WireError> {
+    let before = writer.queue().len();
+    poll_fn(|task| match writer.poll_flush(task) {
+        Poll::Pending if writer.queue().len() < before => Poll::Ready(Ok(before)),
+        flushed => flushed.map_ok(|()| before),
+    })
+    .await
 }
 
 async fn read_response<R: AsyncRead + Unpin>(
