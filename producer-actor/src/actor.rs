@@ -62,9 +62,10 @@ impl ProducerActor {
 
     fn advance(&mut self, ctx: &mut Context<Self>) {
         let timestamp = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
-        for effect in self
-            .machine
-            .advance(now(), timestamp.try_into().unwrap_or(i64::MAX))
+        let is_open = |address: &_| self.leaders.open(address).is_some();
+        for effect in
+            self.machine
+                .advance(now(), timestamp.try_into().unwrap_or(i64::MAX), &is_open)
         {
             self.perform(effect, ctx);
         }
@@ -88,13 +89,13 @@ impl ProducerActor {
         let timeout = config.request_timeout;
         let leaders: fn(&mut Self) -> &mut Pool = |actor| &mut actor.leaders;
         match effect {
-            Effect::RequestMetadata(peer, topics) => {
+            Effect::RequestMetadata(id, peer, topics) => {
                 let auto_create = config.auto_create_topics;
                 let request = async move |client: &ControlClient| {
                     codec::metadata(client, &topics, auto_create, timeout).await
                 };
-                self.call(ctx, leaders, peer, request, |machine, response| {
-                    machine.writer().metadata_received(now(), response);
+                self.call(ctx, leaders, peer, request, move |machine, response| {
+                    machine.writer().metadata_received(now(), id, response);
                 });
             }
             Effect::RequestProducerId(peer) => {
@@ -104,16 +105,36 @@ impl ProducerActor {
                     machine.writer().producer_id_received(now(), response);
                 });
             }
-            Effect::Produce(node, address, batches) => {
+            Effect::Connect(node, address) => {
                 let peer = Peer {
                     node: Some(node.0),
                     address,
                 };
-                let request = async move |client: &ControlClient| {
-                    codec::produce(client, batches, timeout).await
+                self.call(
+                    ctx,
+                    leaders,
+                    peer,
+                    async |client| client.failure().map_or(Ok(()), Err),
+                    move |machine, result| machine.writer().connected(now(), node, result),
+                );
+            }
+            Effect::Produce(id, node, address, batches) => {
+                let sent = self
+                    .leaders
+                    .open(&address)
+                    .map(|(_, client)| codec::produce(client, batches, timeout));
+                let peer = Peer {
+                    node: Some(node.0),
+                    address,
                 };
-                self.call(ctx, leaders, peer, request, move |machine, response| {
-                    machine.writer().produced(now(), node, response);
+                let response = async move |client: &ControlClient| {
+                    sent.ok_or_else(|| WireError::ShutDown {
+                        peer: client.peer().clone(),
+                    })?
+                    .await
+                };
+                self.call(ctx, leaders, peer, response, move |machine, response| {
+                    machine.writer().produced(now(), node, id, response)
                 });
             }
             Effect::Coordinate(call) => {
@@ -174,7 +195,11 @@ impl ProducerActor {
         };
         ctx.spawn(wrap_future::<_, Self>(call).map(move |result, actor, ctx| {
             let response = result.map(|(link, response)| {
-                pool(actor).keep(now(), link);
+                // A second connection must not replace the one that has Produce requests in flight.
+                let open = pool(actor)
+                    .open(&link.peer().address)
+                    .map(|(open, _)| open.clone());
+                pool(actor).keep(now(), open.unwrap_or(link));
                 response
             });
             deliver(&mut actor.machine, response);

@@ -125,7 +125,10 @@ fn leaders(topic: &MetadataResponseTopic) -> Result<Leaders, ErrorCode> {
             *leader = Some(NodeId(partition.leader_id.0)).filter(|node| node.0 >= 0);
         }
     }
-    Ok(leaders)
+    Ok(Leaders {
+        id: Some(topic.topic_id).filter(|id| !id.is_nil()),
+        nodes: leaders,
+    })
 }
 
 /// Requests a producer id without a transactional id. The inner error is the response's.
@@ -163,11 +166,12 @@ const fn valid_id(error_code: i16, id: i64, epoch: i16) -> Result<ProducerId, Er
     }
 }
 
-pub(crate) async fn produce(
+/// Queues the request before it returns, so that requests keep their order.
+pub(crate) fn produce(
     client: &ControlClient,
     batches: Batches,
     timeout: Duration,
-) -> Result<Produced, WireError> {
+) -> impl Future<Output = Result<Produced, WireError>> + use<> {
     let partitions = batches.partitions.iter().map(|(partition, batch)| {
         let data = PartitionProduceData::default().with_index(partition.partition());
         (partition, data.with_records(Some(batch.clone())))
@@ -185,9 +189,12 @@ pub(crate) async fn produce(
         .with_topic_data(topics.collect());
     let version = client
         .versions()
-        .choose(ApiKey::Produce, produce_versions(protocol))?;
-    let response = client.call_version(version, &request, timeout).await?;
-    Ok(produced(response, version))
+        .choose(ApiKey::Produce, produce_versions(protocol));
+    let sent = version.map(|version| (version, client.pipeline(version, &request, timeout)));
+    async move {
+        let (version, response) = sent?;
+        Ok(produced(response.await?, version))
+    }
 }
 
 fn produced(response: ProduceResponse, version: i16) -> Produced {
@@ -201,7 +208,8 @@ fn produced(response: ProduceResponse, version: i16) -> Produced {
                 .find_map(|error| error.batch_index_error_message.as_deref());
             let reason = of_record.or(partition.error_message.as_deref());
             let result = match ErrorCode(partition.error_code) {
-                ErrorCode::NONE | ErrorCode::DUPLICATE_SEQUENCE_NUMBER => Ok(()),
+                ErrorCode::NONE => Ok(Some(partition.base_offset).filter(|offset| *offset >= 0)),
+                ErrorCode::DUPLICATE_SEQUENCE_NUMBER => Ok(None),
                 ErrorCode::CORRUPT_MESSAGE if version < INVALID_RECORD_SINCE => {
                     let reason = Some("this broker reports it as CORRUPT_MESSAGE");
                     Err(ProduceError::from_code(

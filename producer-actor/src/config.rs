@@ -34,6 +34,10 @@ pub struct ProducerConfig {
     pub batch_size: usize,
     /// `max.request.size`: the most bytes of batches in a request. A larger record is sent alone.
     pub max_request_size: usize,
+    /// `max.in.flight.requests.per.connection`. The producer uses at most 5, and 1 without idempotence.
+    pub max_in_flight: usize,
+    /// A broker gets a further request only while all requests in flight have fewer bytes than this.
+    pub max_in_flight_bytes: usize,
     /// Makes the producer transactional. It then writes only through [`transact`](crate::Producer::transact).
     pub transactions: Option<TransactionConfig>,
     /// What happens to the records for a topic that is missing or denied.
@@ -75,6 +79,8 @@ impl ProducerConfig {
             // This is just below the default `max.message.bytes` of every broker version.
             batch_size: 1_000_000,
             max_request_size: 4 << 20,
+            max_in_flight: 5,
+            max_in_flight_bytes: 16 << 20,
             transactions: None,
             unwritable_topic: UnwritableTopic::Fail,
             awaited_topics: Vec::new(),

@@ -91,6 +91,19 @@ pub enum ProduceError {
         /// The record's partition.
         partition: i32,
     },
+    /// The broker keeps closing the connection at requests that are larger than any it has accepted.
+    #[error(
+        "Produce to {topic} failed: {source}, repeatedly at a request of {bytes} bytes; set max.request.size below the broker's limit"
+    )]
+    #[non_exhaustive]
+    RequestTooLarge {
+        /// The destination.
+        topic: Arc<str>,
+        /// The size of the request's batches.
+        bytes: usize,
+        /// The latest failure.
+        source: WireError,
+    },
 }
 
 /// The first failure among several messages.
@@ -137,7 +150,7 @@ impl ProduceError {
     /// Whether sending the record again may succeed without an operator's action.
     pub fn is_retriable(&self) -> bool {
         match self {
-            Self::TimedOut { .. } => true,
+            Self::TimedOut { .. } | Self::RequestTooLarge { .. } => true,
             Self::Rejected { code, .. } => code.recovery() == Recovery::Transient,
             Self::Connection { source, .. } => source.is_retriable(),
             Self::UnknownTopic { .. }
@@ -194,6 +207,33 @@ impl ProduceError {
             } => Some(topic),
             _ => None,
         }
+    }
+
+    /// Whether a broker reports this only before it appends a batch. Even NOT_LEADER_OR_FOLLOWER can follow a write (KAFKA-13574).
+    pub(crate) const fn precedes_append(&self) -> bool {
+        self.is_caused_by_record()
+            || self.unwritable_topic().is_some()
+            || matches!(
+                self,
+                Self::Connection {
+                    source: WireError::UnsupportedVersion { .. },
+                    ..
+                }
+            )
+            || matches!(
+                self.rejection(),
+                Some(
+                    ErrorCode::NOT_ENOUGH_REPLICAS
+                        | ErrorCode::CORRUPT_MESSAGE
+                        | ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER
+                        | ErrorCode::UNKNOWN_PRODUCER_ID
+                        | ErrorCode::INVALID_PRODUCER_EPOCH
+                        | ErrorCode::CONCURRENT_TRANSACTIONS
+                        | ErrorCode::CLUSTER_AUTHORIZATION_FAILED
+                        | ErrorCode::UNSUPPORTED_FOR_MESSAGE_FORMAT
+                        | ErrorCode::UNSUPPORTED_COMPRESSION_TYPE
+                )
+            )
     }
 
     /// The code of a [`Rejected`](Self::Rejected) error.

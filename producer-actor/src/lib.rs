@@ -1,7 +1,7 @@
 //! The Kafka producer of a processor's outputs and dead letters.
 //!
-//! Every write waits for all in-sync replicas (`acks=all`). One Produce request is in flight per broker, and one batch per
-//! partition; records sent meanwhile form the next batches, in order. There is no queue limit: callers bound their sends.
+//! Every write waits for all in-sync replicas (`acks=all`). With idempotence, up to five Produce requests are in flight per broker.
+//! Records that are sent meanwhile form the next batches, in order. There is no queue limit: callers bound their sends.
 //!
 //! | [`ProducerConfig`] | calls | after a lost response |
 //! |---|---|---|
@@ -31,7 +31,7 @@ pub use actor::ProducerActor;
 pub use config::{ProducerConfig, TransactionConfig, UnwritableTopic};
 pub use error::{ProduceError, RetriedError, SendFailure};
 pub use handle::Producer;
-pub use message::Message;
+pub use message::{Message, Placement, View};
 pub use packer::Packer;
 pub use partitioner::Partitioner;
 pub use record_batch::Compression;

@@ -12,8 +12,7 @@
 //! # Effects
 //!
 //! [`ProducerMachine::advance`] returns the effects. An [`Effect`] is a request to send, the result of a call, or a
-//! failure to log. At most one request of each kind is in flight, except for Produce: one per broker. Each call gets one
-//! result, unless it is cancelled.
+//! failure to log. Each call gets one result, unless it is cancelled.
 //!
 //! # The caller must
 //!
@@ -22,6 +21,7 @@
 //! - Report the result of every request once, including failures and timeouts. The machine does not time requests out.
 
 mod batch;
+mod brokers;
 mod cluster;
 mod queue;
 mod sequences;
@@ -58,6 +58,10 @@ const CONCURRENT_BACKOFF: Backoff = Backoff {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct CallId(pub(crate) u64);
 
+/// Pairs a request with its result.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct RequestId(u64);
+
 /// The contents of a Produce request. `Debug` omits the records.
 pub(crate) struct Batches {
     pub(crate) partitions: Vec<(TopicPartition, Bytes)>,
@@ -78,11 +82,13 @@ impl std::fmt::Debug for Batches {
 #[derive(Debug)]
 pub(crate) enum Effect {
     /// Ends with [`Writer::metadata_received`].
-    RequestMetadata(Peer, BTreeSet<Arc<str>>),
+    RequestMetadata(RequestId, Peer, BTreeSet<Arc<str>>),
     /// InitProducerId without a transactional id. Ends with [`Writer::producer_id_received`].
     RequestProducerId(Peer),
-    /// Ends with [`Writer::produced`].
-    Produce(NodeId, Address, Batches),
+    /// Ends with [`Writer::connected`]. A batch waits for its connection, so that the machine knows whether it was transmitted.
+    Connect(NodeId, Address),
+    /// Must be sent on the open connection, in the order of the effects. Ends with [`Writer::produced`].
+    Produce(RequestId, NodeId, Address, Batches),
     /// Ends with [`ProducerMachine::coordinator_responded`].
     Coordinate(Call),
     CompleteSend(CallId, Result<(), SendFailure>),
@@ -109,7 +115,8 @@ pub(crate) struct Metadata {
 /// A Produce response.
 #[derive(Debug)]
 pub(crate) struct Produced {
-    pub(crate) partitions: BTreeMap<TopicPartition, Result<(), ProduceError>>,
+    /// With each batch's first offset, if the broker reports it.
+    pub(crate) partitions: BTreeMap<TopicPartition, Result<Option<i64>, ProduceError>>,
     pub(crate) throttle: Duration,
 }
 
@@ -193,8 +200,14 @@ impl ProducerMachine {
         }
     }
 
-    /// Returns what the shell must do. `timestamp` is the wall clock, in milliseconds since 1970.
-    pub(crate) fn advance(&mut self, now: Instant, timestamp: i64) -> Vec<Effect> {
+    /// Returns what the shell must do. `timestamp` is the wall clock, in milliseconds since 1970. `is_open` says whether a
+    /// broker has a connection.
+    pub(crate) fn advance(
+        &mut self,
+        now: Instant,
+        timestamp: i64,
+        is_open: &dyn Fn(&Address) -> bool,
+    ) -> Vec<Effect> {
         let writer = &mut self.writer;
         writer.set_time(now);
         writer.expire_calls(now);
@@ -207,7 +220,7 @@ impl ProducerMachine {
                     .extend(results.map(|(id, result)| Effect::CompleteSend(id, result)));
             }
         }
-        writer.send_requests(now, timestamp);
+        writer.send_requests(now, timestamp, is_open);
         std::mem::take(&mut writer.effects)
     }
 

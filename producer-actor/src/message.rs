@@ -29,11 +29,72 @@ pub struct Message {
 
 /// How a record's partition is chosen.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Placement {
+#[doc(hidden)]
+pub enum Placement {
     /// This number modulo the partition count.
     Hint(i32),
     ByKey(Partitioner),
     Exact(i32),
+}
+
+impl Placement {
+    /// The partition among `count`; `None` for a record that can go to any. An exact partition is returned even if it is missing.
+    pub(crate) fn partition(self, key: Option<&[u8]>, count: i32) -> Option<i32> {
+        match self {
+            Self::Exact(partition) => Some(partition),
+            Self::Hint(hint) => hint.checked_rem_euclid(count),
+            Self::ByKey(partitioner) => partitioner.partition_of(key, count),
+        }
+    }
+}
+
+/// A borrowed record.
+#[derive(Clone, Copy)]
+#[doc(hidden)]
+pub struct View<'a> {
+    pub topic: &'a Arc<str>,
+    pub placement: Placement,
+    pub timestamp: Option<i64>,
+    pub key: Option<&'a [u8]>,
+    pub value: Option<&'a [u8]>,
+    pub headers: &'a [(Bytes, Option<Bytes>)],
+}
+
+impl View<'_> {
+    /// An upper bound on the encoded size.
+    pub(crate) fn size(&self) -> usize {
+        const VARINT: usize = 5;
+        const VARLONG: usize = 10;
+        /// Length, offset delta and header count; the timestamp delta; attributes.
+        const FIXED: usize = 3 * VARINT + VARLONG + 1;
+        let field = |bytes: Option<&[u8]>| VARINT + bytes.map_or(0, <[u8]>::len);
+        let headers = self.headers.iter();
+        headers
+            .map(|(name, value)| field(Some(name)) + field(value.as_deref()))
+            .fold(
+                FIXED + field(self.key) + field(self.value),
+                usize::saturating_add,
+            )
+    }
+}
+
+/// The records of one call.
+pub(crate) enum Records {
+    List(Vec<Message>),
+}
+
+impl Records {
+    pub(crate) const fn len(&self) -> usize {
+        match self {
+            Self::List(messages) => messages.len(),
+        }
+    }
+
+    pub(crate) fn get(&self, index: usize) -> View<'_> {
+        match self {
+            Self::List(messages) => messages[index].view(),
+        }
+    }
 }
 
 impl Message {
@@ -98,18 +159,18 @@ impl Message {
 
     /// An upper bound on the encoded size, in bytes.
     pub fn size(&self) -> usize {
-        const VARINT: usize = 5;
-        const VARLONG: usize = 10;
-        /// Length, offset delta and header count; the timestamp delta; attributes.
-        const FIXED: usize = 3 * VARINT + VARLONG + 1;
-        let field = |bytes: Option<&Bytes>| VARINT + bytes.map_or(0, Bytes::len);
-        let headers = self.headers.iter();
-        headers
-            .map(|(name, value)| field(Some(name)) + field(value.as_ref()))
-            .fold(
-                FIXED + field(self.key.as_ref()) + field(self.value.as_ref()),
-                usize::saturating_add,
-            )
+        self.view().size()
+    }
+
+    pub(crate) fn view(&self) -> View<'_> {
+        View {
+            topic: &self.topic,
+            placement: self.placement,
+            timestamp: self.timestamp,
+            key: self.key.as_deref(),
+            value: self.value.as_deref(),
+            headers: &self.headers,
+        }
     }
 }
 

@@ -4,7 +4,6 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crate::message::Placement;
 use crate::{Message, ProduceError, SendFailure};
 
 /// How the writes of one transaction went, whether or not it committed.
@@ -65,13 +64,7 @@ impl Unavailable {
     /// The partition for `message`, by this partition count. `None` for a record that can go to any partition.
     pub fn partition_for(&self, message: &Message) -> Option<i32> {
         let (_, count) = self.partition?;
-        match message.placement {
-            Placement::Exact(partition) => Some(partition),
-            Placement::Hint(hint) => hint.checked_rem_euclid(count),
-            Placement::ByKey(partitioner) => {
-                partitioner.partition_of(message.key.as_deref(), count)
-            }
-        }
+        message.placement.partition(message.key.as_deref(), count)
     }
 }
 

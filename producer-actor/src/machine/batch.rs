@@ -1,44 +1,79 @@
-//! Encodes waiting records into a batch, whose bytes stay the same across retries.
+//! A batch of records, and its encoding.
+//!
+//! A batch keeps its records and not its bytes, which would double the memory during an outage. A retry encodes the same bytes again.
 
-use std::collections::VecDeque;
 use std::fmt;
 
 use bytes::Bytes;
 use record_batch::Compression;
 use record_batch::encode::{BatchFields, HEADER_BYTES, TRANSACTIONAL_FLAG, compress, put_record};
+use uuid::Uuid;
 
-use super::queue::Run;
+use super::queue::{Run, Waiting};
 use super::sequences::Sequence;
 
-/// A batch that has been sent at least once. `Debug` omits the records.
+/// A batch that has been transmitted at least once.
+#[derive(Debug)]
 pub(super) struct Batch {
     pub(super) runs: Vec<Run>,
     pub(super) records: usize,
-    pub(super) bytes: Bytes,
+    pub(super) size: usize,
     pub(super) uncompressed_size: usize,
-    pub(super) sequence: Option<Sequence>,
-    /// Whether an earlier attempt may have reached the log.
-    pub(super) may_be_written: bool,
+    pub(super) header: Header,
+    pub(super) fate: Fate,
 }
 
-impl fmt::Debug for Batch {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Batch")
-            .field("runs", &self.runs)
-            .field("sequence", &self.sequence)
-            .field("may_be_written", &self.may_be_written)
-            .finish_non_exhaustive()
-    }
+/// What the completed attempts have shown.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Fate {
+    Unwritten,
+    /// An attempt may have reached the log, or may still reach it.
+    InDoubt,
+    /// It was acknowledged after an earlier batch had failed, and only keeps its place in the sequence.
+    Written,
 }
 
-/// The limits and header fields of a batch. The first record is included whatever its size.
-pub(super) struct Plan {
-    pub(super) max_bytes: usize,
-    pub(super) max_records: usize,
+/// What is fixed at a batch's first transmission.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Header {
+    /// For the records that have none.
     pub(super) timestamp: i64,
     pub(super) compression: Compression,
     pub(super) sequence: Option<Sequence>,
     pub(super) is_transactional: bool,
+    pub(super) topic_id: Option<Uuid>,
+}
+
+impl Batch {
+    /// Takes the first records of `waiting`, and at least one.
+    pub(super) fn take(
+        waiting: &mut Waiting,
+        max_bytes: usize,
+        max_records: usize,
+        header: Header,
+    ) -> Self {
+        let (mut runs, mut records, mut size) = (Vec::new(), 0, HEADER_BYTES);
+        while let Some(run) = waiting.pop_within(
+            max_bytes.saturating_sub(size),
+            max_records - records,
+            records == 0,
+        ) {
+            (records, size) = (records + run.indices.len(), size + run.bytes);
+            runs.push(run);
+        }
+        Self {
+            runs,
+            records,
+            size,
+            uncompressed_size: size,
+            header,
+            fate: Fate::Unwritten,
+        }
+    }
+
+    pub(super) fn next_sequence(&self) -> Option<Sequence> {
+        Some(self.header.sequence?.after(self.records))
+    }
 }
 
 /// Keeps the buffer for uncompressed records between batches. `Debug` omits it.
@@ -55,62 +90,38 @@ impl Encoder {
     /// The most memory that an unusually large batch leaves allocated.
     const MAX_RETAINED_BYTES: usize = 1 << 20;
 
-    /// Moves the first records of `waiting` into a batch.
-    pub(super) fn encode(&mut self, waiting: &mut VecDeque<Run>, plan: &Plan) -> Batch {
-        let buffer = &mut self.0;
-        let mut fields = BatchFields::default();
-        let (mut runs, mut records) = (Vec::new(), 0);
-        while let Some(run) = waiting.front_mut() {
-            let before = records;
-            for message in run.messages() {
-                let timestamp = message.timestamp.unwrap_or(plan.timestamp);
-                if records == 0 {
-                    (fields.base_timestamp, fields.max_timestamp) = (timestamp, timestamp);
-                } else if records >= plan.max_records
-                    || HEADER_BYTES + buffer.len() + message.size() > plan.max_bytes
-                {
-                    break;
-                }
-                fields.max_timestamp = fields.max_timestamp.max(timestamp);
-                let delta = timestamp.wrapping_sub(fields.base_timestamp);
-                let (key, value) = (message.key.as_deref(), message.value.as_deref());
-                put_record(
-                    buffer,
-                    delta,
-                    fields.record_count,
-                    key,
-                    value,
-                    &message.headers,
-                );
-                fields.record_count += 1;
-                records += 1;
+    /// Also replaces the batch's estimated sizes.
+    pub(super) fn encode(&mut self, batch: &mut Batch) -> Bytes {
+        let (buffer, header, mut fields) = (&mut self.0, batch.header, BatchFields::default());
+        for record in batch.runs.iter().flat_map(Run::records) {
+            let timestamp = record.timestamp.unwrap_or(header.timestamp);
+            if fields.record_count == 0 {
+                (fields.base_timestamp, fields.max_timestamp) = (timestamp, timestamp);
             }
-            let taken = records - before;
-            if taken < run.indices.len() {
-                runs.extend((taken > 0).then(|| run.split_front(taken)));
-                break;
-            }
-            runs.extend(waiting.pop_front());
+            fields.max_timestamp = fields.max_timestamp.max(timestamp);
+            let delta = timestamp.wrapping_sub(fields.base_timestamp);
+            put_record(
+                buffer,
+                delta,
+                fields.record_count,
+                record.key,
+                record.value,
+                record.headers,
+            );
+            fields.record_count += 1;
         }
         fields.last_offset_delta = fields.record_count - 1;
-        fields.attributes = i16::from(plan.compression.id());
-        if plan.is_transactional {
+        fields.attributes = i16::from(header.compression.id());
+        if header.is_transactional {
             fields.attributes |= TRANSACTIONAL_FLAG;
         }
-        if let Some(Sequence { producer, first }) = plan.sequence {
+        if let Some(Sequence { producer, first }) = header.sequence {
             fields.producer = (producer.id, producer.epoch, first);
         }
-        let bytes = fields.encode(&compress(plan.compression, buffer));
-        let uncompressed_size = HEADER_BYTES + buffer.len();
+        let bytes = fields.encode(&compress(header.compression, buffer));
+        (batch.size, batch.uncompressed_size) = (bytes.len(), HEADER_BYTES + buffer.len());
         buffer.clear();
         buffer.shrink_to(Self::MAX_RETAINED_BYTES);
-        Batch {
-            runs,
-            records,
-            bytes,
-            uncompressed_size,
-            sequence: plan.sequence,
-            may_be_written: false,
-        }
+        bytes
     }
 }

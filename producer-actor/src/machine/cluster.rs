@@ -1,22 +1,33 @@
 //! The brokers and leaders that the producer knows, and the choice of a record's partition.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use kafka_types::{Address, NodeId, Peer};
+use uuid::Uuid;
 
+use super::brokers::Standing;
 use super::queue::Route;
-use crate::Message;
-use crate::message::Placement;
 
-/// The leaders of a topic, by partition.
-pub(crate) type Leaders = Vec<Option<NodeId>>;
+#[derive(Debug)]
+pub(crate) struct Leaders {
+    /// Brokers before Kafka 2.8 have no topic ids.
+    pub(crate) id: Option<Uuid>,
+    /// By partition.
+    pub(crate) nodes: Vec<Option<NodeId>>,
+}
 
 #[derive(Debug)]
 pub(super) struct Topic {
-    leaders: Leaders,
-    updated: Instant,
+    pub(super) id: Option<Uuid>,
+    leaders: Vec<Option<NodeId>>,
+    distinct_leaders: BTreeSet<NodeId>,
+    /// When it was last looked up.
+    pub(super) updated: Instant,
+    /// When it last received a record.
+    pub(super) used: Instant,
     /// The most bytes in a batch of several records. It shrinks when a broker rejects a batch as too large.
     pub(super) batch_size: usize,
     /// The partition for records without a key, and the bytes placed there since it was chosen.
@@ -24,42 +35,47 @@ pub(super) struct Topic {
 }
 
 impl Topic {
-    /// The partition of `message`; `None` if the topic has none. An exact partition is returned even if it is missing. A record
-    /// without a key avoids the suspects.
-    pub(super) fn partition(
-        &mut self,
-        message: &Message,
-        is_suspect: impl Fn(i32) -> bool,
-    ) -> Option<i32> {
-        let count = i32::try_from(self.leaders.len())
+    pub(super) fn count(&self) -> Option<i32> {
+        i32::try_from(self.leaders.len())
             .ok()
-            .filter(|count| *count > 0)?;
-        match message.placement {
-            Placement::Exact(partition) => Some(partition),
-            Placement::Hint(hint) => Some(hint.rem_euclid(count)),
-            Placement::ByKey(partitioner) => partitioner
-                .partition_of(message.key.as_deref(), count)
-                .or_else(|| {
-                    self.sticky_partition(message.size(), is_suspect)
-                        .try_into()
-                        .ok()
-                }),
-        }
+            .filter(|count| *count > 0)
     }
 
-    fn sticky_partition(&mut self, size: usize, is_suspect: impl Fn(i32) -> bool) -> usize {
-        let (current, bytes) = self.sticky;
-        let is_trusted = |index: &usize| i32::try_from(*index).is_ok_and(|it| !is_suspect(it));
-        let is_usable =
-            |index: &usize| matches!(self.leaders.get(*index), Some(Some(_))) && is_trusted(index);
-        if bytes >= self.batch_size || !is_usable(&current) {
-            let count = self.leaders.len();
-            let following = |first| (first..first + count).map(|step| (current + step) % count);
-            let next = (following(1).find(is_usable)).or_else(|| following(0).find(is_trusted));
-            self.sticky = (next.unwrap_or((current + 1) % count), 0);
-        }
-        self.sticky.1 = self.sticky.1.saturating_add(size);
-        self.sticky.0
+    /// The partition for `bytes` of records without a key. It changes after a batch, or as soon as another leader has a better
+    /// standing. Otherwise the slowest broker would collect the most records (KAFKA-10888).
+    pub(super) fn spread(
+        &mut self,
+        bytes: usize,
+        standing: impl Fn(NodeId) -> Standing,
+        is_avoided: impl Fn(i32) -> bool,
+    ) -> i32 {
+        let ((current, placed), count) = (self.sticky, self.leaders.len());
+        let rank = |index: usize| {
+            (
+                !is_avoided(index as i32),
+                self.leaders[index].map(&standing),
+            )
+        };
+        let best = (
+            true,
+            self.distinct_leaders
+                .iter()
+                .map(|node| standing(*node))
+                .max(),
+        );
+        let first = current + usize::from(placed >= self.batch_size);
+        let candidates = || (first..first + count).map(|index| index % count);
+        let chosen = candidates()
+            .find(|index| rank(*index) == best)
+            .or_else(|| candidates().min_by_key(|index| Reverse(rank(*index))))
+            .unwrap_or(0);
+        let before = if (chosen, first) == (current, current) {
+            placed
+        } else {
+            0
+        };
+        self.sticky = (chosen, before + bytes);
+        chosen as i32
     }
 
     /// Moves records without a key on to the next partition, if their batch has just been built.
@@ -84,19 +100,30 @@ impl Cluster {
         &mut self,
         now: Instant,
         name: &Arc<str>,
-        leaders: Leaders,
+        Leaders {
+            id,
+            nodes: mut leaders,
+        }: Leaders,
         batch_size: usize,
         random: u64,
     ) {
         let first = (random as usize).checked_rem(leaders.len()).unwrap_or(0);
         let known = self.topics.get(name);
+        // A topic never loses partitions, but a broker with stale metadata omits new ones.
+        if let Some(known) = known.filter(|known| id.is_some() && known.id == id) {
+            leaders.extend(known.leaders.iter().skip(leaders.len()));
+        }
+        let used = known.map_or(now, |known| known.used);
         let (batch_size, sticky) = known.map_or((batch_size, (first, 0)), |topic| {
             (topic.batch_size, topic.sticky)
         });
         self.topics.insert(
             Arc::clone(name),
             Topic {
+                id,
+                distinct_leaders: leaders.iter().flatten().copied().collect(),
                 leaders,
+                used,
                 updated: now,
                 batch_size,
                 sticky,
@@ -104,14 +131,21 @@ impl Cluster {
         );
     }
 
-    pub(super) fn expire(&mut self, now: Instant, max_age: Duration) {
+    /// Forgets the topics that have received no record for `max_age`, and have none waiting. No refresh may recreate such a topic after
+    /// its deletion.
+    pub(super) fn expire(
+        &mut self,
+        now: Instant,
+        max_age: Duration,
+        has_records: impl Fn(&Arc<str>) -> bool,
+    ) {
         self.topics
-            .retain(|_, topic| now - topic.updated <= max_age);
+            .retain(|name, topic| now - topic.used <= max_age || has_records(name));
     }
 
     /// The partition count of a known topic.
     pub(super) fn count(&self, topic: &str) -> Option<i32> {
-        self.topics.get(topic)?.leaders.len().try_into().ok()
+        self.topics.get(topic)?.count()
     }
 
     /// Whether the partition is known to exist.
@@ -138,10 +172,14 @@ impl Cluster {
 
     /// The broker for the next lookup: known brokers first, then the bootstrap servers. Taking turns gets past a
     /// broker that is down or has stale metadata.
-    pub(super) fn next_peer(&mut self, bootstrap: &[Address]) -> Option<Peer> {
-        let peer = self.untried(bootstrap).or_else(|| {
+    pub(super) fn next_peer(
+        &mut self,
+        bootstrap: &[Address],
+        is_usable: impl Fn(&Peer) -> bool,
+    ) -> Option<Peer> {
+        let peer = self.untried(bootstrap, &is_usable).or_else(|| {
             self.avoided.clear();
-            self.untried(bootstrap)
+            self.untried(bootstrap, &is_usable)
         })?;
         self.avoid(&peer);
         Some(peer)
@@ -151,16 +189,16 @@ impl Cluster {
         self.avoided.insert(peer.address.clone());
     }
 
-    fn untried(&self, bootstrap: &[Address]) -> Option<Peer> {
+    fn untried(&self, bootstrap: &[Address], is_usable: impl Fn(&Peer) -> bool) -> Option<Peer> {
         let known = self
             .brokers
             .iter()
             .map(|(node, address)| (Some(node.0), address));
-        let mut all = known.chain(bootstrap.iter().map(|address| (None, address)));
-        let (node, address) = all.find(|(_, address)| !self.avoided.contains(address))?;
-        Some(Peer {
+        let all = known.chain(bootstrap.iter().map(|address| (None, address)));
+        all.map(|(node, address)| Peer {
             node,
             address: address.clone(),
         })
+        .find(|peer| !self.avoided.contains(&peer.address) && is_usable(peer))
     }
 }

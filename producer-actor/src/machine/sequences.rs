@@ -1,7 +1,7 @@
 //! Producer ids, epochs and sequence numbers (KIP-98, KIP-360).
 //!
-//! A partition has one batch in flight, so its sequence advances only with an acknowledgement, and a rejected batch leaves no
-//! gap. Brokers also keep the epoch per partition, so an idempotent producer bumps it for one partition at a time.
+//! A partition's sequence advances only with an acknowledgement, so a rejected batch leaves no gap.
+//! Brokers also keep the epoch per partition, so an idempotent producer bumps it for one partition at a time.
 
 use std::collections::BTreeMap;
 
@@ -42,6 +42,16 @@ pub(super) struct Sequence {
     pub(super) first: i32,
 }
 
+impl Sequence {
+    /// Sequence numbers wrap from 2^31 - 1 to 0.
+    pub(super) const fn after(self, records: usize) -> Self {
+        Self {
+            first: self.first.wrapping_add(records as i32) & i32::MAX,
+            ..self
+        }
+    }
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Mode {
     Plain,
@@ -70,7 +80,7 @@ impl Sequences {
         }
     }
 
-    /// The sequence of the partition's next batch; `None` without a producer id.
+    /// The sequence after the partition's acknowledged batches; `None` without a producer id.
     pub(super) fn next(&self, route: &Route) -> Option<Sequence> {
         let known = self.next.get(route).copied();
         let start = |producer| Sequence { producer, first: 0 };
@@ -84,10 +94,9 @@ impl Sequences {
         }
     }
 
-    /// Advances past an acknowledged batch. Sequence numbers wrap from 2^31 - 1 to 0.
+    /// Advances past an acknowledged batch.
     pub(super) fn acknowledged(&mut self, route: &Route, batch: Sequence, records: usize) {
-        let first = batch.first.wrapping_add(records as i32) & i32::MAX;
-        self.next.insert(route.clone(), Sequence { first, ..batch });
+        self.next.insert(route.clone(), batch.after(records));
     }
 
     /// Starts a new epoch in the partition of a batch that will not be sent again. Otherwise the broker could mistake the next

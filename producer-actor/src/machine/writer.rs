@@ -1,7 +1,9 @@
-//! Routes records to partitions, sends their batches, and applies deadlines.
+//! Routes records to partitions, and applies deadlines.
 //!
 //! Each partition has a queue. A transient failure makes the queue back off and look its leader up again.
 
+mod lookups;
+mod requests;
 mod responses;
 mod unwritable;
 mod watch;
@@ -11,15 +13,18 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use actor_kit::Jitter;
-use kafka_types::{Address, ErrorCode, NodeId, Peer, TopicPartition};
+use kafka_types::{Address, ErrorCode, NodeId, TopicPartition};
 
+use self::lookups::Lookups;
 use self::unwritable::MissingTopics;
 use self::watch::Watch;
-use super::batch::{Encoder, Plan};
+use super::batch::Encoder;
+use super::brokers::{Broker, Standing};
 use super::cluster::Cluster;
 use super::queue::{Queue, Route, Run, State};
 use super::sequences::{Mode, Sequences};
-use super::{Batches, CallId, Effect, Session};
+use super::{CallId, Effect, RequestId, Session};
+use crate::message::{Records, View};
 use crate::{Message, ProduceError, ProducerConfig, SendFailure, UnwritableTopic};
 
 /// Above the default `socket.request.max.bytes`, a broker disconnects instead of returning an error.
@@ -33,13 +38,6 @@ const NO_TIMESTAMP: i64 = -1;
 struct Pending {
     unacknowledged: usize,
     enqueued: Instant,
-}
-
-/// A Produce request that has no response yet.
-#[derive(Debug)]
-struct InFlight {
-    routes: Vec<Route>,
-    sent: Instant,
 }
 
 #[derive(Debug)]
@@ -68,10 +66,11 @@ pub(crate) struct Writer {
     queues: BTreeMap<Route, Queue>,
     sequences: Sequences,
     encoder: Encoder,
-    in_flight: BTreeMap<NodeId, InFlight>,
+    brokers: BTreeMap<NodeId, Broker>,
+    requests: u64,
     /// When each throttled broker accepts requests again (KIP-219).
     throttled: BTreeMap<NodeId, Instant>,
-    metadata_in_flight: bool,
+    lookups: Lookups,
     producer_id_in_flight: bool,
     /// How often InitProducerId has failed without a stated cause since its last success.
     producer_id_failures: u32,
@@ -97,9 +96,10 @@ impl Writer {
             calls: BTreeMap::new(),
             queues: BTreeMap::new(),
             encoder: Encoder::default(),
-            in_flight: BTreeMap::new(),
+            brokers: BTreeMap::new(),
+            requests: 0,
             throttled: BTreeMap::new(),
-            metadata_in_flight: false,
+            lookups: Lookups::default(),
             producer_id_in_flight: false,
             producer_id_failures: 0,
         }
@@ -125,8 +125,9 @@ impl Writer {
         if messages.is_empty() {
             return self.results.push((call, Ok(())));
         }
-        self.cluster.expire(now, self.config.metadata_max_age);
-        let unacknowledged = messages.len();
+        self.expire_topics(now);
+        let records = Arc::new(Records::List(messages));
+        let unacknowledged = records.len();
         self.calls.insert(
             call,
             Pending {
@@ -134,7 +135,7 @@ impl Writer {
                 enqueued: now,
             },
         );
-        self.place(call, &Arc::new(messages), 0..unacknowledged);
+        self.place(now, call, &records, 0..unacknowledged);
     }
 
     /// Ends a call without a result. Its records stay in batches that were sent.
@@ -143,7 +144,7 @@ impl Writer {
             self.writes_ended(call);
         }
         for queue in self.queues.values_mut() {
-            queue.withdraw(call);
+            queue.waiting.withdraw(call);
         }
     }
 
@@ -165,47 +166,77 @@ impl Writer {
     /// Distributes records of a call over the queues, or fails the call if one is invalid.
     fn place(
         &mut self,
+        now: Instant,
         call: CallId,
-        list: &Arc<Vec<Message>>,
+        list: &Arc<Records>,
         indices: impl Iterator<Item = usize>,
     ) {
-        let mut topics = BTreeMap::<&Arc<str>, BTreeMap<_, VecDeque<_>>>::new();
+        let mut topics = BTreeMap::<&Arc<str>, BTreeMap<_, (VecDeque<_>, usize)>>::new();
         let mut invalid_records = Vec::new();
-        let mut records = indices.map(|index| (index, &list[index])).peekable();
-        while let Some(&(_, Message { topic: name, .. })) = records.peek() {
+        let mut records = indices.map(|index| (index, list.get(index))).peekable();
+        while let Some(&(_, View { topic: name, .. })) = records.peek() {
             // Consecutive records of one topic share the lookups.
-            let mut topic = self.cluster.topics.get_mut(name);
+            let count = self.use_topic(now, name);
             let partitions = topics.entry(name).or_default();
-            let is_suspect = |partition| {
-                self.watch.as_ref().is_some_and(|watch| {
-                    let (topic, partition) = (Arc::clone(name), Some(partition));
-                    watch.suspects.contains_key(&Route { topic, partition })
-                })
-            };
-            while let Some((index, message)) = records.next_if(|(_, next)| next.topic == *name) {
-                if let Some(code) = invalid(message) {
+            while let Some((index, record)) = records.next_if(|(_, next)| next.topic == name) {
+                if let Some(code) = invalid(&record) {
                     invalid_records.push((index, ProduceError::from_code(name, code, None)));
                     continue;
                 }
-                let partition = topic
-                    .as_mut()
-                    .and_then(|topic| topic.partition(message, is_suspect));
-                partitions.entry(partition).or_default().push_back(index);
+                let partition = count.and_then(|count| {
+                    record
+                        .placement
+                        .partition(record.key, count)
+                        .or_else(|| self.spread(now, name, record.size()))
+                });
+                let (indices, bytes) = partitions.entry(partition).or_default();
+                indices.push_back(index);
+                *bytes += record.size();
             }
         }
         for (topic, partitions) in topics {
-            for (partition, indices) in partitions {
+            for (partition, (indices, bytes)) in partitions {
                 let (topic, list) = (Arc::clone(topic), Arc::clone(list));
-                self.queue(&Route { topic, partition }).insert(Run {
+                self.queue(&Route { topic, partition }).waiting.insert(Run {
                     call,
                     list,
                     indices,
+                    bytes,
                 });
             }
         }
         for (index, error) in invalid_records {
             self.fail_records(call, std::iter::once(index), &error);
         }
+    }
+
+    /// The partition for `bytes` of records without a key, if the topic is known.
+    pub(crate) fn spread(&mut self, now: Instant, name: &Arc<str>, bytes: usize) -> Option<i32> {
+        let standing = |node| match self.brokers.get(&node) {
+            _ if self.throttled.contains_key(&node) => Standing::Failing,
+            broker => broker.map_or(Standing::Idle, |broker| {
+                broker.standing(now, self.config.request_timeout)
+            }),
+        };
+        let is_avoided = |partition| {
+            let route = Route {
+                topic: Arc::clone(name),
+                partition: Some(partition),
+            };
+            self.queues
+                .get(&route)
+                .is_some_and(|queue| queue.failing_since.is_some())
+                || self
+                    .watch
+                    .as_ref()
+                    .is_some_and(|watch| watch.suspects.contains_key(&route))
+        };
+        Some(
+            self.cluster
+                .topics
+                .get_mut(name)?
+                .spread(bytes, standing, is_avoided),
+        )
     }
 
     /// Lets a transactional producer send batches in `session`, or stops it.
@@ -256,6 +287,7 @@ impl Writer {
         deadlines
             .chain(backoffs)
             .chain(self.throttled.values().copied())
+            .chain(self.lookups.next_timeout(self.now))
             .min()
     }
 
@@ -301,158 +333,9 @@ impl Writer {
         }
     }
 
-    /// Sends what each ready queue needs next: a Metadata request, a producer id or its batch.
-    pub(super) fn send_requests(&mut self, now: Instant, timestamp: i64) {
-        self.tidy_queues(now);
-        let is_testing = self.is_testing_suspects();
-        let mut by_leader = BTreeMap::<_, Vec<_>>::new();
-        for (route, _) in self
-            .queues
-            .iter()
-            .filter(|(_, queue)| queue.state == State::Ready)
-        {
-            let leader = self.cluster.leader(route);
-            let is_busy = |(node, _)| {
-                self.in_flight.contains_key(&node)
-                    || self.throttled.contains_key(&node)
-                    || (is_testing && self.suspect(route).is_none())
-            };
-            if !leader.is_some_and(is_busy) {
-                let leader = leader.map(|(node, address)| (node, address.clone()));
-                by_leader.entry(leader).or_default().push(route.clone());
-            }
-        }
-        for (leader, routes) in by_leader {
-            match leader {
-                Some((node, address)) => self.produce(now, node, address, routes, timestamp),
-                None => self.request_metadata(routes),
-            }
-        }
-    }
-
-    /// Ends backoffs, abandons batches that no call waits for, and drops empty queues.
-    fn tidy_queues(&mut self, now: Instant) {
-        self.queues.retain(|route, queue| {
-            match queue.state {
-                State::InFlight => return true,
-                State::BackingOff(until) if until <= now => queue.state = State::Ready,
-                _ => {}
-            }
-            let abandoned = queue.batch.take_if(|batch| {
-                !batch
-                    .runs
-                    .iter()
-                    .any(|run| self.calls.contains_key(&run.call))
-            });
-            if let Some(sequence) = abandoned.and_then(|batch| batch.sequence) {
-                self.sequences.bump_epoch(route, sequence);
-            }
-            !queue.is_empty()
-        });
-    }
-
-    fn produce(
-        &mut self,
-        now: Instant,
-        node: NodeId,
-        address: Address,
-        mut routes: Vec<Route>,
-        timestamp: i64,
-    ) {
-        let transaction = match (self.sequences.mode, &self.config.transactions) {
-            (Mode::Transactional(Some(session)), Some(config)) => {
-                Some((Arc::clone(&config.id), session.protocol))
-            }
-            (Mode::Transactional(_), _) => return,
-            (Mode::Plain | Mode::Idempotent(_), _) => None,
-        };
-        if routes.iter().any(|route| self.lacks_producer_id(route)) {
-            if !std::mem::replace(&mut self.producer_id_in_flight, true) {
-                let node = Some(node.0);
-                self.effects
-                    .push(Effect::RequestProducerId(Peer { node, address }));
-            }
-            return;
-        }
-        // Oldest first, so that a busy partition cannot fill every request.
-        routes.sort_by_cached_key(|route| self.queues[route].runs().next().map(Run::first));
-        let mut room = self.config.max_request_size.min(MAX_REQUEST_BYTES);
-        let mut partitions = Vec::new();
-        for route in routes {
-            let is_suspect = self.suspect(&route).is_some();
-            let (Some(queue), Some(topic), Some(partition)) = (
-                self.queues.get_mut(&route),
-                self.cluster.topics.get_mut(&route.topic),
-                route.topic_partition(),
-            ) else {
-                continue;
-            };
-            let first = queue.waiting.front().and_then(|run| run.messages().next());
-            let least = match &queue.batch {
-                Some(batch) => batch.bytes.len(),
-                None => record_batch::encode::HEADER_BYTES + first.map_or(0, Message::size),
-            };
-            if least > room && !partitions.is_empty() {
-                continue;
-            }
-            let max_records = if is_suspect { 1 } else { queue.max_records() };
-            let batch = queue.batch.get_or_insert_with(|| {
-                topic.batch_built(&route);
-                let plan = Plan {
-                    max_bytes: topic.batch_size.min(room),
-                    max_records,
-                    timestamp,
-                    compression: self.config.compression,
-                    sequence: self.sequences.next(&route),
-                    is_transactional: transaction.is_some(),
-                };
-                self.encoder.encode(&mut queue.waiting, &plan)
-            });
-            room = room.saturating_sub(batch.bytes.len());
-            partitions.push((partition, batch.bytes.clone()));
-            queue.state = State::InFlight;
-            let request = self.in_flight.entry(node).or_insert_with(|| InFlight {
-                routes: Vec::new(),
-                sent: now,
-            });
-            request.routes.push(route);
-        }
-        self.effects.push(Effect::Produce(
-            node,
-            address,
-            Batches {
-                partitions,
-                transaction,
-            },
-        ));
-    }
-
-    fn lacks_producer_id(&self, route: &Route) -> bool {
-        self.sequences.mode == Mode::Idempotent(None) && self.sequences.next(route).is_none()
-    }
-
-    fn request_metadata(&mut self, routes: Vec<Route>) {
-        if !self.metadata_in_flight
-            && let Some(peer) = self.next_peer()
-        {
-            self.metadata_in_flight = true;
-            for route in &routes {
-                self.queue(route).state = State::AwaitingMetadata;
-            }
-            let topics = routes.into_iter().map(|route| route.topic).collect();
-            self.effects.push(Effect::RequestMetadata(peer, topics));
-        }
-    }
-
-    /// The broker for the next lookup.
-    pub(super) fn next_peer(&mut self) -> Option<Peer> {
-        self.cluster.next_peer(&self.config.bootstrap)
-    }
-
-    /// Whether a lookup that has failed `failures` times before has now tried every broker. One misconfigured broker must not
-    /// fail a call.
-    pub(super) fn tried_all_peers(&self, failures: u32) -> bool {
-        failures as usize + 1 >= self.cluster.brokers.len() + self.config.bootstrap.len()
+    const fn next_request(&mut self) -> RequestId {
+        self.requests += 1;
+        RequestId(self.requests)
     }
 
     fn routes_where(&self, is_wanted: impl Fn(&Route, &Queue) -> bool) -> Vec<Route> {
@@ -469,7 +352,7 @@ impl Writer {
 }
 
 /// The error for a record that must not be sent.
-fn invalid(message: &Message) -> Option<ErrorCode> {
+fn invalid(message: &View<'_>) -> Option<ErrorCode> {
     if message.size() > MAX_REQUEST_BYTES {
         Some(ErrorCode::MESSAGE_TOO_LARGE)
     } else if message

@@ -1,6 +1,6 @@
 //! What the broker cannot show: the bytes of a retry, the search for a rejected record, warnings and allocations.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -9,8 +9,8 @@ use record_batch::BatchHeader;
 
 use super::{SECOND, config, numbered};
 use crate::machine::{
-    CallId, Effect, Metadata, Produced, ProducerId, ProducerMachine, Protocol, Request, Response,
-    Session,
+    CallId, Effect, Leaders, Metadata, Produced, ProducerId, ProducerMachine, Protocol, Request,
+    RequestId, Response, Session,
 };
 use crate::{Member, Message, ProduceError, SendFailure, Transaction, TransactionConfig};
 
@@ -24,6 +24,9 @@ struct Harness {
     timestamp: i64,
     results: Vec<(u64, Result<(), SendFailure>)>,
     warnings: usize,
+    /// The latest Metadata request, and the Produce requests without a response.
+    lookup: Option<RequestId>,
+    in_flight: VecDeque<RequestId>,
 }
 
 impl Harness {
@@ -37,6 +40,8 @@ impl Harness {
             timestamp: 0,
             results: Vec::new(),
             warnings: 0,
+            lookup: None,
+            in_flight: VecDeque::new(),
         }
     }
 
@@ -44,11 +49,23 @@ impl Harness {
         self.machine.send(self.now, CallId(call), messages);
     }
 
+    fn advance(&mut self) -> Vec<Effect> {
+        let effects = self.machine.advance(self.now, self.timestamp, &|_| true);
+        for effect in &effects {
+            match effect {
+                Effect::RequestMetadata(id, ..) => self.lookup = Some(*id),
+                Effect::Produce(id, ..) => self.in_flight.push_back(*id),
+                _ => {}
+            }
+        }
+        effects
+    }
+
     /// Advances to the next Produce request, which is empty if the machine becomes idle.
     fn produce(&mut self) -> Vec<(TopicPartition, Bytes)> {
         loop {
             (self.now, self.timestamp) = (self.now + 2 * SECOND, self.timestamp + 1);
-            let effects = self.machine.advance(self.now, self.timestamp);
+            let effects = self.advance();
             if effects.is_empty() {
                 return Vec::new();
             }
@@ -59,7 +76,7 @@ impl Harness {
                         .machine
                         .writer()
                         .producer_id_received(self.now, Ok(self.producer_id)),
-                    Effect::Produce(_, _, batches) => return batches.partitions,
+                    Effect::Produce(.., batches) => return batches.partitions,
                     Effect::CompleteSend(CallId(call), result) => self.results.push((call, result)),
                     Effect::IdempotenceUnavailable(_) => self.warnings += 1,
                     _ => {}
@@ -75,16 +92,22 @@ impl Harness {
 
     fn describe_leaders(&mut self, leaders: Vec<Option<NodeId>>) {
         let brokers = BTreeMap::from([(NODE, Address::new("node-1", 9092))]);
-        let topics = BTreeMap::from([("out".into(), Ok(leaders))]);
+        let topics = BTreeMap::from([(
+            "out".into(),
+            Ok(Leaders {
+                id: None,
+                nodes: leaders,
+            }),
+        )]);
         let metadata = Metadata { brokers, topics };
         self.machine
             .writer()
-            .metadata_received(self.now, Ok(metadata));
+            .metadata_received(self.now, self.lookup.unwrap(), Ok(metadata));
     }
 
     fn respond(&mut self, request: &[(TopicPartition, Bytes)], code: ErrorCode) {
         let result = match code {
-            ErrorCode::NONE => Ok(()),
+            ErrorCode::NONE => Ok(None),
             code => Err(ProduceError::from_code(&"out".into(), code, None)),
         };
         let partitions = request
@@ -95,6 +118,7 @@ impl Harness {
         self.machine.writer().produced(
             self.now,
             NODE,
+            self.in_flight.pop_front().unwrap(),
             Ok(Produced {
                 partitions,
                 throttle,
@@ -131,9 +155,9 @@ fn t05_a_batch_that_may_be_written_stays_in_a_partition_that_stale_metadata_omit
     );
     let first = test.produce();
     test.respond(&first, ErrorCode::NOT_LEADER_OR_FOLLOWER);
-    for _ in 0..2 {
+    for _ in 0..20 {
         test.now += 2 * SECOND;
-        let effects = test.machine.advance(test.now, 0);
+        let effects = test.advance();
         assert!(
             matches!(effects.last(), Some(Effect::RequestMetadata(..))),
             "{effects:?}"
@@ -197,7 +221,7 @@ fn only_failures_of_init_producer_id_count_towards_the_fallback() {
     let (mut lookups, mut rejections) = (0, 0);
     while test.warnings == 0 {
         test.now += 2 * SECOND;
-        for effect in test.machine.advance(test.now, 0) {
+        for effect in test.advance() {
             match effect {
                 Effect::RequestMetadata(..) => {
                     lookups += 1;
@@ -232,7 +256,7 @@ fn records_that_are_rerouted_during_add_partitions_abort_the_transaction() {
     let mut announced = Vec::new();
     for _ in 0..20 {
         test.now += SECOND;
-        for effect in test.machine.advance(test.now, 0) {
+        for effect in test.advance() {
             let response = match effect {
                 Effect::RequestMetadata(..) if announced.is_empty() => {
                     test.describe_leaders(vec![None; 12]);

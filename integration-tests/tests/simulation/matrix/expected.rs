@@ -4,7 +4,7 @@
 
 use actor_kit::{Sweep, sweep};
 
-use super::axes::{Api, Broker, Cluster, Handler, Link, Load, Scenario, Slots, Timing, Topic};
+use super::axes::{Api, Handler, Link, Load, Scenario, Slots, Timing};
 use super::promises::Breach;
 
 pub(super) struct Expected {
@@ -89,29 +89,6 @@ const EXPECTED: &[Expected] = &[
             Breach::BystanderSlowed,
             Breach::TwinTooSlow,
             Breach::SlowAfterTrouble,
-        ],
-    },
-    // A lookup at a frozen broker stops the outputs for the other brokers.
-    Expected {
-        id: "W02",
-        example: "api=Transform,broker=FrozenNode",
-        applies: |scenario| scenario.api.has_outputs() && scenario.broker == Broker::FrozenNode,
-        breaches: &[Breach::BystanderStarved, Breach::BystanderSlowed],
-    },
-    // A request at which the broker closes the connection is sent again unchanged.
-    Expected {
-        id: "M16",
-        example: "api=Transform,load=FanOut,cluster=RequestLimit",
-        applies: |scenario| {
-            scenario.cluster == Cluster::RequestLimit
-                && (scenario.load == Load::FanOut || scenario.topic == Topic::RejectedOutputs)
-        },
-        breaches: &[
-            Breach::Hangs,
-            Breach::Ended,
-            Breach::StallUnexplained,
-            Breach::TwinTooSlow,
-            Breach::FalseCause,
         ],
     },
     // After an outage with plain errors or a bad record, a sink keeps searching its batches for bad records, in small writes.

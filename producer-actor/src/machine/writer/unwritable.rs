@@ -67,8 +67,10 @@ impl Writer {
         if is_rejection && self.is_watched() {
             self.note_rejecting(route, error);
             let queue = self.queue(route);
-            let sent = queue.batch.take().into_iter().flat_map(|batch| batch.runs);
-            for run in sent.chain(std::mem::take(&mut queue.waiting)) {
+            let sent = std::mem::take(&mut queue.sent)
+                .into_iter()
+                .flat_map(|batch| batch.runs);
+            for run in sent.chain(queue.waiting.take_all()) {
                 self.fail_records(run.call, run.indices.into_iter(), error);
             }
         } else {

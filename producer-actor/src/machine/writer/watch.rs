@@ -166,9 +166,15 @@ impl Writer {
     /// Whether a request that the queue waits for has had no response for half of the transaction timeout.
     fn is_silent(&self, now: Instant, route: &Route, timeout: Duration) -> bool {
         let leader = self.cluster.leader(route).map(|(node, _)| node);
-        self.in_flight.iter().any(|(node, request)| {
-            now.saturating_duration_since(request.sent) >= timeout / 2
-                && (leader == Some(*node) || request.routes.contains(route))
+        self.brokers.iter().any(|(node, broker)| {
+            broker
+                .busy_since()
+                .is_some_and(|since| now.saturating_duration_since(since) >= timeout / 2)
+                && (leader == Some(*node)
+                    || broker
+                        .in_flight
+                        .iter()
+                        .any(|request| request.routes.contains(route)))
         })
     }
 

@@ -1,0 +1,336 @@
+//! What the writer needs before it can send a batch: the leader, a connection and a producer id.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use kafka_types::{Address, ErrorCode, NodeId, Peer};
+use kafka_wire::WireError;
+
+use super::Writer;
+use crate::ProduceError;
+use crate::machine::brokers::Broker;
+use crate::machine::queue::{Route, State};
+use crate::machine::sequences::Mode;
+use crate::machine::{Effect, Metadata, ProducerId, RequestId};
+
+/// After this time without a Metadata response, another broker is tried too. It doubles each time, for the sake of slow links.
+const FAILOVER: Duration = Duration::from_secs(1);
+/// How often InitProducerId may fail without a stated cause before the producer writes without idempotence. Some
+/// Kafka-compatible services never succeed.
+const PRODUCER_ID_RETRIES: u32 = 10;
+
+#[derive(Debug, Default)]
+pub(super) struct Lookups {
+    in_flight: BTreeMap<RequestId, (Address, Instant)>,
+    /// The request whose response counts, and when another one replaces it.
+    current: Option<(RequestId, Instant)>,
+    failovers: u32,
+    /// The topics to refresh. Their known leaders stay in use meanwhile.
+    stale: BTreeSet<Arc<str>>,
+    /// Those of them that the current request includes.
+    refreshing: BTreeSet<Arc<str>>,
+    /// The time for the fastest lookup or connection.
+    fastest: Option<Duration>,
+}
+
+impl Lookups {
+    pub(super) fn next_timeout(&self, now: Option<Instant>) -> Option<Instant> {
+        self.current.map(|(_, at)| at).filter(|at| Some(*at) > now)
+    }
+
+    /// An upper bound on the network's round trip.
+    pub(super) fn round_trip(&self) -> Duration {
+        self.fastest.unwrap_or_default()
+    }
+
+    fn measure(&mut self, time: Duration) {
+        self.fastest = Some(self.fastest.map_or(time, |fastest| fastest.min(time)));
+    }
+
+    fn awaits(&self, peer: &Peer) -> bool {
+        self.in_flight
+            .values()
+            .any(|(address, _)| *address == peer.address)
+    }
+}
+
+impl Writer {
+    /// Notes that the topic has received a record, and returns its partition count.
+    pub(super) fn use_topic(&mut self, now: Instant, name: &Arc<str>) -> Option<i32> {
+        let topic = self.cluster.topics.get_mut(name)?;
+        topic.used = now;
+        if now - topic.updated > self.config.metadata_max_age {
+            topic.updated = now;
+            self.lookups.stale.insert(Arc::clone(name));
+        }
+        topic.count()
+    }
+
+    pub(super) fn expire_topics(&mut self, now: Instant) {
+        let has_records = |topic: &Arc<str>| {
+            let mut routes = self.queues.range(
+                Route {
+                    topic: Arc::clone(topic),
+                    partition: None,
+                }..,
+            );
+            routes
+                .next()
+                .is_some_and(|(route, _)| route.topic == *topic)
+        };
+        self.cluster
+            .expire(now, self.config.metadata_max_age, has_records);
+    }
+
+    pub(super) fn request_metadata(&mut self, now: Instant, leaderless: &[Route]) {
+        let peer = match self.lookups.current {
+            None if leaderless.is_empty() && self.lookups.stale.is_empty() => None,
+            None => self.next_peer(),
+            Some((_, failover)) if now < failover => None,
+            Some(_) => self
+                .cluster
+                .next_peer(&self.config.bootstrap, |peer| !self.lookups.awaits(peer)),
+        };
+        let Some(peer) = peer else { return };
+        for route in leaderless {
+            self.queue(route).state = State::AwaitingMetadata;
+        }
+        let waiting = self.routes_where(|_, queue| queue.state == State::AwaitingMetadata);
+        let (id, lookups) = (self.next_request(), &mut self.lookups);
+        lookups.refreshing.append(&mut lookups.stale);
+        let topics = waiting
+            .into_iter()
+            .map(|route| route.topic)
+            .chain(lookups.refreshing.iter().cloned())
+            .collect();
+        lookups.failovers = lookups.current.map_or(0, |_| lookups.failovers + 1);
+        let patience = FAILOVER.max(2 * lookups.round_trip()) * (1 << lookups.failovers.min(6));
+        lookups.current = Some((id, now + patience));
+        lookups.in_flight.insert(id, (peer.address.clone(), now));
+        self.effects.push(Effect::RequestMetadata(id, peer, topics));
+    }
+
+    /// The broker for the next lookup. One that seems silent is chosen only if there is no other.
+    pub(in crate::machine) fn next_peer(&mut self) -> Option<Peer> {
+        let (now, bootstrap) = (self.now?, &self.config.bootstrap);
+        let is_silent = |broker: &Broker| {
+            broker
+                .busy_since()
+                .is_some_and(|since| now - since > FAILOVER)
+        };
+        let silent = self
+            .cluster
+            .brokers
+            .iter()
+            .filter(|(node, _)| self.brokers.get(node).is_some_and(is_silent));
+        let silent = BTreeSet::from_iter(silent.map(|(_, address)| address.clone()));
+        let responsive = self.cluster.next_peer(bootstrap, |peer| {
+            !self.lookups.awaits(peer) && !silent.contains(&peer.address)
+        });
+        responsive.or_else(|| self.cluster.next_peer(bootstrap, |_| true))
+    }
+
+    /// Whether a lookup that has failed `failures` times before has now tried every broker. One misconfigured broker must not
+    /// fail a call.
+    pub(in crate::machine) fn tried_all_peers(&self, failures: u32) -> bool {
+        failures as usize + 1 >= self.cluster.brokers.len() + self.config.bootstrap.len()
+    }
+
+    pub(crate) fn connected(&mut self, now: Instant, node: NodeId, result: Result<(), WireError>) {
+        self.set_time(now);
+        let broker = self.brokers.entry(node).or_default();
+        let since = broker.connecting_since.take().unwrap_or(now);
+        let Err(source) = result else {
+            return self.lookups.measure(now - since);
+        };
+        broker.failed_at = Some(now);
+        let is_its = |route: &Route| {
+            self.cluster
+                .leader(route)
+                .is_some_and(|(leader, _)| leader == node)
+        };
+        for route in self.routes_where(|route, queue| queue.state == State::Ready && is_its(route))
+        {
+            self.cluster.forget_leader(&route);
+            self.retry_or_fail(now, &route, ProduceError::from_wire(&route.topic, &source));
+        }
+    }
+
+    pub(super) fn lacks_producer_id(&self, route: &Route) -> bool {
+        self.sequences.mode == Mode::Idempotent(None) && self.sequences.next(route).is_none()
+    }
+
+    pub(crate) fn metadata_received(
+        &mut self,
+        now: Instant,
+        id: RequestId,
+        response: Result<Metadata, WireError>,
+    ) {
+        self.set_time(now);
+        if let Some((_, sent)) = self.lookups.in_flight.remove(&id)
+            && response.is_ok()
+        {
+            self.lookups.measure(now - sent);
+        }
+        if self
+            .lookups
+            .current
+            .take_if(|(current, _)| *current == id)
+            .is_none()
+        {
+            return;
+        }
+        self.lookups.refreshing.clear();
+        let waiting = self.routes_where(|_, queue| queue.state == State::AwaitingMetadata);
+        let metadata = match response {
+            Ok(metadata) => metadata,
+            Err(error) => return self.lookup_failed(now, &waiting, &error),
+        };
+        self.set_brokers(metadata.brokers);
+        let mut errors = BTreeMap::new();
+        for (topic, leaders) in metadata.topics {
+            match leaders {
+                Ok(leaders) => {
+                    self.missing_topics.remove(&topic);
+                    let random = self.jitter.next();
+                    self.cluster
+                        .set_leaders(now, &topic, leaders, self.config.batch_size, random);
+                    self.reroute(now, &topic);
+                }
+                Err(code) => {
+                    self.cluster.topics.remove(&topic);
+                    errors.insert(topic, code);
+                }
+            }
+        }
+        for route in waiting {
+            if self.cluster.leader(&route).is_some() || self.queue(&route).is_empty() {
+                self.queue(&route).state = State::Ready;
+                continue;
+            }
+            let code = match errors.get(&route.topic) {
+                Some(code) => *code,
+                None if route.partition.is_some() && self.is_missing(&route) => {
+                    ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+                }
+                None => ErrorCode::LEADER_NOT_AVAILABLE,
+            };
+            let error = ProduceError::from_code(&route.topic, code, None);
+            self.retry_or_fail(now, &route, error);
+        }
+    }
+
+    /// Whether the topic is known, and the route is none of its partitions.
+    fn is_missing(&self, route: &Route) -> bool {
+        self.cluster.topics.contains_key(&route.topic) && !self.cluster.has(route)
+    }
+
+    fn lookup_failed(&mut self, now: Instant, waiting: &[Route], source: &WireError) {
+        for route in waiting {
+            let error = ProduceError::from_wire(&route.topic, source);
+            let earlier = self.suspect(route).map_or(0, |suspect| suspect.failures);
+            let failures = self.queue(route).failures.saturating_add(earlier);
+            if error.is_transient() || !self.tried_all_peers(failures) {
+                self.back_off(now, route, error);
+            } else {
+                self.fail_queue(now, route, &error);
+            }
+        }
+    }
+
+    /// Places the records of a topic that have no partition yet, or whose partition does not exist.
+    fn reroute(&mut self, now: Instant, topic: &Arc<str>) {
+        let is_stray =
+            |writer: &Self, route: &Route| route.topic == *topic && writer.is_missing(route);
+        let strays = self
+            .routes_where(|route, queue| queue.state != State::InFlight && is_stray(self, route));
+        // An open transaction must write only to the partitions that it has announced, so the next one places the records.
+        if matches!(self.sequences.mode, Mode::Transactional(Some(_))) {
+            let error = ProduceError::Rejected {
+                topic: Arc::clone(topic),
+                code: ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+                reason: None,
+            };
+            return strays
+                .iter()
+                .for_each(|route| self.fail_queue(now, route, &error));
+        }
+        let id = self.cluster.topics.get(topic).and_then(|topic| topic.id);
+        for route in strays {
+            // Only a new topic id shows that a batch in doubt has gone with its partition, and cannot be written twice.
+            while let Some(batch) = self
+                .queue(&route)
+                .sent
+                .pop_back_if(|batch| id.is_some() && batch.header.topic_id != id)
+            {
+                self.requeue(&route, batch);
+            }
+            for run in self.queue(&route).waiting.take_all() {
+                if self.calls.contains_key(&run.call) {
+                    self.place(now, run.call, &run.list, run.indices.into_iter());
+                }
+            }
+        }
+        // The records that are still outside the topic have named their partition.
+        for route in self.routes_where(|route, _| is_stray(self, route)) {
+            let Some(partition) = route
+                .partition
+                .filter(|_| self.queues[&route].state != State::InFlight)
+            else {
+                continue;
+            };
+            for run in self.queue(&route).waiting.take_all() {
+                let topic = Arc::clone(topic);
+                let error = ProduceError::UnknownPartition { topic, partition };
+                self.fail_records(run.call, run.indices.into_iter(), &error);
+            }
+        }
+    }
+
+    pub(crate) fn producer_id_received(
+        &mut self,
+        now: Instant,
+        response: Result<Result<ProducerId, ErrorCode>, WireError>,
+    ) {
+        self.producer_id_in_flight = false;
+        if self.sequences.mode == Mode::Plain {
+            return;
+        }
+        let waiting = self.routes_where(|route, queue| {
+            queue.state == State::Ready && self.lacks_producer_id(route)
+        });
+        let is_transient = match response {
+            Ok(Err(code)) if code.is_unexplained() => {
+                self.producer_id_failures += 1;
+                self.producer_id_failures <= PRODUCER_ID_RETRIES
+            }
+            Ok(Err(code)) => code.is_retriable(),
+            _ => false,
+        };
+        match response {
+            Ok(Ok(producer)) => {
+                self.sequences.mode = Mode::Idempotent(Some(producer));
+                self.producer_id_failures = 0;
+            }
+            Ok(Err(code)) if is_transient => {
+                for route in waiting {
+                    let error =
+                        ProduceError::from_code(&route.topic, code, Some("InitProducerId failed"));
+                    self.back_off(now, &route, error);
+                }
+            }
+            Ok(Err(code)) => self.disable_idempotence(code),
+            Err(WireError::UnsupportedVersion { .. }) => {
+                self.disable_idempotence(ErrorCode::UNSUPPORTED_VERSION)
+            }
+            Err(error) => self.lookup_failed(now, &waiting, &error),
+        }
+    }
+
+    pub(super) fn disable_idempotence(&mut self, code: ErrorCode) {
+        if std::mem::replace(&mut self.sequences.mode, Mode::Plain) != Mode::Plain {
+            self.effects.push(Effect::IdempotenceUnavailable(code));
+        }
+    }
+}
