@@ -68,9 +68,10 @@ section! {
     "connections.max.idle.ms" => pub connections_max_idle: Option<Duration>
         = OrMinusOne::new(Span::long_ms(0), "never"), Some(Duration::from_secs(540));
 
-    /// The socket's send buffer in bytes.
+    /// The socket's send buffer in bytes. Java's default of 131072 would limit writes to about 2 MB/s per broker at a round trip of
+    /// 100 ms.
     "send.buffer.bytes" => pub send_buffer_bytes: Option<u32>
-        = OrMinusOne::new(Number::int(1), "OS default"), Some(131_072);
+        = OrMinusOne::new(Number::int(1), "OS default"), None;
 
     /// The socket's receive buffer in bytes. Java's default of 65536 would limit throughput to about 1 MB/s at a round
     /// trip of 100 ms.

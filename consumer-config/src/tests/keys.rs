@@ -62,7 +62,7 @@ reconnect.backoff.max.ms | 1000 | 0 ~ 9223372036854775807 | -1 ~ x
 socket.connection.setup.timeout.ms | 10000 | 1 ~ 9223372036854775807 | 0 ~ -1
 socket.connection.setup.timeout.max.ms | 30000 | 1 ~ 9223372036854775807 | 0 ~ -1
 connections.max.idle.ms | 540000 | 0 ~ -1 ~ -7 -> -1 ~ 9223372036854775807 | x ~ 9223372036854775808
-send.buffer.bytes | 131072 | -1 ~ 1 ~ 2147483647 | 0 ~ -2 ~ 2147483648
+send.buffer.bytes | -1 | -1 ~ 1 ~ 2147483647 | 0 ~ -2 ~ 2147483648
 receive.buffer.bytes | -1 | -1 ~ 1 ~ 65536 | 0 ~ -2 ~ 2147483648
 metadata.max.age.ms | 300000 | 0 ~ 9223372036854775807 | -1 ~ x
 metadata.recovery.strategy | rebootstrap | none ~ NONE -> none ~ Rebootstrap -> rebootstrap | ∅ ~ retry
