@@ -31,14 +31,6 @@ impl Dialect {
         }
     }
 
-    /// The key that `name` sets.
-    pub(super) fn translate(self, name: &str) -> &str {
-        match (self, name) {
-            (Self::Librdkafka, "compression.codec") => "compression.type",
-            _ => name,
-        }
-    }
-
     /// The status of a key without a field, if this dialect changes it. Unsigned tokens are never sent, and OAUTHBEARER
     /// without another source of tokens is still rejected.
     pub(super) fn status_of(self, name: &str) -> Option<KeyStatus> {

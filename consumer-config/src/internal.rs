@@ -11,6 +11,18 @@ pub use crate::security::registry::{build as build_registry, builder as registry
 pub use crate::security::secured;
 use crate::{ConfigError, ConfigErrors, ConsumerConfig};
 
+pub use crate::producer::ProducerKey;
+
+/// Whether the configuration was written for librdkafka, by choice or by the look of its keys.
+pub fn is_librdkafka(config: &ConsumerConfig) -> bool {
+    config.source.dialect.is_librdkafka()
+}
+
+/// Whether a source has set this field.
+pub fn is_set(config: &ConsumerConfig, key: &str) -> bool {
+    config.is_given(key)
+}
+
 /// Whether this key is set, and has no effect.
 pub fn skips(config: &ConsumerConfig, key: &str) -> bool {
     config.skipped.contains(key)

@@ -102,6 +102,7 @@ pub struct ConsumerConfig {
     /// The keys that were set, even to their defaults. Some keys must not be set together with others.
     given: BTreeSet<&'static str>,
     skipped: BTreeSet<String>,
+    producer_values: BTreeMap<producer::ProducerKey, (&'static str, Secret)>,
     findings: BTreeMap<&'static str, source::Finding>,
     source: source::Source,
     /// Set by the builder; it has no key.

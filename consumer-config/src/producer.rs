@@ -27,3 +27,46 @@ section! {
     /// suffix.
     "transactional.id" => pub transactional_id: Option<String> as Option<&str> = Optional(Text::ANY), None;
 }
+
+/// The settings that a consumer skips, and whose values are kept for a producer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[doc(hidden)]
+pub enum ProducerKey {
+    BatchSize,
+    BufferKibibytes,
+    DeliveryTimeout,
+    Gapless,
+    Idempotence,
+    Linger,
+    MaxBlock,
+    MaxInFlight,
+    MessageMaxBytes,
+    TwoPhaseCommit,
+}
+
+impl ProducerKey {
+    /// The setting that has this name in Java or librdkafka.
+    pub fn named(name: &str) -> Option<Self> {
+        Some(match name.strip_prefix("topic.").unwrap_or(name) {
+            "batch.size" => Self::BatchSize,
+            "queue.buffering.max.kbytes" => Self::BufferKibibytes,
+            "delivery.timeout.ms" | "message.timeout.ms" => Self::DeliveryTimeout,
+            "enable.gapless.guarantee" => Self::Gapless,
+            "enable.idempotence" => Self::Idempotence,
+            "linger.ms" | "queue.buffering.max.ms" => Self::Linger,
+            "max.block.ms" => Self::MaxBlock,
+            "max.in.flight.requests.per.connection" | "max.in.flight" => Self::MaxInFlight,
+            "message.max.bytes" => Self::MessageMaxBytes,
+            "transaction.two.phase.commit.enable" => Self::TwoPhaseCommit,
+            _ => return None,
+        })
+    }
+}
+
+/// The key that `name` sets. Unlike other aliases, the two names of the codec may disagree, and the later one applies.
+pub(super) fn field_of(name: &str) -> &str {
+    match name {
+        "compression.codec" => "compression.type",
+        _ => name,
+    }
+}

@@ -10,6 +10,7 @@ use super::compat::java::BYTES_ONLY;
 use super::error::{ConfigError, ConfigErrors, ConfigWarning};
 use super::key::{self, ConfigKey, KeyStatus, Slot};
 use super::{ConsumerConfig, Secret, compat, dialect, providers, verification};
+use crate::producer;
 
 /// librdkafka has both keys, so their values may differ. The first has the meaning that the second has here.
 const PRECEDENCE: (&str, &str) = ("socket.timeout.ms", "request.timeout.ms");
@@ -90,7 +91,11 @@ fn trim(value: &str) -> &str {
 impl ConsumerConfig {
     /// Adds an entry to the current source. Placeholders wait for [`Self::resolve`].
     pub(super) fn insert(&mut self, name: &str, value: &str) -> Result<(), ConfigError> {
-        let (key, text) = (key::find(self.source.dialect.translate(name))?, trim(value));
+        let (key, text) = (key::find(producer::field_of(name))?, trim(value));
+        if let Some(setting) = producer::ProducerKey::named(name) {
+            self.producer_values
+                .insert(setting, (key.name, Secret::new(text)));
+        }
         match key.slot {
             _ if key.name == providers::KEY => self.source.providers.set(name, text)?,
             _ if name == verification::KEY
@@ -299,6 +304,23 @@ impl ConsumerConfig {
         Ok(())
     }
 
+    /// The name under which a producer's setting was last set, and its expanded value.
+    #[doc(hidden)]
+    pub fn producer_value(
+        &self,
+        setting: producer::ProducerKey,
+    ) -> Result<Option<(&'static str, String)>, ConfigError> {
+        let Some(&(key, ref template)) = self.producer_values.get(&setting) else {
+            return Ok(None);
+        };
+        let value = self
+            .source
+            .providers
+            .expand(template.expose())
+            .map_err(|reason| ConfigError::Unusable { key, reason })?;
+        Ok(Some((key, trim(&value).to_owned())))
+    }
+
     /// The names and expanded values under one of the registry's prefix keys.
     #[cfg(feature = "schema-registry")]
     pub(crate) fn registry_family(
@@ -380,6 +402,7 @@ impl ConsumerConfig {
             self.given.insert(verification::KEY);
         }
         self.skipped.extend(later.skipped.iter().cloned());
+        self.producer_values.extend(later.producer_values.clone());
         self.source.providers.override_with(&later.source.providers);
         self.source.refresh.override_with(later.source.refresh);
         self.source.resembles_librdkafka |= later.source.resembles_librdkafka;

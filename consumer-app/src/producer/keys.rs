@@ -4,16 +4,17 @@
 
 use std::time::Duration;
 
-use consumer_config::internal::skips;
+use consumer_config::internal::{ProducerKey, is_librdkafka, skips};
 use producer_actor::{Compression, Partitioner, ProducerConfig, TransactionConfig};
 use tracing::warn;
 
 use super::Writes;
 use crate::config::ConsumerConfig;
 
+const LIBRDKAFKA_REQUEST_SIZE: u32 = 1_000_000;
 const DEFAULT_TRANSACTION_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Dead letters alone use none of the keys, so that a value meant for another producer cannot stop such a processor.
+/// Dead letters alone use only a valid request size, so that a value meant for another producer cannot stop such a processor.
 ///
 /// # Errors
 /// The rule that a value breaks.
@@ -23,6 +24,12 @@ pub(crate) fn apply(
     producer: &mut ProducerConfig,
 ) -> Result<(), &'static str> {
     producer.idempotence = true;
+    producer.max_in_flight_bytes =
+        usize::try_from(config.buffer_memory() / 4).unwrap_or(usize::MAX);
+    let request_size = max_request_size(config);
+    if let Ok(Some(size)) = request_size {
+        (producer.max_request_size, producer.batch_size) = (size, producer.batch_size.min(size));
+    }
     if writes == Writes::DeadLetters {
         return Ok(());
     }
@@ -31,7 +38,7 @@ pub(crate) fn apply(
         .map(str::to_ascii_lowercase)
         .as_deref()
     {
-        None | Some("none") => Compression::None,
+        None | Some("none" | "inherit") => Compression::None,
         Some("gzip") => Compression::Gzip,
         Some("snappy") => Compression::Snappy,
         Some("lz4") => Compression::Lz4,
@@ -39,11 +46,7 @@ pub(crate) fn apply(
         Some(_) => return Err("compression.type must be none, gzip, snappy, lz4 or zstd"),
     };
     partitioner(config)?;
-    if let Some(text) = config.max_request_size() {
-        producer.max_request_size =
-            positive(text).ok_or("max.request.size must be from 1 to 2147483647")? as usize;
-        producer.batch_size = producer.batch_size.min(producer.max_request_size);
-    }
+    request_size?;
     if writes == Writes::Transactions {
         let timeout = transaction_timeout(config)?;
         let id = transactional_id(config);
@@ -113,6 +116,22 @@ pub(crate) fn transactional_id(config: &ConsumerConfig) -> String {
 /// The settings are validated without a producer, which starts later.
 pub(crate) fn violation(config: &ConsumerConfig, writes: Writes) -> Option<&'static str> {
     apply(config, writes, &mut ProducerConfig::new(Vec::new())).err()
+}
+
+fn max_request_size(config: &ConsumerConfig) -> Result<Option<usize>, &'static str> {
+    if let Some(text) = config.max_request_size() {
+        return Ok(Some(
+            positive(text).ok_or("max.request.size must be from 1 to 2147483647")? as usize,
+        ));
+    }
+    let limit = config
+        .producer_value(ProducerKey::MessageMaxBytes)
+        .ok()
+        .flatten()
+        .and_then(|(_, text)| positive(&text));
+    Ok(limit
+        .or(is_librdkafka(config).then_some(LIBRDKAFKA_REQUEST_SIZE))
+        .map(|size| size as usize))
 }
 
 fn positive(text: &str) -> Option<u32> {

@@ -174,7 +174,7 @@ fn a_guessed_dialect_keeps_the_partitioner_and_rejects_token_keys() {
     let mut config = layered("queued.min.messages=1 compression.codec=lz4");
     assert_eq!(
         (config.partitioner(), config.compression_type()),
-        (None, None)
+        (None, Some("lz4"))
     );
     assert!(config.set("sasl.oauthbearer.config", "a").is_err());
 }
