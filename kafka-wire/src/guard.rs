@@ -49,6 +49,7 @@ pub fn response(api: ApiKey) -> Option<&'static Schema> {
     match api {
         ApiKey::ApiVersions => Some(&API_VERSIONS),
         ApiKey::Produce => Some(&PRODUCE),
+        ApiKey::CreateTopics => Some(&produce::CREATE_TOPICS),
         ApiKey::InitProducerId => Some(&INIT_PRODUCER_ID),
         ApiKey::AddPartitionsToTxn => Some(&ADD_PARTITIONS_TO_TXN),
         ApiKey::AddOffsetsToTxn => Some(&ADD_OFFSETS_TO_TXN),

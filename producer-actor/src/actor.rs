@@ -1,5 +1,7 @@
 //! The shell: sends the machine's requests on pooled connections and completes the callers' futures.
 
+pub(crate) mod feed;
+
 use std::collections::BTreeMap;
 use std::time::UNIX_EPOCH;
 
@@ -24,6 +26,7 @@ type Reply<E> = oneshot::Sender<Result<(), E>>;
 /// The producer's actor. Start it with [`Producer::start`](crate::Producer::start).
 pub struct ProducerActor {
     machine: ProducerMachine,
+    pub(crate) feed: Option<feed::Feed>,
     sends: BTreeMap<CallId, Reply<SendFailure>>,
     transactions: BTreeMap<CallId, Reply<TransactionError>>,
     reports: BTreeMap<CallId, oneshot::Sender<WriteReport>>,
@@ -41,6 +44,7 @@ impl ProducerActor {
     pub fn new(config: ProducerConfig, link_options: LinkOptions, seed: u64) -> Self {
         Self {
             machine: ProducerMachine::new(config, seed),
+            feed: None,
             sends: BTreeMap::new(),
             transactions: BTreeMap::new(),
             reports: BTreeMap::new(),
@@ -60,7 +64,12 @@ impl ProducerActor {
         self
     }
 
+    pub(crate) const fn config(&self) -> &ProducerConfig {
+        self.machine.config()
+    }
+
     fn advance(&mut self, ctx: &mut Context<Self>) {
+        self.begin_round();
         let timestamp = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
         let is_open = |address: &_| self.leaders.open(address).is_some();
         for effect in
@@ -77,6 +86,7 @@ impl ProducerActor {
             .into_iter()
             .flatten()
             .chain(self.machine.next_timeout())
+            .chain(self.end_round(ctx))
             .min();
         self.alarm.set(next, ctx, |actor, ctx| {
             actor.alarm.rang();
@@ -152,6 +162,11 @@ impl ProducerActor {
                 );
             }
             Effect::CompleteSend(id, result) => complete(&mut self.sends, id, result),
+            Effect::Opened(id) => {
+                if let Some(feed) = &mut self.feed {
+                    feed.opened(id);
+                }
+            }
             Effect::Report(id, report) => {
                 if let Some(reporter) = self.reports.remove(&id) {
                     // The caller may have dropped its future.

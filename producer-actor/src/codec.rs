@@ -23,14 +23,14 @@ use crate::ProduceError;
 use crate::machine::{Batches, Leaders, Metadata, Produced, ProducerId, Protocol};
 
 /// Version 4 introduced `allow_auto_topic_creation`.
-const METADATA_VERSIONS: VersionRange = versions(4, 13);
+pub(crate) const METADATA_VERSIONS: VersionRange = versions(4, 13);
 
 /// The Produce version from which CORRUPT_MESSAGE means only damage in transit, which a retry cures (KIP-467).
 const INVALID_RECORD_SINCE: i16 = 8;
 
 const ACKS_ALL: i16 = -1;
 
-const fn versions(min: i16, max: i16) -> VersionRange {
+pub(crate) const fn versions(min: i16, max: i16) -> VersionRange {
     VersionRange { min, max }
 }
 
@@ -44,15 +44,15 @@ const fn produce_versions(protocol: Option<Protocol>) -> VersionRange {
     }
 }
 
-fn text(text: &str) -> StrBytes {
+pub(crate) fn text(text: &str) -> StrBytes {
     text.to_owned().into()
 }
 
-fn topic_name(name: &str) -> TopicName {
+pub(crate) fn topic_name(name: &str) -> TopicName {
     TopicName(text(name))
 }
 
-fn millis(duration: Duration) -> i32 {
+pub(crate) fn millis(duration: Duration) -> i32 {
     duration.as_millis().try_into().unwrap_or(i32::MAX)
 }
 
@@ -69,7 +69,7 @@ fn by_topic<'a, T>(
         .map(|(name, entries)| (topic_name(name), entries))
 }
 
-async fn call<R: Request<Response: Send + 'static>>(
+pub(crate) async fn call<R: Request<Response: Send + 'static>>(
     client: &ControlClient,
     (api, ours): (ApiKey, VersionRange),
     request: R,

@@ -38,6 +38,9 @@ pub struct ProducerConfig {
     pub max_in_flight: usize,
     /// A broker gets a further request only while all requests in flight have fewer bytes than this.
     pub max_in_flight_bytes: usize,
+    /// The settings for an application's records, which arrive through the [intake](crate::intake).
+    #[doc(hidden)]
+    pub intake: IntakeConfig,
     /// Makes the producer transactional. It then writes only through [`transact`](crate::Producer::transact).
     pub transactions: Option<TransactionConfig>,
     /// What happens to the records for a topic that is missing or denied.
@@ -81,11 +84,33 @@ impl ProducerConfig {
             max_request_size: 4 << 20,
             max_in_flight: 5,
             max_in_flight_bytes: 16 << 20,
+            intake: IntakeConfig {
+                memory: 48 << 20,
+                max_block: Duration::from_secs(60),
+                deadline: Some(Duration::from_secs(120)),
+                linger: Duration::ZERO,
+                needs_idempotence: false,
+            },
             transactions: None,
             unwritable_topic: UnwritableTopic::Fail,
             awaited_topics: Vec::new(),
         }
     }
+}
+
+#[derive(Debug, Clone, Copy)]
+#[doc(hidden)]
+pub struct IntakeConfig {
+    /// The part of `buffer.memory` that holds records.
+    pub memory: usize,
+    /// `max.block.ms`.
+    pub max_block: Duration,
+    /// `delivery.timeout.ms`.
+    pub deadline: Option<Duration>,
+    /// `linger.ms`.
+    pub linger: Duration,
+    /// Records fail if the cluster does not permit idempotence.
+    pub needs_idempotence: bool,
 }
 
 /// The settings of a transactional producer.

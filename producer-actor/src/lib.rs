@@ -1,7 +1,8 @@
-//! The Kafka producer of a processor's outputs and dead letters.
+//! The Kafka producer, which writes an application's records and a processor's outputs and dead letters.
 //!
 //! Every write waits for all in-sync replicas (`acks=all`). With idempotence, up to five Produce requests are in flight per broker.
-//! Records that are sent meanwhile form the next batches, in order. There is no queue limit: callers bound their sends.
+//! Records that are sent meanwhile form the next batches, in order. The callers of [`Producer`] bound their own
+//! sends. An application's records pass through an intake instead, which bounds the memory and gives each its own result.
 //!
 //! | [`ProducerConfig`] | calls | after a lost response |
 //! |---|---|---|
@@ -18,24 +19,31 @@ mod codec;
 mod config;
 mod error;
 mod handle;
+#[doc(hidden)]
+pub mod intake;
 mod machine;
 mod message;
+mod outcome;
 mod packer;
+mod parcel;
 mod partitioner;
 mod report;
 #[cfg(test)]
 mod tests;
+mod topics;
 mod transaction;
 
 pub use actor::ProducerActor;
-pub use config::{ProducerConfig, TransactionConfig, UnwritableTopic};
+pub use config::{IntakeConfig, ProducerConfig, TransactionConfig, UnwritableTopic};
 pub use error::{ProduceError, RetriedError, SendFailure};
 pub use handle::Producer;
 pub use message::{Message, Placement, View};
+pub use outcome::{Cause, Failure, Outcome, Written};
 pub use packer::Packer;
 pub use partitioner::Partitioner;
 pub use record_batch::Compression;
 pub use report::{Unavailable, WriteReport};
+pub use topics::{CreateError, NewTopic};
 pub use transaction::{
     AbortCause, FatalError, InputOffset, Member, Resource, Transaction, TransactionError,
     TransientCause,

@@ -6,6 +6,7 @@
 //! # Inputs
 //!
 //! - From the application: `send`, `transact`, `isolate` and `cancel`.
+//! - From the intake: `accept`, and `open` and `end` for a transaction.
 //! - From the metadata actor: the writer's `set_brokers`.
 //! - From the shell: the results of requests. Each [`Effect`] names its method.
 //!
@@ -28,7 +29,7 @@ mod sequences;
 mod transactions;
 mod writer;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -38,13 +39,17 @@ use kafka_types::{Address, ErrorCode, NodeId, Peer, TopicPartition};
 use kafka_wire::WireError;
 
 pub(crate) use self::cluster::Leaders;
+pub(crate) use self::queue::Route;
 pub(crate) use self::sequences::{ProducerId, Protocol, Session};
 use self::transactions::Transactions;
-pub(crate) use self::transactions::{Call, Request, Response};
-use self::writer::Writer;
+pub(crate) use self::transactions::{Call, Ending, Request, Response};
+pub(crate) use self::writer::{MAX_REQUEST_BYTES, Writer};
+use crate::intake::Status;
+use crate::message::Records;
+
 use crate::{
-    FatalError, Message, ProduceError, ProducerConfig, RetriedError, SendFailure, Transaction,
-    TransactionError, Unavailable, WriteReport,
+    Cause, FatalError, Message, Outcome, ProduceError, ProducerConfig, RetriedError, SendFailure,
+    Transaction, TransactionError, Unavailable, WriteReport, Written,
 };
 
 /// The backoff after CONCURRENT_TRANSACTIONS. The previous transaction's markers take only milliseconds, and the usual
@@ -57,6 +62,25 @@ const CONCURRENT_BACKOFF: Backoff = Backoff {
 /// Identifies a call of the application. Ids increase in call order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct CallId(pub(crate) u64);
+
+/// A parcel that takes no more records.
+pub(crate) struct Sealed {
+    pub(crate) call: CallId,
+    pub(crate) route: Route,
+    pub(crate) list: Arc<Records>,
+    /// An upper bound on the encoded size.
+    pub(crate) bytes: usize,
+    /// When its first record was admitted.
+    pub(crate) opened: Instant,
+}
+
+/// The result of some records of a parcel. Written ones have consecutive offsets.
+#[derive(Debug)]
+pub(crate) struct Settled {
+    pub(crate) call: CallId,
+    pub(crate) indices: VecDeque<usize>,
+    pub(crate) result: Result<Written, (Cause, Outcome)>,
+}
 
 /// Pairs a request with its result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -94,6 +118,8 @@ pub(crate) enum Effect {
     CompleteSend(CallId, Result<(), SendFailure>),
     /// Precedes the result of an isolating transaction, unless that had nothing to do or never had its turn.
     Report(CallId, WriteReport),
+    /// An open transaction takes parcels from now on.
+    Opened(CallId),
     CompleteTransaction(CallId, Result<(), TransactionError>),
     /// The first of a series of failures, for the log.
     Retrying(ProduceError),
@@ -153,6 +179,50 @@ impl ProducerMachine {
             result = Err(SendFailure::new(0, error));
         }
         self.writer.effects.push(Effect::CompleteSend(id, result));
+    }
+
+    pub(crate) fn accept(&mut self, now: Instant, parcel: Sealed) {
+        self.writer.accept(now, parcel);
+        if self.transactions.is_some() && !self.is_transaction_open() {
+            self.writer.fail_all_parcels(&Cause::Aborted);
+        }
+    }
+
+    /// Begins a transaction that takes parcels until [`end`](Self::end).
+    pub(crate) fn open(&mut self, id: CallId) {
+        match &mut self.transactions {
+            Some(transactions) => transactions.open(id),
+            None => self.transact(id, None),
+        }
+    }
+
+    pub(crate) fn end(&mut self, id: CallId, ending: Ending) {
+        if let Some(transactions) = &mut self.transactions {
+            transactions.end(&mut self.writer, id, ending);
+        }
+    }
+
+    pub(crate) fn is_transaction_open(&self) -> bool {
+        self.transactions
+            .as_ref()
+            .is_some_and(Transactions::takes_parcels)
+    }
+
+    pub(crate) fn status(&self, now: Instant) -> Status {
+        let mut status = self.writer.status(now);
+        status.transaction_error = self
+            .transactions
+            .as_ref()
+            .and_then(|transactions| transactions.obstacle(now));
+        status
+    }
+
+    /// The known brokers, and then the bootstrap servers.
+    pub(crate) fn peers(&self) -> Vec<Peer> {
+        self.writer
+            .cluster
+            .peers(&self.config().bootstrap)
+            .collect()
     }
 
     /// Runs a transaction. Without one, it only acquires the transactional id.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::Partitioner;
+use crate::parcel::Parcel;
 
 /// A record and its destination. `Debug` omits the contents.
 ///
@@ -80,19 +81,24 @@ impl View<'_> {
 
 /// The records of one call.
 pub(crate) enum Records {
+    /// They succeed or fail together.
     List(Vec<Message>),
+    /// Each has a result of its own.
+    Parcel(Parcel),
 }
 
 impl Records {
     pub(crate) const fn len(&self) -> usize {
         match self {
             Self::List(messages) => messages.len(),
+            Self::Parcel(parcel) => parcel.len(),
         }
     }
 
     pub(crate) fn get(&self, index: usize) -> View<'_> {
         match self {
             Self::List(messages) => messages[index].view(),
+            Self::Parcel(parcel) => parcel.get(index),
         }
     }
 }

@@ -147,6 +147,15 @@ pub enum AbortCause {
     /// The caller has [revoked](crate::Producer::revoke) it.
     #[error("input partitions were revoked before their offsets were accepted")]
     Revoked,
+    /// The application has aborted or dropped it, or has closed the producer.
+    #[error("the application has ended it without a commit")]
+    Requested,
+    /// A record was not admitted or not acknowledged in time.
+    #[error("{0}")]
+    Incomplete(Arc<str>),
+    /// A record was not admitted, and never would be.
+    #[error("{0}")]
+    InvalidRecord(Arc<str>),
     /// The same transaction may succeed later.
     #[error(transparent)]
     Transient(TransientCause),
@@ -239,8 +248,13 @@ pub enum FatalError {
     #[error("the transaction failed: the producer has stopped")]
     Closed,
     /// The producer has no [`TransactionConfig`](crate::TransactionConfig).
-    #[error("the producer is not transactional; set ProducerConfig::transactions")]
+    #[error(
+        "the producer is not transactional; set transactional.id or ProducerConfig::transactions"
+    )]
     NotConfigured,
+    /// The offsets of its inputs cannot be committed, for this reason.
+    #[error("the transaction failed: {0}")]
+    Inputs(Arc<str>),
     /// Any other permanent failure of a request.
     #[error("the transaction failed: {source}")]
     #[non_exhaustive]

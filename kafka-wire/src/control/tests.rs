@@ -3,7 +3,7 @@ use crate::error::WireError;
 use crate::scripted_broker::{ScriptedBroker, peer};
 use kafka_protocol::messages::metadata_response::MetadataResponseBroker;
 use kafka_protocol::messages::{
-    ApiVersionsRequest, CreateTopicsRequest, ListOffsetsRequest, ListOffsetsResponse,
+    ApiVersionsRequest, DeleteTopicsRequest, ListOffsetsRequest, ListOffsetsResponse,
     MetadataRequest, MetadataResponse, TopicName,
 };
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
@@ -336,7 +336,7 @@ async fn b195_a_truncated_response_reports_the_missing_bytes() {
 async fn an_unsendable_request_leaves_the_connection_usable() {
     with_client(1 << 16, |client, mut broker| async move {
         // The guard has no schema for this response.
-        let error = client.call(&CreateTopicsRequest::default(), LIMIT).await;
+        let error = client.call(&DeleteTopicsRequest::default(), LIMIT).await;
         assert!(matches!(error, Err(WireError::Unguarded { .. })));
         // ApiVersions has no v5.
         let request = ApiVersionsRequest::default()

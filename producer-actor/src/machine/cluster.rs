@@ -190,6 +190,11 @@ impl Cluster {
     }
 
     fn untried(&self, bootstrap: &[Address], is_usable: impl Fn(&Peer) -> bool) -> Option<Peer> {
+        self.peers(bootstrap)
+            .find(|peer| !self.avoided.contains(&peer.address) && is_usable(peer))
+    }
+
+    pub(super) fn peers<'a>(&'a self, bootstrap: &'a [Address]) -> impl Iterator<Item = Peer> {
         let known = self
             .brokers
             .iter()
@@ -199,6 +204,5 @@ impl Cluster {
             node,
             address: address.clone(),
         })
-        .find(|peer| !self.avoided.contains(&peer.address) && is_usable(peer))
     }
 }

@@ -14,10 +14,10 @@ use crate::ProduceError;
 use crate::message::{Records, View};
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Route {
-    pub(super) topic: Arc<str>,
+pub(crate) struct Route {
+    pub(crate) topic: Arc<str>,
     /// `None` until the partition count is known.
-    pub(super) partition: Option<i32>,
+    pub(crate) partition: Option<i32>,
 }
 
 impl Route {

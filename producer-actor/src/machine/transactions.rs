@@ -13,6 +13,7 @@
 //! indefinitely, unless there has been a fatal error.
 
 mod failure;
+mod open;
 mod requests;
 mod responses;
 mod timeouts;
@@ -25,12 +26,13 @@ use kafka_protocol::messages::ApiKey;
 use kafka_types::{ErrorCode, Peer, TopicPartition};
 use kafka_wire::WireError;
 
+pub(crate) use self::open::Ending;
 pub(crate) use self::requests::{Call, Request, Response};
 use super::writer::Writer;
 use super::{CallId, Effect, Protocol, Session};
 use crate::{
-    AbortCause, FatalError, InputOffset, Member, Transaction, TransactionConfig, TransactionError,
-    Unavailable,
+    AbortCause, Cause, FatalError, InputOffset, Member, Transaction, TransactionConfig,
+    TransactionError, Unavailable,
 };
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -38,6 +40,8 @@ enum Step {
     Idle,
     /// Waits for the partitions of all records. The broker knows nothing of the transaction yet.
     Route,
+    /// Takes parcels and announces their partitions, in place of `Route` and `AddPartitions`.
+    Open,
     AddPartitions,
     AddOffsets,
     CommitOffsets,
@@ -59,11 +63,32 @@ impl Step {
     }
 }
 
+/// What a call needs.
+#[derive(Debug)]
+enum Job {
+    Session,
+    Whole(Transaction),
+    Open,
+}
+
+/// How a transaction gets its records.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Feed {
+    List,
+    /// It is open, and has had no parcel. Its timeout has not begun.
+    Unused,
+    Parcels,
+    /// Its commit has been requested.
+    Complete,
+}
+
 /// The current transaction.
 #[derive(Debug)]
 struct Active {
     call: CallId,
-    member: Member,
+    /// `None` without offsets.
+    member: Option<Member>,
+    feed: Feed,
     /// The offsets that the group coordinator has yet to accept, with one entry per request. The last is sent next.
     offsets: Vec<Arc<BTreeMap<TopicPartition, InputOffset>>>,
     partitions: Vec<TopicPartition>,
@@ -75,6 +100,23 @@ struct Active {
     /// The first fatal error, and when it becomes the result although the transaction has not been settled.
     fatal: Option<(FatalError, Instant)>,
     evidence: Evidence,
+}
+
+impl Active {
+    fn new(call: CallId, feed: Feed, now: Instant) -> Self {
+        Self {
+            call,
+            member: None,
+            feed,
+            offsets: Vec::new(),
+            partitions: Vec::new(),
+            started: now,
+            is_flushed: false,
+            error: None,
+            fatal: None,
+            evidence: Evidence::default(),
+        }
+    }
 }
 
 /// What the responses have shown about the transaction's state at the coordinator.
@@ -101,8 +143,8 @@ struct Evidence {
 #[derive(Debug)]
 pub(super) struct Transactions {
     config: TransactionConfig,
-    /// The calls after the current one. Those without a transaction only wait for a session.
-    calls: VecDeque<(CallId, Option<Transaction>)>,
+    /// The calls after the current one.
+    calls: VecDeque<(CallId, Job)>,
     /// The suspects of the isolating transactions among them.
     suspects: BTreeMap<CallId, Vec<Unavailable>>,
     active: Option<Active>,
@@ -121,6 +163,7 @@ pub(super) struct Transactions {
     /// Consecutive failures of the current step.
     failures: u32,
     last_error: Option<WireError>,
+    failing_since: Option<Instant>,
 }
 
 impl Transactions {
@@ -141,11 +184,13 @@ impl Transactions {
             retry_at: None,
             failures: 0,
             last_error: None,
+            failing_since: None,
         }
     }
 
     pub(super) fn enqueue(&mut self, call: CallId, transaction: Option<Transaction>) {
-        self.calls.push_back((call, transaction));
+        self.calls
+            .push_back((call, transaction.map_or(Job::Session, Job::Whole)));
     }
 
     pub(super) fn isolate(&mut self, call: CallId, suspects: Vec<Unavailable>) {
@@ -160,10 +205,12 @@ impl Transactions {
 
     pub(super) fn revoke(&mut self, writer: &mut Writer) {
         let error = TransactionError::Aborted(AbortCause::Revoked);
-        self.calls.retain(|(call, transaction)| {
-            let abort = |_| Effect::CompleteTransaction(*call, Err(error.clone()));
-            writer.effects.extend(transaction.as_ref().map(abort));
-            transaction.is_none()
+        self.calls.retain(|(call, job)| {
+            let is_kept = matches!(job, Job::Session);
+            writer
+                .effects
+                .extend((!is_kept).then(|| Effect::CompleteTransaction(*call, Err(error.clone()))));
+            is_kept
         });
         if self.step <= Step::CommitOffsets {
             self.fail(writer, error);
@@ -178,6 +225,7 @@ impl Transactions {
     pub(super) fn advance(&mut self, now: Instant, writer: &mut Writer) {
         self.retry_at.take_if(|at| *at <= now);
         loop {
+            self.follow_parcels(now, writer);
             self.take_output_results(now, writer);
             if self.in_flight.is_some() {
                 return;
@@ -218,7 +266,10 @@ impl Transactions {
     /// Records why the transaction cannot commit, and stops its writes.
     fn fail(&mut self, writer: &mut Writer, error: TransactionError) {
         if let Some(active) = &mut self.active {
-            writer.withdraw(active.call);
+            match active.feed {
+                Feed::List => writer.withdraw(active.call),
+                _ => writer.fail_all_parcels(&Cause::Aborted),
+            }
             writer.set_session(None);
             active.error.get_or_insert(match error {
                 TransactionError::Aborted(_) if active.evidence.may_have_committed => {
@@ -236,7 +287,9 @@ impl Transactions {
         };
         let (producer, is_v2) = (session.producer, session.protocol == Protocol::V2);
         let request = match self.step {
-            Step::Idle | Step::Route if active.error.is_some() => {
+            step if active.error.is_some()
+                && (step <= Step::Route || active.feed == Feed::Unused) =>
+            {
                 self.finish(writer);
                 return true;
             }
@@ -249,19 +302,34 @@ impl Transactions {
                 (active.partitions, active.started) = (partitions, now);
                 return self.enter(Step::AddPartitions);
             }
+            Step::Open if active.feed == Feed::Complete && !writer.has_calls() => {
+                active.is_flushed = true;
+                return self.enter(Step::AddOffsets);
+            }
+            Step::Open => {
+                active.partitions = writer.unannounced();
+                if active.partitions.is_empty() {
+                    return false;
+                }
+                Request::AddPartitions(producer, active.partitions.clone())
+            }
             Step::AddPartitions if is_v2 || active.partitions.is_empty() => {
                 return self.start_writing(now, writer);
             }
             Step::AddPartitions => Request::AddPartitions(producer, active.partitions.clone()),
-            Step::AddOffsets if active.offsets.is_empty() => return self.enter(Step::Flush),
-            Step::AddOffsets if is_v2 => return self.enter(Step::CommitOffsets),
-            Step::AddOffsets => Request::AddOffsets(producer, Arc::clone(&active.member.group_id)),
+            Step::AddOffsets => match active
+                .member
+                .as_ref()
+                .filter(|_| !active.offsets.is_empty())
+            {
+                None => return self.enter(Step::Flush),
+                Some(_) if is_v2 => return self.enter(Step::CommitOffsets),
+                Some(member) => Request::AddOffsets(producer, Arc::clone(&member.group_id)),
+            },
             // A broker verifies one request of a transaction at a time, and fails the other with a retriable error.
             Step::CommitOffsets if !active.is_flushed => return false,
-            Step::CommitOffsets => match active.offsets.last() {
-                Some(next) => {
-                    Request::CommitOffsets(session, active.member.clone(), Arc::clone(next))
-                }
+            Step::CommitOffsets => match active.offsets.last().zip(active.member.clone()) {
+                Some((next, member)) => Request::CommitOffsets(session, member, Arc::clone(next)),
                 None => return self.enter(Step::Flush),
             },
             // The broker would commit without the missing records.
@@ -313,19 +381,20 @@ impl Transactions {
             return true;
         }
         let result = match transaction {
-            None => Ok(()),
+            Job::Session => Ok(()),
+            Job::Open => return self.begin_open(now, writer, call),
             // The group coordinator would accept these as the values of a consumer outside the group.
-            Some(Transaction { member, .. })
+            Job::Whole(Transaction { member, .. })
                 if member.generation < 0 || member.member_id.is_empty() =>
             {
                 Err(TransactionError::Aborted(AbortCause::Membership(
                     ErrorCode::UNKNOWN_MEMBER_ID,
                 )))
             }
-            Some(Transaction {
+            Job::Whole(Transaction {
                 messages, offsets, ..
             }) if messages.is_empty() && offsets.is_empty() => Ok(()),
-            Some(Transaction {
+            Job::Whole(Transaction {
                 messages,
                 member,
                 offsets,
@@ -336,15 +405,9 @@ impl Transactions {
                 writer.throttle_time = Duration::ZERO;
                 writer.enqueue(now, call, messages);
                 self.active = Some(Active {
-                    call,
-                    member,
+                    member: Some(member),
                     offsets: requests::by_identification(offsets),
-                    partitions: Vec::new(),
-                    started: now,
-                    is_flushed: false,
-                    error: None,
-                    fatal: None,
-                    evidence: Evidence::default(),
+                    ..Active::new(call, Feed::List, now)
                 });
                 return self.enter(Step::Route);
             }
@@ -358,6 +421,7 @@ impl Transactions {
     /// Returns `true`, for [`take_step`](Self::take_step).
     fn enter(&mut self, step: Step) -> bool {
         (self.step, self.failures, self.retry_at, self.last_error) = (step, 0, None, None);
+        self.failing_since = None;
         true
     }
 

@@ -3,12 +3,13 @@
 //! Each partition has a queue. A transient failure makes the queue back off and look its leader up again.
 
 mod lookups;
+mod parcels;
 mod requests;
 mod responses;
 mod unwritable;
 mod watch;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -23,12 +24,13 @@ use super::brokers::{Broker, Standing};
 use super::cluster::Cluster;
 use super::queue::{Queue, Route, Run, State};
 use super::sequences::{Mode, Sequences};
-use super::{CallId, Effect, RequestId, Session};
+use super::{CallId, Effect, RequestId, Session, Settled};
+use crate::intake::Totals;
 use crate::message::{Records, View};
 use crate::{Message, ProduceError, ProducerConfig, SendFailure, UnwritableTopic};
 
 /// Above the default `socket.request.max.bytes`, a broker disconnects instead of returning an error.
-const MAX_REQUEST_BYTES: usize = 100_000_000;
+pub(crate) const MAX_REQUEST_BYTES: usize = 100_000_000;
 
 /// The timestamp of a record that has none.
 const NO_TIMESTAMP: i64 = -1;
@@ -38,6 +40,24 @@ const NO_TIMESTAMP: i64 = -1;
 struct Pending {
     unacknowledged: usize,
     enqueued: Instant,
+    reporting: Reporting,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Reporting {
+    /// The first failure is the result, and withdraws the other records.
+    PerCall,
+    PerRecord,
+}
+
+/// The partitions that a transaction may write.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Scope {
+    /// Those of the records that it had at its start.
+    Fixed,
+    /// Those that it has announced so far, in protocol version 1.
+    Announced(BTreeSet<TopicPartition>),
+    Any,
 }
 
 #[derive(Debug)]
@@ -48,6 +68,14 @@ pub(crate) struct Writer {
     pub(super) effects: Vec<Effect>,
     /// The results of calls, until the owner takes them.
     pub(super) results: Vec<(CallId, Result<(), SendFailure>)>,
+    /// The results of the records of parcels, until the shell takes them.
+    pub(crate) settled: Vec<Settled>,
+    /// The parcels before this one do not linger.
+    pub(crate) urgent_below: CallId,
+    /// Whether a parcel has expired, until the owner resets it.
+    pub(super) has_expired: bool,
+    pub(super) scope: Scope,
+    totals: Totals,
     /// Whether a Produce request got no response, until the owner resets it.
     pub(super) lost_response: bool,
     /// Whether a batch of a pending call was acknowledged, until the owner resets it.
@@ -65,6 +93,8 @@ pub(crate) struct Writer {
     calls: BTreeMap<CallId, Pending>,
     queues: BTreeMap<Route, Queue>,
     sequences: Sequences,
+    /// The latest call of which each partition has transmitted a record.
+    latest_sent: BTreeMap<Route, CallId>,
     encoder: Encoder,
     brokers: BTreeMap<NodeId, Broker>,
     requests: u64,
@@ -85,6 +115,11 @@ impl Writer {
             jitter: Jitter::new(seed),
             effects: Vec::new(),
             results: Vec::new(),
+            settled: Vec::new(),
+            urgent_below: CallId(0),
+            has_expired: false,
+            scope: Scope::Fixed,
+            totals: Totals::default(),
             lost_response: false,
             acknowledged: false,
             met_concurrent: false,
@@ -94,6 +129,7 @@ impl Writer {
             missing_topics: MissingTopics::new(),
             now: None,
             calls: BTreeMap::new(),
+            latest_sent: BTreeMap::new(),
             queues: BTreeMap::new(),
             encoder: Encoder::default(),
             brokers: BTreeMap::new(),
@@ -133,6 +169,7 @@ impl Writer {
             Pending {
                 unacknowledged,
                 enqueued: now,
+                reporting: Reporting::PerCall,
             },
         );
         self.place(now, call, &records, 0..unacknowledged);
@@ -255,6 +292,27 @@ impl Writer {
             .collect()
     }
 
+    /// The partitions with a leader and records that the transaction may not write yet.
+    pub(super) fn unannounced(&self) -> Vec<TopicPartition> {
+        let routes = self.queues.iter().filter(|(route, queue)| {
+            !queue.waiting.is_empty()
+                && !self.is_in_scope(route)
+                && self.cluster.leader(route).is_some()
+        });
+        routes
+            .filter_map(|(route, _)| route.topic_partition())
+            .collect()
+    }
+
+    fn is_in_scope(&self, route: &Route) -> bool {
+        match &self.scope {
+            Scope::Announced(partitions) => route
+                .topic_partition()
+                .is_some_and(|own| partitions.contains(&own)),
+            Scope::Fixed | Scope::Any => true,
+        }
+    }
+
     /// Whether all waiting records are known to be for these partitions, which are sorted.
     pub(super) fn is_confined_to(&self, partitions: &[TopicPartition]) -> bool {
         let is_listed = |partition: &TopicPartition| partitions.binary_search(partition).is_ok();
@@ -282,10 +340,11 @@ impl Writer {
             .filter_map(|queue| Some(self.deadline(queue)?.0));
         let backoffs = queues.filter_map(|queue| match queue.state {
             State::BackingOff(until) => Some(until),
-            _ => None,
+            _ => self.linger(queue),
         });
         deadlines
             .chain(backoffs)
+            .chain(self.parcel_deadline())
             .chain(self.throttled.values().copied())
             .chain(self.lookups.next_timeout(self.now))
             .min()
@@ -300,7 +359,11 @@ impl Writer {
         }
         let not_before = match (self.policy_of(queue), self.sequences.mode) {
             (Some(UnwritableTopic::Wait), _) => return None,
-            (None | Some(UnwritableTopic::Fail), Mode::Plain) => None,
+            (None | Some(UnwritableTopic::Fail), Mode::Plain)
+                if !self.is_parcel(*self.calls.keys().next()?) =>
+            {
+                None
+            }
             _ => Some(queue.ambiguous_since?),
         };
         let (run, call) = queue
@@ -311,6 +374,7 @@ impl Writer {
     }
 
     pub(super) fn expire_calls(&mut self, now: Instant) {
+        self.expire_parcels(now);
         let expired = |writer: &Self| {
             writer.queues.iter().find_map(|(route, queue)| {
                 let (_, run) = writer.deadline(queue).filter(|(at, _)| *at <= now)?;
@@ -326,7 +390,7 @@ impl Writer {
             })
         };
         while let Some((route, record, error)) = expired(self) {
-            match self.is_rejection(&error) {
+            match self.is_rejection(&error) || self.is_parcel(record.0) {
                 true => self.fail_queue(now, &route, &error),
                 false => self.fail(record, error),
             }

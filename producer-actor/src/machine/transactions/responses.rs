@@ -10,7 +10,7 @@ use kafka_wire::WireError;
 
 use super::failure::{Failure, is_fenced, may_be_too_large, transient};
 use super::{Active, Call, Request, Response, Step, Transactions};
-use crate::machine::writer::Writer;
+use crate::machine::writer::{Scope, Writer};
 use crate::machine::{CONCURRENT_BACKOFF, Effect, Protocol, Session};
 use crate::{FatalError, TransactionError};
 
@@ -180,6 +180,12 @@ impl Transactions {
             Step::AddPartitions => {
                 self.start_writing(now, writer);
             }
+            Step::Open => {
+                if let Scope::Announced(announced) = &mut writer.scope {
+                    announced.extend(active.partitions.drain(..));
+                }
+                self.enter(Step::Open);
+            }
             Step::AddOffsets => {
                 self.enter(Step::CommitOffsets);
             }
@@ -273,6 +279,7 @@ impl Transactions {
 
     fn back_off(&mut self, now: Instant, writer: &mut Writer, call: &Call, error: WireError) {
         self.last_error = Some(error.clone());
+        self.failing_since.get_or_insert(now);
         let backoff = match error {
             WireError::Rejected {
                 code: ErrorCode::CONCURRENT_TRANSACTIONS,

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use kafka_types::ErrorCode;
 
-use super::{Evidence, Step, Transactions};
+use super::{Evidence, Feed, Step, Transactions};
 use crate::machine::Effect;
 use crate::machine::writer::Writer;
 use crate::{AbortCause, FatalError, RetriedError, TransactionError, TransientCause};
@@ -31,7 +31,11 @@ impl Transactions {
             Some(_) => SEARCH_TIME.min(self.config.timeout / 2),
             None => self.config.timeout,
         };
-        self.active.as_ref()?.started.checked_add(limit)
+        self.active
+            .as_ref()
+            .filter(|active| active.feed != Feed::Unused)?
+            .started
+            .checked_add(limit)
     }
 
     fn fatal(&self) -> Option<&(FatalError, Instant)> {

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use kafka_types::{Address, ErrorCode, NodeId, Peer};
 use kafka_wire::WireError;
 
-use super::Writer;
+use super::{Scope, Writer};
 use crate::ProduceError;
 use crate::machine::brokers::Broker;
 use crate::machine::queue::{Route, State};
@@ -67,7 +67,7 @@ impl Writer {
         topic.count()
     }
 
-    pub(super) fn expire_topics(&mut self, now: Instant) {
+    pub(crate) fn expire_topics(&mut self, now: Instant) {
         let has_records = |topic: &Arc<str>| {
             let mut routes = self.queues.range(
                 Route {
@@ -246,7 +246,8 @@ impl Writer {
         let strays = self
             .routes_where(|route, queue| queue.state != State::InFlight && is_stray(self, route));
         // An open transaction must write only to the partitions that it has announced, so the next one places the records.
-        if matches!(self.sequences.mode, Mode::Transactional(Some(_))) {
+        if matches!(self.sequences.mode, Mode::Transactional(Some(_))) && self.scope == Scope::Fixed
+        {
             let error = ProduceError::Rejected {
                 topic: Arc::clone(topic),
                 code: ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
@@ -257,6 +258,11 @@ impl Writer {
                 .for_each(|route| self.fail_queue(now, route, &error));
         }
         let id = self.cluster.topics.get(topic).and_then(|topic| topic.id);
+        let sent = self
+            .latest_sent
+            .iter()
+            .filter(|(route, _)| route.topic == *topic && self.cluster.has(route));
+        let latest = sent.map(|(_, call)| *call).max();
         for route in strays {
             // Only a new topic id shows that a batch in doubt has gone with its partition, and cannot be written twice.
             while let Some(batch) = self
@@ -267,12 +273,16 @@ impl Writer {
                 self.requeue(&route, batch);
             }
             for run in self.queue(&route).waiting.take_all() {
-                if self.calls.contains_key(&run.call) {
+                // In another partition, an application's record would follow later ones.
+                if route.partition.is_some() && self.is_parcel(run.call) && latest >= Some(run.call)
+                {
+                    self.queue(&route).waiting.insert(run);
+                } else if self.calls.contains_key(&run.call) {
                     self.place(now, run.call, &run.list, run.indices.into_iter());
                 }
             }
         }
-        // The records that are still outside the topic have named their partition.
+        // The records that are still outside the topic have named their partition, or cannot keep their order.
         for route in self.routes_where(|route, _| is_stray(self, route)) {
             let Some(partition) = route
                 .partition
@@ -320,8 +330,20 @@ impl Writer {
                     self.back_off(now, &route, error);
                 }
             }
+            Ok(Err(code)) if self.config.intake.needs_idempotence => {
+                for route in waiting {
+                    let reason = Some(
+                        "InitProducerId failed, and enable.idempotence is set; grant IdempotentWrite, or remove the key",
+                    );
+                    self.fail_queue(
+                        now,
+                        &route,
+                        &ProduceError::from_code(&route.topic, code, reason),
+                    );
+                }
+            }
             Ok(Err(code)) => self.disable_idempotence(code),
-            Err(WireError::UnsupportedVersion { .. }) => {
+            Err(WireError::UnsupportedVersion { .. }) if !self.config.intake.needs_idempotence => {
                 self.disable_idempotence(ErrorCode::UNSUPPORTED_VERSION)
             }
             Err(error) => self.lookup_failed(now, &waiting, &error),

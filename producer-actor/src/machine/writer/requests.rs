@@ -100,6 +100,7 @@ impl Writer {
 
     fn has_batch(&self, route: &Route, queue: &Queue, leader: NodeId) -> bool {
         match queue.state {
+            _ if !self.is_in_scope(route) || self.linger(queue).is_some() => false,
             State::Ready => true,
             State::InFlight => {
                 queue.can_pipeline(leader, self.sequences.next(route).map(|next| next.producer))
@@ -255,7 +256,16 @@ impl Writer {
                 header,
             ));
         }
+        self.latest_sent.extend(
+            queue.sent[index]
+                .runs
+                .last()
+                .map(|run| (route.clone(), run.call)),
+        );
         (queue.state, queue.round.transmitted) = (State::InFlight, index + 1);
-        Some(self.encoder.encode(&mut queue.sent[index]))
+        let bytes = self.encoder.encode(&mut queue.sent[index]);
+        self.totals.batches += 1;
+        self.totals.batch_bytes += bytes.len() as u64;
+        Some(bytes)
     }
 }

@@ -11,7 +11,7 @@ use crate::machine::batch::{Batch, Fate};
 use crate::machine::brokers::InFlight;
 use crate::machine::queue::{Round, Route, Run, State};
 use crate::machine::{CONCURRENT_BACKOFF, Effect, Produced, RequestId};
-use crate::{ProduceError, UnwritableTopic};
+use crate::{ProduceError, UnwritableTopic, Written};
 
 /// The records in the first batch after a rejected one, while the writer looks for more. Whole batches would each be sent again and
 /// again, in halves.
@@ -57,6 +57,9 @@ impl Writer {
             .entry(node)
             .or_default()
             .responded(now, request);
+        self.totals.responses += 1;
+        self.totals.latency += now - request.sent;
+        self.totals.throttle_time += produced.throttle;
         if !produced.throttle.is_zero() {
             self.throttled.insert(node, now + produced.throttle);
             self.last_throttle = produced.throttle;
@@ -67,14 +70,14 @@ impl Writer {
             let result = route
                 .topic_partition()
                 .and_then(|key| produced.partitions.remove(&key));
-            let result = result.unwrap_or_else(|| {
-                let reason = Some("the response omits the partition");
-                Err(ProduceError::from_code(
+            let omitted = || {
+                ProduceError::from_code(
                     &route.topic,
                     ErrorCode::UNKNOWN_SERVER_ERROR,
-                    reason,
-                ))
-            });
+                    Some("the response omits the partition"),
+                )
+            };
+            let result = result.ok_or_else(omitted).flatten();
             has_written |= self.attempt_ended(now, node, route, result);
         }
         if let Some(watch) = &mut self.watch {
@@ -143,7 +146,13 @@ impl Writer {
                 watch.suspects.remove(route);
             }
         }
-        let is_awaited = self.acknowledge(written);
+        let is_awaited = self.acknowledge(
+            written,
+            Written {
+                partition: route.partition.unwrap_or_default(),
+                offset: result.ok().flatten(),
+            },
+        );
         let queue = self.queue(route);
         if queue.round.responded == queue.round.transmitted {
             queue.state = State::Ready;
@@ -155,10 +164,18 @@ impl Writer {
         is_awaited
     }
 
-    fn acknowledge(&mut self, runs: Vec<Run>) -> bool {
+    /// `next` is the place of the first record.
+    fn acknowledge(&mut self, runs: Vec<Run>, mut next: Written) -> bool {
         let mut is_awaited = false;
         for run in runs {
-            if let Some(call) = self.calls.get_mut(&run.call) {
+            let place = next;
+            next.offset = next
+                .offset
+                .and_then(|offset| offset.checked_add(run.indices.len() as i64));
+            if self.is_parcel(run.call) {
+                self.acknowledged = true;
+                self.settle(run.call, run.indices, Ok(place));
+            } else if let Some(call) = self.calls.get_mut(&run.call) {
                 (self.acknowledged, is_awaited) = (true, true);
                 call.unacknowledged -= run.indices.len();
                 if call.unacknowledged == 0 {
@@ -173,6 +190,7 @@ impl Writer {
     fn round_failed(&mut self, now: Instant, node: NodeId, route: &Route, error: ProduceError) {
         // The gap that an unwritten batch leaves in the sequence has kept all later ones out of the log.
         let sent = &mut self.queue(route).sent;
+        let is_overtaken = sent.iter().any(|batch| batch.fate == Fate::Written);
         let unwritten = sent.iter().position(|batch| batch.fate == Fate::Unwritten);
         for batch in sent
             .split_off(unwritten.map_or(sent.len(), |index| index.max(1)))
@@ -186,30 +204,35 @@ impl Writer {
         };
         let is_transactional = batch.header.is_transactional;
         let is_idempotent = batch.header.sequence.is_some() && !is_transactional;
+        let has_parcels = batch.runs.iter().any(|run| self.is_parcel(run.call));
         let is_oversized = matches!(error, ProduceError::RequestTooLarge { .. })
             && Some(batch.size) > self.brokers[&node].request_limit
             && self.queues[route].failures + 1 >= OVERSIZE_EVIDENCE;
         match error.rejection() {
+            // A broker that had lost the producer's state has accepted a later batch, so a retry would change the order.
+            _ if is_overtaken && batch.fate == Fate::Unwritten && has_parcels => {
+                self.give_up(route, batch, &error)
+            }
             _ if error.is_caused_by_record() && batch.records > 1 => {
                 self.split(route, batch, &error)
             }
-            _ if is_oversized && batch.records > 1 => {
-                self.rebatch(route, batch);
+            _ if is_oversized && (batch.records > 1 || has_parcels) => {
+                self.rebatch(route, batch, &error);
                 self.back_off(now, route, error);
             }
             Some(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER | ErrorCode::UNKNOWN_PRODUCER_ID)
                 if is_idempotent =>
             {
                 self.queue(route).abandoned = batch.header.sequence;
-                self.rebatch(route, batch);
+                self.rebatch(route, batch, &error);
                 self.back_off(now, route, error);
             }
             Some(
                 code @ (ErrorCode::CLUSTER_AUTHORIZATION_FAILED
                 | ErrorCode::UNSUPPORTED_FOR_MESSAGE_FORMAT),
-            ) if is_idempotent => {
+            ) if is_idempotent && !self.config.intake.needs_idempotence => {
                 self.disable_idempotence(code);
-                self.rebatch(route, batch);
+                self.rebatch(route, batch, &error);
             }
             Some(ErrorCode::CONCURRENT_TRANSACTIONS) if is_transactional => {
                 self.met_concurrent = true;
@@ -235,6 +258,7 @@ impl Writer {
 
     /// Keeps the partition's first batch for a retry. One in doubt must stay the same, so that the broker recognizes it.
     fn keep(&mut self, route: &Route, batch: Batch) {
+        self.totals.retried += batch.records as u64;
         match batch.fate {
             Fate::Unwritten => self.requeue(route, batch),
             Fate::InDoubt | Fate::Written => self.queue(route).sent.push_front(batch),
@@ -249,7 +273,7 @@ impl Writer {
             }
             _ => self.queue(route).suspects = batch.records,
         }
-        self.rebatch(route, batch);
+        self.rebatch(route, batch, error);
     }
 
     fn give_up(&mut self, route: &Route, mut batch: Batch, error: &ProduceError) {
@@ -262,20 +286,22 @@ impl Writer {
         if matches!(error, ProduceError::Connection { .. }) {
             self.cluster.forget_leader(route);
         }
+        self.settle_doubt(&mut batch, error);
         let runs = std::mem::take(&mut batch.runs);
-        self.rebatch(route, batch);
+        self.rebatch(route, batch, error);
         for run in runs {
             self.fail_records(run.call, run.indices.into_iter(), error);
         }
     }
 
     /// Dissolves the partition's `first` batch, and those whose sequence numbers follow it.
-    fn rebatch(&mut self, route: &Route, first: Batch) {
-        for batch in std::mem::take(&mut self.queue(route).sent)
+    pub(super) fn rebatch(&mut self, route: &Route, first: Batch, error: &ProduceError) {
+        for mut batch in std::mem::take(&mut self.queue(route).sent)
             .into_iter()
             .rev()
             .chain([first])
         {
+            self.settle_doubt(&mut batch, error);
             self.requeue(route, batch);
         }
     }

@@ -64,7 +64,17 @@ impl Writer {
                 .extend((now.checked_add(memory)).map(|until| (Arc::clone(&route.topic), until)));
         }
         self.queue(route).state = State::Ready;
-        if is_rejection && self.is_watched() {
+        if self.queues[route]
+            .runs()
+            .any(|run| self.is_parcel(run.call))
+        {
+            if let Some(first) = self.queue(route).sent.pop_front() {
+                self.rebatch(route, first, error);
+            }
+            for run in self.queue(route).waiting.take_all() {
+                self.fail_records(run.call, run.indices.into_iter(), error);
+            }
+        } else if is_rejection && self.is_watched() {
             self.note_rejecting(route, error);
             let queue = self.queue(route);
             let sent = std::mem::take(&mut queue.sent)

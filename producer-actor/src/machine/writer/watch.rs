@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use super::Writer;
 use crate::machine::CallId;
 use crate::machine::queue::{Queue, Route, State};
-use crate::{ProduceError, SendFailure, Unavailable, UnwritableTopic, WriteReport};
+use crate::{Outcome, ProduceError, SendFailure, Unavailable, UnwritableTopic, WriteReport};
 
 /// For how long a partition may keep failing, at most. A leader election takes less, and should not cost an abort.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -96,6 +96,13 @@ impl Writer {
         mut indices: impl ExactSizeIterator<Item = usize>,
         error: &ProduceError,
     ) {
+        if self.is_parcel(call) {
+            return self.settle(
+                call,
+                indices.collect(),
+                Err((error.into(), Outcome::NotWritten)),
+            );
+        }
         let (true, Some(watch), Some(pending)) = (
             self.is_rejection(error),
             &mut self.watch,

@@ -1,0 +1,211 @@
+//! The application's handle. Nothing in it needs a runtime.
+
+use std::future::poll_fn;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, UNIX_EPOCH};
+
+use actix::{Actor, Addr};
+use actor_kit::now;
+use tokio::sync::{oneshot, watch};
+
+use super::machine::{Gate, Intake, Ticket};
+use super::results::Unreported;
+use super::{Receipt, Shared, Status, Tally, lock};
+use crate::actor::feed::{Command, Feed};
+use crate::machine::CallId;
+use crate::{Cause, CreateError, NewTopic, ProducerActor, View};
+
+/// Dropping the last clone closes the producer in the background.
+pub struct Sender {
+    pub(super) core: Arc<Core>,
+    /// Up to where this clone's flushes have reported the failures.
+    reported: Arc<Cursor>,
+}
+
+pub(super) struct Core {
+    pub(super) actor: Addr<ProducerActor>,
+    pub(super) shared: Arc<Shared>,
+    /// Held by the open transaction. It counts the transactions.
+    pub(super) turn: Arc<tokio::sync::Mutex<u64>>,
+    linger_on_drop: Duration,
+}
+
+/// Holds a mark of the unreported failures.
+struct Cursor {
+    at: Mutex<CallId>,
+    unreported: Arc<Mutex<Unreported>>,
+}
+
+impl Cursor {
+    fn at_frontier(unreported: &Arc<Mutex<Unreported>>) -> Arc<Self> {
+        Arc::new(Self {
+            at: Mutex::new(lock(unreported).hold_frontier()),
+            unreported: Arc::clone(unreported),
+        })
+    }
+}
+
+impl Drop for Cursor {
+    fn drop(&mut self) {
+        lock(&self.unreported).release(*lock(&self.at));
+    }
+}
+
+/// A place in the line for memory.
+struct Place<'a>(&'a Core, Option<Ticket>);
+
+impl Drop for Place<'_> {
+    fn drop(&mut self) {
+        if let Some(ticket) = self.1 {
+            self.0.with(|intake| intake.leave(ticket));
+        }
+    }
+}
+
+fn wall() -> Duration {
+    UNIX_EPOCH.elapsed().unwrap_or_default()
+}
+
+impl Core {
+    fn with<R>(&self, change: impl FnOnce(&mut Intake) -> R) -> R {
+        let (result, is_due) = self
+            .shared
+            .with(|intake| (change(intake), intake.take_call()));
+        if is_due {
+            self.actor.do_send(Command::Wake);
+        }
+        result
+    }
+
+    fn close(&self, timeout: Duration) {
+        self.with(|intake| {
+            intake.set_gate(Gate::Closed);
+            intake.hurry();
+        });
+        self.actor.do_send(Command::Close(timeout));
+    }
+}
+
+impl Drop for Core {
+    fn drop(&mut self) {
+        self.close(self.linger_on_drop);
+    }
+}
+
+impl Clone for Sender {
+    fn clone(&self) -> Self {
+        Self {
+            core: Arc::clone(&self.core),
+            reported: Cursor::at_frontier(&self.reported.unreported),
+        }
+    }
+}
+
+impl Sender {
+    /// Starts the actor, within a `LocalSet` or an actix arbiter.
+    pub fn start(mut actor: ProducerActor) -> Self {
+        let (intake, linger_on_drop) =
+            (Intake::new(actor.config()), actor.config().delivery_timeout);
+        let reported = Cursor::at_frontier(&intake.unreported);
+        let shared = Arc::new(Shared {
+            intake: Mutex::new(intake),
+            resolved: watch::Sender::new(CallId(0)),
+        });
+        actor.feed = Some(Feed::new(Arc::clone(&shared)));
+        Self {
+            core: Arc::new(Core {
+                actor: actor.start(),
+                shared,
+                turn: Arc::default(),
+                linger_on_drop,
+            }),
+            reported,
+        }
+    }
+
+    pub fn address(&self) -> &Addr<ProducerActor> {
+        &self.core.actor
+    }
+
+    pub fn try_enqueue(&self, record: &View<'_>) -> Result<Receipt, Cause> {
+        let now = now();
+        self.core
+            .with(|intake| intake.admit(record, None, now, wall))
+    }
+
+    /// The record is admitted only in the poll that returns `Ok`.
+    pub async fn enqueue(&self, record: &View<'_>) -> Result<Receipt, Cause> {
+        let mut place = Place(&self.core, None);
+        poll_fn(|task| {
+            let now = now();
+            self.core
+                .with(|intake| intake.poll_admit(record, &mut place.1, task.waker(), now, wall))
+        })
+        .await
+    }
+
+    /// Waits for the results of all records so far.
+    pub fn flush(&self) -> impl Future<Output = Tally> + Send + use<> {
+        self.report_after(None)
+    }
+
+    /// Like a flush, but also waits until the actor has stopped.
+    pub fn close(&self, timeout: Duration) -> impl Future<Output = Tally> + Send + use<> {
+        self.core.close(timeout);
+        self.report_after(Some(Shared::STOPPED))
+    }
+
+    fn report_after(&self, point: Option<CallId>) -> impl Future<Output = Tally> + Send + use<> {
+        let (end, reported) = (
+            self.core.with(Intake::begin_flush),
+            Arc::clone(&self.reported),
+        );
+        let (mark, resolved) = (
+            Cursor {
+                at: Mutex::new(end),
+                unreported: Arc::clone(&reported.unreported),
+            },
+            self.resolved(point.unwrap_or(end)),
+        );
+        async move {
+            resolved.await;
+            lock(&mark.unreported).report(&mut lock(&reported.at), end)
+        }
+    }
+
+    /// Completes when the actor has stopped. It does not keep the producer open.
+    pub fn stopped(&self) -> impl Future<Output = ()> + Send + use<> {
+        self.resolved(Shared::STOPPED)
+    }
+
+    fn resolved(&self, end: CallId) -> impl Future<Output = ()> + Send + use<> {
+        let mut resolved = self.core.shared.resolved.subscribe();
+        // The channel closes only after the actor has stopped.
+        async move { drop(resolved.wait_for(|resolved| *resolved >= end).await) }
+    }
+
+    /// Fails if the actor has stopped.
+    pub fn status(&self) -> oneshot::Receiver<Status> {
+        let (reply, status) = oneshot::channel();
+        self.core.actor.do_send(Command::Describe(reply));
+        status
+    }
+
+    /// Fails if the actor has stopped. The result is `false` if the topic existed.
+    pub fn create_topic(
+        &self,
+        topic: NewTopic,
+        timeout: Duration,
+    ) -> oneshot::Receiver<Result<bool, CreateError>> {
+        let (reply, result) = oneshot::channel();
+        self.core
+            .actor
+            .do_send(Command::CreateTopic(topic, timeout, reply));
+        result
+    }
+
+    /// Runs a task on the actor's thread.
+    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.core.actor.do_send(Command::Spawn(Box::pin(task)));
+    }
+}

@@ -1,0 +1,68 @@
+//! The application's side of an open transaction.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use actix::Addr;
+use kafka_types::TopicPartition;
+use tokio::sync::{OwnedMutexGuard, oneshot};
+
+use super::Sender;
+use crate::actor::feed::Command;
+use crate::machine::{CallId, Ending};
+use crate::{AbortCause, FatalError, InputOffset, Member, ProducerActor, TransactionError};
+
+/// While it exists, the sender's records belong to it, and no other transaction begins. Dropping it aborts, unless a commit has begun.
+pub struct OpenTransaction {
+    actor: Addr<ProducerActor>,
+    turn: OwnedMutexGuard<u64>,
+    result: oneshot::Receiver<Result<(), TransactionError>>,
+}
+
+impl Sender {
+    pub async fn begin(&self) -> Result<OpenTransaction, TransactionError> {
+        let mut turn = Arc::clone(&self.core.turn).lock_owned().await;
+        *turn += 1;
+        let ((opened, has_opened), (reply, result)) = (oneshot::channel(), oneshot::channel());
+        self.core
+            .actor
+            .do_send(Command::Begin(CallId(*turn), opened, reply));
+        let mut transaction = OpenTransaction {
+            actor: self.core.actor.clone(),
+            turn,
+            result,
+        };
+        if has_opened.await.is_err() {
+            transaction.result().await?;
+        }
+        Ok(transaction)
+    }
+}
+
+impl OpenTransaction {
+    pub fn commit(&self, inputs: Option<(Member, BTreeMap<TopicPartition, InputOffset>)>) {
+        self.end(Ending::Commit(inputs));
+    }
+
+    /// The first cause is the result.
+    pub fn abort(&self, cause: AbortCause) {
+        self.end(Ending::Abort(cause));
+    }
+
+    /// Call it once, after a commit or an abort.
+    pub async fn result(&mut self) -> Result<(), TransactionError> {
+        (&mut self.result)
+            .await
+            .unwrap_or(Err(TransactionError::Fatal(FatalError::Closed)))
+    }
+
+    fn end(&self, ending: Ending) {
+        self.actor.do_send(Command::End(CallId(*self.turn), ending));
+    }
+}
+
+impl Drop for OpenTransaction {
+    fn drop(&mut self) {
+        self.abort(AbortCause::Requested);
+    }
+}
