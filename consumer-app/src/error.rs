@@ -169,6 +169,18 @@ pub enum Error {
     /// The actors could not be started: their thread, arbiter or `LocalSet` is unavailable.
     #[error("cannot start the consumer: {0}")]
     Start(String),
+    /// The producer was closed, or its actor has stopped.
+    #[error("the producer is closed")]
+    ProducerClosed,
+    /// [`create_topic`](crate::Producer::create_topic) has failed.
+    #[error("cannot create the topic {topic}: {source}")]
+    #[non_exhaustive]
+    TopicNotCreated {
+        /// The topic.
+        topic: Arc<str>,
+        /// The cause.
+        source: Box<producer_actor::CreateError>,
+    },
 }
 
 impl From<PartitionError> for Error {
@@ -298,7 +310,9 @@ impl Error {
             | Self::NothingAssigned
             | Self::Closed
             | Self::Failed
+            | Self::ProducerClosed
             | Self::Start(_) => false,
+            Self::TopicNotCreated { source, .. } => source.is_retriable(),
         }
     }
 

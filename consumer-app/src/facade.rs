@@ -19,6 +19,7 @@ use coordinator_actor::CoordinatorActor;
 use coordinator_actor::assign::AssignError;
 use fetch_actor::{FetchActor, LaneHandle};
 use kafka_wire::connect::Connect;
+use kafka_wire::control::LinkOptions;
 use metadata_actor::MetadataActor;
 use session_actor::FetchStats;
 use share_actor::ShareActor;
@@ -27,7 +28,7 @@ use tokio::sync::oneshot;
 pub(crate) use self::cluster::{GetBroker, GroupOffsets, ListGroupOffsets};
 pub(crate) use self::producer::GetProducer;
 pub(crate) use self::settings::{
-    bootstrap, read_limit, reader as reader_options, reconnect, retry,
+    bootstrap, producer as producer_config, read_limit, reader as reader_options, reconnect, retry,
 };
 pub(crate) use self::shutdown::{Close, FacadeActor, WakeAt};
 use self::wiring::{Direct, Wiring};
@@ -47,6 +48,16 @@ pub(crate) struct Plan {
     pub(crate) policy: Policy,
     pub(crate) connector: Arc<dyn Connect>,
     pub(crate) membership: Membership,
+}
+
+impl Plan {
+    pub(crate) fn link_options(&self) -> LinkOptions {
+        LinkOptions {
+            client_id: self.config.client_id().into(),
+            setup_timeout: self.config.socket_connection_setup_timeout(),
+            connector: Arc::clone(&self.connector),
+        }
+    }
 }
 
 /// The addresses and shared state of a consumer, usable from any thread.

@@ -9,6 +9,7 @@ mod bounds;
 mod catch_up;
 mod partition;
 mod processor;
+mod producer;
 mod reports;
 mod rest;
 mod share;

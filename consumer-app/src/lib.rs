@@ -107,6 +107,7 @@ pub mod health;
 #[cfg(feature = "inspector")]
 pub mod inspector;
 pub mod processor;
+pub mod producer;
 #[cfg(feature = "schema-registry")]
 pub mod schema;
 pub mod share;
@@ -122,7 +123,6 @@ mod facade;
 mod group;
 mod handle;
 mod metrics;
-mod producer;
 mod reader;
 mod records;
 mod signal;
@@ -154,6 +154,7 @@ pub use metrics::{
     NetworkMetrics, PartitionMetrics, PollMetrics, definitions as metric_definitions,
     node_definitions as node_metric_definitions,
 };
+pub use producer::Producer;
 pub use reader::{Batches, DecodeFailed, PartitionBatches};
 pub use record_batch::{
     BatchError, Headers, OwnedRecord, RecordHeader, TimestampType, TopicPartition,
@@ -187,6 +188,7 @@ pub use buffer_actor::Policy;
 #[doc = include_str!("../../docs/guide/operations.md")]
 #[doc = include_str!("../../docs/guide/partition-streams.md")]
 #[doc = include_str!("../../docs/guide/processor.md")]
+#[doc = include_str!("../../docs/guide/producing.md")]
 #[doc = include_str!("../../docs/guide/replays.md")]
 #[doc = include_str!("../../docs/guide/retries.md")]
 #[doc = include_str!("../../docs/guide/routes.md")]

@@ -56,6 +56,7 @@ pub use self::model::error::{
 pub use self::model::metrics::{
     HandlerTime, ProcessorMetrics, RouteMetrics, TransactionMetrics, UnfinishedRecord,
 };
+pub(crate) use self::model::output::InvalidOutput;
 pub use self::model::output::{IntoTopic, Output, UnwritableTopic};
 pub use self::model::settings::Order;
 pub(crate) use self::model::settings::Stopper;

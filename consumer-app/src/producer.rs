@@ -1,40 +1,262 @@
-//! The producer that writes a processor's outputs and dead letters.
+//! Publishes records from anywhere in a service: an HTTP route, a timer or an outbox.
+//!
+//! ```no_run
+//! use consumer_app::producer::{Output, Producer};
+//!
+//! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+//! let producer = Producer::builder().bootstrap_servers("localhost:9092").build().await?;
+//! let written = producer.send(Output::to("orders").key("alice").value("250")).await?;
+//! println!("partition {}, offset {:?}", written.partition, written.offset);
+//! producer.close(std::time::Duration::from_secs(10)).await?;
+//! # Ok(()) }
+//! ```
+//!
+//! Writes are idempotent, and wait for all in-sync replicas. A failed send has an [`Outcome`], which says whether the record can be in
+//! the log. The guide is `docs/guide/producing.md`.
 
+mod builder;
+mod error;
+mod inputs;
 pub(crate) mod keys;
-#[cfg(test)]
-mod tests;
+mod of_processor;
+mod settings;
+mod status;
+mod transaction;
 
-use std::sync::Arc;
+use std::fmt;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+use std::time::Duration;
 
-pub(crate) use producer_actor::Producer;
-use producer_actor::UnwritableTopic;
+use producer_actor::intake::{self, Sender};
+pub use producer_actor::{
+    AbortCause, CreateError, FatalError, NewTopic, Outcome, TransactionError, Written,
+};
 
-use crate::error::Result;
-use crate::facade::GetProducer;
-use crate::handle::ConsumerHandle;
+pub use self::builder::ProducerBuilder;
+use self::error::Reason;
+pub use self::error::{FlushError, SendError, SendErrorKind};
+pub(crate) use self::of_processor::{TopicPolicy, Writes};
+use self::settings::{Mode, Settings};
+pub use self::status::ProducerMetrics;
+pub use self::transaction::Transaction;
+use crate::Error;
+use crate::handle::topics::check_subscribed_name;
+pub use crate::processor::Output;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Writes {
-    DeadLetters,
-    /// Outputs too.
-    Outputs,
-    /// Both, in transactions.
-    Transactions,
+/// Writes records to Kafka. Clones share the connections and `buffer.memory`, and work on any thread and executor.
+///
+/// Dropping the last clone sends the remaining records in the background. Call [`close`](Self::close) before the process exits.
+#[derive(Clone)]
+#[non_exhaustive]
+pub struct Producer {
+    sender: Sender,
+    settings: Settings,
 }
 
-/// What the producer does with the records for a missing or denied topic.
-#[derive(Debug)]
-pub(crate) struct TopicPolicy {
-    pub(crate) unwritable: UnwritableTopic,
-    /// The records for these topics wait instead.
-    pub(crate) awaited: Vec<Arc<str>>,
+/// The future of an admitted record's result. Dropping it withdraws nothing; a [flush](Producer::flush) then reports a failure.
+#[non_exhaustive]
+pub struct Receipt(intake::Receipt);
+
+impl Producer {
+    /// Begins a configuration. [`ConsumerBuilder::build_producer`](crate::ConsumerBuilder::build_producer) has typed methods for TLS
+    /// and SASL.
+    pub fn builder() -> ProducerBuilder {
+        ProducerBuilder::default()
+    }
+
+    /// Writes a record, and waits until all in-sync replicas have it. It is [`enqueue`](Self::enqueue), followed by the receipt.
+    ///
+    /// ```
+    /// # use consumer_app::producer::{Outcome, Output, Producer};
+    /// # async fn example(producer: Producer) {
+    /// match producer.send(Output::to("orders").key("alice").value("250")).await {
+    ///     Ok(written) => println!("written to partition {}", written.partition),
+    ///     Err(error) if error.outcome() == Outcome::NotWritten => println!("safe to send again: {error}"),
+    ///     Err(error) => println!("may have been written: {error}"),
+    /// }
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// Those of `enqueue`; a permanent rejection; or [`TimedOut`](SendErrorKind::TimedOut) after `delivery.timeout.ms`.
+    pub async fn send(&self, output: Output) -> Result<Written, SendError> {
+        self.enqueue(output).await?.await
+    }
+
+    /// Copies a record into the producer's memory, and waits only for room there. A partition's records are written in the order of
+    /// their admission. If the future is dropped before it completes, the record is not sent.
+    ///
+    /// ```
+    /// # use consumer_app::producer::{Output, Producer};
+    /// # async fn example(producer: Producer, lines: Vec<String>) -> Result<(), Box<dyn std::error::Error>> {
+    /// for line in lines {
+    ///     producer.enqueue(Output::to("events").value(line)).await?;
+    /// }
+    /// producer.flush().await?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// [`Full`](SendErrorKind::Full) after `max.block.ms`; at once for an invalid or oversized record, or a closed producer.
+    pub async fn enqueue(&self, output: Output) -> Result<Receipt, SendError> {
+        self.admit(output, Mode::Plain).await
+    }
+
+    /// Like [`enqueue`](Self::enqueue), without waiting.
+    ///
+    /// ```
+    /// # use consumer_app::producer::{Output, Producer};
+    /// # fn example(producer: Producer, overflow: &mut Vec<Output>) {
+    /// if let Err(error) = producer.try_enqueue(Output::to("events").value("clicked")) {
+    ///     overflow.extend(error.into_output());
+    /// }
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// As `enqueue`, but `Full` comes at once.
+    pub fn try_enqueue(&self, output: Output) -> Result<Receipt, SendError> {
+        let output = traced(output);
+        let admitted = self
+            .view(&output, Mode::Plain)
+            .and_then(|record| Ok(self.sender.try_enqueue(&record)?));
+        admitted
+            .map(Receipt)
+            .map_err(|reason| SendError::unadmitted(output, reason))
+    }
+
+    /// Waits for the results of all records that any clone has admitted before this call.
+    ///
+    /// ```
+    /// # async fn example(producer: consumer_app::Producer) {
+    /// if let Err(error) = producer.flush().await {
+    ///     eprintln!("{} records were not written, and {} may be", error.not_written, error.unknown);
+    /// }
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// The failures that neither a receipt nor an earlier flush of this clone has returned.
+    pub fn flush(&self) -> impl Future<Output = Result<(), FlushError>> + Send + 'static + use<> {
+        let tally = self.sender.flush();
+        async { FlushError::check(tally.await) }
+    }
+
+    /// Ends the admission for all clones, flushes, and aborts an open transaction. Records that have no result after `timeout` fail as
+    /// [`Closed`](SendErrorKind::Closed).
+    ///
+    /// ```
+    /// # async fn example(producer: consumer_app::Producer) -> Result<(), consumer_app::producer::FlushError> {
+    /// producer.close(std::time::Duration::from_secs(10)).await
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// As [`flush`](Self::flush).
+    pub fn close(
+        &self,
+        timeout: Duration,
+    ) -> impl Future<Output = Result<(), FlushError>> + Send + 'static + use<> {
+        let tally = self.sender.close(timeout);
+        async { FlushError::check(tally.await) }
+    }
+
+    /// Creates a topic. Returns `false` if it exists already, with whatever settings; a retry can also find that.
+    ///
+    /// ```
+    /// # use consumer_app::producer::{NewTopic, Producer};
+    /// # async fn example(producer: Producer) -> consumer_app::Result<bool> {
+    /// producer.create_topic(NewTopic::new("orders", 12).replication_factor(3)).await
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// An invalid name; [`Error::TopicNotCreated`] for a rejection, or after `default.api.timeout.ms`.
+    pub fn create_topic(
+        &self,
+        topic: NewTopic,
+    ) -> impl Future<Output = crate::Result<bool>> + Send + 'static + use<> {
+        let sent = check_subscribed_name(topic.name()).map(|()| {
+            (
+                topic.name().into(),
+                self.sender.create_topic(topic, self.settings.api_timeout),
+            )
+        });
+        async {
+            let (topic, created) = sent?;
+            created
+                .await
+                .map_err(|_| Error::ProducerClosed)?
+                .map_err(|source| Error::TopicNotCreated {
+                    topic,
+                    source: Box::new(source),
+                })
+        }
+    }
+
+    async fn admit(&self, output: Output, mode: Mode) -> Result<Receipt, SendError> {
+        let output = traced(output);
+        let admitted = async { Ok(self.sender.enqueue(&self.view(&output, mode)?).await?) }.await;
+        admitted
+            .map(Receipt)
+            .map_err(|reason| SendError::unadmitted(output, reason))
+    }
+
+    fn view<'a>(&self, output: &'a Output, mode: Mode) -> Result<producer_actor::View<'a>, Reason> {
+        match mode == self.settings.mode {
+            true => output
+                .view(self.settings.partitioner)
+                .map_err(Reason::Invalid),
+            false => Err(Reason::NeedsTransaction),
+        }
+    }
 }
 
-impl ConsumerHandle {
-    /// Returns the consumer's producer, which the first call starts for `writes`. It shares the consumer's thread, connector and
-    /// configuration, and stops after the consumer has left its group.
-    pub(crate) async fn producer(&self, writes: Writes, topics: TopicPolicy) -> Result<Producer> {
-        let producer = self.ports.facade.send(GetProducer(writes, topics)).await;
-        producer.map_err(|_| self.ports.status.gone())
+/// Adds the current span's W3C trace context, unless the record has one.
+#[cfg(feature = "opentelemetry")]
+fn traced(output: Output) -> Output {
+    use opentelemetry::propagation::TextMapPropagator;
+    use tracing_opentelemetry::OpenTelemetrySpanExt;
+
+    let span = tracing::Span::current();
+    if span.is_none() || output.headers().any(|(name, _)| name == "traceparent") {
+        return output;
+    }
+    let mut headers = std::collections::HashMap::new();
+    opentelemetry_sdk::propagation::TraceContextPropagator::new()
+        .inject_context(&span.context(), &mut headers);
+    let headers = ["traceparent", "tracestate"]
+        .into_iter()
+        .filter_map(|name| headers.remove_entry(name));
+    headers
+        .filter(|(_, value)| !value.is_empty())
+        .fold(output, |output, (name, value)| output.header(name, value))
+}
+
+#[cfg(not(feature = "opentelemetry"))]
+const fn traced(output: Output) -> Output {
+    output
+}
+
+impl Future for Receipt {
+    type Output = Result<Written, SendError>;
+
+    fn poll(mut self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<Self::Output> {
+        Pin::new(&mut self.0)
+            .poll(task)
+            .map_err(SendError::admitted)
+    }
+}
+
+impl fmt::Debug for Producer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Producer").finish_non_exhaustive()
+    }
+}
+
+impl fmt::Debug for Receipt {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Receipt").finish_non_exhaustive()
     }
 }

@@ -249,6 +249,22 @@ impl Records {
             .collect()
     }
 
+    /// For each partition that this poll has advanced: its assignment, its first record if it has one, and its next offset.
+    pub(crate) fn advances(
+        &self,
+    ) -> impl Iterator<Item = (&Arc<PartitionState>, Option<i64>, CommittedOffset)> {
+        let firsts = self
+            .chunks
+            .chunks(1)
+            .rev()
+            .filter_map(|chunk| RecordsIter::over(chunk).next());
+        let mut first_offsets = BTreeMap::new();
+        first_offsets.extend(firsts.map(|record| (record.topic_partition(), record.offset())));
+        self.next_offsets
+            .iter()
+            .map(move |(state, next)| (state, first_offsets.get(state.name()).copied(), *next))
+    }
+
     /// With `enable.partition.eof=true`, the partitions whose position has reached the high watermark (the last stable offset under
     /// `read_committed`). Handle them after the records of this poll, which may have none.
     ///

@@ -14,7 +14,9 @@ pub use test_broker::{
     ShareRecordState, TestBroker,
 };
 pub use tokio::{sync::oneshot, time::sleep};
-pub use {buffer_actor, coordinator_actor, fetch_actor, metadata_actor, session_actor};
+pub use {
+    buffer_actor, coordinator_actor, fetch_actor, metadata_actor, producer_actor, session_actor,
+};
 
 pub use self::harness::{Harness, snapshot};
 use crate::connect::{Connect, ConnectFuture, Stream};

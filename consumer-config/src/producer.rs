@@ -10,21 +10,23 @@ section! {
     /// Outputs.
     Producer in producer, None;
 
-    /// The codec of a processor's outputs: `none` (the default), `gzip`, `snappy`, `lz4` or `zstd`.
+    /// The codec of a producer's records and a processor's outputs: `none` (the default), `gzip`, `snappy`, `lz4` or `zstd`.
     "compression.type" => pub compression_type: Option<String> as Option<&str> = Optional(Text::ANY), None;
 
-    /// The most bytes of outputs in one Produce request; 4 MiB by default. A larger output is sent alone.
+    /// The most bytes of outputs in one Produce request; 4 MiB by default. A processor sends a larger output alone, and a
+    /// producer rejects it.
     "max.request.size" => pub max_request_size: Option<String> as Option<&str> = Optional(Text::ANY), None;
 
     /// How an output's key selects its partition, as in librdkafka: `murmur2_random` (the default, and Java's), `murmur2`,
     /// `consistent_random`, `consistent`, `fnv1a_random`, `fnv1a` or `random`.
     "partitioner" => pub partitioner: Option<String> as Option<&str> = Optional(Text::ANY), None;
 
-    /// After this time the broker aborts the transaction of an exactly-once processor that has crashed; 10 s by default.
+    /// After this time the broker aborts the transaction of an exactly-once processor that has crashed; 10 s by default, and
+    /// 60 s for a producer.
     "transaction.timeout.ms" => pub transaction_timeout_ms: Option<String> as Option<&str> = Optional(Text::ANY), None;
 
     /// The prefix of an exactly-once processor's transactional id; `group.id` by default. Each instance appends its own
-    /// suffix.
+    /// suffix. A producer uses the id unchanged.
     "transactional.id" => pub transactional_id: Option<String> as Option<&str> = Optional(Text::ANY), None;
 }
 

@@ -219,7 +219,8 @@ pub enum TransientCause {
 pub enum FatalError {
     /// Another instance has the `transactional.id`. All later calls fail too.
     #[error(
-        "the transaction failed: {}; another instance has taken over the transactional id; check that no two running instances of the group share a group.instance.id; \
+        "the transaction failed: {}; another instance has taken over the transactional id; give each instance of a producer its own transactional.id; \
+         for a processor, check that no two running instances of the group share a group.instance.id; \
          another group's instance has the same id if its group.id and group.instance.id join to the same text, as a-b with c and a with b-c do, \
          in which case set transactional.id to a prefix other than group.id",
         ErrorCode::PRODUCER_FENCED

@@ -85,7 +85,7 @@ pub(super) fn metadata(config: &ConsumerConfig) -> MetadataConfig {
     }
 }
 
-pub(super) fn producer(config: &ConsumerConfig, writes: Writes) -> ProducerConfig {
+pub(crate) fn producer(config: &ConsumerConfig, writes: Writes) -> ProducerConfig {
     let mut producer = ProducerConfig::new(bootstrap(config));
     producer.retry = retry(config);
     producer.request_timeout = config.request_timeout();
@@ -94,7 +94,7 @@ pub(super) fn producer(config: &ConsumerConfig, writes: Writes) -> ProducerConfi
     producer.metadata_max_age = config.metadata_max_age();
     producer.max_idle = config.connections_max_idle();
     producer.auto_create_topics = config.allow_auto_create_topics();
-    // The processor has validated the keys.
+    // The caller validates the keys.
     let _ = keys::apply(config, writes, &mut producer);
     producer
 }

@@ -200,15 +200,10 @@ impl<R: Route> Wiring<R> {
     }
 
     pub(super) fn link_options(&self) -> LinkOptions {
-        let config = &self.plan.config;
-        LinkOptions {
-            client_id: config.client_id().into(),
-            setup_timeout: config.socket_connection_setup_timeout(),
-            connector: Arc::clone(&self.plan.connector),
-        }
+        self.plan.link_options()
     }
 
-    pub(super) fn vital(&self, actor: &'static str) -> Vital {
+    pub(crate) fn vital(&self, actor: &'static str) -> Vital {
         Vital::new(actor, self.route.to(&self.ports.facade))
     }
 }

@@ -11,6 +11,7 @@ use tracing::warn;
 use super::Writes;
 use crate::config::ConsumerConfig;
 
+pub(super) const JAVA_PARTITIONERS: [&str; 2] = ["partitioner.class", "partitioner.ignore.keys"];
 const LIBRDKAFKA_REQUEST_SIZE: u32 = 1_000_000;
 const DEFAULT_TRANSACTION_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -90,7 +91,7 @@ pub(crate) fn partitioner(config: &ConsumerConfig) -> Result<Partitioner, &'stat
 }
 
 pub(crate) fn warn_of_java_partitioners(config: &ConsumerConfig) {
-    for key in ["partitioner.class", "partitioner.ignore.keys"] {
+    for key in JAVA_PARTITIONERS {
         if skips(config, key) {
             warn!(
                 "{key} is not applied, so outputs may go to other partitions than those of a Java producer; choose them with Output::partition"

@@ -11,11 +11,13 @@ use buffer_actor::*;
 use coordinator_actor::CoordinatorActor;
 use fetch_actor::{FetchActor, LaneHandle, LaneReports};
 use metadata_actor::MetadataActor;
+use producer_actor::ProducerActor;
 use session_actor::{Located, PartitionTable, SessionActor};
 use test_broker::{BatchBuilder, TestBroker};
 
 use super::messages::*;
 use super::{Probe, oneshot};
+use crate::Producer;
 use crate::builder::ConsumerBuilder;
 use crate::facade::Plan;
 use crate::facade::wiring::{Route, Wiring};
@@ -261,5 +263,15 @@ impl Harness<CoordinatorActor> {
             }
         });
         Self::new(actor, wiring)
+    }
+}
+
+impl Harness<ProducerActor> {
+    /// Starts the producer actor, with the handle that feeds it. It has no neighbours, so it sends only the report of a panic.
+    pub fn producer(builder: ConsumerBuilder) -> (Self, Producer) {
+        let (wiring, _) = prepare(plan(builder), Probes::default());
+        let (actor, producer) = Producer::for_harness(&wiring.plan, wiring.vital("producer"))
+            .unwrap_or_else(|error| panic!("{error}"));
+        (Self::new(actor, wiring), producer)
     }
 }

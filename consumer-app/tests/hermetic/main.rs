@@ -36,6 +36,7 @@ mod overlap;
 mod panics;
 mod polls;
 mod processor;
+mod producer;
 mod records;
 mod resets;
 mod runtimes;

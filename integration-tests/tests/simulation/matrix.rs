@@ -3,7 +3,7 @@
 //! | file | job |
 //! |---|---|
 //! | [`axes`] | the values from which a scenario is made |
-//! | [`generator`] | which scenarios run |
+//! | [`generator`], [`space`] | which scenarios run |
 //! | [`director`] | the phases of a run: it starts [`members`], which run the [`application`], and adds [`traffic`] and [`trouble`] |
 //! | [`observer`], [`history`] | what is seen from outside |
 //! | [`twin`] | the same scenario without its trouble, with which rates are compared |
@@ -13,6 +13,7 @@
 //! | `regressions.txt` | scenarios that have found a fault, one per line |
 //! | [`combinations`] | the table of the features that combine, in `docs/README.md` |
 //! | [`mutations`] | the proof that each checker finds a fault |
+//! | [`producer`] | a smaller matrix, for the guarantees of an application's producer |
 
 mod application;
 mod axes;
@@ -26,8 +27,10 @@ mod limits;
 mod members;
 mod mutations;
 mod observer;
+mod producer;
 mod promises;
 mod scenario;
+mod space;
 mod traffic;
 mod trouble;
 mod twin;

@@ -26,7 +26,7 @@ async fn with_client<F: Future<Output = ()>>(
             (METADATA, 0, 12),
             (LIST_OFFSETS, 1, 9),
             (18, 0, 4),
-            (19, 2, 7),
+            (20, 1, 6),
         ];
         let connecting = ControlClient::connect(&pipe, peer(), "tests", MAX_RESPONSE_BYTES, LIMIT);
         let (client, _) = tokio::join!(connecting, broker.accept_api_versions(&apis));

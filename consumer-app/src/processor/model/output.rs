@@ -4,11 +4,12 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use producer_actor::{Message, Partitioner};
+use producer_actor::{Message, Partitioner, Placement, View};
 
 use crate::handle::topics::is_topic_name;
 
-/// A record that [`run_transform`](crate::processor::Processor::run_transform) writes. Its key and value are null until they are set. `Debug`
+/// A record that a [`Producer`](crate::Producer) or [`run_transform`](crate::processor::Processor::run_transform) writes.
+/// Its key and value are null until they are set. `Debug`
 /// omits the contents.
 ///
 /// ```
@@ -19,7 +20,7 @@ use crate::handle::topics::is_topic_name;
 /// assert_eq!((tombstone.topic(), tombstone.value_bytes()), ("open-orders", None));
 /// ```
 #[derive(Clone, PartialEq, Eq)]
-#[must_use = "an output is written only if the handler returns it"]
+#[must_use = "an output is written only if it is sent, or a handler returns it"]
 #[non_exhaustive]
 pub struct Output {
     topic: Arc<str>,
@@ -56,7 +57,7 @@ pub enum UnwritableTopic {
     Wait,
 }
 
-#[derive(Debug, thiserror::Error)]
+#[derive(Debug, Clone, thiserror::Error)]
 pub(crate) enum InvalidOutput {
     #[error(
         "an output's topic name must have 1 to 249 of the characters a-z, A-Z, 0-9, '.', '_' and '-'"
@@ -89,7 +90,7 @@ impl IntoTopic<String> for &String {
 }
 
 impl Output {
-    /// A record for `topic`, on the consumer's cluster.
+    /// A record for `topic`.
     ///
     /// ```
     /// # use consumer_app::processor::Output;
@@ -176,20 +177,39 @@ impl Output {
         self.partition
     }
 
+    pub(crate) fn view(&self, partitioner: Partitioner) -> Result<View<'_>, InvalidOutput> {
+        self.check()?;
+        Ok(View {
+            topic: &self.topic,
+            placement: self
+                .partition
+                .map_or(Placement::ByKey(partitioner), Placement::Exact),
+            timestamp: self.timestamp,
+            key: self.key.as_deref(),
+            value: self.value.as_deref(),
+            headers: &self.headers,
+        })
+    }
+
     pub(crate) fn into_message(self, partitioner: Partitioner) -> Result<Message, InvalidOutput> {
-        if !is_topic_name(&self.topic) {
-            return Err(InvalidOutput::Topic);
-        }
+        self.check()?;
         let message = Message::keyed(self.topic, self.key, self.value, self.headers);
         let message = match self.partition {
-            Some(..0) => return Err(InvalidOutput::Partition),
             Some(partition) => message.in_partition(partition),
             None => message.partitioned_by(partitioner),
         };
-        match self.timestamp {
-            Some(..0) => Err(InvalidOutput::Timestamp),
-            Some(timestamp) => Ok(message.at_time(timestamp)),
-            None => Ok(message),
+        Ok(match self.timestamp {
+            Some(timestamp) => message.at_time(timestamp),
+            None => message,
+        })
+    }
+
+    fn check(&self) -> Result<(), InvalidOutput> {
+        match (self.partition, self.timestamp) {
+            _ if !is_topic_name(&self.topic) => Err(InvalidOutput::Topic),
+            (Some(..0), _) => Err(InvalidOutput::Partition),
+            (_, Some(..0)) => Err(InvalidOutput::Timestamp),
+            _ => Ok(()),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! A fault for each promise, put into a copy of the product on purpose. A checker that misses its fault proves nothing.
+//! A fault for each promise and guarantee, put into a copy of the product on purpose. A checker that misses its fault proves nothing.
 //!
 //! All faults share one build, in which the variable `MUTATION` turns one of them on.
 
@@ -6,81 +6,154 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use self::Target::{Guarantee, Promise};
+
+#[derive(Clone, Copy)]
+enum Target {
+    /// To save time, only the generated pairs with these values run.
+    Promise(u8, &'static str),
+    /// One of the producer's.
+    Guarantee(u8),
+}
+
+impl Target {
+    /// How the lines of its findings begin.
+    fn label(self) -> String {
+        match self {
+            Promise(number, _) => format!("promise {number}, "),
+            Guarantee(number) => format!("G{number}: "),
+        }
+    }
+}
+
 struct Mutation {
-    promise: u8,
+    breaks: Target,
     /// Relative to the workspace.
     file: &'static str,
     original: &'static str,
     /// `MUTATED` stands for the condition that this fault is on.
     replacement: &'static str,
-    /// To save time, only the generated pairs with these values run.
-    within: &'static str,
 }
 
-const MUTATIONS: [Mutation; 8] = [
+const MUTATIONS: [Mutation; 17] = [
     // A record that meets an outage counts as finished.
     Mutation {
-        promise: 1,
+        breaks: Promise(1, "handler=SomeKeysDown"),
         file: "processor-machine/src/scheduler.rs",
         original: "} else if outcome.is_finish() {",
         replacement: "} else if outcome.is_finish() || MUTATED && outcome == Outcome::Outage {",
-        within: "handler=SomeKeysDown",
     },
     // A new owner ignores the finished offsets in the commit metadata.
     Mutation {
-        promise: 2,
+        breaks: Promise(2, "handler=SomeKeysDown"),
         file: "consumer-app/src/processor/driver/takeover.rs",
         original: "finished.failing_since.take_if(|_| !has_deadline);",
         replacement: "finished.failing_since.take_if(|_| !has_deadline); if MUTATED { finished.ranges.clear(); }",
-        within: "handler=SomeKeysDown",
     },
     // A key's later records overtake one that is retried.
     Mutation {
-        promise: 3,
+        breaks: Promise(3, "handler=Flaky"),
         file: "consumer-app/src/processor/driver/intake.rs",
         original: "Order::Key => Some(",
         replacement: "Order::Key if MUTATED => None, Order::NonNullKey | Order::Key => Some(",
-        within: "handler=Flaky",
     },
     // A job ends when its own partitions are finished.
     Mutation {
-        promise: 4,
+        breaks: Promise(4, "topic=InputMissing"),
         file: "consumer-app/src/processor/driver/until_end.rs",
         original: "let is_complete = is_finished && obstacle.is_none();",
         replacement: "let is_complete = is_finished && (MUTATED || obstacle.is_none());",
-        within: "topic=InputMissing",
     },
     // One record's backoff delays all calls.
     Mutation {
-        promise: 5,
+        breaks: Promise(5, "handler=RetryAfter"),
         file: "processor-machine/src/scheduler/wait.rs",
         original: "self.route_wait(route).is_none() &&",
         replacement: "self.route_wait(route).is_none() && !(MUTATED && self.next_retry().is_some()) &&",
-        within: "handler=RetryAfter",
     },
     // The processor takes a hundred times its budget.
     Mutation {
-        promise: 6,
+        breaks: Promise(6, "load=SmallBudget"),
         file: "consumer-app/src/processor/shared.rs",
         original: "let bytes = consumer.config().buffer_memory();",
         replacement: "let bytes = consumer.config().buffer_memory() * if MUTATED { 100 } else { 1 };",
-        within: "load=SmallBudget",
     },
     // The backoff exceeds its maximum.
     Mutation {
-        promise: 7,
+        breaks: Promise(7, "handler=AllDown"),
         file: "consumer-app/src/processor/model/settings.rs",
         original: "self.backoff = Some(Backoff {",
         replacement: "let (initial, max) = if MUTATED { (10 * max, 10 * max) } else { (initial, max) }; self.backoff = Some(Backoff {",
-        within: "handler=AllDown",
     },
     // The health never calls a record stuck.
     Mutation {
-        promise: 8,
+        breaks: Promise(8, "handler=Hang"),
         file: "consumer-app/src/health/partition.rs",
         original: "self.is_stuck.then(",
         replacement: "(self.is_stuck && !MUTATED).then(",
-        within: "handler=Hang",
+    },
+    // A deadline begins a second after the admission.
+    Mutation {
+        breaks: Guarantee(1),
+        file: "producer-actor/src/machine/writer/parcels.rs",
+        original: "enqueued: opened,",
+        replacement: "enqueued: opened + std::time::Duration::from_secs((MUTATED).into()),",
+    },
+    // All parcels of a batch get its first offset.
+    Mutation {
+        breaks: Guarantee(2),
+        file: "producer-actor/src/machine/writer/responses.rs",
+        original: "run.indices.len() as i64",
+        replacement: "if MUTATED { 0 } else { run.indices.len() as i64 }",
+    },
+    // No batch is ever in doubt.
+    Mutation {
+        breaks: Guarantee(3),
+        file: "producer-actor/src/machine/writer/responses.rs",
+        original: "if !error.precedes_append() {",
+        replacement: "if !error.precedes_append() && !MUTATED {",
+    },
+    // Rejected records return to the end of their queue.
+    Mutation {
+        breaks: Guarantee(4),
+        file: "producer-actor/src/machine/queue.rs",
+        original: "self.runs.insert(at, run)",
+        replacement: "self.runs.insert(if MUTATED { self.runs.len() } else { at }, run)",
+    },
+    // A flush learns of no failure.
+    Mutation {
+        breaks: Guarantee(5),
+        file: "producer-actor/src/intake/machine/rounds.rs",
+        original: "self.tallies_failures)",
+        replacement: "self.tallies_failures && !MUTATED)",
+    },
+    // Each parcel leaks a byte.
+    Mutation {
+        breaks: Guarantee(6),
+        file: "producer-actor/src/intake/machine/rounds.rs",
+        original: "self.held -= live.cost;",
+        replacement: "self.held -= live.cost - usize::from(MUTATED);",
+    },
+    // An oversized record fails its whole batch.
+    Mutation {
+        breaks: Guarantee(7),
+        file: "producer-actor/src/machine/writer/responses.rs",
+        original: "error.is_caused_by_record() && batch.records > 1",
+        replacement: "error.is_caused_by_record() && batch.records > 1 && !MUTATED",
+    },
+    // An abort does not rewind the consumer.
+    Mutation {
+        breaks: Guarantee(8),
+        file: "consumer-app/src/producer/inputs.rs",
+        original: "read.position() > Some(read.first)",
+        replacement: "read.position() > Some(read.first) && !MUTATED",
+    },
+    // The health names no problem.
+    Mutation {
+        breaks: Guarantee(9),
+        file: "consumer-app/src/health/producer.rs",
+        original: "Self::new(problems)",
+        replacement: "Self::new(if MUTATED { Vec::new() } else { problems })",
     },
 ];
 
@@ -116,7 +189,7 @@ fn copy(from: &Path, to: &Path) {
         {
             let condition = format!(
                 r#"std::env::var("MUTATION").is_ok_and(|on| on == "{}")"#,
-                mutation.promise
+                mutation.breaks.label()
             );
             let replacement = mutation.replacement.replace("MUTATED", &condition);
             content = String::from_utf8(content)
@@ -132,11 +205,17 @@ fn copy(from: &Path, to: &Path) {
 
 #[test]
 fn each_promise_has_a_mutation_that_still_applies() {
-    for (promise, mutation) in (1..).zip(&MUTATIONS) {
+    let targets = (1..=8)
+        .map(|number| Promise(number, ""))
+        .chain((1..=9).map(Guarantee));
+    for (target, mutation) in targets.zip(&MUTATIONS) {
         let source = fs::read_to_string(mutation.path()).unwrap();
         assert_eq!(
-            (mutation.promise, source.matches(mutation.original).count()),
-            (promise, 1),
+            (
+                mutation.breaks.label(),
+                source.matches(mutation.original).count()
+            ),
+            (target.label(), 1),
             "{}",
             mutation.original
         );
@@ -149,25 +228,29 @@ fn each_mutation_is_caught() {
     let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("mutations");
     copy(workspace(), &directory.join("source"));
     for mutation in &MUTATIONS {
+        let (test, within) = match mutation.breaks {
+            Promise(_, within) => ("every_pair_of", within),
+            Guarantee(_) => ("all_pairs", ""),
+        };
         let output = Command::new(env!("CARGO"))
             .args([
                 "test",
                 "--workspace",
                 "--locked",
                 "--test=simulation",
-                "every_pair_of",
+                test,
                 "--",
                 "--ignored",
             ])
             .current_dir(directory.join("source"))
             .env("CARGO_TARGET_DIR", directory.join("target"))
-            .env("MUTATION", mutation.promise.to_string())
-            .env("WITHIN", mutation.within)
+            .env("MUTATION", mutation.breaks.label())
+            .env("WITHIN", within)
             .output()
             .unwrap();
         let (report, start) = (
             String::from_utf8_lossy(&output.stdout),
-            format!("promise {}, ", mutation.promise),
+            mutation.breaks.label(),
         );
         let Some(finding) = report.lines().find(|line| line.starts_with(&start)) else {
             panic!(

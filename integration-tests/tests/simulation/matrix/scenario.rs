@@ -1,9 +1,8 @@
 //! A scenario as one value of each [axis](super::axes), its one-line form, and the rules that restrict it.
 
 use std::fmt;
-use std::str::FromStr;
 
-use super::axes::{AXES, Scenario};
+use super::axes::Scenario;
 
 /// An axis for code that treats all of them alike.
 pub(super) struct Axis {
@@ -14,6 +13,7 @@ pub(super) struct Axis {
 /// A value of the axis with this name.
 pub(super) trait Value: Copy {
     const AXIS: &str;
+    const AMONG: &[Axis];
 
     fn index(self) -> usize;
 }
@@ -30,6 +30,7 @@ macro_rules! axes {
 
             impl super::scenario::Value for $axis {
                 const AXIS: &str = stringify!($field);
+                const AMONG: &[super::scenario::Axis] = AXES;
 
                 fn index(self) -> usize {
                     self as usize
@@ -58,6 +59,24 @@ macro_rules! axes {
             pub(super) fn row(&self) -> Vec<usize> {
                 vec![$(self.$field as usize,)+]
             }
+
+            pub(super) fn all(rows: impl IntoIterator<Item = (Vec<usize>, u64)>) -> Vec<Self> {
+                rows.into_iter().map(|(row, seed)| Self::from_row(&row, seed)).collect()
+            }
+        }
+
+        impl std::fmt::Display for Scenario {
+            fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                super::scenario::write(f, AXES, self.row(), self.seed)
+            }
+        }
+
+        impl std::str::FromStr for Scenario {
+            type Err = String;
+
+            fn from_str(line: &str) -> Result<Self, String> {
+                super::scenario::parse(AXES, line).map(|(row, seed)| Self::from_row(&row, seed))
+            }
         }
     };
 }
@@ -72,47 +91,46 @@ impl Scenario {
 }
 
 /// Lists the values that differ from the defaults, as in `api=Sink,handler=Poison`.
-impl fmt::Display for Scenario {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (position, (axis, value)) in AXES.iter().zip(self.row()).enumerate() {
-            match (position, value) {
-                (0, _) => write!(f, "{}={}", axis.name, axis.values[value])?,
-                (_, 0) => {}
-                _ => write!(f, ",{}={}", axis.name, axis.values[value])?,
-            }
+pub(super) fn write(
+    f: &mut fmt::Formatter<'_>,
+    axes: &[Axis],
+    row: Vec<usize>,
+    seed: u64,
+) -> fmt::Result {
+    for (position, (axis, value)) in axes.iter().zip(row).enumerate() {
+        match (position, value) {
+            (0, _) => write!(f, "{}={}", axis.name, axis.values[value])?,
+            (_, 0) => {}
+            _ => write!(f, ",{}={}", axis.name, axis.values[value])?,
         }
-        match self.seed {
-            0 => Ok(()),
-            seed => write!(f, ",seed={seed}"),
-        }
+    }
+    match seed {
+        0 => Ok(()),
+        seed => write!(f, ",seed={seed}"),
     }
 }
 
-impl FromStr for Scenario {
-    type Err = String;
-
-    fn from_str(line: &str) -> Result<Self, String> {
-        let (mut row, mut seed) = (vec![0; AXES.len()], 0);
-        for setting in line.split(',') {
-            let (name, value) = (setting.split_once('='))
-                .ok_or_else(|| format!("{setting:?} is not axis=Value"))?;
-            if name == "seed" {
-                seed = value
-                    .parse()
-                    .map_err(|error| format!("{setting}: {error}"))?;
-                continue;
-            }
-            let axis = position_of(name).ok_or_else(|| format!("there is no axis {name:?}"))?;
-            let values = AXES[axis].values;
-            row[axis] = (values.iter().position(|known| *known == value))
-                .ok_or_else(|| format!("{name} is one of {values:?}, not {value:?}"))?;
+pub(super) fn parse(axes: &[Axis], line: &str) -> Result<(Vec<usize>, u64), String> {
+    let (mut row, mut seed) = (vec![0; axes.len()], 0);
+    for setting in line.split(',') {
+        let (name, value) =
+            (setting.split_once('=')).ok_or_else(|| format!("{setting:?} is not axis=Value"))?;
+        if name == "seed" {
+            seed = value
+                .parse()
+                .map_err(|error| format!("{setting}: {error}"))?;
+            continue;
         }
-        Ok(Self::from_row(&row, seed))
+        let axis = position_of(axes, name).ok_or_else(|| format!("there is no axis {name:?}"))?;
+        let values = axes[axis].values;
+        row[axis] = (values.iter().position(|known| *known == value))
+            .ok_or_else(|| format!("{name} is one of {values:?}, not {value:?}"))?;
     }
+    Ok((row, seed))
 }
 
-fn position_of(name: &str) -> Option<usize> {
-    AXES.iter().position(|axis| axis.name == name)
+fn position_of(axes: &[Axis], name: &str) -> Option<usize> {
+    axes.iter().position(|axis| axis.name == name)
 }
 
 /// Some values of one axis.
@@ -130,7 +148,7 @@ impl Values {
 
 pub(super) fn of<V: Value, const N: usize>(values: [V; N]) -> Values {
     Values {
-        axis: position_of(V::AXIS).unwrap(),
+        axis: position_of(V::AMONG, V::AXIS).unwrap(),
         mask: values.iter().map(|value| 1 << value.index()).sum(),
     }
 }

@@ -1,0 +1,197 @@
+//! Starts a producer's actor: on its own thread, in an arbiter, or in the current `LocalSet`.
+
+use std::panic::catch_unwind;
+use std::sync::Arc;
+
+use actor_kit::Vital;
+use consumer_config::internal::ProducerKey;
+use kafka_wire::connect::TcpConnect;
+use kafka_wire::control::LinkOptions;
+use producer_actor::intake::Sender;
+use producer_actor::{ProducerActor, ProducerConfig};
+use tokio::sync::oneshot;
+use tokio::task::LocalSet;
+use tracing::warn;
+
+use super::{Producer, Settings, settings};
+use crate::config::ConfigWarning;
+use crate::facade::Plan;
+use crate::{ArbiterHandle, ConsumerBuilder, ConsumerConfig, Error, Result};
+
+/// Configures and starts a [`Producer`]. It can be made from a [`ConsumerBuilder`], whose TLS and SASL settings it then has.
+///
+/// ```
+/// # use consumer_app::{ConsumerConfig, Producer};
+/// # async fn example(config: &ConsumerConfig) -> consumer_app::Result<Producer> {
+/// Producer::builder().config(config).set("compression.type", "lz4").build().await
+/// # }
+/// ```
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct ProducerBuilder(ConsumerBuilder);
+
+impl ProducerBuilder {
+    /// `bootstrap.servers`: a comma-separated list of `host:port`.
+    #[must_use]
+    pub fn bootstrap_servers(self, servers: &str) -> Self {
+        Self(self.0.bootstrap_servers(servers))
+    }
+
+    /// Sets a key by its Java or librdkafka name.
+    #[must_use]
+    pub fn set(self, key: &str, value: &str) -> Self {
+        Self(self.0.set(key, value))
+    }
+
+    /// Applies the keys that `config` has set. A consumer's keys among them have no effect.
+    #[must_use]
+    pub fn config(self, config: &ConsumerConfig) -> Self {
+        Self(self.0.config(config))
+    }
+
+    /// See [`ConsumerBuilder::build_producer`].
+    ///
+    /// # Errors
+    /// The configuration is invalid, or the thread cannot be started.
+    pub async fn build(self) -> Result<Producer> {
+        self.0.build_producer().await
+    }
+}
+
+impl From<ConsumerBuilder> for ProducerBuilder {
+    fn from(builder: ConsumerBuilder) -> Self {
+        Self(builder)
+    }
+}
+
+/// A valid configuration.
+struct Launch {
+    settings: Settings,
+    config: ProducerConfig,
+    links: LinkOptions,
+}
+
+impl Launch {
+    fn new(plan: &Plan) -> Result<Self> {
+        let (settings, config) = settings::read(&plan.config)?;
+        Ok(Self {
+            settings,
+            config,
+            links: plan.link_options(),
+        })
+    }
+
+    fn start(self, vital: Vital) -> Producer {
+        let actor = ProducerActor::new(self.config, self.links, fastrand::u64(..));
+        Producer {
+            sender: Sender::start(actor.watched(vital)),
+            settings: self.settings,
+        }
+    }
+
+    async fn run(self, started: oneshot::Sender<Result<Producer>>) {
+        let producer = self.start(Vital::default());
+        let stopped = producer.sender.stopped();
+        // If the caller has dropped its future, the producer is dropped here, which closes it.
+        drop(started.send(Ok(producer)));
+        stopped.await;
+    }
+}
+
+impl ConsumerBuilder {
+    /// Starts a [`Producer`] on a thread of its own. It needs no group, and connects at its first record.
+    ///
+    /// ```
+    /// # async fn example(builder: consumer_app::ConsumerBuilder) -> consumer_app::Result<()> {
+    /// let producer = builder.set("linger.ms", "5").build_producer().await?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// The configuration is invalid, or the thread cannot be started.
+    pub async fn build_producer(self) -> Result<Producer> {
+        let (launch, (sender, started)) = (self.launch()?, oneshot::channel());
+        let failed = |error: std::io::Error| Error::Start(error.to_string());
+        let run = move || match tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+        {
+            Ok(runtime) => {
+                LocalSet::new().block_on(&runtime, launch.run(sender));
+                // A DNS lookup may still be blocking.
+                runtime.shutdown_background();
+            }
+            Err(error) => drop(sender.send(Err(failed(error)))),
+        };
+        std::thread::Builder::new()
+            .name("kafka-producer".to_owned())
+            .spawn(run)
+            .map_err(failed)?;
+        started.await.map_err(|_| Error::ProducerClosed)?
+    }
+
+    /// Like [`build_producer`](Self::build_producer), in an actix arbiter.
+    ///
+    /// # Errors
+    /// The configuration is invalid, or the arbiter has stopped.
+    pub async fn spawn_producer_in(self, arbiter: &ArbiterHandle) -> Result<Producer> {
+        let (sender, started) = oneshot::channel();
+        arbiter.spawn(self.launch()?.run(sender));
+        started
+            .await
+            .map_err(|_| Error::Start("the arbiter has stopped".to_owned()))?
+    }
+
+    /// Like [`build_producer`](Self::build_producer), in the current `LocalSet`. Tests on a paused clock use it.
+    ///
+    /// # Errors
+    /// The configuration is invalid, or there is no `LocalSet`.
+    pub fn spawn_producer_local(self) -> Result<Producer> {
+        let launch = self.launch()?;
+        // Tokio reveals a missing `LocalSet` only by panicking.
+        catch_unwind(|| drop(actix_rt::spawn(async {}))).map_err(|_| {
+            Error::Start(
+                "spawn_producer_local requires a tokio LocalSet; enter one, or call build_producer"
+                    .to_owned(),
+            )
+        })?;
+        Ok(launch.start(Vital::default()))
+    }
+
+    fn launch(self) -> Result<Launch> {
+        let named = match self.settings().client_id() {
+            "" => self.client_id("producer"),
+            _ => self,
+        };
+        Launch::new(&named.without_group().plan(log, |custom, options| {
+            custom.unwrap_or_else(|| Arc::new(TcpConnect::new(options)))
+        })?)
+    }
+}
+
+fn log(warning: ConfigWarning) {
+    match warning {
+        ConfigWarning::Skipped { mut keys, .. } => {
+            keys.retain(|key| ProducerKey::named(key).is_none());
+            if !keys.is_empty() {
+                warn!(
+                    "skipped keys that do not apply to this producer, which always uses acks=all: {}",
+                    keys.join(", ")
+                );
+            }
+        }
+        ConfigWarning::DefaultIsolationLevel => {}
+        warning => warn!("{warning}"),
+    }
+}
+
+#[cfg(feature = "test-util")]
+impl Producer {
+    pub(crate) fn for_harness(
+        plan: &Plan,
+        vital: Vital,
+    ) -> Result<(actix::Addr<ProducerActor>, Self)> {
+        let producer = Launch::new(plan)?.start(vital);
+        Ok((producer.sender.address().clone(), producer))
+    }
+}

@@ -1,0 +1,92 @@
+//! A producer's health and metrics.
+
+use std::time::Duration;
+
+use producer_actor::intake::Status;
+
+use super::Producer;
+use crate::health::{Health, ProblemKind};
+use crate::{Error, Result};
+
+/// A producer's counters since its start, under the names of Java's metrics where those exist.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ProducerMetrics {
+    /// The records that a broker has acknowledged, including those of aborted transactions.
+    pub record_send_total: u64,
+    /// The records in batches that were retried.
+    pub record_retry_total: u64,
+    /// The admitted records that have failed, with either outcome.
+    pub record_error_total: u64,
+    /// Those of them that may be in the log.
+    pub record_unknown_total: u64,
+    /// The part of `buffer.memory` that holds records. The remaining quarter is for requests in flight.
+    pub buffer_total_bytes: u64,
+    /// How much of that is free.
+    pub buffer_available_bytes: u64,
+    /// The mean size of a batch in bytes, after compression.
+    pub batch_size_avg: u64,
+    /// The mean time from a Produce request to its response.
+    pub request_latency_avg: Duration,
+    /// The mean throttle time in those responses.
+    pub produce_throttle_time_avg: Duration,
+    /// For how long the oldest record has waited for its result; zero if there is none.
+    pub oldest_record_age: Duration,
+}
+
+impl Producer {
+    /// Names what has kept records from being written for 5 s or more. An idle producer is healthy, and a closed one is down.
+    ///
+    /// ```
+    /// # async fn example(producer: consumer_app::Producer) {
+    /// println!("{}", producer.health().await);
+    /// # }
+    /// ```
+    pub fn health(&self) -> impl Future<Output = Health> + Send + 'static + use<> {
+        let status = self.sender.status();
+        async {
+            status.await.map_or_else(
+                |_| Health::down(ProblemKind::Closed, Error::ProducerClosed),
+                Health::of_producer,
+            )
+        }
+    }
+
+    /// The current metrics.
+    ///
+    /// ```
+    /// # async fn example(producer: consumer_app::Producer) -> consumer_app::Result<()> {
+    /// println!("{} records have failed", producer.metrics().await?.record_error_total);
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// [`Error::ProducerClosed`].
+    pub fn metrics(
+        &self,
+    ) -> impl Future<Output = Result<ProducerMetrics>> + Send + 'static + use<> {
+        let (status, memory) = (self.sender.status(), self.settings.record_memory);
+        async move {
+            let Status {
+                totals,
+                counts,
+                held_bytes,
+                oldest_record,
+                ..
+            } = status.await.map_err(|_| Error::ProducerClosed)?;
+            let mean = |sum: Duration| sum.div_f64(totals.responses.max(1) as f64);
+            Ok(ProducerMetrics {
+                record_send_total: counts.written,
+                record_retry_total: totals.retried,
+                record_error_total: counts.not_written + counts.unknown,
+                record_unknown_total: counts.unknown,
+                buffer_total_bytes: memory as u64,
+                buffer_available_bytes: (memory - held_bytes) as u64,
+                batch_size_avg: totals.batch_bytes / totals.batches.max(1),
+                request_latency_avg: mean(totals.latency),
+                produce_throttle_time_avg: mean(totals.throttle_time),
+                oldest_record_age: oldest_record.unwrap_or_default(),
+            })
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! A transaction that the application fills, and then commits or aborts.
+
+use std::fmt;
+
+use producer_actor::intake::OpenTransaction;
+use tokio::sync::oneshot;
+
+use super::inputs::Inputs;
+use super::{
+    AbortCause, FatalError, Mode, Output, Producer, SendError, SendErrorKind, TransactionError,
+};
+use crate::{ConsumerHandle, GroupMetadata, Offsets, Records};
+
+/// Records and input offsets that appear together or never. Dropping it aborts.
+///
+/// ```
+/// # use consumer_app::{Consumer, producer::{Output, Producer}};
+/// # async fn example(mut consumer: Consumer, producer: Producer) -> Result<(), Box<dyn std::error::Error>> {
+/// let records = consumer.poll(std::time::Duration::from_secs(1)).await?;
+/// let mut transaction = producer.begin().await?;
+/// transaction.add_inputs(&consumer, &records);
+/// for record in &records {
+///     transaction.enqueue(Output::to("invoices").value(record.value_bytes().unwrap_or_default())).await?;
+/// }
+/// transaction.commit().await?;
+/// # Ok(()) }
+/// ```
+#[must_use = "a transaction is aborted unless it is committed"]
+#[non_exhaustive]
+pub struct Transaction {
+    // The inputs are rewound before the next transaction can begin.
+    inputs: Inputs,
+    open: OpenTransaction,
+    producer: Producer,
+}
+
+impl Producer {
+    /// Begins a [`Transaction`], after the previous one has ended. The first call acquires `transactional.id`, which fences any other
+    /// producer that has it. It retries while the coordinator is unavailable.
+    ///
+    /// # Errors
+    /// [`Fatal`](TransactionError::Fatal), for example without `transactional.id`, or after another producer has taken it.
+    pub async fn begin(&self) -> Result<Transaction, TransactionError> {
+        Ok(Transaction {
+            open: self.sender.begin().await?,
+            inputs: Inputs::default(),
+            producer: self.clone(),
+        })
+    }
+}
+
+impl Transaction {
+    /// Adds a record, like [`Producer::enqueue`]. The first one starts `transaction.timeout.ms`.
+    ///
+    /// # Errors
+    /// As `Producer::enqueue`, or the transaction has failed already. After any error it cannot commit.
+    pub async fn enqueue(&self, output: Output) -> Result<(), SendError> {
+        let admitted = self.producer.admit(output, Mode::Transactional).await;
+        admitted.map(drop).inspect_err(|error| {
+            let cause = match error.kind() {
+                SendErrorKind::TooLarge | SendErrorKind::Invalid => AbortCause::InvalidRecord,
+                _ => AbortCause::Incomplete,
+            };
+            self.open.abort(cause(error.to_string().into()));
+        })
+    }
+
+    /// Commits the offsets after `records` with the transaction. If that is aborted, the consumer delivers them again. A revocation of
+    /// one of their partitions aborts it.
+    ///
+    /// The consumer needs `enable.auto.commit=false`. Pass each poll's result, also an empty one, before you process it.
+    pub fn add_inputs(&mut self, consumer: &ConsumerHandle, records: &Records) {
+        self.inputs.add_records(consumer, records);
+    }
+
+    /// Commits these offsets with the transaction, as `member`. After a failure, the caller must seek.
+    ///
+    /// ```
+    /// # async fn example(transaction: &mut consumer_app::producer::Transaction, consumer: consumer_app::Consumer, records: consumer_app::Records) -> consumer_app::Result<()> {
+    /// transaction.add_offsets(consumer.group_metadata().await?, records.next_offsets());
+    /// # Ok(()) }
+    /// ```
+    pub fn add_offsets(&mut self, member: GroupMetadata, offsets: Offsets) {
+        self.inputs.add_offsets(member, offsets);
+    }
+
+    /// Waits for all records, and commits. Once it has been polled, dropping the future does not stop the commit.
+    ///
+    /// # Errors
+    /// After [`Aborted`](TransactionError::Aborted) or [`Unknown`](TransactionError::Unknown), the consumer of the
+    /// [inputs](Self::add_inputs) continues with the first uncommitted record. [`Fatal`](TransactionError::Fatal) needs an operator.
+    pub async fn commit(self) -> Result<(), TransactionError> {
+        let Self {
+            mut inputs,
+            mut open,
+            producer,
+        } = self;
+        let (reply, result) = oneshot::channel();
+        producer.sender.spawn(async move {
+            let result = match inputs.to_commit().await {
+                Ok(offsets) => {
+                    open.commit(offsets);
+                    open.result().await
+                }
+                Err(error) => {
+                    open.abort(AbortCause::Requested);
+                    drop(open.result().await);
+                    Err(error)
+                }
+            };
+            inputs.settle(&result).await;
+            drop(reply.send(result));
+        });
+        result
+            .await
+            .unwrap_or(Err(TransactionError::Fatal(FatalError::Closed)))
+    }
+
+    /// Aborts, and waits until the coordinator has confirmed that.
+    ///
+    /// # Errors
+    /// Only [`Fatal`](TransactionError::Fatal).
+    pub async fn abort(mut self) -> Result<(), TransactionError> {
+        self.open.abort(AbortCause::Requested);
+        let result = self.open.result().await;
+        self.inputs.rewind().await;
+        match result {
+            Err(TransactionError::Aborted(_)) => Ok(()),
+            result => result,
+        }
+    }
+}
+
+impl fmt::Debug for Transaction {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Transaction").finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,80 @@
+//! Round trips, the pipeline, lookups and request sizes.
+
+use super::*;
+
+#[test]
+fn a_send_takes_one_round_trip_and_a_backlog_has_five_requests_in_flight() {
+    for (in_flight, round_trips) in [("1000000", 5), ("1", 21)] {
+        run(async {
+            let broker = broker(1);
+            broker.set_link(Link::default().round_trip(SECOND / 10));
+            let producer = start(
+                &broker,
+                &[("batch.size", "1000"), ("max.in.flight", in_flight)],
+            );
+            producer.send(numbered(0)).await.unwrap();
+            let began = Instant::now();
+            producer.send(numbered(1)).await.unwrap();
+            assert_eq!(began.elapsed(), SECOND / 10);
+            join_all((2..23).map(|number| producer.send(sized(number, 1_000)))).await;
+            assert_eq!(began.elapsed(), SECOND / 10 * (1 + round_trips));
+            assert_eq!(numbers(&broker), Vec::from_iter(0..23));
+        });
+    }
+}
+
+#[test]
+fn a_frozen_broker_delays_no_refresh_for_the_others() {
+    run(async {
+        let broker = three_brokers();
+        let producer = start(&broker, &[("metadata.max.age.ms", "3000")]);
+        broker.freeze_node(3).unwrap();
+        for number in 0..30 {
+            let began = Instant::now();
+            producer.send(numbered(number)).await.unwrap();
+            assert_eq!(began.elapsed(), Duration::ZERO);
+            sleep(SECOND).await;
+        }
+        assert!(broker.requests_of(ApiKey::Metadata).len() >= 7);
+    });
+}
+
+#[test]
+fn requests_shrink_below_a_limit_at_which_the_broker_disconnects() {
+    run(async {
+        let broker = TestBroker::builder()
+            .topic("t", 16)
+            .max_request_bytes(300_000)
+            .start_in_memory()
+            .unwrap();
+        let producer = start(&broker, &[]);
+        (0..16)
+            .for_each(|partition| drop(enqueue(&producer, sized(0, 100_000).partition(partition))));
+        producer.flush().await.unwrap();
+        assert_eq!(broker.records("t").unwrap().len(), 16);
+        let (large, small) = tokio::join!(biased; producer.send(sized(1, 400_000)), async { sleep(SECOND / 100).await; producer.send(numbered(2)).await });
+        assert!(
+            large
+                .as_ref()
+                .is_err_and(|error| error.to_string().contains("max.request.size")),
+            "{large:?}"
+        );
+        assert_eq!(
+            (failure(large), small.is_ok()),
+            ((SendErrorKind::TooLarge, Outcome::Unknown), true)
+        );
+    });
+}
+
+#[test]
+fn an_upload_may_take_longer_than_the_request_timeout() {
+    run(async {
+        let broker = broker(4);
+        broker.set_link(Link::default().bytes_per_second(500_000));
+        let producer = start(&broker, &[("request.timeout.ms", "4000")]);
+        (0..4)
+            .for_each(|partition| drop(enqueue(&producer, sized(0, 900_000).partition(partition))));
+        producer.flush().await.unwrap();
+        assert_eq!(producer.metrics().await.unwrap().record_retry_total, 0);
+    });
+}

@@ -1,0 +1,159 @@
+//! Open transactions, and a poll loop's inputs.
+
+use consumer_app::producer::{AbortCause, FatalError, Transaction, TransactionError};
+use consumer_app::{Consumer, TopicPartition};
+
+use super::*;
+use crate::support::{offsets, poll};
+
+/// Runs a test under both transaction protocols, with three records in the topic `in`.
+pub(super) fn with_transactions(test: impl AsyncFn(TestBroker, Producer)) {
+    for version in 1..=2 {
+        run(async {
+            let broker = TestBroker::builder()
+                .transaction_version(version)
+                .topic("t", 2)
+                .topic("in", 1)
+                .start_in_memory()
+                .unwrap();
+            broker.produce("in", 0, ["input"; 3]).unwrap();
+            let producer = start(
+                &broker,
+                &[
+                    ("transactional.id", "id"),
+                    ("transaction.timeout.ms", "20000"),
+                    ("request.timeout.ms", "2000"),
+                    ("buffer.memory", "1048576"),
+                ],
+            );
+            test(broker, producer).await;
+        });
+    }
+}
+
+pub(super) async fn with_record(producer: &Producer, number: i32) -> Transaction {
+    let transaction = producer.begin().await.unwrap();
+    transaction.enqueue(numbered(number)).await.unwrap();
+    transaction
+}
+
+pub(super) async fn reader(broker: &TestBroker) -> Consumer {
+    let consumer = builder(broker)
+        .group_id("g")
+        .set("enable.auto.commit", "false")
+        .spawn_local()
+        .unwrap();
+    consumer.subscribe(["in"]).await.unwrap();
+    consumer
+}
+
+pub(super) async fn visible(broker: &TestBroker) -> Vec<i32> {
+    sleep(SECOND).await;
+    numbers(broker)
+}
+
+#[test]
+fn a_transaction_may_exceed_the_memory_and_may_be_empty() {
+    with_transactions(async |broker, producer| {
+        assert_eq!(
+            failure(producer.send(numbered(0)).await).0,
+            SendErrorKind::Invalid
+        );
+        producer.begin().await.unwrap().commit().await.unwrap();
+        assert!(broker.requests_of(ApiKey::EndTxn).is_empty());
+        let transaction = producer.begin().await.unwrap();
+        sleep(60 * SECOND).await;
+        for number in 0..20 {
+            transaction
+                .enqueue(sized(number, 100_000).partition(number / 10))
+                .await
+                .unwrap();
+        }
+        transaction.commit().await.unwrap();
+        assert_eq!(visible(&broker).await, Vec::from_iter(0..10));
+    });
+}
+
+#[test]
+fn a_close_aborts_the_open_transaction() {
+    with_transactions(async |broker, producer| {
+        let transaction = with_record(&producer, 0).await;
+        producer.flush().await.unwrap();
+        producer.close(5 * SECOND).await.unwrap();
+        assert!(transaction.commit().await.is_err() && producer.begin().await.is_err());
+        assert!(visible(&broker).await.is_empty() && !broker.transactions()[0].state.is_open());
+    });
+}
+
+#[test]
+fn a_revocation_or_a_rewind_aborts_the_inputs_before_it() {
+    with_transactions(async |broker, producer| {
+        let mut consumer = reader(&broker).await;
+        for is_revoked in [false, true] {
+            let (records, mut transaction) =
+                (poll(&mut consumer).await, with_record(&producer, 0).await);
+            if is_revoked {
+                consumer.enforce_rebalance("test").unwrap();
+                assert_eq!(offsets(&poll(&mut consumer).await), [0, 1, 2]);
+            } else {
+                consumer
+                    .seek(&TopicPartition::new("in", 0), 0)
+                    .await
+                    .unwrap();
+            }
+            transaction.add_inputs(&consumer, &records);
+            assert!(matches!(
+                transaction.commit().await,
+                Err(TransactionError::Aborted(AbortCause::Revoked))
+            ));
+        }
+        assert!(visible(&broker).await.is_empty() && broker.committed("g", "in", 0).is_none());
+    });
+}
+
+#[test]
+fn an_unknown_commit_leaves_the_consumer_at_the_stable_offset() {
+    for (fault, repeated) in [
+        (Fault::silence().after_applying(), 0),
+        (Fault::silence(), 3),
+    ] {
+        with_transactions(async |broker, producer| {
+            let mut consumer = reader(&broker).await;
+            let (records, mut transaction) =
+                (poll(&mut consumer).await, with_record(&producer, 0).await);
+            transaction.add_inputs(&consumer, &records);
+            broker.inject(fault.clone().on(ApiKey::EndTxn).times(10));
+            assert!(matches!(
+                transaction.commit().await,
+                Err(TransactionError::Unknown)
+            ));
+            assert_eq!(consumer.poll(2 * SECOND).await.unwrap().len(), repeated);
+        });
+    }
+}
+
+#[test]
+fn a_manual_assignment_commits_its_offsets_but_automatic_commits_are_refused() {
+    with_transactions(async |broker, producer| {
+        let mut consumer = builder(&broker).group_id("g").spawn_local().unwrap();
+        consumer
+            .assign([TopicPartition::new("in", 0)])
+            .await
+            .unwrap();
+        let (records, mut transaction) =
+            (poll(&mut consumer).await, with_record(&producer, 0).await);
+        transaction.add_inputs(&consumer, &records);
+        assert!(matches!(
+            transaction.commit().await,
+            Err(TransactionError::Fatal(FatalError::Inputs(_)))
+        ));
+        let mut transaction = producer.begin().await.unwrap();
+        transaction.add_offsets(
+            consumer.group_metadata().await.unwrap(),
+            records.next_offsets(),
+        );
+        transaction.commit().await.unwrap();
+        assert!(visible(&broker).await.is_empty());
+        assert_eq!(broker.committed("g", "in", 0).unwrap().offset, 3);
+    });
+}

@@ -1,0 +1,127 @@
+//! The axes of the producer's scenarios. The first value of each is its default.
+
+use std::time::Duration;
+
+use super::scenario::{Rule, Value, axes, not, of};
+
+macro_rules! with_faults {
+    ($($(#[$doc:meta])* $fault:ident,)+) => {
+        axes! {
+            caller: Caller {
+                Enqueue,
+                Send,
+                TryEnqueue,
+                /// It drops some futures of `enqueue` while they wait, and every receipt.
+                Forgetful,
+                /// Every third transaction is aborted or dropped.
+                Transactions,
+                /// A poll loop copies a topic in transactions.
+                PollLoop,
+            }
+            tasks: Tasks { One, Sixteen, }
+            placement: Placement { Keyed, Keyless, Explicit, }
+            sizes: Sizes {
+                Small,
+                /// Null values, and records above the topic's limit and above `max.request.size`.
+                Mixed,
+                Large,
+            }
+            codec: Codec { None, Lz4, Snappy, }
+            memory: Memory { Ample, Tight, }
+            linger: Linger { None, Long, }
+            deadline: Deadline { Long, Short, }
+            in_flight: InFlight { Five, One, }
+            cluster: Cluster {
+                Current,
+                OldTransactions,
+                /// The API versions of Kafka 2.7, which has no topic ids.
+                Old,
+            }
+            link: Link { Region, Zone, }
+            first: Fault { $($(#[$doc])* $fault,)+ }
+            second: SecondFault { $($fault,)+ }
+            stage: Stage { AfterAppend, BeforeAppend, }
+            length: Length {
+                /// A single request, at a random place in the pipeline.
+                Brief,
+                BeyondShortDeadline,
+                Stall,
+            }
+            ending: Ending { Flush, Close, Drop, CloseDuringFaults, }
+        }
+
+        const FAULTS: &[Fault] = &[$(Fault::$fault,)+];
+    };
+}
+
+with_faults! {
+    None,
+    RetriableCode,
+    SequenceCode,
+    Disconnect,
+    Silence,
+    /// The broker applies a request after its timeout.
+    LateRequest,
+    Throttle,
+    Freeze,
+    Kill,
+    LeaderMove,
+    /// The transaction coordinator moves, and its requests fail.
+    Coordinator,
+    Denial,
+    Recreation,
+    MorePartitions,
+    Fencing,
+}
+
+#[rustfmt::skip]
+pub(super) fn rules() -> Vec<Rule> {
+    let transactions = [Caller::Transactions, Caller::PollLoop];
+    vec![
+        Rule::meaningless(not(transactions), of([Cluster::OldTransactions])),
+        Rule::meaningless(not(transactions), of([Fault::Coordinator, Fault::Fencing])),
+        Rule::meaningless(not(transactions), of([SecondFault::Coordinator, SecondFault::Fencing])),
+        // A deletion takes a part of a transaction with it.
+        Rule::meaningless(of(transactions), of([Fault::Recreation])),
+        Rule::meaningless(of(transactions), of([SecondFault::Recreation])),
+        // The loop would retry an oversized record indefinitely.
+        Rule::meaningless(of([Caller::PollLoop]), of([Sizes::Mixed])),
+        Rule::meaningless(of([Caller::PollLoop]), of([Tasks::Sixteen])),
+    ]
+}
+
+impl Scenario {
+    pub(super) fn faults(&self) -> [Fault; 2] {
+        [self.first, FAULTS[self.second.index()]]
+    }
+
+    pub(super) fn has(&self, fault: Fault) -> bool {
+        self.faults().contains(&fault)
+    }
+
+    pub(super) const fn is_transactional(&self) -> bool {
+        matches!(self.caller, Caller::Transactions | Caller::PollLoop)
+    }
+
+    pub(super) const fn delivery_timeout(&self) -> Duration {
+        Duration::from_secs(match self.deadline {
+            Deadline::Long => 90,
+            Deadline::Short => 5,
+        })
+    }
+
+    pub(super) const fn fault_time(&self) -> Duration {
+        Duration::from_secs(match self.length {
+            Length::Brief => 1,
+            Length::BeyondShortDeadline => 7,
+            Length::Stall => 34,
+        })
+    }
+
+    pub(super) const fn memory_bytes(&self) -> usize {
+        match self.memory {
+            Memory::Ample => 64 << 20,
+            Memory::Tight => 128 << 10,
+        }
+    }
+}
