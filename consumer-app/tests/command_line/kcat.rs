@@ -203,3 +203,9 @@ fn groups_match_kcat() {
         ],
     );
 }
+
+#[test]
+#[ignore = "needs kcat: .ci/full kcat"]
+fn kcat_writes_the_records_that_produce_is_tested_for() {
+    crate::produce::check_cases("kcat");
+}

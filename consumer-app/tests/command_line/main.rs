@@ -18,6 +18,7 @@ mod kcat;
 mod output;
 mod perf;
 mod process;
+mod produce;
 mod quickstart;
 mod reasons;
 mod share;

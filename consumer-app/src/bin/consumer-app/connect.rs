@@ -82,7 +82,7 @@ pub(super) async fn build_share(builder: ConsumerBuilder) -> anyhow::Result<Shar
     builder.build_share().await.map_err(start_error)
 }
 
-fn start_error(error: Error) -> anyhow::Error {
+pub(super) fn start_error(error: Error) -> anyhow::Error {
     match error {
         Error::Config(errors) => WrongUsage::new(errors).into(),
         other => other.into(),

@@ -13,6 +13,7 @@ mod lag;
 mod log;
 mod output;
 mod perf;
+mod produce;
 mod quickstart;
 mod start_from;
 mod stdout;
@@ -34,7 +35,7 @@ use self::usage::WrongUsage;
 
 const EXIT_WRONG_USAGE: u8 = 2;
 
-/// A Kafka consumer: reads topics, measures throughput, and runs an embedded test broker.
+/// A Kafka client: reads and writes topics, measures throughput, and runs an embedded test broker.
 #[derive(Debug, Parser)]
 #[command(version, after_help = EXIT_CODES)]
 struct Arguments {
@@ -59,6 +60,8 @@ enum Command {
     Check(check::Arguments),
     /// Print the records of topics; the default if the first argument is an option, as in `consumer-app -C -b HOST -t TOPIC`.
     Consume(Box<consume::Arguments>),
+    /// Write the lines of stdin, or files, to a topic; also selected by `-P`, as in kcat.
+    Produce(produce::Arguments),
     /// List topics with their partitions and leaders.
     Topics(topics::Arguments),
     /// Measure consumer throughput on a topic.
@@ -98,7 +101,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Inserts `consume` if the line has no subcommand, like those of kcat and the console consumer.
+/// Inserts `consume` or `produce` if the line has no subcommand, like those of kcat and the console consumer.
 fn with_default_command(mut words: Vec<OsString>) -> Vec<OsString> {
     const TOP_LEVEL: [&str; 4] = ["-h", "--help", "-V", "--version"];
     // The global option may precede a subcommand, so the word after it decides.
@@ -111,7 +114,12 @@ fn with_default_command(mut words: Vec<OsString>) -> Vec<OsString> {
         && first.starts_with('-')
         && !TOP_LEVEL.iter().any(|option| first.starts_with(option))
     {
-        words.insert(1, "consume".into());
+        let command = if produce::is_selected(&words) {
+            "produce"
+        } else {
+            "consume"
+        };
+        words.insert(1, command.into());
     }
     words
 }
@@ -137,6 +145,7 @@ async fn run(command: Command) -> anyhow::Result<()> {
         Command::Broker(arguments) => broker::run(arguments).await,
         Command::Check(arguments) => check::run(arguments).await,
         Command::Consume(arguments) => consume::run(*arguments).await,
+        Command::Produce(arguments) => produce::run(arguments).await,
         Command::Topics(arguments) => topics::run(arguments).await,
         Command::Completions { shell } => completions(shell),
         Command::Perf(arguments) => perf::run(arguments).await,

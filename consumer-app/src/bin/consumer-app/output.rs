@@ -3,7 +3,7 @@
 mod envelope;
 mod json;
 mod pack;
-mod separator;
+pub(crate) mod separator;
 mod sink;
 mod template;
 mod terminal;

@@ -13,7 +13,7 @@ const NUL_NOTE: &str = "as in kcat, a NUL ends a separator or literal; to print 
 pub(crate) struct SeparatorError;
 
 /// The bytes that `text` stands for.
-pub(super) fn unescape(text: &[u8], dialect: Dialect) -> Result<Vec<u8>, SeparatorError> {
+pub(crate) fn unescape(text: &[u8], dialect: Dialect) -> Result<Vec<u8>, SeparatorError> {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text;
     while let Some(&byte) = rest.split_off_first() {

@@ -1,0 +1,318 @@
+//! `produce`: writes delimited input or whole files to a topic, as `kcat -P` does.
+
+use std::ffi::OsString;
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, Read};
+use std::ops::ControlFlow;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Context, anyhow, ensure};
+use bytes::Bytes;
+use clap::Args;
+use consumer_app::producer::{FlushError, Output, Producer};
+use tokio::sync::mpsc;
+
+use crate::connect::{CommandSettings, Connection, start_error};
+use crate::interrupt::Interrupt;
+use crate::output::Dialect;
+use crate::output::separator::unescape;
+use crate::usage::WrongUsage;
+
+/// No broker accepts more by default, so reading stops there.
+const MAX_RECORD_BYTES: usize = 100_000_000;
+/// How long the remaining records get after a signal.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
+
+#[derive(Debug, Args)]
+pub(super) struct Arguments {
+    #[command(flatten)]
+    connection: Connection,
+    /// Use kcat's default partitioner, which hashes keys with CRC-32, instead of Java's.
+    #[arg(short = 'P')]
+    kcat: bool,
+    /// The topic. The broker may create it, unless allow.auto.create.topics is false.
+    #[arg(short, long)]
+    topic: String,
+    /// Write to this partition; -1 lets the key choose.
+    #[arg(short, long, default_value_t = -1, allow_negative_numbers = true, value_parser = clap::value_parser!(i32).range(-1..))]
+    partition: i32,
+    /// The text that ends each record. Empty records are skipped.
+    #[arg(
+        short = 'D',
+        long,
+        value_name = "TEXT",
+        default_value = r"\n",
+        allow_hyphen_values = true
+    )]
+    delimiter: OsString,
+    /// The text between a record's key and its value.
+    #[arg(short = 'K', long, value_name = "TEXT", allow_hyphen_values = true)]
+    key_delimiter: Option<OsString>,
+    /// The key of the records that have none of their own.
+    #[arg(short, long, allow_hyphen_values = true)]
+    key: Option<OsString>,
+    /// Add a header to each record; may be repeated. Without "=", its value is null.
+    #[arg(short = 'H', long = "header", value_name = "NAME=VALUE")]
+    headers: Vec<String>,
+    /// With -K, write an empty key or value as null.
+    #[arg(short = 'Z', long)]
+    null_if_empty: bool,
+    /// The compression codec.
+    #[arg(short = 'z', long, value_parser = ["none", "gzip", "snappy", "lz4", "zstd"])]
+    compression: Option<String>,
+    /// Split the files into records, like stdin.
+    #[arg(short, long)]
+    lines: bool,
+    /// Stop after this many records.
+    #[arg(short, long, value_parser = clap::value_parser!(u64).range(1..))]
+    count: Option<u64>,
+    /// Write each file as one record, instead of reading stdin.
+    files: Vec<PathBuf>,
+}
+
+/// Whether a line without a subcommand has the option `-P`, which may also be the value of another option.
+pub(super) fn is_selected(words: &[OsString]) -> bool {
+    let command = Arguments::augment_args(
+        clap::Command::new("produce").arg(clap::arg!(--"log-format" <FORMAT>)),
+    );
+    let matches = command
+        .ignore_errors(true)
+        .disable_help_flag(true)
+        .try_get_matches_from(words);
+    matches.is_ok_and(|matches| matches.get_one("kcat") == Some(&true))
+}
+
+/// Turns the input into records.
+struct Source {
+    template: Output,
+    delimiter: Vec<u8>,
+    key_delimiter: Option<Vec<u8>>,
+    null_if_empty: bool,
+    splits_files: bool,
+    files: Vec<PathBuf>,
+}
+
+type Sink = mpsc::Sender<anyhow::Result<Output>>;
+
+fn delimiter(option: &str, text: &OsString) -> Result<Vec<u8>, WrongUsage> {
+    let bytes = unescape(text.as_encoded_bytes(), Dialect::Native)
+        .map_err(|error| WrongUsage(format!("{option}: {error}")))?;
+    Some(bytes)
+        .filter(|bytes| !bytes.is_empty())
+        .ok_or_else(|| WrongUsage(format!("{option} must not be empty")))
+}
+
+impl Source {
+    fn new(arguments: &Arguments) -> Result<Self, WrongUsage> {
+        let mut template =
+            arguments
+                .headers
+                .iter()
+                .fold(
+                    Output::to(&arguments.topic),
+                    |output, header| match header.split_once('=') {
+                        Some((name, value)) => output.header(name, value.to_owned()),
+                        None => output.null_header(header),
+                    },
+                );
+        if let Some(key) = &arguments.key {
+            template = template.key(key.as_encoded_bytes().to_vec());
+        }
+        if arguments.partition >= 0 {
+            template = template.partition(arguments.partition);
+        }
+        Ok(Self {
+            template,
+            delimiter: delimiter("-D", &arguments.delimiter)?,
+            key_delimiter: arguments
+                .key_delimiter
+                .as_ref()
+                .map(|text| delimiter("-K", text))
+                .transpose()?,
+            null_if_empty: arguments.null_if_empty,
+            splits_files: arguments.lines,
+            files: arguments.files.clone(),
+        })
+    }
+
+    fn read(&self, sink: &Sink) -> anyhow::Result<()> {
+        if self.files.is_empty() {
+            return self
+                .split(io::stdin().lock(), Some(&self.delimiter), sink)
+                .map(drop)
+                .context("cannot read stdin");
+        }
+        for path in &self.files {
+            let read = || {
+                self.split(
+                    BufReader::new(File::open(path)?),
+                    self.splits_files.then_some(&self.delimiter),
+                    sink,
+                )
+            };
+            if read()
+                .with_context(|| format!("cannot read {path:?}, so the input ends there"))?
+                .is_break()
+            {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Breaks when the sink needs no more records.
+    fn split(
+        &self,
+        mut input: impl BufRead,
+        delimiter: Option<&[u8]>,
+        sink: &Sink,
+    ) -> anyhow::Result<ControlFlow<()>> {
+        let mut record = Vec::new();
+        loop {
+            let mut limited = input
+                .by_ref()
+                .take((MAX_RECORD_BYTES + 1 - record.len()) as u64);
+            let is_at_end = 0
+                == match delimiter.and_then(<[u8]>::last) {
+                    Some(last) => limited.read_until(*last, &mut record)?,
+                    None => limited.read_to_end(&mut record)?,
+                };
+            ensure!(
+                record.len() <= MAX_RECORD_BYTES,
+                "a record exceeds {MAX_RECORD_BYTES} bytes; check the delimiter"
+            );
+            match delimiter.and_then(|delimiter| record.strip_suffix(delimiter)) {
+                Some(rest) => record.truncate(rest.len()),
+                None if is_at_end => {}
+                None => continue,
+            }
+            let bytes = Bytes::from(std::mem::take(&mut record));
+            if !bytes.is_empty()
+                && sink
+                    .blocking_send(Ok(
+                        self.output(bytes, delimiter.and(self.key_delimiter.as_deref()))
+                    ))
+                    .is_err()
+            {
+                return Ok(ControlFlow::Break(()));
+            }
+            if is_at_end {
+                return Ok(ControlFlow::Continue(()));
+            }
+        }
+    }
+
+    fn output(&self, mut bytes: Bytes, key_delimiter: Option<&[u8]>) -> Output {
+        let mut output = self.template.clone();
+        if let Some(delimiter) = key_delimiter
+            && let Some(at) = bytes
+                .windows(delimiter.len())
+                .position(|window| window == delimiter)
+        {
+            if at > 0 || !self.null_if_empty {
+                output = output.key(bytes.slice(..at));
+            }
+            bytes = bytes.slice(at + delimiter.len()..);
+        }
+        if bytes.is_empty() && self.null_if_empty {
+            output
+        } else {
+            output.value(bytes)
+        }
+    }
+}
+
+pub(super) async fn run(arguments: Arguments) -> anyhow::Result<()> {
+    let source = Source::new(&arguments)?;
+    let mut settings = CommandSettings {
+        defaults: vec![("allow.auto.create.topics", "true")],
+        keeps_group: true,
+        ..CommandSettings::default()
+    };
+    settings.defaults.extend(
+        arguments
+            .kcat
+            .then_some(("partitioner", "consistent_random")),
+    );
+    settings.overrides.extend(
+        arguments
+            .compression
+            .as_deref()
+            .map(|codec| ("compression.type", codec)),
+    );
+    let producer = arguments
+        .connection
+        .builder(&settings)?
+        .build_producer()
+        .await
+        .map_err(start_error)?;
+    let mut interrupt = Interrupt::listen()?;
+    // A read of stdin cannot be cancelled, so its thread is never joined.
+    let (sink, outputs) = mpsc::channel(16);
+    std::thread::Builder::new()
+        .name("input".to_owned())
+        .spawn(move || {
+            source
+                .read(&sink)
+                .map_err(|error| sink.blocking_send(Err(error)).is_ok())
+        })?;
+    let mut failures = Failures::default();
+    let read = tokio::select! {
+        read = write(&producer, outputs, arguments.count.unwrap_or(u64::MAX), &mut failures) => read,
+        () = interrupt.wait() => Err(anyhow!("interrupted by a signal")),
+    };
+    failures.add(producer.close(CLOSE_TIMEOUT).await);
+    let Failures {
+        not_written,
+        unknown,
+        first,
+    } = failures;
+    match read.err().or(first) {
+        Some(error) => Err(error.context(format!(
+            "records not written: {not_written}; with an unknown outcome: {unknown}"
+        ))),
+        None => Ok(()),
+    }
+}
+
+#[derive(Default)]
+struct Failures {
+    not_written: u64,
+    unknown: u64,
+    first: Option<anyhow::Error>,
+}
+
+impl Failures {
+    fn add(&mut self, flushed: Result<(), FlushError>) {
+        if let Err(error) = flushed {
+            self.not_written += error.not_written;
+            self.unknown += error.unknown;
+            self.first.get_or_insert(error.first.into());
+        }
+    }
+}
+
+/// A record that fails costs no other. An unreadable input ends the writing, and is the error.
+async fn write(
+    producer: &Producer,
+    mut outputs: mpsc::Receiver<anyhow::Result<Output>>,
+    count: u64,
+    failures: &mut Failures,
+) -> anyhow::Result<()> {
+    let read = async {
+        for _ in 0..count {
+            let Some(output) = outputs.recv().await else {
+                break;
+            };
+            if let Err(error) = producer.enqueue(output?).await {
+                failures.not_written += 1;
+                failures.first.get_or_insert(error.into());
+            }
+        }
+        Ok(())
+    }
+    .await;
+    failures.add(producer.flush().await);
+    read
+}

@@ -1,0 +1,103 @@
+//! `produce`, with the records that Debian's kcat 1.7.1 writes for the same options and input.
+
+use std::io::{Seek, Write};
+use std::process::{Command, Output};
+
+use crate::broker::Broker;
+
+const PROGRAM: &str = env!("CARGO_BIN_EXE_consumer-app");
+
+/// The options, the input, and each record as partition, key, value and headers. `FILE` stands for the input's path.
+#[rustfmt::skip]
+const CASES: &[(&str, &[u8], &str)] = &[
+    ("-p 1", b"a\r\n\r\n\n\nlast", r"1 - 'a\r'; 1 - '\r'; 1 - 'last'"),
+    ("-p 0 -z lz4", b"\xef\xbb\xbf\0\xff\n", r"0 - '\xef\xbb\xbf\x00\xff'"),
+    ("-p 0", b"", ""),
+    ("-K=", b"7=a=b\n2=\n", "0 '7' 'a=b'; 1 '2' ''"),
+    ("-p 0 -K :: -Z", b"k::\n::v\nnone\n", "0 'k' -; 0 - 'v'; 0 - 'none'"),
+    ("-p 0 -K : -k fixed", b"k:v\nnone\n", "0 'k' 'v'; 0 'fixed' 'none'"),
+    ("-p 0 -D ,; -c 2", b"a\n;b,;c,;d", r"0 - 'a\n;b'; 0 - 'c'"),
+    ("-p 0 -H a=1=2 -H n", b"v", "0 - 'v' 'a' '1=2' 'n' -"),
+    ("-p 0 FILE FILE", b"a\nb\n", r"0 - 'a\nb\n'; 0 - 'a\nb\n'"),
+    ("-p 0 -l FILE", b"a\nb\n", "0 - 'a'; 0 - 'b'"),
+];
+
+/// Returns how the program has ended, and the topic's records.
+fn produce(program: &str, options: &str, input: &[u8]) -> (Output, String) {
+    let (broker, mut file) = (
+        Broker::with_topic("t", 6),
+        tempfile::NamedTempFile::new().unwrap(),
+    );
+    file.write_all(input).and_then(|()| file.rewind()).unwrap();
+    let options = options.split(' ').map(|word| {
+        if word == "FILE" {
+            file.path().as_os_str()
+        } else {
+            word.as_ref()
+        }
+    });
+    let ended = Command::new(program)
+        .args(["-b", &broker.bootstrap_servers(), "-P", "-t", "t"])
+        .args(options)
+        .stdin(file.reopen().unwrap())
+        .output()
+        .unwrap();
+    let mut records = Vec::new();
+    for partition in 0..6 {
+        for record in broker.partition_records("t", partition).unwrap() {
+            let headers = record
+                .headers()
+                .iter()
+                .flat_map(|header| [Some(header.key()), header.value()]);
+            let fields = [record.key(), record.value()]
+                .map(|field| field.map(|bytes| &bytes[..]))
+                .into_iter()
+                .chain(headers);
+            records.push(fields.fold(partition.to_string(), |line, field| {
+                field.map_or(format!("{line} -"), |bytes| {
+                    format!("{line} '{}'", bytes.escape_ascii())
+                })
+            }));
+        }
+    }
+    (ended, records.join("; "))
+}
+
+pub(crate) fn check_cases(program: &str) {
+    for (options, input, expected) in CASES {
+        let (ended, records) = produce(program, options, input);
+        assert_eq!(
+            (ended.status.code(), &*records),
+            (Some(0), *expected),
+            "{options}: {ended:?}"
+        );
+    }
+}
+
+#[test]
+fn the_records_are_those_of_kcat() {
+    check_cases(PROGRAM);
+}
+
+#[test]
+fn a_failure_prints_both_counts_and_costs_no_other_record() {
+    let input = [&b"a\n"[..], &[b'x'; 2_000], b"\nb"].concat();
+    for (options, code, written, text) in [
+        (
+            "-p 0 -X max.request.size=1000",
+            1,
+            "0 - 'a'; 0 - 'b'",
+            "not written: 1; with an unknown outcome: 0",
+        ),
+        ("-p 6", 1, "", "not written: 3"),
+        ("no-such-file", 1, "", "cannot read"),
+        ("-X linger.ms=soon", 2, "", "linger.ms"),
+    ] {
+        let (ended, records) = produce(PROGRAM, options, &input);
+        assert_eq!((ended.status.code(), &*records), (Some(code), written));
+        assert!(
+            String::from_utf8_lossy(&ended.stderr).contains(text),
+            "{ended:?}"
+        );
+    }
+}
