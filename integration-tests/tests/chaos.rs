@@ -17,6 +17,7 @@ mod chaos {
     pub(crate) mod namespace;
     pub(crate) mod pipeline;
     pub(crate) mod pipeline_faults;
+    pub(crate) mod producer;
     pub(crate) mod reader;
     pub(crate) mod run;
     pub(crate) mod setup;

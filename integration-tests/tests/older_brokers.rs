@@ -12,6 +12,8 @@ mod dead_letters;
     reason = "only the suite `chaos` kills members and runs jobs"
 )]
 mod pipeline;
+#[path = "security/publishing.rs"]
+mod publishing;
 
 use std::time::Duration;
 
@@ -75,6 +77,15 @@ async fn kafka_3_9() -> Result<()> {
 #[tokio::test]
 async fn kafka_2_8() -> Result<()> {
     resumes(&check(OlderRelease::V2_8).await?, STATIC_MEMBER).await
+}
+
+#[tokio::test]
+async fn a_producer_works_on_kafka_2_8() -> Result<()> {
+    let kafka = Cluster::builder().older(OlderRelease::V2_8).start()?;
+    publishing::check(&kafka, || {
+        Consumer::builder().bootstrap_servers(kafka.bootstrap_servers())
+    })
+    .await
 }
 
 #[tokio::test]

@@ -1,5 +1,8 @@
 //! Encrypted and authenticated connections to Apache Kafka: each SASL mechanism, mTLS and re-authentication.
 
+#[path = "security/publishing.rs"]
+mod publishing;
+
 use std::sync::LazyLock;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -263,4 +266,12 @@ async fn repeated_reauthentication_closes_no_connection() -> Result<()> {
     );
     ensure!(metrics.sessions_lost == 0, "{}", metrics.sessions_lost);
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_producer_works_over_tls_with_scram() -> Result<()> {
+    publishing::check(&KAFKA.kafka, || {
+        KAFKA.user("SCRAM-SHA-512", PASSWORD).unwrap()
+    })
+    .await
 }
