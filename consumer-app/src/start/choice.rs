@@ -5,21 +5,25 @@
 //! that only while the group is empty, so it cannot overwrite a position from which a member is reading.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::future::pending;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use buffer_actor::{ChosenStarts, CommittedOffset, TopicStart};
 use coordinator_actor::messages::ListCommitted;
 use coordinator_actor::{BoundOffset, BoundOffsets, Subscription};
+use futures_util::FutureExt;
+use futures_util::future::maybe_done;
 use kafka_types::TopicPartition;
 use metadata_actor::OffsetSpec;
 use regex::Regex;
 use tokio::sync::oneshot;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tracing::{debug, warn};
 
 use crate::status::Inputs;
-use crate::{ConsumerHandle, OffsetAndMetadata, OffsetReset, Result};
+use crate::{ConsumerHandle, GroupError, OffsetAndMetadata, OffsetReset, Result};
 
 /// The longest time for which a partition without a leader delays the join.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -27,6 +31,11 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 /// The commit is not retried for longer, because the proof that the group has no offsets grows old.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// For how long the lookup of the positions waits to learn which topics need none. The records that are written meanwhile are skipped,
+/// so it must not wait for a coordinator that is loading or down.
+const COORDINATOR_PATIENCE: Duration = Duration::from_millis(250);
+
+type Topics = BTreeSet<Arc<str>>;
 type Positions = BTreeMap<TopicPartition, CommittedOffset>;
 
 /// After a failure the member joins nevertheless, and chooses the positions of its own partitions.
@@ -38,9 +47,57 @@ pub(crate) async fn before_joining(consumer: ConsumerHandle, inputs: Arc<Inputs>
 }
 
 async fn choose(consumer: &ConsumerHandle, inputs: &Inputs) -> Result<()> {
-    let known = committed_topics(consumer).await?;
+    let (report, reported) = oneshot::channel();
+    let mut survey = pin!(maybe_done(async {
+        let known = timeout(COORDINATOR_PATIENCE, reported)
+            .await
+            .ok()
+            .and_then(std::result::Result::ok)
+            .unwrap_or_default();
+        find_starts(consumer, inputs, &known).await
+    }));
+    let known = tokio::select! {
+        biased;
+        known = await_committed_topics(consumer) => known?,
+        never = survey.as_mut().then(|()| pending()) => never,
+    };
+    if matches!(&inputs.subscription, Subscription::Topics(names) if names.is_subset(&known)) {
+        return Ok(());
+    }
+    let began_early = report.send(known.clone()).is_err();
+    survey.as_mut().await;
+    let (mut topics, mut offsets) = match survey.take_output() {
+        Some(found) if found.is_ok() || !began_early => found?,
+        _ => find_starts(consumer, inputs, &known).await?,
+    };
+    for (_, start) in topics.iter_mut().filter(|(name, _)| known.contains(*name)) {
+        *start = TopicStart::Other;
+    }
+    offsets.retain(|partition, _| !known.contains(partition.topic()));
+    consumer.ports.buffer.do_send(ChosenStarts(Some(topics)));
+    if offsets.is_empty() {
+        return Ok(());
+    }
+    // During the lookups, another member may have started and left the group empty again.
+    let known = committed_topics(consumer).await??;
+    offsets.retain(|partition, _| !known.contains(partition.topic()));
+    if let Some(error) = consumer
+        .send_commit(Some(offsets), Some(COMMIT_TIMEOUT))
+        .await?
+        .error()
+    {
+        debug!(%error, "the start positions were not committed; each partition's owner commits its own unless it finds one");
+    }
+    Ok(())
+}
+
+/// Lists all topics, and looks up the start positions of the subscribed ones that are not `known`.
+async fn find_starts(
+    consumer: &ConsumerHandle,
+    inputs: &Inputs,
+    known: &Topics,
+) -> Result<(BTreeMap<Arc<str>, TopicStart>, BoundOffsets)> {
     let pattern = match &inputs.subscription {
-        Subscription::Topics(names) if names.is_subset(&known) => return Ok(()),
         Subscription::Topics(_) => None,
         Subscription::Pattern(pattern) => Regex::new(&format!("^(?:{pattern})$")).ok(),
     };
@@ -97,28 +154,30 @@ async fn choose(consumer: &ConsumerHandle, inputs: &Inputs) -> Result<()> {
             ))
         }));
     }
-    consumer.ports.buffer.do_send(ChosenStarts(Some(topics)));
-    if offsets.is_empty() {
-        return Ok(());
-    }
-    // During the lookups, another member may have started and left the group empty again.
-    let known = committed_topics(consumer).await?;
-    offsets.retain(|partition, _| !known.contains(partition.topic()));
-    if let Some(error) = consumer
-        .send_commit(Some(offsets), Some(COMMIT_TIMEOUT))
-        .await?
-        .error()
-    {
-        debug!(%error, "the start positions were not committed; each partition's owner commits its own unless it finds one");
-    }
-    Ok(())
+    Ok((topics, offsets))
 }
 
-async fn committed_topics(consumer: &ConsumerHandle) -> Result<BTreeSet<Arc<str>>> {
+/// Reports each timeout and tries again, since a member that joined could not read without the same response.
+async fn await_committed_topics(consumer: &ConsumerHandle) -> Result<Topics> {
+    loop {
+        match committed_topics(consumer).await? {
+            Err(error @ GroupError::TimedOut { .. }) => {
+                warn!(%error, "cannot read the group's offsets before joining; retrying");
+                consumer.fail_poll(error.into());
+                sleep(COORDINATOR_PATIENCE).await;
+            }
+            result => return Ok(result?),
+        }
+    }
+}
+
+async fn committed_topics(
+    consumer: &ConsumerHandle,
+) -> Result<std::result::Result<Topics, GroupError>> {
     let (reply, response) = oneshot::channel();
     consumer.coordinator()?.do_send(ListCommitted(reply));
-    let committed = response.await.map_err(|_| consumer.ports.status.gone())??;
-    Ok(committed.keys().map(TopicPartition::shared_topic).collect())
+    let committed = response.await.map_err(|_| consumer.ports.status.gone())?;
+    Ok(committed.map(|offsets| offsets.keys().map(TopicPartition::shared_topic).collect()))
 }
 
 /// Applies `auto.offset.reset` to as many partitions as possible. The owners of the others report their errors.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use consumer_app::Consumer;
-use test_broker::{ApiKey, Fault, TestBroker};
+use test_broker::{ApiKey, Fault, ResponseError, TestBroker};
 use tokio::time::Instant;
 
 use crate::group::support::{Protocol, committed, each, manual};
@@ -122,6 +122,32 @@ fn the_start_of_every_partition_is_committed_before_the_join() {
             [committed(&broker, 0), committed(&broker, 1)],
             [Some(5), Some(7)]
         );
+    });
+}
+
+#[test]
+fn records_that_are_written_while_the_coordinator_loads_are_delivered() {
+    each(async |protocol| {
+        // The second outage outlasts `default.api.timeout.ms`. In the third, partition 1 looks like an added one.
+        for (seconds, committed, first) in [(5, None, 7), (70, None, 7), (5, Some(5), 0)] {
+            let broker = broker_with(&[5, 7]);
+            if let Some(offset) = committed {
+                broker.set_committed("g", "t", 0, offset).unwrap();
+            }
+            broker.inject(
+                Fault::error(ResponseError::CoordinatorLoadInProgress).on(ApiKey::OffsetFetch),
+            );
+            let mut consumer = member(&broker, protocol, true).await;
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            produce(&broker, 1, 1);
+            tokio::time::sleep(Duration::from_secs(seconds)).await;
+            assert_eq!(consumer.poll(Duration::ZERO).await.is_err(), seconds > 60);
+            broker.clear_faults();
+            assert_eq!(
+                delivered(&mut consumer).await,
+                Vec::from_iter((first..8).map(|offset| (1, offset)))
+            );
+        }
     });
 }
 

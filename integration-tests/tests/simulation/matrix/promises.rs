@@ -197,28 +197,13 @@ fn may_be_passed_over(history: &History, record: &Record) -> Option<Limit> {
             .samples_in(record.written..std::time::Duration::MAX)
             .first())
         .is_some_and(|sample| sample.of(Input::Extra).committed.is_none());
-    // The safe reset takes a topic's records for history only if they are there when a new member looks its offsets up.
+    // The safe reset takes a topic's records for history only if they are there when a member subscribes, and its requests get through.
+    let lookup = SECOND + 10 * scenario.request_time();
     let is_history = !scenario.start.is_safe()
-        || history
-            .processes
-            .iter()
-            .any(|process| process.started + SECOND > record.written)
-        || history
-            .samples_in(record.written.saturating_sub(SECOND)..record.written)
-            .iter()
-            .any(|sample| {
-                let has_joined = |id| {
-                    sample
-                        .view(id)
-                        .and_then(|view| view.snapshot.group.as_ref())
-                        .is_some_and(|group| !group.rebalances.is_empty())
-                };
-                history
-                    .processes
-                    .iter()
-                    .enumerate()
-                    .any(|(id, process)| process.is_working_at(sample.at) && !has_joined(id))
-            });
+        || history.processes.iter().any(|process| {
+            process.started + lookup > record.written
+                || history.requests_lost_in(process.started..process.started + lookup) > 0
+        });
     if is_early
         && scenario.start != Start::NewGroup
         && (is_start_denied
