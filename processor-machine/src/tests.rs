@@ -12,3 +12,8 @@ mod tracker;
 fn no_view() -> crate::LogView {
     panic!("a route without a delay has read the clocks")
 }
+
+/// The number of random histories. `.ci/full simulation` raises it with `SEEDS`.
+fn seeds(default: u64) -> u64 {
+    std::env::var("SEEDS").map_or(default, |seeds| seeds.parse().unwrap())
+}

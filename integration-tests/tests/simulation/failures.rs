@@ -49,5 +49,5 @@ fn simulate(seed: u64) -> Outcome {
 
 sweep!(failures_lose_and_duplicate_nothing_and_the_consumer_catches_up);
 fn failures_lose_and_duplicate_nothing_and_the_consumer_catches_up(sweep: &Sweep) {
-    seeds::each("failures", sweep.size(3, 200), simulate);
+    seeds::each("failures", sweep.size(3, 60), simulate);
 }

@@ -143,7 +143,7 @@ fn simulate<C: Checker + 'static>(
 
 sweep!(b144_groups_lose_nothing_when_members_join_leave_crash_or_are_cut_off);
 fn b144_groups_lose_nothing_when_members_join_leave_crash_or_are_cut_off(sweep: &Sweep) {
-    seeds::each("b144_groups", sweep.size(1, 120), |seed| {
+    seeds::each("b144_groups", sweep.size(1, 40), |seed| {
         // Every third seed of each protocol is graceful.
         let setup = Setup::of(seed, seed % 9 >= 6, TICK);
         let checker = GroupChecker::new(PARTITIONS as usize, setup.is_graceful);

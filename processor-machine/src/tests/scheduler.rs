@@ -118,7 +118,7 @@ impl Model {
         });
         let logs = logs.collect();
         let mut scheduler = Scheduler::new(limits, [route], Jitter::new(seed));
-        scheduler.poses_as_large = seed >= 600;
+        scheduler.poses_as_large = seed % 5 >= 3;
         scheduler
             .assign((0..3).map(|partition| (name(partition), RouteId::ONLY, Tracker::default())));
         Self {
@@ -466,7 +466,7 @@ impl Model {
 
 sweep!(p10_order_and_limits_hold_through_retries_and_reassignments);
 fn p10_order_and_limits_hold_through_retries_and_reassignments(sweep: &Sweep) {
-    for seed in 0..sweep.size(15, 1000) {
+    for seed in 0..super::seeds(sweep.size(15, 150)) {
         let mut model = Model::new(seed);
         let mut steps = 0..50_000;
         while !model.is_done() {

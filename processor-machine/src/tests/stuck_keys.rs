@@ -344,7 +344,7 @@ impl Model {
 
 sweep!(k1_k2_k3_k5_a_commit_declares_exactly_the_finished_records_through_restarts);
 fn k1_k2_k3_k5_a_commit_declares_exactly_the_finished_records_through_restarts(sweep: &Sweep) {
-    let seeds = std::env::var("SEEDS").map_or(sweep.size(8, 400), |seeds| seeds.parse().unwrap());
+    let seeds = super::seeds(sweep.size(8, 80));
     let (mut restarts, mut carried) = (0, 0);
     for seed in 0..seeds {
         let mut model = Model::new(seed);

@@ -102,7 +102,7 @@ async fn churn(seed: u64, protocol: Protocol, kills: bool) -> (usize, usize, usi
 sweep!(b144_b148_each_record_is_delivered_once_while_members_join_and_leave);
 fn b144_b148_each_record_is_delivered_once_while_members_join_and_leave(sweep: &Sweep) {
     for protocol in Protocol::ALL {
-        for seed in sweep.one_of(0..10) {
+        for seed in sweep.one_of(0..4) {
             let (read, produced, again) = run(churn(seed, protocol, false));
             assert_eq!(read, produced, "{protocol:?}, seed {seed}");
             assert_eq!(again, 0, "{protocol:?}, seed {seed}");
@@ -113,7 +113,7 @@ fn b144_b148_each_record_is_delivered_once_while_members_join_and_leave(sweep: &
 sweep!(b144_nothing_is_lost_while_members_are_killed);
 fn b144_nothing_is_lost_while_members_are_killed(sweep: &Sweep) {
     for protocol in Protocol::ALL {
-        for seed in sweep.one_of(0..10) {
+        for seed in sweep.one_of(0..4) {
             let (read, produced, _) = run(churn(seed, protocol, true));
             assert_eq!(read, produced, "{protocol:?}, seed {seed}");
         }

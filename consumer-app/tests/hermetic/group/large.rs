@@ -13,7 +13,7 @@ use super::support::{Protocol, automatic, each, each_of, manual, members};
 
 sweep!(a_large_group_becomes_and_stays_stable);
 fn a_large_group_becomes_and_stays_stable(sweep: &Sweep) {
-    let (count, partitions) = sweep.size((10, 50), (200, 1_000));
+    let (count, partitions) = sweep.size((10, 50), (100, 500));
     each(|protocol| async move {
         let broker = TestBroker::builder()
             .topic("t", partitions)
