@@ -7,6 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use consumer_app::health::Snapshot;
 use consumer_app::processor::{ControlError, ProcessorError};
+use test_broker::ApiKey;
 
 use super::axes::{Order, Scenario};
 
@@ -355,7 +356,8 @@ pub(super) struct History {
     /// The run without the trouble. A job has none, because it would not read the backlogs.
     pub(super) twin: Option<Box<Self>>,
     /// For each request that a broker has failed or lost, the time within which that happened.
-    pub(super) lost_requests: Vec<Range<Duration>>,
+    /// Each has its type, unless it was lost with a whole connection or broker.
+    pub(super) lost_requests: Vec<(Range<Duration>, Option<ApiKey>)>,
     /// The input whose producers have yet to follow the members to the mirror.
     pub(super) without_producers: Option<Input>,
     /// How far the clock of the product's lag is ahead of the records' timestamps.
@@ -444,10 +446,21 @@ impl History {
     }
 
     pub(super) fn requests_lost_in(&self, during: Range<Duration>) -> usize {
+        self.lost_in(during).count()
+    }
+
+    /// Whether a lost request can have carried a commit, a write or the membership, or can have been ahead of one.
+    pub(super) fn has_lost_progress_in(&self, during: Range<Duration>) -> bool {
+        use ApiKey::{Fetch, ListOffsets, OffsetForLeaderEpoch};
+        self.lost_in(during)
+            .any(|api| !matches!(api, Some(Fetch | ListOffsets | OffsetForLeaderEpoch)))
+    }
+
+    fn lost_in(&self, during: Range<Duration>) -> impl Iterator<Item = Option<ApiKey>> {
         self.lost_requests
             .iter()
-            .filter(|lost| lost.start <= during.end && during.start <= lost.end)
-            .count()
+            .filter(move |(lost, _)| lost.start <= during.end && during.start <= lost.end)
+            .map(|(_, api)| *api)
     }
 
     pub(super) fn has_last_delivery(&self, input: Input, window: Range<Duration>) -> bool {

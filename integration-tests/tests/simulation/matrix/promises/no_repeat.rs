@@ -174,7 +174,7 @@ fn has_lost_its_commit(history: &History, record: &Record) -> bool {
         return false;
     };
     let lost = |during: Range<Duration>| {
-        history.requests_lost_in(during.start.saturating_sub(REQUEST_TIMEOUT)..during.end) > 0
+        history.has_lost_progress_in(during.start.saturating_sub(REQUEST_TIMEOUT)..during.end)
     };
     let cut_off = calls()
         .filter_map(|call| history.processes[call.process].cut_off())

@@ -1,5 +1,6 @@
 //! Trouble with the brokers, which concerns all partitions.
 
+use std::cell::RefCell;
 use std::time::Duration;
 
 use test_broker::{ApiKey, Fault, FaultId, Link, ResponseError};
@@ -43,6 +44,13 @@ pub(in crate::matrix) async fn run(stage: &Stage) {
         world.note(format_args!("{fault:?}"));
         world.broker.inject(fault)
     };
+    // A fault that is not listed here can hit any request.
+    let targets = RefCell::new(Vec::new());
+    let fail = |api| {
+        let fault = inject(failure(scenario, api));
+        targets.borrow_mut().push((fault, api));
+        fault
+    };
     let mut faults: Vec<FaultId> = match scenario.broker {
         // The director provides the idle time in which offsets could expire.
         Broker::None | Broker::ShortRetention => return,
@@ -71,7 +79,7 @@ pub(in crate::matrix) async fn run(stage: &Stage) {
             .map(|api| inject(Fault::delay(SLOW_ASSIGNMENT).on(api).times(5)))
             .into(),
         Broker::DamagedConnections => vec![inject(damage())],
-        Broker::FailingRequests => vec![inject(failure(scenario, reads(scenario)[0]))],
+        Broker::FailingRequests => vec![fail(reads(scenario)[0])],
         Broker::AmbiguousCodes => AMBIGUOUS
             .iter()
             .map(|api| inject(ambiguous(*api)))
@@ -85,23 +93,25 @@ pub(in crate::matrix) async fn run(stage: &Stage) {
         Broker::LoadingOffsets | Broker::Failovers | Broker::RefusedLogins => Vec::new(),
     };
     stage.begin(trouble);
-    let (mut is_first, mut counted, mut counted_at) = (true, 0, world.now());
+    let (mut is_first, mut counted, mut counted_at) = (true, Vec::new(), world.now());
     let mut count_hits = |faults: &[FaultId]| {
-        let hits: u64 = faults
-            .iter()
-            .map(|fault| world.broker.fault_hits(*fault))
-            .sum();
+        let hits = Vec::from_iter(faults.iter().map(|fault| world.broker.fault_hits(*fault)));
+        counted.resize(hits.len(), 0);
         // Kafka discards the records of a throttled ShareFetch.
         if scenario.broker.loses_requests()
             || scenario.broker == Broker::Quota && scenario.api.is_share()
         {
-            world
-                .history()
-                .lost_requests
-                .extend((counted..hits).map(|_| counted_at..world.now()));
+            for (index, fault) in faults.iter().enumerate() {
+                let api = targets
+                    .borrow()
+                    .iter()
+                    .find_map(|(own, api)| (own == fault).then_some(*api));
+                let lost = (counted[index]..hits[index]).map(|_| (counted_at..world.now(), api));
+                world.history().lost_requests.extend(lost);
+            }
         }
         (counted, counted_at) = (hits, world.now());
-        hits
+        counted.iter().sum::<u64>()
     };
     while !stage.is_over(trouble) {
         // The first step comes early, because a job can be short.
@@ -135,14 +145,17 @@ pub(in crate::matrix) async fn run(stage: &Stage) {
                 sleep(4 * SECOND).await;
             }
             Broker::DamagedConnections => faults.push(inject(damage())),
-            Broker::FailingRequests => faults.push(inject(failure(scenario, api(scenario)))),
+            Broker::FailingRequests => faults.push(fail(api(scenario))),
             Broker::Failovers => {
                 if !stage.members.are_gone() {
                     stage.strike(trouble);
                 }
                 let began = world.now();
                 fail_over(world).await;
-                world.history().lost_requests.push(began..world.now());
+                world
+                    .history()
+                    .lost_requests
+                    .push((began..world.now(), None));
             }
             // Without a rebalance there would be no assignment to delay.
             Broker::SlowAssignment if world.history().broker_trouble.struck.is_none() => {
