@@ -78,6 +78,8 @@ pub struct Status {
     /// The throttle time, while a quota delays requests.
     pub throttle: Option<Duration>,
     pub transaction_error: Option<(Duration, String)>,
+    /// No further transaction can begin.
+    pub fatal_error: Option<String>,
     pub lacks_idempotence: bool,
     pub is_closing: bool,
 }

@@ -210,10 +210,9 @@ impl ProducerMachine {
 
     pub(crate) fn status(&self, now: Instant) -> Status {
         let mut status = self.writer.status(now);
-        status.transaction_error = self
-            .transactions
-            .as_ref()
-            .and_then(|transactions| transactions.obstacle(now));
+        if let Some(transactions) = &self.transactions {
+            transactions.describe(now, &mut status);
+        }
         status
     }
 

@@ -18,6 +18,9 @@ fn lasting<T>(condition: Option<(Duration, T)>) -> Option<(u64, T)> {
 impl Health {
     /// A problem of one partition or broker leaves the others working, so it only degrades the health.
     pub(crate) fn of_producer(status: Status) -> Self {
+        if let Some(error) = status.fatal_error {
+            return Self::down(ProblemKind::TransactionsStalled, error);
+        }
         let mut problems = Vec::new();
         let mut add = |kind, message: String| problems.push(Problem::new(kind, Degraded, message));
         if let Some((seconds, error)) = lasting(status.failing) {
@@ -41,7 +44,9 @@ impl Health {
         } else if let Some((seconds, node)) = lasting(status.silent) {
             add(
                 ProblemKind::Unreachable,
-                format!("broker {node} has not responded for {seconds} s"),
+                format!(
+                    "broker {node} has not responded for {seconds} s; it is stalled, or the link to it is down or slow"
+                ),
             );
         } else if let Some(age) = status.oldest_record.filter(|age| *age >= STALL) {
             add(

@@ -35,7 +35,7 @@ pub struct ProducerMetrics {
 }
 
 impl Producer {
-    /// Names what has kept records from being written for 5 s or more. An idle producer is healthy, and a closed one is down.
+    /// Names what has kept records from being written for 5 s or more. An idle producer is healthy, and a closed or fenced one is down.
     ///
     /// ```
     /// # async fn example(producer: consumer_app::Producer) {

@@ -157,3 +157,16 @@ fn a_manual_assignment_commits_its_offsets_but_automatic_commits_are_refused() {
         assert_eq!(broker.committed("g", "in", 0).unwrap().offset, 3);
     });
 }
+
+#[test]
+fn a_fenced_producer_is_down() {
+    run(async {
+        let broker = broker(1);
+        let [old, new] = [(); 2].map(|()| start(&broker, &[("transactional.id", "same")]));
+        let transaction = old.begin().await.unwrap();
+        new.begin().await.unwrap().commit().await.unwrap();
+        transaction.enqueue(numbered(0)).await.unwrap();
+        transaction.commit().await.unwrap_err();
+        assert!(!old.health().await.is_live() && new.health().await.is_live());
+    });
+}

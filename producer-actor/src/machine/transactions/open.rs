@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use kafka_types::TopicPartition;
 
 use super::{Active, Feed, Job, Step, Transactions, requests};
+use crate::intake::Status;
 use crate::machine::writer::{Scope, Writer};
 use crate::machine::{CallId, Effect, Protocol};
 use crate::{AbortCause, InputOffset, Member, TransactionError};
@@ -96,13 +97,11 @@ impl Transactions {
     }
 
     /// What keeps transactions from advancing, and for how long it has.
-    pub(in crate::machine) fn obstacle(&self, now: Instant) -> Option<(Duration, String)> {
-        match &self.stopped_by {
-            Some(error) => Some((Duration::MAX, error.to_string())),
-            None => Some((
-                now - self.failing_since?,
-                self.last_error.as_ref()?.to_string(),
-            )),
-        }
+    pub(in crate::machine) fn describe(&self, now: Instant, status: &mut Status) {
+        status.fatal_error = self.stopped_by.as_ref().map(ToString::to_string);
+        status.transaction_error = self
+            .failing_since
+            .zip(self.last_error.as_ref())
+            .map(|(since, error)| (now - since, error.to_string()));
     }
 }
