@@ -91,6 +91,7 @@ fn a_failure_prints_both_counts_and_costs_no_other_record() {
         ),
         ("-p 6", 1, "", "not written: 3"),
         ("no-such-file", 1, "", "cannot read"),
+        ("-X transactional.id=x", 2, "", "transaction"),
         ("-X linger.ms=soon", 2, "", "linger.ms"),
     ] {
         let (ended, records) = produce(PROGRAM, options, &input);

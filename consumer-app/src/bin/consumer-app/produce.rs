@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::{Context, anyhow, ensure};
 use bytes::Bytes;
 use clap::Args;
-use consumer_app::producer::{FlushError, Output, Producer};
+use consumer_app::producer::{FlushError, Output, Producer, SendErrorKind};
 use tokio::sync::mpsc;
 
 use crate::connect::{CommandSettings, Connection, start_error};
@@ -306,6 +306,10 @@ async fn write(
                 break;
             };
             if let Err(error) = producer.enqueue(output?).await {
+                // The topic and the mode come from the command line, so every record would fail.
+                if error.kind() == SendErrorKind::Invalid {
+                    return Err(WrongUsage::new(error).into());
+                }
                 failures.not_written += 1;
                 failures.first.get_or_insert(error.into());
             }
