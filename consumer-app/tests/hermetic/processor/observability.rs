@@ -1,6 +1,8 @@
-use opentelemetry::trace::{SpanKind, Status, TracerProvider};
+use consumer_app::processor::Output;
+use opentelemetry::trace::{SpanKind, Status, TraceContextExt, TracerProvider};
 use opentelemetry_sdk::error::OTelSdkResult;
 use opentelemetry_sdk::trace::{SdkTracerProvider, SpanData, SpanExporter};
+use tracing_opentelemetry::OpenTelemetrySpanExt;
 use tracing_subscriber::layer::SubscriberExt;
 
 use super::*;
@@ -69,6 +71,44 @@ fn each_call_has_a_consumer_span_linked_to_a_valid_traceparent() {
             "{expected} in {attributes:?}"
         );
     }
+}
+
+#[test]
+fn a_producer_adds_the_current_trace_unless_the_record_has_one() {
+    let provider = SdkTracerProvider::builder().build();
+    let layer = tracing_opentelemetry::layer().with_tracer(provider.tracer("test"));
+    let _subscriber = subscribe(tracing_subscriber::registry().with(layer));
+    run(async {
+        let (broker, span) = (broker(1), tracing::info_span!("request"));
+        let producer = member(&broker).spawn_producer_local().unwrap();
+        for output in [
+            Output::to("t"),
+            Output::to("t").header("traceparent", "own"),
+        ] {
+            span.in_scope(|| producer.try_enqueue(output)).unwrap();
+        }
+        producer.send(Output::to("t")).await.unwrap();
+        let ids = span.context().span().span_context().clone();
+        let expected = format!("00-{}-{}-01", ids.trace_id(), ids.span_id());
+        let records = broker.partition_records("t", 0).unwrap();
+        let headers = records.iter().map(|record| {
+            Vec::from_iter(
+                record
+                    .headers()
+                    .iter()
+                    .map(|header| (header.key(), header.value().unwrap())),
+            )
+        });
+        let name = &b"traceparent"[..];
+        assert_eq!(
+            Vec::from_iter(headers),
+            [
+                vec![(name, expected.as_bytes())],
+                vec![(name, &b"own"[..])],
+                vec![]
+            ]
+        );
+    });
 }
 
 #[test]
