@@ -2,11 +2,23 @@
 
 use std::sync::mpsc;
 use std::thread;
+use std::time::Duration;
 
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 /// The exit code that shells report for a program ended by SIGINT.
 const EXIT_INTERRUPTED: i32 = 130;
+
+/// A signal that repeats the first so soon is its copy: `timeout` signals both its child and its process group.
+const ECHO: Duration = Duration::from_millis(20);
+
+#[derive(PartialEq, Eq)]
+enum Kind {
+    Interrupt,
+    #[cfg(unix)]
+    Terminate,
+}
 
 /// A flag that the first signal sets.
 #[derive(Debug, Clone)]
@@ -27,10 +39,11 @@ impl Interrupt {
                     runtime.block_on(async {
                         let mut signals = Signals::new()?;
                         let _ = ready.send(Ok(()));
-                        signals.next().await;
+                        let kind = signals.next().await;
                         // The send fails only if all receivers have been dropped.
                         let _ = sender.send(true);
-                        signals.next().await;
+                        let first = Instant::now();
+                        while signals.next().await == kind && first.elapsed() < ECHO {}
                         std::process::exit(EXIT_INTERRUPTED)
                     })
                 });
@@ -68,10 +81,10 @@ impl Signals {
         })
     }
 
-    async fn next(&mut self) {
+    async fn next(&mut self) -> Kind {
         tokio::select! {
-            _ = self.interrupt.recv() => {}
-            _ = self.terminate.recv() => {}
+            _ = self.interrupt.recv() => Kind::Interrupt,
+            _ = self.terminate.recv() => Kind::Terminate,
         }
     }
 }
@@ -85,7 +98,8 @@ impl Signals {
         Ok(Self(tokio::signal::windows::ctrl_c()?))
     }
 
-    async fn next(&mut self) {
+    async fn next(&mut self) -> Kind {
         self.0.recv().await;
+        Kind::Interrupt
     }
 }
