@@ -18,6 +18,8 @@ mod dispatch;
 mod drain;
 mod ends;
 mod gates;
+#[cfg(test)]
+pub(crate) mod invariants;
 mod outage;
 mod partition;
 mod pauses;
@@ -556,7 +558,7 @@ impl<T> Scheduler<T> {
         let fresh = partition.startable_fresh(is_exempt);
         let route = &mut self.routes[partition.route.0];
         route.fresh = route.fresh - std::mem::replace(&mut partition.counted_fresh, fresh) + fresh;
-        partition.wait = Self::partition_wait(partition, fresh, self.budget.share());
+        partition.wait = partition.wait_with(fresh, partition.detached_bytes > self.budget.share());
         let is_expected = self.request_records(id);
 
         let partition = &mut self.partitions[id];

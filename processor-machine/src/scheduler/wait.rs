@@ -6,7 +6,7 @@
 //!    memory, whether a drain waits for it, and what the health reports.
 //! 2. If it concerns a whole route, return it from [`Route::own_wait`]. The scheduler then wakes at [`Wait::ends_at`], and calls
 //!    [`Scheduler::end_waits`], where you clear its state.
-//! 3. If it concerns one partition, return it from [`Scheduler::partition_wait`]. That result is cached, so call
+//! 3. If it concerns one partition, return it from [`Partition::wait_with`]. That result is cached, so call
 //!    [`Scheduler::refresh`] when its cause changes.
 //!
 //! A delay of single records needs no variant: put them into a [backoff](super::retries), which holds only their keys.
@@ -167,6 +167,29 @@ impl Route {
     }
 }
 
+impl<T> Partition<T> {
+    /// Why none of the partition's records is ready, whatever its route allows. [`Scheduler::refresh`] caches the result.
+    pub(super) fn wait_with(&self, startable_fresh: usize, are_writes_full: bool) -> Option<Wait> {
+        if !self.assigned.is_open {
+            Some(Wait::Closed)
+        } else if are_writes_full {
+            Some(Wait::SideWrites)
+        } else if startable_fresh > 0 || self.has_startable_retry() {
+            None
+        } else if self.gate != Gate::Open {
+            Some(Wait::Commit)
+        } else if self.is_braked() {
+            Some(Wait::Outage)
+        } else if self.running == 0 && self.jobs > 0 {
+            Some(Wait::Backoff)
+        } else if self.jobs == 0 && self.is_delayed() {
+            Some(Wait::Delay)
+        } else {
+            Some(Wait::NoRecord)
+        }
+    }
+}
+
 impl<T> Scheduler<T> {
     /// Why the route starts no call, whichever records are ready.
     #[inline]
@@ -183,31 +206,6 @@ impl<T> Scheduler<T> {
             Some(Wait::Slots)
         } else {
             None
-        }
-    }
-
-    /// Why none of the partition's records is ready, whatever its route allows. [`refresh`](Self::refresh) caches the answer.
-    pub(super) fn partition_wait(
-        partition: &Partition<T>,
-        startable_fresh: usize,
-        share: u64,
-    ) -> Option<Wait> {
-        if !partition.assigned.is_open {
-            Some(Wait::Closed)
-        } else if partition.detached_bytes > share {
-            Some(Wait::SideWrites)
-        } else if startable_fresh > 0 || partition.has_startable_retry() {
-            None
-        } else if partition.gate != Gate::Open {
-            Some(Wait::Commit)
-        } else if partition.is_braked() {
-            Some(Wait::Outage)
-        } else if partition.running == 0 && partition.jobs > 0 {
-            Some(Wait::Backoff)
-        } else if partition.jobs == 0 && partition.is_delayed() {
-            Some(Wait::Delay)
-        } else {
-            Some(Wait::NoRecord)
         }
     }
 

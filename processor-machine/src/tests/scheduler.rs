@@ -8,6 +8,7 @@ use fastrand::Rng;
 use kafka_types::TopicPartition;
 
 use crate::queue::OrderKey;
+use crate::scheduler::invariants::check_invariants;
 use crate::scheduler::{
     Arrival, Limits, Outcome, Oversized, RecordResult, RouteId, RouteLimits, Scheduler, Withdrawal,
     Work, WriteLimits,
@@ -95,7 +96,8 @@ impl Model {
         };
         let route = RouteLimits {
             concurrency: rng.usize(1..8),
-            target_call_time: None,
+            target_call_time: (writes.is_none() && rng.u8(..4) == 0)
+                .then_some(Duration::from_millis(10)),
             delay: None,
             backoff: Backoff {
                 base: Duration::from_millis(1),
@@ -492,6 +494,7 @@ fn p10_order_and_limits_hold_through_retries_and_reassignments(sweep: &Sweep) {
             model.now += Duration::from_millis(1);
             model.scheduler.end_backoffs(model.now);
             model.check_uncommitted();
+            check_invariants(&model.scheduler);
             let metrics = model.scheduler.report(model.now);
             // Each call may stage more than was reserved for it, and so may each partition's oldest record.
             let overdrawn = if model.is_staging {

@@ -1,0 +1,63 @@
+//! Recomputes what the scheduler caches. The model test calls it after every step, to find a change that lacks its `refresh`.
+
+use super::Scheduler;
+use super::wait::Wait;
+
+pub(crate) fn check_invariants<T>(scheduler: &Scheduler<T>) {
+    let partitions = || scheduler.partitions.iter();
+    for (id, partition) in partitions() {
+        let name = &partition.name;
+        assert_eq!(scheduler.by_name.get(name), Some(&id));
+        assert!(
+            partition.jobs >= partition.queue.len() + partition.running,
+            "{name}: records"
+        );
+        assert!(
+            partition.bytes == 0
+                || partition.jobs + partition.stage.count() + partition.selections > 0,
+            "{name}: bytes"
+        );
+
+        let fresh = partition.startable_fresh(scheduler.holds_overdraft(id));
+        assert_eq!(partition.counted_fresh, fresh, "{name}: ready records");
+        // The memory of other partitions decides about side writes, and a review follows its changes.
+        let wait = partition.wait_with(fresh, partition.wait == Some(Wait::SideWrites));
+        assert_eq!(
+            partition.wait.is_none(),
+            wait.is_none(),
+            "{name}: {:?} is cached for {wait:?}",
+            partition.wait
+        );
+
+        // An empty partition keeps its turn for the records that the next round brings.
+        let has_turn = scheduler
+            .route_of(id)
+            .turns
+            .partitions()
+            .any(|other| other == id);
+        assert!(
+            has_turn == wait.is_none() || partition.queue.len() == 0,
+            "{name}: turn"
+        );
+    }
+    for (index, route) in scheduler.routes.iter().enumerate() {
+        let own = || {
+            partitions()
+                .map(|(_, found)| found)
+                .filter(|found| found.route.0 == index)
+        };
+        assert_eq!(
+            route.fresh,
+            own().map(|found| found.counted_fresh).sum::<usize>(),
+            "route {index}: ready records"
+        );
+        assert!(
+            route.running <= own().map(|found| found.running).sum(),
+            "route {index}: slots"
+        );
+    }
+    assert_eq!(
+        scheduler.budget.used(),
+        partitions().map(|(_, found)| found.bytes).sum::<u64>()
+    );
+}
