@@ -56,7 +56,6 @@ use self::changes::Changes;
 pub use self::changes::Sweep;
 use self::delay::Departed;
 pub use self::delay::{Due, LogId, LogView};
-use self::dispatch::{Dispatch, PerPartition};
 use self::drain::{Closing, Life};
 pub use self::drain::{Drain, Stop};
 pub use self::ends::{Cut, Lookup, Progress};
@@ -74,7 +73,6 @@ use self::route::Route;
 pub use self::route::{Control, MAX_ROUTES, RouteId, RouteLimits, RouteSet};
 pub use self::selection::Selection;
 pub use self::sink::{Chain, RecordResult, Remains, WriteLimits};
-use self::sink::{Collector, Sink};
 pub use self::staging::{Staged, output_bytes};
 use self::turns::Turn;
 pub use self::vacancies::SlowPartitions;
@@ -155,8 +153,7 @@ pub struct Scheduler<T: 'static> {
     topics: Slab<Topic>,
     routes: Vec<Route>,
     limiter: Option<Limiter>,
-    dispatch: &'static dyn Dispatch<T>,
-    collector: Collector,
+
     backoffs: Backoffs<T>,
     /// When each topic in an outage is probed next.
     rounds: BTreeSet<(Instant, usize)>,
@@ -184,6 +181,8 @@ pub struct Scheduler<T: 'static> {
     is_waiting_for_commit: bool,
     is_intake_due: bool,
     is_suspended: bool,
+    /// No more records will come, so no sink waits for its batch to fill.
+    is_flushing: bool,
     life: Life,
     /// See [`revision`](Self::revision).
     revision: u64,
@@ -204,10 +203,6 @@ impl<T> Scheduler<T> {
         routes: impl IntoIterator<Item = RouteLimits>,
         jitter: Jitter,
     ) -> Self {
-        let (dispatch, collector): (&dyn Dispatch<T>, _) = match limits.writes {
-            None => (&PerPartition, Collector::default()),
-            Some(writes) => (&Sink, Collector::new(writes)),
-        };
         Self {
             limits,
             partitions: Slab::new(),
@@ -217,10 +212,11 @@ impl<T> Scheduler<T> {
             reviews: Reviews::default(),
             recalled: Vec::new(),
             topics: Slab::new(),
-            routes: routes.into_iter().map(Route::new).collect(),
+            routes: routes
+                .into_iter()
+                .map(|route| Route::new(route, &limits))
+                .collect(),
             limiter: limits.rate.map(Limiter::new),
-            dispatch,
-            collector,
             backoffs: Backoffs::default(),
             rounds: BTreeSet::new(),
             delayed: BTreeSet::new(),
@@ -241,6 +237,7 @@ impl<T> Scheduler<T> {
             is_waiting_for_commit: false,
             is_intake_due: false,
             is_suspended: false,
+            is_flushing: false,
             life: Life::Running,
             revision: 0,
             closing: BTreeSet::new(),
@@ -276,7 +273,7 @@ impl<T> Scheduler<T> {
             Some((_, id)) => self.partitions[*id].topic,
             None => self.topics.insert(Topic::new(route)),
         };
-        let queue = Queue::new(self.dispatch.claim());
+        let queue = Queue::new(self.routes[route.0].dispatch::<T>().claim());
         let id = self
             .partitions
             .insert(Partition::new(name.clone(), topic, route, queue));
@@ -367,7 +364,7 @@ impl<T> Scheduler<T> {
         if !self.can_start(route) {
             return None;
         }
-        self.dispatch.take(self, route, now)
+        self.routes[route.0].dispatch().take(self, route, now)
     }
 
     /// Takes a slot, and reserves the call in the rate limits.
@@ -448,7 +445,9 @@ impl<T> Scheduler<T> {
             }
             Stage::WithoutSlot => return,
         }
-        self.dispatch.call_ended(self, call, outcome, now);
+        self.routes[call.route.0]
+            .dispatch()
+            .call_ended(self, call, outcome, now);
         if outcome == Outcome::Succeeded {
             self.call_succeeded(call, now);
             self.adapt_to_success(call, now);
@@ -468,7 +467,9 @@ impl<T> Scheduler<T> {
             self.settle_part(owner, batch, &call, outcome, now);
         }
         if had_slot {
-            self.dispatch.settled(self);
+            self.routes[call.route.0]
+                .dispatch()
+                .settled(self, call.route);
         }
     }
 
@@ -496,9 +497,13 @@ impl<T> Scheduler<T> {
             if outcome == Outcome::GivenUp {
                 self.close_unfounded_breaker(call.route);
             }
-            self.dispatch.finished(self, id, call, outcome, now);
+            self.routes[call.route.0]
+                .dispatch()
+                .finished(self, id, call, outcome, now);
         } else {
-            self.dispatch.retry(self, id, batch, call, outcome, now);
+            self.routes[call.route.0]
+                .dispatch()
+                .retry(self, id, batch, call, outcome, now);
         }
         self.end_outage_if_over(self.partitions[id].topic);
         self.refresh(id);
@@ -578,6 +583,6 @@ impl<T> Scheduler<T> {
         } else {
             route.turns.remove(id);
         }
-        self.dispatch.changed(self, id);
+        route.dispatch().changed(self, id);
     }
 }

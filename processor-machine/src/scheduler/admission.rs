@@ -15,7 +15,6 @@ use kafka_types::TopicPartition;
 
 use super::changes::List;
 use super::rounds::Backlog;
-use super::route::Route;
 use super::{Due, LogView, Scheduler, Source, Wait};
 use crate::fingerprint::Keyed;
 use crate::queue::{Job, OrderKey, UNLIMITED};
@@ -106,21 +105,15 @@ pub(super) struct Deferred {
 }
 
 impl<T> Scheduler<T> {
-    /// The fresh records that keep all handlers of a route busy until the next round.
-    const fn enough(&self, route: &Route) -> usize {
-        (self.limits.batch_size).saturating_mul(2 * route.concurrency())
-    }
-
     /// A partition takes records while it has fewer fresh ones. A whole poll lets the copying overlap with the handling.
     fn low_water(&self, id: usize) -> usize {
-        self.enough(self.route_of(id)).max(self.limits.poll_records)
+        self.route_of(id).enough().max(self.limits.poll_records)
     }
 
-    /// Whether the partition has less than its part of [`enough`](Self::enough).
+    /// Whether the partition has less than its part of [`enough`](super::route::Route::enough).
     pub(super) fn is_running_low(&self, id: usize) -> bool {
         let (fresh, route) = (self.partitions[id].queue.fresh(), self.route_of(id));
-        fresh < self.limits.batch_size
-            || fresh.saturating_mul(route.turns.len().max(1)) < self.enough(route)
+        fresh < route.batch_size || fresh.saturating_mul(route.turns.len().max(1)) < route.enough()
     }
 
     /// The bytes that the partition may add from its share, and from the pool. Reading ahead is no reason to use the pool, and
@@ -219,8 +212,9 @@ impl<T> Scheduler<T> {
     /// Whether the handlers have more records than they can start.
     pub fn is_saturated(&self) -> bool {
         match self.limits.source {
-            Source::Log => (self.routes.iter())
-                .any(|route| route.fresh >= self.enough(route) || route.is_paused()),
+            Source::Log => {
+                (self.routes.iter()).any(|route| route.fresh >= route.enough() || route.is_paused())
+            }
             Source::ShareGroup => self.vacancies() == 0,
         }
     }
@@ -251,7 +245,7 @@ impl<T> Scheduler<T> {
             pool = pool.saturating_sub(self.budget.pool() / 2);
         }
         Some(Quota {
-            records: self.limits.poll_records.max(self.limits.batch_size),
+            records: self.limits.poll_records.max(self.route_of(id).batch_size),
             bytes: reserved + pool / 2,
             due,
         })

@@ -246,7 +246,9 @@ impl<T> Scheduler<T> {
             && breaker.succeeded(call.number, now)
         {
             self.retry_all(call.route);
-            self.dispatch.recovered(self);
+            self.routes[call.route.0]
+                .dispatch()
+                .recovered(self, call.route);
         }
     }
 

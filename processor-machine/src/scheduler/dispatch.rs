@@ -1,5 +1,5 @@
-//! The two ways in which records become calls: [`PerPartition`], and a [`Sink`](super::sink::Sink). The scheduler chooses one at its
-//! start, and then asks only this trait.
+//! The two ways in which records become calls: [`PerPartition`], and a [`Sink`](super::sink::Sink). Each route has one, and
+//! the scheduler uses it only through this trait.
 
 use std::fmt::Debug;
 use std::time::{Duration, Instant};
@@ -59,9 +59,6 @@ pub(super) trait Dispatch<T>: Debug + Sync {
     /// How long before the end of a drain of this length the last collected records start; `None` if none are collected.
     fn flush_margin(&self, drain: Duration) -> Option<Duration>;
 
-    /// Time has passed.
-    fn advance_to(&self, _: &mut Scheduler<T>, _now: Instant) {}
-
     /// The partition's state has changed.
     fn changed(&self, _: &mut Scheduler<T>, _id: usize) {}
 
@@ -69,10 +66,10 @@ pub(super) trait Dispatch<T>: Debug + Sync {
     fn call_ended(&self, _: &mut Scheduler<T>, _: &Call, _: Outcome, _now: Instant) {}
 
     /// All records of that call are settled.
-    fn settled(&self, _: &mut Scheduler<T>) {}
+    fn settled(&self, _: &mut Scheduler<T>, _: RouteId) {}
 
     /// A success has closed the circuit breaker after a long outage.
-    fn recovered(&self, _: &mut Scheduler<T>) {}
+    fn recovered(&self, _: &mut Scheduler<T>, _: RouteId) {}
 }
 
 /// A call has records of one partition, and starts as soon as it has a slot.
@@ -105,7 +102,7 @@ impl<T> Dispatch<T> for PerPartition {
         let is_exempt = scheduler.holds_overdraft(id);
         let partition = &mut scheduler.partitions[id];
         let (batch, purpose) = partition.pop(
-            scheduler.limits.batch_size,
+            scheduler.routes[route.0].batch_size,
             is_exempt,
             &mut scheduler.jitter,
         )?;

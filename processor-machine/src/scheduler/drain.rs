@@ -117,11 +117,14 @@ impl<T> Scheduler<T> {
             // The intake of all partitions waits for a revocation, and the next owner reads a backlog just as well.
             Drain::Collected
                 if self.life == Life::Running
-                    && self.route_of(id).fresh > self.limits.batch_size.saturating_mul(2) =>
+                    && self.route_of(id).fresh > self.route_of(id).batch_size.saturating_mul(2) =>
             {
                 None
             }
-            Drain::Collected => self.dispatch.flush_margin(period.end - period.start),
+            Drain::Collected => self
+                .route_of(id)
+                .dispatch::<T>()
+                .flush_margin(period.end - period.start),
             Drain::All => Some(Duration::ZERO),
         };
         // A shutdown can overtake a revocation. Both then drain the partition, and the earlier deadline cancels its calls.

@@ -178,7 +178,12 @@ impl<T> Scheduler<T> {
             .iter()
             .map(|(_, topic)| topic.failing_keys)
             .sum();
-        keys.max(self.collector.has_met_outage.into())
+        keys.max(
+            self.routes
+                .iter()
+                .filter(|route| route.collector.has_met_outage)
+                .count(),
+        )
     }
 
     pub(super) fn set_in_outage(&mut self, id: usize, job: &mut Job<T>, is_in_outage: bool) {

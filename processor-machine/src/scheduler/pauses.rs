@@ -291,7 +291,7 @@ impl<T> Scheduler<T> {
                 let partition = &self.partitions[id];
                 let lacks_records = partition.assigned.backlog == Backlog::None
                     && !partition.assigned.is_paused
-                    && partition.queue.len() < self.limits.batch_size.max(2)
+                    && partition.queue.len() < route.batch_size.max(2)
                     && !partition.is_braked()
                     && self.wants_records(id);
                 if !lacks_records {

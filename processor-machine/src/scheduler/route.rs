@@ -6,11 +6,13 @@ use actor_kit::{Backoff, earlier};
 
 use super::adaptive::{Adaptive, Ended, Strain};
 use super::breaker::Breaker;
+use super::dispatch::{Dispatch, PerPartition};
 use super::rate::{Limiter, Rate};
+use super::sink::{Collector, Sink, WriteLimits};
 use super::solo::Solo;
 use super::turns::Turns;
 use super::work::{Call, Purpose};
-use super::{Scheduler, Source, Wait};
+use super::{Limits, Scheduler, Source, Wait};
 
 /// The most routes of a processor. [`RouteSet`] is a `u64` with one bit per route.
 pub const MAX_ROUTES: usize = u64::BITS as usize;
@@ -88,10 +90,16 @@ pub struct RouteLimits {
     pub max_attempts: u32,
     /// The time after its first failure for which a record is retried.
     pub retry_for: Option<Duration>,
-    /// Its own limit, in addition to [`Limits::rate`](super::Limits::rate).
+    /// Its own limit, in addition to [`Limits::rate`].
     pub rate: Option<Rate>,
     /// Whether a circuit breaker judges its failures.
     pub has_breaker: bool,
+    /// Replaces [`Limits::batch_size`] for this route.
+    #[doc(hidden)]
+    pub batch_size: Option<usize>,
+    /// Replaces [`Limits::writes`] for this route.
+    #[doc(hidden)]
+    pub writes: Option<WriteLimits>,
 }
 
 impl RouteLimits {
@@ -106,6 +114,8 @@ impl RouteLimits {
             retry_for: None,
             rate: None,
             has_breaker: false,
+            batch_size: None,
+            writes: None,
         }
     }
 }
@@ -142,6 +152,12 @@ impl Hold {
     }
 }
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum DispatchKind {
+    PerPartition,
+    Sink,
+}
+
 /// What decides how many calls of a route may run at once.
 #[derive(Debug)]
 enum Slots {
@@ -152,6 +168,9 @@ enum Slots {
 #[derive(Debug)]
 pub(super) struct Route {
     slots: Slots,
+    dispatch: DispatchKind,
+    pub(super) batch_size: usize,
+    pub(super) collector: Collector,
     pub(super) delay: Option<Duration>,
     pub(super) backoff: Backoff,
     pub(super) max_attempts: u32,
@@ -183,8 +202,15 @@ pub(super) struct Route {
 }
 
 impl Route {
-    pub(super) fn new(limits: RouteLimits) -> Self {
+    pub(super) fn new(limits: RouteLimits, defaults: &Limits) -> Self {
+        let (dispatch, collector) = match limits.writes.or(defaults.writes) {
+            None => (DispatchKind::PerPartition, Collector::default()),
+            Some(writes) => (DispatchKind::Sink, Collector::new(writes)),
+        };
         Self {
+            dispatch,
+            collector,
+            batch_size: limits.batch_size.unwrap_or(defaults.batch_size),
             slots: match limits.target_call_time {
                 Some(target) => Slots::Adaptive(Adaptive::new(target, limits.concurrency)),
                 None => Slots::Fixed(limits.concurrency),
@@ -209,6 +235,24 @@ impl Route {
             last_call: 0,
             solo: Solo::default(),
         }
+    }
+
+    #[inline]
+    pub(super) const fn dispatch<T: 'static>(&self) -> &'static dyn Dispatch<T> {
+        match self.dispatch {
+            DispatchKind::PerPartition => &PerPartition,
+            DispatchKind::Sink => &Sink,
+        }
+    }
+
+    /// The records that can be in its calls at once.
+    pub(super) const fn capacity(&self) -> usize {
+        self.batch_size.saturating_mul(self.concurrency())
+    }
+
+    /// The ready records that keep all its slots busy until the next intake round.
+    pub(super) const fn enough(&self) -> usize {
+        self.capacity().saturating_mul(2)
     }
 
     /// Its slots at present.
@@ -339,7 +383,7 @@ impl<T> Scheduler<T> {
         // A share group acquires no more than its slots can take, and calls that return at once would leave them unfilled for good.
         let acquired = match self.limits.source {
             Source::Log => 0,
-            Source::ShareGroup => route.fresh / self.limits.batch_size,
+            Source::ShareGroup => route.fresh / route.batch_size,
         };
         let running = route.running + 1 + acquired;
         route.adapt(|adaptive| adaptive.succeeded(ended, call.is_slow, running));
@@ -389,13 +433,15 @@ impl<T> Scheduler<T> {
     pub(super) fn end_waits(&mut self, route: RouteId, now: Instant) {
         self.routes[route.0].hold.take_if(|hold| hold.until <= now);
         self.limiters(route).for_each(|limiter| limiter.expire(now));
-        self.dispatch.advance_to(self, now);
+        if self.routes[route.0].dispatch == DispatchKind::Sink {
+            self.routes[route.0].collector.advance_to(now);
+        }
     }
 
     /// When to call [`end_waits`](Self::end_waits).
     pub(super) fn next_wait_end(&self) -> Option<Instant> {
         let reopens_at = |limiter: &Option<Limiter>| limiter.as_ref()?.reopens_at();
-        let mut next = earlier(reopens_at(&self.limiter), self.collector.next_due());
+        let mut next = reopens_at(&self.limiter);
         for route in &self.routes {
             next = earlier(
                 next,
@@ -405,6 +451,9 @@ impl<T> Scheduler<T> {
                 ),
             );
             next = earlier(next, route.solo.next_check());
+            if route.dispatch == DispatchKind::Sink {
+                next = earlier(next, route.collector.next_due());
+            }
         }
         next
     }

@@ -18,7 +18,7 @@ use super::work::Call;
 use super::{Next, Outcome, RouteId, Scheduler, SlowPartitions, Wait, Work};
 use crate::queue::{Batch, Claim};
 
-/// Its state is the scheduler's [`Collector`] and each partition's [`Writer`], which stay empty without a sink.
+/// Its state is the route's [`Collector`] and each partition's [`Writer`], which stay empty without a sink.
 #[derive(Debug)]
 pub(super) struct Sink;
 
@@ -27,15 +27,23 @@ impl<T> Dispatch<T> for Sink {
         Claim::OnWrite
     }
 
-    fn has_work(&self, scheduler: &Scheduler<T>, _: &Route) -> bool {
-        scheduler.has_write()
+    fn has_work(&self, scheduler: &Scheduler<T>, route: &Route) -> bool {
+        scheduler.has_write(route)
     }
 
     fn wait(&self, scheduler: &Scheduler<T>, id: usize) -> Option<Wait> {
-        if scheduler.collector.holds_back(&scheduler.partitions[id]) {
+        if scheduler
+            .route_of(id)
+            .collector
+            .holds_back(&scheduler.partitions[id])
+        {
             Some(Wait::Outage)
         } else {
-            (!scheduler.has_write()).then_some(Wait::Batch)
+            (!scheduler.has_write(scheduler.route_of(id)))
+                .then_some(Wait::Batch)
+                .or_else(|| {
+                    (!scheduler.can_start(scheduler.partitions[id].route)).then_some(Wait::Turn)
+                })
         }
     }
 
@@ -43,8 +51,8 @@ impl<T> Dispatch<T> for Sink {
         true
     }
 
-    fn take(&self, scheduler: &mut Scheduler<T>, _: RouteId, now: Instant) -> Option<Work<T>> {
-        scheduler.start_write(now)
+    fn take(&self, scheduler: &mut Scheduler<T>, route: RouteId, now: Instant) -> Option<Work<T>> {
+        scheduler.start_write(route, now)
     }
 
     fn finished(
@@ -92,10 +100,6 @@ impl<T> Dispatch<T> for Sink {
         Some(drain / 2)
     }
 
-    fn advance_to(&self, scheduler: &mut Scheduler<T>, now: Instant) {
-        scheduler.collector.advance_to(now);
-    }
-
     fn changed(&self, scheduler: &mut Scheduler<T>, id: usize) {
         scheduler.collect(id);
     }
@@ -110,11 +114,11 @@ impl<T> Dispatch<T> for Sink {
         scheduler.pace_writes(call, outcome, now);
     }
 
-    fn settled(&self, scheduler: &mut Scheduler<T>) {
-        scheduler.collect_again();
+    fn settled(&self, scheduler: &mut Scheduler<T>, route: RouteId) {
+        scheduler.collect_again(route);
     }
 
-    fn recovered(&self, scheduler: &mut Scheduler<T>) {
-        scheduler.acquit_all();
+    fn recovered(&self, scheduler: &mut Scheduler<T>, route: RouteId) {
+        scheduler.acquit_all(route);
     }
 }

@@ -96,7 +96,7 @@ pub struct SlowPartitions {
 impl<T> Scheduler<T> {
     /// How many more records of a share group could start at once, or as soon as a retry has ended.
     pub fn vacancies(&self) -> usize {
-        let (route, batch_size) = (&self.routes[RouteId::ONLY.0], self.limits.batch_size);
+        let (route, batch_size) = (self.only_route(), self.only_route().batch_size);
         let (mut on_trial, mut waiting, mut apart, mut due_retries) = (0, 0, 0, 0);
         for (id, partition) in self.occupied() {
             on_trial += partition.acquired.on_trial;
@@ -111,8 +111,8 @@ impl<T> Scheduler<T> {
         let retries = (route.running - first_calls + due_retries).min(route.concurrency() / 2);
         let slots = route.concurrency().saturating_sub(first_calls + retries);
         let calls = slots.min(self.calls_for_untried(route, due_retries));
-        let room =
-            (calls.saturating_mul(batch_size)).saturating_sub(apart.min(self.capacity() / 2));
+        let room = (calls.saturating_mul(batch_size))
+            .saturating_sub(apart.min(self.only_route().capacity() / 2));
         let running = on_trial.min(route.running.saturating_mul(batch_size));
         (room.min(self.window().saturating_sub(running))).saturating_sub(waiting)
     }
@@ -123,11 +123,12 @@ impl<T> Scheduler<T> {
             failing,
             latest_outcome,
         } = self.trials.unwrap_or_default();
-        let is_store_down = latest_outcome.is_some_and(|outcome| self.dispatch.stops_all(outcome));
+        let is_store_down = latest_outcome
+            .is_some_and(|outcome| self.only_route().dispatch::<T>().stops_all(outcome));
         // One record can make a whole batch fail, so only a reported outage leaves the others less than half of one.
         let least = match latest_outcome {
             Some(Outcome::Outage | Outcome::Unavailable) => 1,
-            _ => self.limits.batch_size.div_ceil(2),
+            _ => self.only_route().batch_size.div_ceil(2),
         };
         match failing.run {
             // A shutdown would release them unwritten. An open breaker may be wrong, which only another record can show.
@@ -139,7 +140,7 @@ impl<T> Scheduler<T> {
 
     /// The vacancies of a stream that waits for an item. Its real concurrency is unknown, so this at most doubles what it runs.
     pub fn stream_vacancies(&self) -> usize {
-        let route = &self.routes[RouteId::ONLY.0];
+        let route = self.only_route();
         if route.turns.is_empty() {
             self.vacancies().min(route.running.max(1))
         } else {
@@ -155,7 +156,7 @@ impl<T> Scheduler<T> {
 
     /// The partitions that should have more than half of the slots only while the others have no records.
     pub fn slow_partitions(&self) -> Option<SlowPartitions> {
-        self.dispatch.slow_partitions(self)
+        self.only_route().dispatch::<T>().slow_partitions(self)
     }
 
     pub(super) fn compare_call_times(&self) -> Option<SlowPartitions> {
@@ -167,9 +168,9 @@ impl<T> Scheduler<T> {
                 .map(|id| &self.partitions[id])
         };
         let names = Vec::from_iter(slow().map(|found| found.name.clone()));
-        let half = self.routes[RouteId::ONLY.0].concurrency().div_ceil(2);
+        let half = self.only_route().concurrency().div_ceil(2);
         let slots = half.saturating_sub(slow().map(|found| found.running).sum());
-        let room = (slots.saturating_mul(self.limits.batch_size))
+        let room = (slots.saturating_mul(self.only_route().batch_size))
             .saturating_sub(slow().map(Partition::untried).sum());
         (!names.is_empty()).then_some(SlowPartitions { names, room })
     }
@@ -187,7 +188,7 @@ impl<T> Scheduler<T> {
         let failing = partition.acquired.failing;
         let longest_run = match trials.failing.run >= self.tolerance() {
             true => 1,
-            false => RUN.max(self.capacity() / self.partitions.len()),
+            false => RUN.max(self.only_route().capacity() / self.partitions.len()),
         };
         // The shares make up one half of the memory, so records that may stay for long must not exceed the other.
         let is_hoarding = (failing.records > 0 || partition.detached_bytes > 0)
@@ -205,7 +206,7 @@ impl<T> Scheduler<T> {
         let partition = &self.partitions[id];
         partition.wait == Some(Wait::SideWrites)
             || self.has_failed_writes(id)
-            || partition.due_retries() >= self.capacity()
+            || partition.due_retries() >= self.only_route().capacity()
     }
 
     /// Due retries use up a rate limit as soon as it reopens, so untried records compete with them for up to half of it.
@@ -218,15 +219,14 @@ impl<T> Scheduler<T> {
         }
     }
 
-    /// The records that can run at once.
-    fn capacity(&self) -> usize {
-        let concurrency = self.routes[RouteId::ONLY.0].concurrency();
-        concurrency.saturating_mul(self.limits.batch_size)
+    /// A share group has one route.
+    fn only_route(&self) -> &Route {
+        &self.routes[RouteId::ONLY.0]
     }
 
     /// The run of failing records, in all partitions together, that suggests an outage of everything.
     fn tolerance(&self) -> usize {
-        self.capacity().max(RUN)
+        self.only_route().capacity().max(RUN)
     }
 
     #[inline]

@@ -131,7 +131,12 @@ impl<T> Scheduler<T> {
             }
             Blame::Outage if fault.mark.is_some() => (Next::Outage, Outcome::Outage),
             Blame::Outage => (Next::BreakerOpen, Outcome::Outage),
-            _ if work.len() > 1 => (self.dispatch.after_failed_batch(), Outcome::Failed),
+            _ if work.len() > 1 => (
+                self.routes[work.call.route.0]
+                    .dispatch::<T>()
+                    .after_failed_batch(),
+                Outcome::Failed,
+            ),
             Blame::Undecided => (Next::AwaitEvidence, Outcome::Failed),
             Blame::Record if last.is_some() => {
                 self.withdraw_evidence(work.owner.partition, &work.first);

@@ -211,7 +211,7 @@ impl<T> Scheduler<T> {
 
     #[inline]
     fn is_runnable(&self, route: &Route) -> bool {
-        self.route_wait(route).is_none() && self.dispatch.has_work(self, route)
+        self.route_wait(route).is_none() && route.dispatch::<T>().has_work(self, route)
     }
 
     /// Routes take turns under the processor's rate limit, or the one whose handlers wake first would use all of it.
@@ -248,7 +248,7 @@ impl<T> Scheduler<T> {
         partition
             .wait
             .or_else(|| self.route_wait(route))
-            .or_else(|| self.dispatch.wait(self, id))
+            .or_else(|| route.dispatch::<T>().wait(self, id))
     }
 
     /// Why the partition's next call does not start; `None` if it can start now.
@@ -265,9 +265,9 @@ impl<T> Scheduler<T> {
         let is_limited = route.limiter.is_some()
             || route.adaptive().is_some()
             || self.limiter.is_some()
-            || self.dispatch.makes_partitions_queue();
+            || route.dispatch::<T>().makes_partitions_queue();
         let is_paced = is_limited && route.calls_are_ending(now);
-        let has_outlived_error = self.collector.has_outlived_error(partition);
+        let has_outlived_error = route.collector.has_outlived_error(partition);
         let intent = match self.wait_of(id) {
             Some(Wait::NoRecord) if has_outlived_error => Wait::Turn,
             wait => wait.unwrap_or(Wait::Turn),

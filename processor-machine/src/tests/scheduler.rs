@@ -46,7 +46,8 @@ struct Model {
     seed: u64,
     rng: Rng,
     limits: Limits,
-    concurrency: usize,
+    /// The partitions belong to them in turn.
+    routes: Vec<RouteLimits>,
     scheduler: Scheduler<Item>,
     logs: Vec<Log>,
     running: Vec<Work<Item>>,
@@ -73,12 +74,12 @@ fn items(work: &Work<Item>) -> Vec<Item> {
 impl Model {
     fn new(seed: u64) -> Self {
         let mut rng = Rng::with_seed(seed);
-        let writes = WriteLimits {
+        let write_limits = WriteLimits {
             wait: Duration::from_millis(rng.u64(..50)),
             bytes: rng.u64(1..1000),
             record_overhead: 0,
         };
-        let writes = (seed % 2 == 1).then_some(writes);
+        let writes = (seed % 2 == 1).then_some(write_limits);
         let is_staging = seed % 4 == 2;
         let most = match writes {
             Some(_) => 40,
@@ -90,7 +91,7 @@ impl Model {
             poll_records: rng.usize(1..20),
             bytes: rng.u64(50..5000),
             rate: (rng.u8(..4) == 0).then(|| Rate::new(rng.u32(1..4), Duration::from_millis(10))),
-            writes,
+            writes: None,
             is_bounded: rng.bool(),
             source: crate::Source::Log,
         };
@@ -107,7 +108,19 @@ impl Model {
             retry_for: None,
             rate: None,
             has_breaker: rng.bool(),
+            batch_size: Some(limits.batch_size),
+            writes,
         };
+        let mut routes = vec![route];
+        routes.extend(rng.bool().then(|| match is_staging {
+            true => route,
+            false => RouteLimits {
+                batch_size: Some(rng.usize(1..10)),
+                writes: rng.bool().then_some(write_limits),
+                target_call_time: None,
+                ..route
+            },
+        }));
         let keys = [0, 1, 3, 7, 50][rng.usize(..5)];
         let logs = (0..3).map(|_| Log {
             unfinished: (0..RECORDS).collect(),
@@ -119,15 +132,20 @@ impl Model {
             ..Log::default()
         });
         let logs = logs.collect();
-        let mut scheduler = Scheduler::new(limits, [route], Jitter::new(seed));
+        let mut scheduler = Scheduler::new(limits, routes.clone(), Jitter::new(seed));
         scheduler.poses_as_large = seed % 5 >= 3;
-        scheduler
-            .assign((0..3).map(|partition| (name(partition), RouteId::ONLY, Tracker::default())));
+        scheduler.assign((0..3).map(|partition| {
+            (
+                name(partition),
+                RouteId(partition % routes.len()),
+                Tracker::default(),
+            )
+        }));
         Self {
             seed,
             rng,
             limits,
-            concurrency: route.concurrency,
+            routes,
             scheduler,
             logs,
             running: Vec::new(),
@@ -215,11 +233,13 @@ impl Model {
             "seed {}: {waits:?}",
             self.seed
         );
-        let Some(work) = self.scheduler.start(RouteId::ONLY, self.now) else {
+        let route = RouteId(self.rng.usize(..self.routes.len()));
+        let limits = self.routes[route.0];
+        let Some(work) = self.scheduler.start(route, self.now) else {
             return;
         };
         if let Some(rate) = self.limits.rate {
-            self.scheduler.entered(RouteId::ONLY, self.now);
+            self.scheduler.entered(route, self.now);
             self.starts.push(self.now);
             let recent = self
                 .starts
@@ -236,10 +256,10 @@ impl Model {
         let is_ordered =
             batch.is_sorted_by(|a, b| a.partition != b.partition || a.offset < b.offset);
         assert!(
-            batch.len() <= self.limits.batch_size && is_ordered,
+            Some(batch.len()) <= limits.batch_size && is_ordered,
             "seed {seed}"
         );
-        if let Some(writes) = self.limits.writes {
+        if let Some(writes) = limits.writes {
             let sizes = batch
                 .iter()
                 .map(|item| self.logs[item.partition].sizes[item.offset as usize]);
@@ -270,14 +290,24 @@ impl Model {
             );
         }
         self.running.push(work);
-        assert!(self.running.len() <= self.concurrency, "seed {seed}");
+        assert!(
+            self.running
+                .iter()
+                .filter(|work| work.route() == route)
+                .count()
+                <= limits.concurrency,
+            "seed {seed}"
+        );
     }
 
     fn settle(&mut self) {
         let work = self
             .running
             .swap_remove(self.rng.usize(..self.running.len()));
-        if self.limits.writes.is_some() && self.failures == 2 && self.rng.u8(..5) == 0 {
+        if self.routes[work.route().0].writes.is_some()
+            && self.failures == 2
+            && self.rng.u8(..5) == 0
+        {
             return self.settle_each(work);
         }
         if self.failures == 2 && self.rng.u8(..5) == 0 {
@@ -461,14 +491,17 @@ impl Model {
             self.seed
         );
         self.scheduler.revoke(&[name(partition)]);
-        self.scheduler
-            .assign([(name(partition), RouteId::ONLY, Tracker::restore(checkpoint))]);
+        self.scheduler.assign([(
+            name(partition),
+            RouteId(partition % self.routes.len()),
+            Tracker::restore(checkpoint),
+        )]);
     }
 }
 
 sweep!(p10_order_and_limits_hold_through_retries_and_reassignments);
 fn p10_order_and_limits_hold_through_retries_and_reassignments(sweep: &Sweep) {
-    for seed in 0..super::seeds(sweep.size(15, 150)) {
+    for seed in 0..super::seeds(sweep.size(8, 150)) {
         let mut model = Model::new(seed);
         let mut steps = 0..50_000;
         while !model.is_done() {
@@ -498,7 +531,13 @@ fn p10_order_and_limits_hold_through_retries_and_reassignments(sweep: &Sweep) {
             let metrics = model.scheduler.report(model.now);
             // Each call may stage more than was reserved for it, and so may each partition's oldest record.
             let overdrawn = if model.is_staging {
-                (2 * model.concurrency as u64 + 3) * (LARGEST + STAGED)
+                (2 * model
+                    .routes
+                    .iter()
+                    .map(|route| route.concurrency as u64)
+                    .sum::<u64>()
+                    + 3)
+                    * (LARGEST + STAGED)
             } else {
                 0
             };

@@ -11,6 +11,7 @@ use actor_kit::earlier;
 
 use crate::scheduler::Scheduler;
 use crate::scheduler::partition::Partition;
+use crate::scheduler::route::{Route, RouteId};
 
 /// The shared batches that may precede each write of the other tracks, which leaves healthy partitions most of their rate.
 const SHARED_STREAK: u8 = 2;
@@ -163,8 +164,7 @@ pub(in crate::scheduler) struct Collector {
     pub(super) searches: BTreeSet<(u64, usize)>,
     pub(super) retries: BTreeSet<usize>,
     clock: Option<Instant>,
-    /// No more records will come, so none waits for others.
-    is_flushing: bool,
+
     /// The other tracks, the one that has waited longest first.
     rotation: [Track; 4],
     shared_streak: u8,
@@ -196,7 +196,7 @@ impl Collector {
             searches: BTreeSet::new(),
             retries: BTreeSet::new(),
             clock: None,
-            is_flushing: false,
+
             rotation: [Track::Trial, Track::Search, Track::Retry, Track::Down],
             shared_streak: 0,
             failures: 0,
@@ -220,7 +220,7 @@ impl Collector {
         !self.is_down() && (is_acquitted || matches!(writer.failures, Failures::OneOutage(_)))
     }
 
-    pub(super) fn advance_to(&mut self, now: Instant) {
+    pub(in crate::scheduler) fn advance_to(&mut self, now: Instant) {
         self.clock = self.clock.max(Some(now));
         self.probes.1.take_if(|due| *due <= now);
     }
@@ -315,16 +315,16 @@ impl Collector {
 impl<T> Scheduler<T> {
     /// Makes a sink write without waiting for more records.
     pub const fn set_flushing(&mut self, is_flushing: bool) {
-        self.collector.is_flushing = is_flushing;
+        self.is_flushing = is_flushing;
     }
 
-    pub(super) fn has_write(&self) -> bool {
-        self.is_due(Track::Shared)
-            || (self.collector.rotation.iter()).any(|track| self.is_due(*track))
+    pub(super) fn has_write(&self, route: &Route) -> bool {
+        self.is_due(route, Track::Shared)
+            || (route.collector.rotation.iter()).any(|track| self.is_due(route, *track))
     }
 
-    pub(super) fn is_due(&self, track: Track) -> bool {
-        let collector = &self.collector;
+    pub(super) fn is_due(&self, route: &Route, track: Track) -> bool {
+        let collector = &route.collector;
         let batches = match track {
             Track::Search => return !collector.searches.is_empty(),
             Track::Retry => return !collector.retries.is_empty(),
@@ -332,9 +332,9 @@ impl<T> Scheduler<T> {
         };
         let is_complete = || {
             collector.waits_until(batches).is_none()
-                || collector.is_flushing
+                || self.is_flushing
                 || !batches.full.is_empty()
-                || batches.records >= self.limits.batch_size
+                || batches.records >= route.batch_size
                 || batches.bytes >= collector.limits.bytes
                 || self.budget.free() == 0
         };
@@ -348,7 +348,8 @@ impl<T> Scheduler<T> {
 
     /// Updates the partition's contribution to the next write.
     pub(super) fn collect(&mut self, id: usize) {
-        let (partition, limits) = (&self.partitions[id], self.collector.limits);
+        let route = self.partitions[id].route;
+        let (partition, limits) = (&self.partitions[id], self.routes[route.0].collector.limits);
         let (queue, is_ready) = (&partition.queue, partition.wait.is_none());
         let (records, bytes) = queue.unsuspected();
         let new = Entry {
@@ -362,11 +363,13 @@ impl<T> Scheduler<T> {
             is_ready && queue.has_retry(),
         );
         let old = std::mem::replace(&mut self.partitions[id].writer.entry, new);
-        self.collector.replace(id, old, new, is_full);
+        self.routes[route.0]
+            .collector
+            .replace(id, old, new, is_full);
         if has_retry {
-            self.collector.retries.insert(id);
+            self.routes[route.0].collector.retries.insert(id);
         } else {
-            self.collector.retries.remove(&id);
+            self.routes[route.0].collector.retries.remove(&id);
         }
     }
 
@@ -422,14 +425,21 @@ impl<T> Scheduler<T> {
     }
 
     /// A write has freed memory, so partitions that were full can wait for more records again.
-    pub(super) fn collect_again(&mut self) {
-        for track in 0..self.collector.batches.len() {
+    pub(super) fn collect_again(&mut self, route: RouteId) {
+        for track in 0..self.routes[route.0].collector.batches.len() {
             let (mut from, mut still_full) = (0, 0);
             while still_full < FULL_CHECKS
-                && let Some(&id) = self.collector.batches[track].full.range(from..).next()
+                && let Some(&id) = self.routes[route.0].collector.batches[track]
+                    .full
+                    .range(from..)
+                    .next()
             {
                 self.derive(id);
-                still_full += usize::from(self.collector.batches[track].full.contains(&id));
+                still_full += usize::from(
+                    self.routes[route.0].collector.batches[track]
+                        .full
+                        .contains(&id),
+                );
                 from = id + 1;
             }
         }

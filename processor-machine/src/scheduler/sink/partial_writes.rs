@@ -121,15 +121,15 @@ impl<T> Scheduler<T> {
                 return;
             };
             let partition = &mut self.partitions[owner.partition];
-            if records >= DOWN_RECORDS.min(self.limits.batch_size)
+            if records >= DOWN_RECORDS.min(self.routes[work.call.route.0].batch_size)
                 && partition.queue.fresh() > 0
                 && own
                     .iter()
                     .all(|result| matches!(result, RecordResult::Unavailable(_)))
             {
                 partition.writer.standing = Standing::Down;
-                if self.collector.probes.0 == 0 {
-                    self.space_probes(now);
+                if self.routes[work.call.route.0].collector.probes.0 == 0 {
+                    self.space_probes(work.call.route, now);
                 }
             }
         }

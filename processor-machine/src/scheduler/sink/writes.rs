@@ -18,18 +18,18 @@ use crate::scheduler::{Outcome, Retry, RouteId, Scheduler, Work};
 const SEARCH_STREAK: u8 = 16;
 
 impl<T> Scheduler<T> {
-    pub(super) fn start_write(&mut self, now: Instant) -> Option<Work<T>> {
-        for track in self.collector.turns() {
-            if !self.is_due(track) {
+    pub(super) fn start_write(&mut self, route: RouteId, now: Instant) -> Option<Work<T>> {
+        for track in self.routes[route.0].collector.turns() {
+            if !self.is_due(&self.routes[route.0], track) {
                 continue;
             }
             let work = match track {
-                Track::Shared | Track::Trial | Track::Down => self.start_batch(track, now),
-                Track::Search => self.start_search(now),
-                Track::Retry => self.start_retry(now),
+                Track::Shared | Track::Trial | Track::Down => self.start_batch(route, track, now),
+                Track::Search => self.start_search(route, now),
+                Track::Retry => self.start_retry(route, now),
             };
             if work.is_some() {
-                self.collector.took_turn(track);
+                self.routes[route.0].collector.took_turn(track);
                 return work;
             }
         }
@@ -37,8 +37,8 @@ impl<T> Scheduler<T> {
     }
 
     /// The record that has failed least often goes first, so that the probes of an outage rotate.
-    fn start_retry(&mut self, now: Instant) -> Option<Work<T>> {
-        let retries = self.collector.retries.iter().copied();
+    fn start_retry(&mut self, route: RouteId, now: Instant) -> Option<Work<T>> {
+        let retries = self.routes[route.0].collector.retries.iter().copied();
         let id = retries.min_by_key(|id| {
             self.partitions[*id]
                 .queue
@@ -46,27 +46,28 @@ impl<T> Scheduler<T> {
                 .map(|job| job.retries)
         })?;
         let batch = self.partitions[id].queue.pop_retry()?;
-        let call = self.begin_call(RouteId::ONLY, Purpose::Retry, batch.len(), now);
+        let call = self.begin_call(route, Purpose::Retry, batch.len(), now);
         Some(Work::new(call, self.run(id, &batch), batch))
     }
 
-    fn start_search(&mut self, now: Instant) -> Option<Work<T>> {
-        let &(_, id) = self.collector.searches.first()?;
-        let mut room = self.room_of_write();
+    fn start_search(&mut self, route: RouteId, now: Instant) -> Option<Work<T>> {
+        let &(_, id) = self.routes[route.0].collector.searches.first()?;
+        let mut room = self.room_of_write(route);
         let part = self.take_part(id, Pick::Oldest, &mut room, now)?;
         let purpose = match part.1.first.is_isolated && part.1.len() == 1 {
             true => Purpose::Confirmation,
             false => Purpose::FirstAttempt,
         };
-        self.begin_write(vec![part], purpose, &room, now)
+        self.begin_write(route, vec![part], purpose, &room, now)
     }
 
-    fn start_batch(&mut self, track: Track, now: Instant) -> Option<Work<T>> {
+    fn start_batch(&mut self, route: RouteId, track: Track, now: Instant) -> Option<Work<T>> {
         // The oldest records may be those of the keys that are down, so every other probe takes new ones.
-        let prefers_untried = track == Track::Down && self.collector.probes.0 % 2 == 1;
-        let (mut room, mut parts, mut group) = (self.room_of_write(), Vec::new(), None);
+        let prefers_untried =
+            track == Track::Down && self.routes[route.0].collector.probes.0 % 2 == 1;
+        let (mut room, mut parts, mut group) = (self.room_of_write(route), Vec::new(), None);
         let mut queued = None;
-        while let Some(next) = self.collector.next_queued(track, queued) {
+        while let Some(next) = self.routes[route.0].collector.next_queued(track, queued) {
             queued = Some(next);
             let (id, standing) = (next.partition(), self.standing(next.partition()));
             // A partition of this write has queued again behind the others.
@@ -92,15 +93,18 @@ impl<T> Scheduler<T> {
                 break;
             }
         }
-        let work = self.begin_write(parts, Purpose::FirstAttempt, &room, now)?;
+        let work = self.begin_write(route, parts, Purpose::FirstAttempt, &room, now)?;
         if track == Track::Down {
-            self.space_probes(now);
+            self.space_probes(route, now);
         }
         Some(work)
     }
 
-    const fn room_of_write(&self) -> Room {
-        Room::new(self.limits.batch_size, self.collector.limits.bytes)
+    fn room_of_write(&self, route: RouteId) -> Room {
+        Room::new(
+            self.routes[route.0].batch_size,
+            self.routes[route.0].collector.limits.bytes,
+        )
     }
 
     fn take_part(
@@ -110,7 +114,7 @@ impl<T> Scheduler<T> {
         room: &mut Room,
         now: Instant,
     ) -> Option<(Owner, Batch<T>)> {
-        let overhead = self.collector.limits.record_overhead;
+        let overhead = self.route_of(id).collector.limits.record_overhead;
         // The overdraft's own job has no size.
         let overdraft = self.overdraft.filter(|record| record.partition == id);
         let least = overdraft.map_or(0, |record| record.bytes);
@@ -125,6 +129,7 @@ impl<T> Scheduler<T> {
 
     fn begin_write(
         &mut self,
+        route: RouteId,
         parts: Vec<(Owner, Batch<T>)>,
         purpose: Purpose,
         room: &Room,
@@ -132,7 +137,7 @@ impl<T> Scheduler<T> {
     ) -> Option<Work<T>> {
         let (partitions, mut parts) = (parts.len(), parts.into_iter());
         let (owner, batch) = parts.next()?;
-        let mut call = self.begin_call(RouteId::ONLY, purpose, room.taken(), now);
+        let mut call = self.begin_call(route, purpose, room.taken(), now);
         call.partitions = u32::try_from(partitions).unwrap_or(u32::MAX);
         let mut work = Work::new(call, owner, batch);
         work.others.extend(parts);
@@ -140,20 +145,21 @@ impl<T> Scheduler<T> {
     }
 
     /// Lets the next write of [`Track::Down`] wait for a growing backoff.
-    pub(super) fn space_probes(&mut self, now: Instant) {
+    pub(super) fn space_probes(&mut self, route: RouteId, now: Instant) {
         let (count, backoff) = (
-            self.collector.probes.0,
-            self.routes[RouteId::ONLY.0].backoff,
+            self.routes[route.0].collector.probes.0,
+            self.routes[route.0].backoff,
         );
         let due = now + backoff.delay(count, self.jitter.next());
-        self.collector.probes = (count.saturating_add(1), Some(due));
+        self.routes[route.0].collector.probes = (count.saturating_add(1), Some(due));
     }
 
     /// The sink has stored records of the partition, so its next ones may share a write again.
     pub(super) fn written(&mut self, id: usize, purpose: Purpose) {
+        let route = self.partitions[id].route;
         let writer = &mut self.partitions[id].writer;
         if std::mem::take(&mut writer.standing) == Standing::Down {
-            self.collector.probes = (0, None);
+            self.routes[route.0].collector.probes = (0, None);
         }
         (writer.search.1, writer.failures) = (0, Failures::None);
         // A record that was named or has failed alone now succeeds, so the store was at fault, and probably for the other suspects too.
@@ -182,7 +188,8 @@ impl<T> Scheduler<T> {
 
     /// A search keeps its turn while its parts succeed, so that a partition without a faulty record soon shares writes again.
     fn pass_search_on(&mut self, id: usize) {
-        let may_be_down = self.collector.failures > 1 || self.collector.is_down();
+        let may_be_down =
+            self.route_of(id).collector.failures > 1 || self.route_of(id).collector.is_down();
         let Partition { writer, queue, .. } = &mut self.partitions[id];
         let (place, streak) = writer.search;
         writer.search = match may_be_down && queue.suspects() > 0 && streak < SEARCH_STREAK {
@@ -193,8 +200,13 @@ impl<T> Scheduler<T> {
 
     /// Ends all searches after a long outage. The parts of the failed writes would otherwise be written one by one. The outage
     /// explains the failures so far, so a partition that awaits its turn is not stuck.
-    pub(super) fn acquit_all(&mut self) {
-        for id in Vec::from_iter(self.by_name.values().copied()) {
+    pub(super) fn acquit_all(&mut self, route: RouteId) {
+        for id in Vec::from_iter(
+            self.by_name
+                .values()
+                .copied()
+                .filter(|id| self.partitions[*id].route == route),
+        ) {
             let writer = &mut self.partitions[id].writer;
             writer.clear();
             writer.is_acquitted = true;
@@ -205,8 +217,8 @@ impl<T> Scheduler<T> {
 
     /// The store works, and one partition has failed alone, so the rest of its failed write may share one again. With several such
     /// partitions, each acquittal would restart the halving.
-    fn acquit_split(&mut self) {
-        let collector = &mut self.collector;
+    fn acquit_split(&mut self, route: RouteId) {
+        let collector = &mut self.routes[route.0].collector;
         if std::mem::take(&mut collector.has_found_partition) && collector.searches.len() <= 1 {
             for id in Vec::from_iter(collector.split()) {
                 self.partitions[id].writer.clear();
@@ -224,7 +236,7 @@ impl<T> Scheduler<T> {
         outcome: Outcome,
         now: Instant,
     ) {
-        let outage = Failures::OneOutage(self.collector.recoveries);
+        let outage = Failures::OneOutage(self.routes[call.route.0].collector.recoveries);
         self.partitions[id].writer.is_acquitted = false;
         let failures = &mut self.partitions[id].writer.failures;
         *failures = match outcome {
@@ -282,7 +294,7 @@ impl<T> Scheduler<T> {
 
     /// Delays the whole sink after a write that suggests that the whole store is failing.
     pub(super) fn pace_writes(&mut self, call: &Call, outcome: Outcome, now: Instant) {
-        let collector = &mut self.collector;
+        let collector = &mut self.routes[call.route.0].collector;
         if outcome != Outcome::Abandoned {
             collector.has_met_outage = outcome == Outcome::Outage;
         }
@@ -294,7 +306,7 @@ impl<T> Scheduler<T> {
                 collector.recoveries =
                     (collector.recoveries).wrapping_add(collector.is_down().into());
                 (collector.failures, collector.outages) = (0, 0);
-                return self.acquit_split();
+                return self.acquit_split(call.route);
             }
             Outcome::Outage => {
                 collector.outages = collector.outages.saturating_add(1);
