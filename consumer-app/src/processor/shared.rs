@@ -19,7 +19,7 @@ use std::time::Instant;
 
 use actor_kit::Jitter;
 use processor_machine::{Finish, RouteId, RouteSet, Scheduler, Stop, Work};
-use producer_actor::{Producer, RetriedError};
+use producer_actor::{Partitioner, Producer, RetriedError};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, OnceCell, Semaphore, SetOnce};
 use tracing::error;
@@ -36,7 +36,8 @@ use crate::processor::model::assignment::Assignment;
 use crate::processor::model::delivery::Received;
 use crate::processor::model::error::ProcessorError;
 use crate::processor::model::metrics::ProcessorMetrics;
-use crate::processor::model::settings::{RouteSettings, Settings, Stopper};
+use crate::processor::model::settings::{Settings, Stopper};
+use crate::producer::keys;
 use crate::share::AcknowledgeType;
 use crate::{ConsumerHandle, Error, TopicPartition};
 
@@ -47,6 +48,7 @@ pub(crate) struct Shared {
     pub(crate) settings: Settings,
     pub(crate) completion: &'static dyn Completion,
     pub(crate) consumer: ConsumerHandle,
+    pub(crate) partitioner: Partitioner,
     /// The application's runtime.
     pub(crate) runtime: Handle,
     pub(crate) signal: Arc<Signal>,
@@ -137,7 +139,7 @@ impl Shared {
             bytes,
             usize::try_from(consumer.config().max_poll_records()).unwrap_or(1),
         );
-        let routes = settings.routes.iter().map(RouteSettings::limits);
+        let routes = settings.routes.iter().map(|route| route.limits(&settings));
         let scheduler = Scheduler::new(limits, routes, Jitter::new(fastrand::u64(..)));
         let mut state = State {
             scheduler,
@@ -158,6 +160,8 @@ impl Shared {
         completion.prepare(&mut state, bytes);
         Self {
             completion,
+            // The start has rejected an invalid value.
+            partitioner: keys::partitioner(consumer.config()).unwrap_or_default(),
             state: Mutex::new(state),
             letter_writes: Semaphore::new(settings.slots().max(MIN_LETTER_WRITES)),
             work_ready: settings.routes.iter().map(|_| Notify::new()).collect(),

@@ -7,7 +7,7 @@ use super::named::errors_by_index;
 use super::{Attempt, span};
 use crate::processor::model::dead_letter::summary;
 use crate::processor::model::error::{Failure, Named, ProcessorError};
-use crate::processor::model::settings::{EntryPoint, LastResort};
+use crate::processor::model::settings::LastResort;
 use crate::processor::shared::outage_log::Line;
 
 pub(super) const UNTIL_OUTAGE_ENDS: &str = "retrying with backoff until the outage ends";
@@ -18,7 +18,11 @@ impl Attempt {
         if self.is_cancelled() && !self.outlasts_deletion() {
             return;
         }
-        if let EntryPoint::Sink { .. } = self.shared.settings.entry_point
+        if self
+            .shared
+            .settings
+            .kind_of(self.first.received.assignment.route)
+            .is_sink()
             && let Some(named) = failure.find::<Named>()
             && let Some(mut errors) = errors_by_index(named, self.len())
         {

@@ -31,7 +31,7 @@ pub(crate) fn process(attempt: &Attempt) -> Span {
         messaging.destination.partition.id = partition().map(display),
         messaging.consumer.group.name = shared.group(),
         messaging.client.id = shared.consumer.config().client_id(),
-        messaging.batch.message_count = (shared.settings.batch_size > 1).then_some(attempt.len() as i64),
+        messaging.batch.message_count = (shared.settings.kind_of(attempt.first.received.assignment.route).batch_size() > 1).then_some(attempt.len() as i64),
         messaging.kafka.offset = single().map(|record| record.offset()),
         messaging.kafka.message.tombstone = single().and_then(|record| record.value().is_none().then_some(true)),
     );

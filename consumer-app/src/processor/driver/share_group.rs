@@ -48,7 +48,9 @@ pub(crate) async fn run(shared: &Arc<Shared>, consumer: &mut ShareConsumer) -> R
         is_slow_turn: false,
         is_flushing: false,
         // The feed begins with one record. Batch handlers forgo that, for a full first batch.
-        last_deliveries: LastDeliveries::new(usize::from(shared.settings.batch_size == 1)),
+        last_deliveries: LastDeliveries::new(usize::from(
+            shared.settings.kind_of(RouteId::ONLY).batch_size() == 1,
+        )),
     };
     feed.take_records().await;
     let drain_timeout = shared.settings.drain_timeout;

@@ -90,7 +90,7 @@ impl<S> Processor<S> {
     async fn try_start(mut self) -> Result<(Running, S, Vec<Worker>), ProcessorError> {
         for route in &mut self.settings.routes {
             route.topics.check()?;
-            route.policy.inherit(&self.settings.policy);
+            route.inherit(&self.settings.policy);
         }
         if let Some(rule) = self.settings.violation(self.workers.len()) {
             return Err(ProcessorError::InvalidSetting(rule));
@@ -101,6 +101,9 @@ impl<S> Processor<S> {
             return Err(ProcessorError::InvalidSetting(
                 "the consumer's thread cannot share a paused clock; call local() on the processor, and run the test with testing::run",
             ));
+        }
+        if self.settings.writes() != Writes::DeadLetters {
+            keys::warn_of_java_partitioners(self.builder.settings());
         }
         let runtime = Handle::try_current().map_err(cannot_start)?;
         let processor = self.handle();

@@ -13,33 +13,41 @@ use tokio::task::JoinSet;
 use super::start::Processor;
 use crate::processor::attempt::Attempt;
 use crate::processor::model::delivery::Delivery;
-use crate::processor::model::error::{BoxError, ProcessorError};
+use crate::processor::model::error::{BoxError, Permanent, ProcessorError};
+use crate::processor::model::output::Output;
+use crate::processor::model::settings::HandlerKind;
 use crate::processor::shared::Shared;
 use crate::processor::shared::time_slice::TimeSlice;
 
 type Task = BoxFuture<'static, Infallible>;
 
 /// Makes the tasks of one handler. It hides the handler's type per task, so that a call allocates nothing.
-pub(crate) struct Worker(Box<dyn Fn(Arc<Shared>, RouteId) -> Task + Send + Sync>);
+pub(crate) struct Worker {
+    pub(crate) kind: HandlerKind,
+    task: Box<dyn Fn(Arc<Shared>, RouteId) -> Task + Send + Sync>,
+}
 
 impl Worker {
-    pub(crate) fn new<H, F, E>(handler: H) -> Self
+    fn new<H, F, E>(kind: HandlerKind, handler: H) -> Self
     where
         H: Fn(&Attempt) -> F + Send + Sync + 'static,
         F: Future<Output = Result<Vec<Message>, E>> + Send + 'static,
         E: Into<BoxError> + 'static,
     {
         let handler = Arc::new(handler);
-        Self(Box::new(move |shared, route| {
-            let handler = Arc::clone(&handler);
-            Box::pin(async move {
-                let mut slice = TimeSlice::new();
-                loop {
-                    let attempt = Attempt::next(&shared, route, &mut slice).await;
-                    attempt.run(&*handler, &mut slice).await;
-                }
-            })
-        }))
+        Self {
+            kind,
+            task: Box::new(move |shared, route| {
+                let handler = Arc::clone(&handler);
+                Box::pin(async move {
+                    let mut slice = TimeSlice::new();
+                    loop {
+                        let attempt = Attempt::next(&shared, route, &mut slice).await;
+                        attempt.run(&*handler, &mut slice).await;
+                    }
+                })
+            }),
+        }
     }
 
     pub(crate) fn for_records<H, F, E>(handler: H) -> Self
@@ -48,22 +56,50 @@ impl Worker {
         F: Future<Output = Result<(), E>> + Send + 'static,
         E: Into<BoxError> + 'static,
     {
-        Self::new(move |attempt| handler(attempt.first.clone()).map_ok(|()| Vec::new()))
+        Self::new(HandlerKind::Record, move |attempt| {
+            handler(attempt.first.clone()).map_ok(|()| Vec::new())
+        })
     }
 
-    pub(crate) fn for_batches<H, F, E>(handler: H) -> Self
+    pub(crate) fn for_outputs<H, F, O, E>(handler: H) -> Self
+    where
+        H: Fn(Delivery) -> F + Send + Sync + 'static,
+        F: Future<Output = Result<O, E>> + Send + 'static,
+        O: IntoIterator<Item = Output> + 'static,
+        E: Into<BoxError> + 'static,
+    {
+        Self::new(HandlerKind::Transform, move |attempt| {
+            let partitioner = attempt.shared.partitioner;
+            handler(attempt.first.clone()).map(move |outputs| {
+                let outputs = outputs.map_err(Into::into)?.into_iter();
+                // The list waits in memory until it is written, and `collect` would give one output room for four.
+                let mut messages = Vec::with_capacity(outputs.size_hint().0);
+                for output in outputs {
+                    messages.push(output.into_message(partitioner).map_err(Permanent::new)?);
+                }
+                Ok::<_, BoxError>(messages)
+            })
+        })
+    }
+
+    pub(crate) fn for_batches<H, F, E>(kind: HandlerKind, handler: H) -> Self
     where
         H: Fn(Vec<Delivery>) -> F + Send + Sync + 'static,
         F: Future<Output = Result<(), E>> + Send + 'static,
         E: Into<BoxError> + 'static,
     {
-        Self::new(move |attempt| handler(attempt.deliveries().collect()).map_ok(|()| Vec::new()))
+        Self::new(kind, move |attempt| {
+            handler(attempt.deliveries().collect()).map_ok(|()| Vec::new())
+        })
     }
 }
 
 impl<S: Future> Processor<S> {
     /// Runs the processor's own handler, or else those of its routes.
-    pub(crate) async fn run_workers(self, own: Option<Worker>) -> Result<(), ProcessorError> {
+    pub(crate) async fn run_workers(mut self, own: Option<Worker>) -> Result<(), ProcessorError> {
+        if let (Some(own), Some(route)) = (&own, self.settings.routes.first_mut()) {
+            route.kind = own.kind;
+        }
         let mut tasks = JoinSet::new();
         let (mut running, shutdown, routed) = self.start().await?;
         let shared = Arc::clone(&running.shared);
@@ -80,7 +116,7 @@ impl<S: Future> Processor<S> {
                         let route = RouteId::new(index);
                         let wanted = shared.with(|state| state.scheduler.workers(route));
                         while *spawned < wanted {
-                            tasks.spawn(worker.0(Arc::clone(&shared), route));
+                            tasks.spawn((worker.task)(Arc::clone(&shared), route));
                             *spawned += 1;
                         }
                     }

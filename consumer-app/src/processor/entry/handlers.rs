@@ -10,6 +10,7 @@ use crate::processor::driver::start::Processor;
 use crate::processor::driver::workers::Worker;
 use crate::processor::model::delivery::Delivery;
 use crate::processor::model::error::{BoxError, ProcessorError, Unavailable};
+use crate::processor::model::settings::HandlerKind;
 use crate::processor::shared::log;
 
 /// Passes a clone of `state` to each call of `handler`, for [`Processor::run`], the batch entry points and [routes](crate::processor::Route). An
@@ -91,7 +92,7 @@ impl<S: Future> Processor<S> {
     /// # Errors
     /// As [`run`](Self::run).
     pub async fn run_batches<H, F, E>(
-        mut self,
+        self,
         max_records: usize,
         handler: H,
     ) -> Result<(), ProcessorError>
@@ -100,8 +101,11 @@ impl<S: Future> Processor<S> {
         F: Future<Output = Result<(), E>> + Send + 'static,
         E: Into<BoxError> + 'static,
     {
-        self.settings.batch_size = max_records;
-        self.run_workers(Some(Worker::for_batches(handler))).await
+        let kind = HandlerKind::Batch {
+            records: max_records,
+        };
+        self.run_workers(Some(Worker::for_batches(kind, handler)))
+            .await
     }
 
     /// Like [`run`](Self::run), with an actor whose reply is the acknowledgement. The processor cannot stop a call that the actor has

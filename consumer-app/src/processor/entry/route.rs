@@ -9,8 +9,9 @@ use crate::processor::driver::workers::Worker;
 use crate::processor::model::dead_letter::DeadLetterSink;
 use crate::processor::model::delivery::Delivery;
 use crate::processor::model::error::{BoxError, ProcessorError};
+use crate::processor::model::output::Output;
 use crate::processor::model::settings::{
-    EntryPoint, FOREVER, LastResort, Order, RouteSettings, rate,
+    EntryPoint, FOREVER, HandlerKind, LastResort, Order, RouteSettings, rate,
 };
 use crate::processor::model::topics::Topics;
 
@@ -67,10 +68,7 @@ impl Route {
         F: Future<Output = Result<(), E>> + Send + 'static,
         E: Into<BoxError> + 'static,
     {
-        Self {
-            settings: RouteSettings::new(Topics::Names(vec![topic.to_owned()])),
-            worker: Worker::for_records(handler),
-        }
+        Self::new(topic, Worker::for_records(handler))
     }
 
     /// Calls `handler` for each topic whose whole name matches `pattern`, unless a route names that topic or an earlier pattern
@@ -81,10 +79,72 @@ impl Route {
         F: Future<Output = Result<(), E>> + Send + 'static,
         E: Into<BoxError> + 'static,
     {
-        Self {
-            settings: RouteSettings::new(Topics::pattern(pattern)),
-            worker: Worker::for_records(handler),
+        Self::topic(pattern, handler).matching()
+    }
+
+    /// Calls `handler` with batches of one partition of `topic`, as [`Processor::run_batches`] does.
+    pub fn batches<H, F, E>(topic: &str, max_records: usize, handler: H) -> Self
+    where
+        H: Fn(Vec<Delivery>) -> F + Send + Sync + 'static,
+        F: Future<Output = Result<(), E>> + Send + 'static,
+        E: Into<BoxError> + 'static,
+    {
+        Self::new(
+            topic,
+            Worker::for_batches(
+                HandlerKind::Batch {
+                    records: max_records,
+                },
+                handler,
+            ),
+        )
+    }
+
+    /// Collects the records of all partitions of `topic`, as [`Processor::run_sink`] does.
+    pub fn sink<H, F, E>(topic: &str, max_records: usize, max_wait: Duration, handler: H) -> Self
+    where
+        H: Fn(Vec<Delivery>) -> F + Send + Sync + 'static,
+        F: Future<Output = Result<(), E>> + Send + 'static,
+        E: Into<BoxError> + 'static,
+    {
+        let kind = HandlerKind::Sink {
+            records: max_records,
+            wait: max_wait,
+        };
+        Self::new(topic, Worker::for_batches(kind, handler))
+    }
+
+    /// Writes the outputs that `handler` returns for each record of `topic`, as [`Processor::run_transform`] does.
+    pub fn transform<H, F, O, E>(topic: &str, handler: H) -> Self
+    where
+        H: Fn(Delivery) -> F + Send + Sync + 'static,
+        F: Future<Output = Result<O, E>> + Send + 'static,
+        O: IntoIterator<Item = Output> + 'static,
+        E: Into<BoxError> + 'static,
+    {
+        Self::new(topic, Worker::for_outputs(handler))
+    }
+
+    /// Takes the route's topic for a [pattern](Self::pattern), whatever the kind of its handler.
+    ///
+    /// ```
+    /// # use consumer_app::processor::{BoxError, Delivery, Route};
+    /// # async fn insert(_: Vec<Delivery>) -> Result<(), BoxError> { Ok(()) }
+    /// let clicks = Route::batches("clicks-.*", 100, insert).matching();
+    /// ```
+    pub fn matching(mut self) -> Self {
+        if let Topics::Names(names) = &self.settings.topics {
+            self.settings.topics = Topics::pattern(&names[0]);
         }
+        self
+    }
+
+    fn new(topic: &str, worker: Worker) -> Self {
+        let settings = RouteSettings {
+            kind: worker.kind,
+            ..RouteSettings::new(Topics::Names(vec![topic.to_owned()]))
+        };
+        Self { settings, worker }
     }
 
     /// See [`Processor::order`].

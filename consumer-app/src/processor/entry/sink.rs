@@ -6,7 +6,7 @@ use crate::processor::driver::start::Processor;
 use crate::processor::driver::workers::Worker;
 use crate::processor::model::delivery::Delivery;
 use crate::processor::model::error::{BoxError, Named, ProcessorError};
-use crate::processor::model::settings::{EntryPoint, FOREVER};
+use crate::processor::model::settings::HandlerKind;
 
 impl<S> Processor<S> {
     /// Limits each batch of [`run_sink`](Self::run_sink) to this many bytes of keys, values and headers. A larger record is written
@@ -51,7 +51,7 @@ impl<S: Future> Processor<S> {
     /// # Errors
     /// As [`run`](Self::run).
     pub async fn run_sink<H, F, E>(
-        mut self,
+        self,
         max_records: usize,
         max_wait: Duration,
         handler: H,
@@ -61,11 +61,12 @@ impl<S: Future> Processor<S> {
         F: Future<Output = Result<(), E>> + Send + 'static,
         E: Into<BoxError> + 'static,
     {
-        let wait = max_wait.min(FOREVER);
-        self.settings.entry_point = EntryPoint::Sink { wait };
-        self.settings.batch_size = max_records;
-        self.settings.policy.concurrency.get_or_insert(1);
-        self.run_workers(Some(Worker::for_batches(handler))).await
+        let kind = HandlerKind::Sink {
+            records: max_records,
+            wait: max_wait,
+        };
+        self.run_workers(Some(Worker::for_batches(kind, handler)))
+            .await
     }
 }
 

@@ -1,14 +1,11 @@
 //! The entry point whose handler returns records to write, at least once or exactly once.
 
-use futures_util::FutureExt;
-
 use crate::processor::driver::start::Processor;
 use crate::processor::driver::workers::Worker;
 use crate::processor::model::delivery::Delivery;
-use crate::processor::model::error::{BoxError, Permanent, ProcessorError};
+use crate::processor::model::error::{BoxError, ProcessorError};
 use crate::processor::model::output::Output;
-use crate::processor::model::settings::{EntryPoint, Guarantee};
-use crate::producer::keys;
+use crate::processor::model::settings::Guarantee;
 
 impl<S> Processor<S> {
     /// Commits the outputs of [`run_transform`](Self::run_transform), the dead letters and the input offsets in one Kafka transaction
@@ -54,7 +51,7 @@ impl<S: Future> Processor<S> {
     ///
     /// A record is finished when the broker has acknowledged its outputs, so a crash can write them twice, unless
     /// [`exactly_once`](Self::exactly_once) is set. An output that is invalid, or that the broker rejects as too large, fails its input
-    /// record like a [`Permanent`] error.
+    /// record like a [`Permanent`](crate::processor::Permanent) error.
     ///
     /// ```
     /// use consumer_app::processor::{BoxError, Delivery, Output};
@@ -72,27 +69,13 @@ impl<S: Future> Processor<S> {
     /// # Errors
     /// As [`run`](Self::run); [`ProcessorError::CannotWrite`] if transactions are unavailable, and for a missing topic or ACL unless
     /// [`on_unwritable_topic`](Self::on_unwritable_topic) is set.
-    pub async fn run_transform<H, F, O, E>(mut self, handler: H) -> Result<(), ProcessorError>
+    pub async fn run_transform<H, F, O, E>(self, handler: H) -> Result<(), ProcessorError>
     where
         H: Fn(Delivery) -> F + Send + Sync + 'static,
         F: Future<Output = Result<O, E>> + Send + 'static,
         O: IntoIterator<Item = Output> + 'static,
         E: Into<BoxError> + 'static,
     {
-        self.settings.entry_point = EntryPoint::Transform;
-        keys::warn_of_java_partitioners(self.builder.settings());
-        // The start rejects an invalid value.
-        let partitioner = keys::partitioner(self.builder.settings()).unwrap_or_default();
-        let worker = Worker::new(move |attempt| {
-            handler(attempt.first.clone()).map(move |outputs| {
-                let messages = outputs
-                    .map_err(Into::into)?
-                    .into_iter()
-                    .map(|output| output.into_message(partitioner));
-                let messages = messages.collect::<Result<_, _>>();
-                messages.map_err(|invalid| BoxError::from(Permanent::new(invalid)))
-            })
-        });
-        self.run_workers(Some(worker)).await
+        self.run_workers(Some(Worker::for_outputs(handler))).await
     }
 }

@@ -7,6 +7,7 @@ use actor_kit::Backoff;
 use processor_machine::{
     Limits, MAX_ROUTES, Rate, RouteId, RouteLimits, Source, WallTime, WriteLimits,
 };
+use tracing::error;
 
 use super::dead_letter::Destination;
 use super::output::UnwritableTopic;
@@ -58,9 +59,29 @@ pub(crate) enum LastResort {
 pub(crate) enum EntryPoint {
     Handler,
     Stream,
-    Sink { wait: Duration },
     Routes,
+}
+
+/// What a route's handler takes and returns.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum HandlerKind {
+    Record,
+    Batch { records: usize },
+    Sink { records: usize, wait: Duration },
     Transform,
+}
+
+impl HandlerKind {
+    pub(crate) const fn batch_size(self) -> usize {
+        match self {
+            Self::Record | Self::Transform => 1,
+            Self::Batch { records } | Self::Sink { records, .. } => records,
+        }
+    }
+
+    pub(crate) const fn is_sink(self) -> bool {
+        matches!(self, Self::Sink { .. })
+    }
 }
 
 /// The kind of group that the processor joins.
@@ -191,6 +212,7 @@ impl Policy {
 #[derive(Debug)]
 pub(crate) struct RouteSettings {
     pub(crate) topics: Topics,
+    pub(crate) kind: HandlerKind,
     pub(crate) policy: Policy,
     /// In addition to the processor's limit.
     pub(crate) rate: Option<Rate>,
@@ -200,12 +222,29 @@ impl RouteSettings {
     pub(crate) fn new(topics: Topics) -> Self {
         Self {
             topics,
+            kind: HandlerKind::Record,
             policy: Policy::default(),
             rate: None,
         }
     }
 
-    pub(crate) fn limits(&self) -> RouteLimits {
+    pub(crate) fn inherit(&mut self, processor: &Policy) {
+        self.policy.inherit(processor);
+        if self.kind.is_sink() {
+            self.policy.concurrency.get_or_insert(1);
+        }
+    }
+
+    fn violation(&self) -> Option<&'static str> {
+        first_broken([
+(self.topics.has_valid_names(), TOPIC_NAME_RULE),
+(is_rate(self.rate), RATE_RULE),
+(self.kind.batch_size() > 0, "the batch size must be at least 1"),
+(!self.kind.is_sink() || self.policy.target_call_time.is_none(), "adaptive_concurrency cannot judge a sink's writes, whose time depends on their size; use concurrency, or run_batches"),
+]).or_else(|| self.policy.violation())
+    }
+
+    pub(crate) fn limits(&self, processor: &Settings) -> RouteLimits {
         let mut limits = RouteLimits::new(self.policy.concurrency(), self.policy.backoff());
         limits.rate = self.rate;
         limits.target_call_time = self.policy.target_call_time;
@@ -213,6 +252,18 @@ impl RouteSettings {
         limits.max_attempts = self.policy.max_attempts();
         limits.retry_for = self.policy.retry_for;
         limits.has_breaker = self.policy.has_breaker;
+        limits.batch_size = Some(self.kind.batch_size());
+        if let HandlerKind::Sink { wait, .. } = self.kind {
+            let overhead = match processor.group {
+                GroupKind::Consumer => RECORD_OVERHEAD,
+                GroupKind::Share => RECORD_OVERHEAD + LOCK_OVERHEAD,
+            };
+            limits.writes = Some(WriteLimits::new(
+                wait.min(FOREVER),
+                processor.batch_bytes.unwrap_or(u64::MAX),
+                overhead,
+            ));
+        }
         limits
     }
 }
@@ -235,7 +286,7 @@ pub(crate) struct Settings {
     pub(crate) entry_point: EntryPoint,
     pub(crate) guarantee: Guarantee,
     pub(crate) group: GroupKind,
-    pub(crate) batch_size: usize,
+
     pub(crate) batch_bytes: Option<u64>,
     pub(crate) commit_interval: Option<Duration>,
     pub(crate) drain_timeout: Duration,
@@ -256,7 +307,7 @@ impl Settings {
             entry_point: EntryPoint::Handler,
             guarantee: Guarantee::AtLeastOnce,
             group: GroupKind::Consumer,
-            batch_size: 1,
+
             batch_bytes: None,
             commit_interval: None,
             drain_timeout: Duration::from_secs(15),
@@ -271,21 +322,13 @@ impl Settings {
 
     pub(crate) fn limits(&self, bytes: u64, poll_records: usize) -> Limits {
         let mut limits = Limits::new(bytes, poll_records);
-        limits.batch_size = self.batch_size;
+
         limits.rate = self.rate;
         limits.is_bounded = self.is_bounded;
-        let (source, overhead) = match self.group {
-            GroupKind::Consumer => (Source::Log, RECORD_OVERHEAD),
-            GroupKind::Share => (Source::ShareGroup, RECORD_OVERHEAD + LOCK_OVERHEAD),
+        limits.source = match self.group {
+            GroupKind::Consumer => Source::Log,
+            GroupKind::Share => Source::ShareGroup,
         };
-        limits.source = source;
-        if let EntryPoint::Sink { wait } = self.entry_point {
-            limits.writes = Some(WriteLimits::new(
-                wait,
-                self.batch_bytes.unwrap_or(u64::MAX),
-                overhead,
-            ));
-        }
         limits
     }
 
@@ -309,11 +352,19 @@ impl Settings {
         (self.wall_clock).map_or_else(wall_clock::now, |now| WallTime::of(now()))
     }
 
-    pub(crate) const fn writes(&self) -> Writes {
-        match (self.entry_point, self.guarantee) {
-            (EntryPoint::Transform, Guarantee::AtLeastOnce) => Writes::Outputs,
-            (EntryPoint::Transform, _) => Writes::Transactions,
-            _ => Writes::DeadLetters,
+    pub(crate) fn kind_of(&self, route: RouteId) -> HandlerKind {
+        self.routes[route.index()].kind
+    }
+
+    fn has_kind(&self, is_wanted: fn(HandlerKind) -> bool) -> bool {
+        self.routes.iter().any(|route| is_wanted(route.kind))
+    }
+
+    pub(crate) fn writes(&self) -> Writes {
+        match self.guarantee {
+            _ if !self.has_kind(|kind| kind == HandlerKind::Transform) => Writes::DeadLetters,
+            Guarantee::AtLeastOnce => Writes::Outputs,
+            Guarantee::ExactlyOnce | Guarantee::ExactlyOnceInOrder => Writes::Transactions,
         }
     }
 
@@ -392,18 +443,10 @@ impl Settings {
                 "two routes have the same topic or pattern",
             ),
             (
-                all(&|route| route.topics.has_valid_names()),
-                TOPIC_NAME_RULE,
-            ),
-            (
                 self.is_redrive || all(&|route| !self.has_letter_cycle(route)),
                 "dead_letter_topic must not be one of the processed topics, unless another route reads it and its letters do not return",
             ),
-            (
-                is_rate(self.rate) && all(&|route| is_rate(route.rate)),
-                RATE_RULE,
-            ),
-            (self.batch_size > 0, "the batch size must be at least 1"),
+            (is_rate(self.rate), RATE_RULE),
             (
                 self.batch_bytes != Some(0),
                 "max_batch_bytes must be at least 1",
@@ -417,26 +460,32 @@ impl Settings {
             .or_else(|| {
                 self.routes
                     .iter()
-                    .find_map(|route| route.policy.violation())
+                    .find_map(|route| {
+let rule = route.violation()?;
+// The error has no room for the name.
+if has_routes { error!(route = ?route.topics.to_string(), rule, "a route has an invalid setting"); }
+Some(rule) })
             })
             .or_else(|| self.conflict())
     }
 
     /// Why the kind of group, the guarantee and the entry point do not combine with each other, or with another setting.
     fn conflict(&self) -> Option<&'static str> {
-        use EntryPoint::{Handler, Routes, Sink, Stream, Transform};
+        use EntryPoint::Routes;
         use Guarantee::{AtLeastOnce, ExactlyOnce, ExactlyOnceInOrder};
 
+        let has_batches = self
+            .has_kind(|kind| matches!(kind, HandlerKind::Batch { .. } | HandlerKind::Sink { .. }));
         match (self.group, self.guarantee, self.entry_point) {
-            (_, ExactlyOnce | ExactlyOnceInOrder, Handler | Stream | Sink { .. } | Routes) => {
+            (_, ExactlyOnce | ExactlyOnceInOrder, _)
+                if has_batches || self.writes() != Writes::Transactions =>
+            {
                 Some("exactly_once covers only the outputs of run_transform")
             }
-            (.., Handler | Stream | Routes | Transform) if self.batch_bytes.is_some() => {
+            _ if self.batch_bytes.is_some() && !self.has_kind(HandlerKind::is_sink) => {
                 Some("max_batch_bytes applies only to run_sink")
             }
-            (.., Sink { .. }) if self.policy.target_call_time.is_some() => Some(
-                "adaptive_concurrency cannot judge a sink's writes, whose time depends on their size; use concurrency, or run_batches",
-            ),
+
             (GroupKind::Consumer, ..) => None,
             (GroupKind::Share, ExactlyOnce | ExactlyOnceInOrder, _) => Some(
                 "a share group cannot acknowledge records in a transaction; exactly_once needs a consumer group",

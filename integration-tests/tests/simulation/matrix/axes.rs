@@ -102,7 +102,7 @@ axes! {
         LetterSink,
         Skip,
         Stop,
-        /// A dead-letter topic that another route of the same processor reads.
+        /// A dead-letter topic that another route of the same processor reads. That route takes single records, whatever the others' kind.
         RetryRoute,
     }
     keys: Keys {
@@ -265,8 +265,8 @@ pub(super) fn rules() -> Vec<Rule> {
     let no_outputs = not([Transform, ExactlyOnce, ExactlyOnceInOrder]);
     vec![
         // The builder refuses these, and the matrix checks that it gives the reason.
-        Rule::refused(of([Batches, Stream, Sink, Transform, ExactlyOnce, ExactlyOnceInOrder, ShareSink]), routes, "routes begin with router() and end with run_routes()"),
-        Rule::refused(of([ShareRun]), routes, "a share group cannot acquire records for one route"),
+        Rule::refused(of([Stream]), routes, "routes begin with router() and end with run_routes()"),
+        Rule::refused(share_processor, routes, "a share group cannot acquire records for one route"),
         Rule::refused(share_processor, of([Subscription::Pattern]), "a share group cannot subscribe to a pattern"),
         Rule::refused(share_processor, jobs, "until_end and redrive need a consumer group"),
         Rule::refused(share_processor, of([Order::Partition, Order::NonNullKey]), "a share group delivers in no order"),
@@ -306,7 +306,7 @@ pub(super) fn rules() -> Vec<Rule> {
         Rule::meaningless(not([Run]), of([Controls::RoutePause, Controls::BothPauses])),
         // A call of the others has several records, or does not return the result itself.
         Rule::meaningless(not([Run, ShareRun, Transform, ExactlyOnce, ExactlyOnceInOrder]), of([Handler::FilteredAtOnce])),
-        Rule::meaningless(not([Run]), of([LastResort::RetryRoute])),
+        Rule::meaningless(not([Run, Batches, Sink, Transform, ExactlyOnce]), of([LastResort::RetryRoute])),
         Rule::meaningless(of([Subscription::Names, Subscription::Pattern]), of([LastResort::RetryRoute])),
         Rule::meaningless(of([Life::Redrive]), of([LastResort::RetryRoute])),
         Rule::meaningless(of([Handler::Unmarked]), of([Controls::Breaker, Controls::BreakerAndRetryFor])),

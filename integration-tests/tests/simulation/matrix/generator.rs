@@ -3,8 +3,10 @@
 use std::ops::Range;
 use std::sync::LazyLock;
 
-use super::axes::{AXES, Load, Scenario, TROUBLES, Topic, expensive, rules};
-use super::scenario::{Values, of};
+use super::axes::{
+    AXES, Api, LastResort, Load, Scenario, Subscription, TROUBLES, Topic, expensive, rules,
+};
+use super::scenario::{Values, not, of};
 use super::space::{API, Choice, Pairs, Space, all_pairs, is_between, pairs_of};
 
 fn has_expensive(one: Choice, other: Choice) -> bool {
@@ -16,6 +18,23 @@ fn has_expensive(one: Choice, other: Choice) -> bool {
     })
 }
 
+/// Routes whose handlers are not those of `run`. They get scenarios of their own, so that the others cover the plain entry points.
+fn has_route_kind(one: Choice, other: Choice) -> bool {
+    static PAIR: LazyLock<[Values; 3]> = LazyLock::new(|| {
+        [
+            not([Api::Run]),
+            not([Subscription::Names, Subscription::Pattern]),
+            of([LastResort::RetryRoute]),
+        ]
+    });
+    let [api, routes, retries] = PAIR.map(|values| {
+        [one, other]
+            .iter()
+            .any(|(axis, value)| values.axis == *axis && values.contains(*value))
+    });
+    api && (routes || retries)
+}
+
 fn space(is_excluded: fn(Choice, Choice) -> bool) -> Space {
     let mut space = Space::new(AXES, &rules(), is_excluded);
     space.restricted = vec![of([Topic::None]).axis, of([Load::Light]).axis, API];
@@ -24,7 +43,13 @@ fn space(is_excluded: fn(Choice, Choice) -> bool) -> Space {
 }
 
 pub(super) fn pairs() -> Vec<Scenario> {
-    Scenario::all(space(has_expensive).pairs(|_, _| true))
+    let plain = space(|one, other| has_expensive(one, other) || has_route_kind(one, other))
+        .pairs(|_, _| true);
+    Scenario::all(
+        plain
+            .into_iter()
+            .chain(space(has_expensive).pairs(has_route_kind)),
+    )
 }
 
 pub(super) fn expensive_pairs() -> Vec<Scenario> {

@@ -50,7 +50,7 @@ pub(super) async fn run(
     let processor = processor.shutdown_as_on_signal(Arc::clone(process).signalled());
     let own = Arc::clone(process);
     match scenario.api {
-        Api::Run | Api::ShareRun if scenario.subscription.has_routes() => {
+        api if api != Api::Stream && scenario.subscription.has_routes() => {
             processor.run_routes().await
         }
         Api::Run | Api::ShareRun => {
@@ -130,11 +130,22 @@ fn subscribe(process: &Arc<Process>, builder: ConsumerBuilder) -> Processor {
     let subscription = process.world.scenario.subscription;
     let route = |topic: &&str| {
         let (own, name) = (Arc::clone(process), route_name(subscription, topic));
-        let handler = move |record| call(&own, &[record]).store();
+        let route = match process.world.scenario.api {
+            Api::Batches => Route::batches(&name, BATCH_RECORDS, move |records| {
+                call(&own, &records).store()
+            }),
+            api if api.is_sink() => Route::sink(&name, BATCH_RECORDS, SECOND, move |records| {
+                call(&own, &records).store_in_bulk()
+            }),
+            api if api.has_outputs() => {
+                Route::transform(&name, move |record| call(&own, &[record]).transform())
+            }
+            _ => Route::topic(&name, move |record| call(&own, &[record]).store()),
+        };
         if name == *topic {
-            Route::topic(&name, handler)
+            route
         } else {
-            Route::pattern(&name, handler)
+            route.matching()
         }
     };
     match subscription {
