@@ -1,6 +1,7 @@
 //! The shell: sends the machine's requests on pooled connections and completes the callers' futures.
 
 pub(crate) mod feed;
+pub(crate) mod lists;
 
 use std::collections::BTreeMap;
 use std::time::UNIX_EPOCH;
@@ -27,6 +28,7 @@ type Reply<E> = oneshot::Sender<Result<(), E>>;
 pub struct ProducerActor {
     machine: ProducerMachine,
     pub(crate) feed: Option<feed::Feed>,
+    lists: lists::Lists,
     sends: BTreeMap<CallId, Reply<SendFailure>>,
     transactions: BTreeMap<CallId, Reply<TransactionError>>,
     reports: BTreeMap<CallId, oneshot::Sender<WriteReport>>,
@@ -45,6 +47,7 @@ impl ProducerActor {
         Self {
             machine: ProducerMachine::new(config, seed),
             feed: None,
+            lists: lists::Lists::default(),
             sends: BTreeMap::new(),
             transactions: BTreeMap::new(),
             reports: BTreeMap::new(),
@@ -78,6 +81,7 @@ impl ProducerActor {
         {
             self.perform(effect, ctx);
         }
+        self.lists.publish();
         (self.retried_error).send_replace(self.machine.retried_error());
         let max_idle = self.machine.config().max_idle;
         let idle = [&mut self.leaders, &mut self.coordinators]
@@ -161,7 +165,10 @@ impl ProducerActor {
                     },
                 );
             }
-            Effect::CompleteSend(id, result) => complete(&mut self.sends, id, result),
+            Effect::CompleteSend(id, result) if self.sends.contains_key(&id) => {
+                complete(&mut self.sends, id, result)
+            }
+            Effect::CompleteSend(id, result) => self.lists.complete(id, result),
             Effect::Opened(id) => {
                 if let Some(feed) = &mut self.feed {
                     feed.opened(id);

@@ -34,6 +34,7 @@ mod topics;
 mod transaction;
 
 pub use actor::ProducerActor;
+pub use actor::lists::{Submission, Ticket};
 pub use config::{IntakeConfig, ProducerConfig, TransactionConfig, UnwritableTopic};
 pub use error::{ProduceError, RetriedError, SendFailure};
 pub use handle::Producer;

@@ -47,6 +47,8 @@ struct Pending {
 enum Reporting {
     /// The first failure is the result, and withdraws the other records.
     PerCall,
+    /// The same, and the call does not expire for lack of idempotence.
+    Patient,
     PerRecord,
 }
 
@@ -158,6 +160,20 @@ impl Writer {
     }
 
     pub(super) fn enqueue(&mut self, now: Instant, call: CallId, messages: Vec<Message>) {
+        self.add_list(now, call, messages, Reporting::PerCall);
+    }
+
+    pub(crate) fn enqueue_patiently(&mut self, now: Instant, call: CallId, messages: Vec<Message>) {
+        self.add_list(now, call, messages, Reporting::Patient);
+    }
+
+    fn add_list(
+        &mut self,
+        now: Instant,
+        call: CallId,
+        messages: Vec<Message>,
+        reporting: Reporting,
+    ) {
         if messages.is_empty() {
             return self.results.push((call, Ok(())));
         }
@@ -169,7 +185,7 @@ impl Writer {
             Pending {
                 unacknowledged,
                 enqueued: now,
-                reporting: Reporting::PerCall,
+                reporting,
             },
         );
         self.place(now, call, &records, 0..unacknowledged);
@@ -360,7 +376,7 @@ impl Writer {
         let not_before = match (self.policy_of(queue), self.sequences.mode) {
             (Some(UnwritableTopic::Wait), _) => return None,
             (None | Some(UnwritableTopic::Fail), Mode::Plain)
-                if !self.is_parcel(*self.calls.keys().next()?) =>
+                if self.calls.values().next()?.reporting == Reporting::PerCall =>
             {
                 None
             }
