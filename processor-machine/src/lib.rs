@@ -71,6 +71,7 @@
 //! | Which of them are old enough? | [`Due`] | `scheduler/delay.rs` |
 //! | Which partitions does a round, a review or a commit visit? | [`Sweep`] | `scheduler/changes.rs`, `scheduler/rounds.rs`, `scheduler/waiters.rs` |
 //! | What still starts before a partition is handed back? | [`Drain`] | `scheduler/drain.rs` |
+//! | When does a record with outputs finish, without transactions? | `Outbox` | `scheduler/outbox.rs`, `scheduler/side_writes.rs` |
 //! | What may be committed? | [`Tracker`] | `tracker.rs`, `commit_metadata.rs` |
 //! | What does a transaction take, and what follows its abort? | [`Planner`] | `planner.rs`, `scheduler/selection.rs`, `scheduler/gates.rs` |
 //!
@@ -102,8 +103,8 @@ pub use planner::{
 pub use queue::{Job, OrderKey};
 pub use scheduler::{
     Arrival, Chain, Contact, Control, Cut, Drain, Due, Fault, Finish, Floor, Intent, Limits, LogId,
-    LogView, Lookup, MAX_ROUTES, Mark, Next, OldestRecord, Outcome, Oversized, Progress, Quota,
-    Rate, RecordResult, Remains, Report, Retry, RouteId, RouteLimits, RouteReport, RouteSet,
+    LogView, Lookup, MAX_ROUTES, Mark, Next, OldestRecord, Outbox, Outcome, Oversized, Progress,
+    Quota, Rate, RecordResult, Remains, Report, Retry, RouteId, RouteLimits, RouteReport, RouteSet,
     Scheduler, Selection, Shortage, SlowPartitions, Source, Staged, Stop, Strain, Sweep, Verdict,
     Wait, Withdrawal, Work, WriteLimits, output_bytes,
 };

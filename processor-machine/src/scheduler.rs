@@ -21,6 +21,7 @@ mod gates;
 #[cfg(test)]
 pub(crate) mod invariants;
 mod outage;
+mod outbox;
 mod partition;
 mod pauses;
 mod rate;
@@ -52,8 +53,8 @@ pub use self::adaptive::{Floor, Strain};
 use self::admission::Overdraft;
 pub use self::admission::{Arrival, Oversized, Quota};
 use self::census::Census;
-use self::changes::Changes;
 pub use self::changes::Sweep;
+use self::changes::{Changes, List};
 use self::delay::Departed;
 pub use self::delay::{Due, LogId, LogView};
 use self::drain::{Closing, Life};
@@ -61,6 +62,7 @@ pub use self::drain::{Drain, Stop};
 pub use self::ends::{Cut, Lookup, Progress};
 use self::gates::{Gate, Gates};
 use self::outage::Topic;
+pub use self::outbox::Outbox;
 use self::partition::Partition;
 use self::pauses::Reviews;
 pub use self::pauses::Shortage;
@@ -389,6 +391,7 @@ impl<T> Scheduler<T> {
             purpose,
             records,
             stage: Stage::InHandler,
+            detached: None,
             is_metered: self.reserve_call(id),
             retry: Retry::Backoff,
         }
@@ -439,10 +442,7 @@ impl<T> Scheduler<T> {
         self.end_handler(call, now);
         match std::mem::replace(&mut call.stage, Stage::WithoutSlot) {
             Stage::InHandler | Stage::Returned => self.routes[call.route.0].running -= 1,
-            Stage::Detached { partition, bytes } => {
-                self.routes[call.route.0].detached -= 1;
-                self.partitions[partition as usize].detached_bytes -= u64::from(bytes)
-            }
+            Stage::Detached => {}
             Stage::WithoutSlot => return,
         }
         self.routes[call.route.0]
@@ -463,6 +463,7 @@ impl<T> Scheduler<T> {
         self.end_call(&mut call, outcome, now);
         let (first, rest) = (work.first, work.rest);
         self.settle_part(work.owner, Batch { first, rest }, &call, outcome, now);
+        call.detached = None;
         for (owner, batch) in work.others {
             self.settle_part(owner, batch, &call, outcome, now);
         }
@@ -513,6 +514,9 @@ impl<T> Scheduler<T> {
     fn end_part(&mut self, id: usize, records: usize, call: &Call, now: Instant) {
         self.revision += 1;
         self.running_records -= records;
+        if let Some(detached) = call.detached {
+            detached.end(&mut self.partitions[id], &mut self.routes[call.route.0]);
+        }
         // Another partition may be waiting for the overdraft.
         self.is_intake_due |= self.holds_overdraft(id);
         let route = &self.routes[call.route.0];
@@ -563,7 +567,11 @@ impl<T> Scheduler<T> {
         let fresh = partition.startable_fresh(is_exempt);
         let route = &mut self.routes[partition.route.0];
         route.fresh = route.fresh - std::mem::replace(&mut partition.counted_fresh, fresh) + fresh;
-        partition.wait = partition.wait_with(fresh, partition.detached_bytes > self.budget.share());
+        partition.wait = partition.wait_with(fresh, partition.are_writes_full(&self.budget));
+        // Another partition's change can free the pool.
+        if partition.wait == Some(Wait::SideWrites) {
+            self.changes.add_to(List::Review, id);
+        }
         let is_expected = self.request_records(id);
 
         let partition = &mut self.partitions[id];
@@ -575,7 +583,7 @@ impl<T> Scheduler<T> {
         }
         if has_turn {
             let turn = Turn {
-                running: partition.running,
+                running: partition.running - partition.detached,
                 slot_time: partition.slot_time,
                 partition: id,
             };

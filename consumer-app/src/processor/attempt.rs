@@ -3,7 +3,7 @@
 mod failure;
 pub(crate) mod letters;
 mod named;
-mod outputs;
+pub(crate) mod outputs;
 pub(crate) mod span;
 
 use std::future::poll_fn;
@@ -25,7 +25,6 @@ use crate::processor::model::assignment::{Assignment, Task};
 use crate::processor::model::delivery::{Delivery, Received};
 use crate::processor::model::error::{BoxError, Failure, Outage, ProcessorError, Unavailable};
 use crate::processor::shared::Shared;
-use crate::processor::shared::completion::Outputs;
 use crate::processor::shared::time_slice::TimeSlice;
 
 /// Tokio makes a task yield after 128 operations. Each yield can move the work to another thread, which costs as much as many solo calls.
@@ -150,7 +149,7 @@ impl Attempt {
         let route = self.first.received.assignment.route;
         let policy = self.shared.settings.policy_of(route);
         let (timeout, has_breaker) = (policy.handler_timeout, policy.has_breaker);
-        let completion = self.shared.completion;
+
         let (mut now, mut solo_calls) = (actor_kit::now(), 0_u32);
         loop {
             let is_solo = self.work.as_ref().is_some_and(Work::is_solo);
@@ -184,15 +183,7 @@ impl Attempt {
                 Some(Err(failure)) => return self.fail(failure),
                 None => return self.interrupted(),
             };
-            if !outputs.is_empty() && completion.outputs() == Outputs::Written {
-                // Boxed, so that the workers of other entry points stay small.
-                let Some(written) =
-                    Box::pin(self.write_outputs(std::mem::take(&mut outputs))).await
-                else {
-                    return;
-                };
-                (self, has_waited) = (written, true);
-            }
+
             now = actor_kit::now();
             if has_waited {
                 slice.restart(now);
@@ -205,7 +196,13 @@ impl Attempt {
                     true => state.scheduler.waited(route),
                     false => state.scheduler.returned_at_once(route, now - entered),
                 }
-                completion.finish(state, self.work.take()?, Finish::Succeeded, &outputs, now);
+                self.shared.finish(
+                    state,
+                    self.work.take()?,
+                    Finish::Succeeded,
+                    &mut outputs,
+                    now,
+                );
                 self.work = may_continue.then(|| state.scheduler.start(route, now))?;
                 let next = delivery(&self.work.as_ref()?.first);
                 let finished = std::mem::replace(&mut self.first, next).received;
@@ -366,16 +363,11 @@ impl Attempt {
         }
     }
 
-    pub(crate) fn finish(self, how: Finish) {
-        self.finish_with(how, Vec::new());
-    }
-
-    fn finish_with(mut self, how: Finish, outputs: Vec<Message>) {
+    pub(crate) fn finish(mut self, how: Finish) {
         if let Some(work) = self.work.take() {
             self.shared.with(|state| {
                 self.shared
-                    .completion
-                    .finish(state, work, how, &outputs, actor_kit::now())
+                    .finish(state, work, how, &mut Vec::new(), actor_kit::now())
             });
         }
     }
@@ -384,8 +376,11 @@ impl Attempt {
 impl Drop for Attempt {
     fn drop(&mut self) {
         if let Some(work) = self.work.take() {
-            self.shared
-                .with(|state| state.scheduler.abandon(work, actor_kit::now()));
+            self.shared.with(|state| {
+                state
+                    .outbox
+                    .abandon(&mut state.scheduler, work, actor_kit::now())
+            });
         }
     }
 }

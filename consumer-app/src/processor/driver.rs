@@ -28,7 +28,7 @@ use tokio::time::{Instant, timeout_at};
 use self::first_commit::FirstCommits;
 use self::intake::Intake;
 use self::stuck::StuckWatch;
-use crate::processor::attempt::letters;
+use crate::processor::attempt::{letters, outputs};
 use crate::processor::commit::{Commits, LastCommit};
 use crate::processor::model::settings::CLOSE_TIMEOUT;
 use crate::processor::shared::{Shared, log};
@@ -55,6 +55,7 @@ pub(crate) async fn drive(shared: &Arc<Shared>, mut member: Member) {
             never = log::lifecycle(shared) => match never {},
             never = letters::check_topics(shared) => match never {},
             never = end_backoffs(shared) => match never {},
+            never = outputs::write_continuously(shared) => match never {},
             never = stuck.run() => match never {},
             result = run => result,
         }
@@ -65,6 +66,7 @@ pub(crate) async fn drive(shared: &Arc<Shared>, mut member: Member) {
         shared.fail(error.into());
         handover::release(shared, &shared.assigned());
     }
+    shared.with(|state| state.awaited_letters.clear());
     log::stopped(shared);
 }
 

@@ -18,14 +18,14 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
 use actor_kit::Jitter;
-use processor_machine::{Finish, RouteId, RouteSet, Scheduler, Stop, Work};
-use producer_actor::{Partitioner, Producer, RetriedError};
+use processor_machine::{Finish, Outbox, RouteId, RouteSet, Scheduler, Stop, Work};
+use producer_actor::{Message, Partitioner, Producer, RetriedError, Ticket};
 use tokio::runtime::Handle;
-use tokio::sync::{Notify, OnceCell, Semaphore, SetOnce};
+use tokio::sync::{Notify, OnceCell, Semaphore, SetOnce, oneshot};
 use tracing::error;
 
 use self::commit_state::CommitState;
-use self::completion::Completion;
+use self::completion::{Completion, Outputs};
 use self::log::ErrorLog;
 use self::outage_log::OutageLog;
 use self::spent::Spent;
@@ -55,6 +55,8 @@ pub(crate) struct Shared {
     pub(crate) stopping: SetOnce<()>,
     /// More records are wanted, a partition can be resumed, or there are acknowledgements.
     pub(crate) intake_changed: Notify,
+    /// The outbox has something for the producer.
+    pub(crate) outbox_changed: Notify,
     /// The earliest backoff has changed.
     pub(crate) retry_changed: Notify,
     /// A route has more slots, or has run more calls at once than before.
@@ -64,7 +66,7 @@ pub(crate) struct Shared {
     /// The application waits for the next item of the stream.
     pub(crate) is_stream_waiting: AtomicBool,
     pub(crate) transactions: Transactions,
-    /// Limits the calls of a `DeadLetterSink`, since slow ones give their slots back.
+    /// Limits the calls of a `DeadLetterSink`, which take no slots.
     pub(crate) letter_writes: Semaphore,
     producer: OnceCell<Producer>,
     /// Wakes the tasks in [`until`](Self::until).
@@ -77,6 +79,9 @@ pub(crate) struct Shared {
 
 pub(crate) struct State {
     pub(crate) scheduler: Scheduler<Arc<Received>>,
+    pub(crate) outbox: Outbox<Arc<Received>>,
+    /// The tasks that wait for the acknowledgements of dead letters.
+    pub(crate) awaited_letters: BTreeMap<Ticket, oneshot::Sender<()>>,
     pub(crate) assignments: BTreeMap<TopicPartition, Arc<Assignment>>,
     /// How often partitions were assigned. A removal that was observed earlier does not concern them.
     pub(crate) takeovers: u64,
@@ -115,6 +120,7 @@ impl State {
 struct Signals {
     is_intake_due: bool,
     is_commit_urgent: bool,
+    has_submissions: bool,
     next_retry: Option<Instant>,
     startable: RouteSet,
 }
@@ -143,6 +149,8 @@ impl Shared {
         let scheduler = Scheduler::new(limits, routes, Jitter::new(fastrand::u64(..)));
         let mut state = State {
             scheduler,
+            outbox: Outbox::default(),
+            awaited_letters: BTreeMap::new(),
             assignments: BTreeMap::new(),
             takeovers: 0,
             is_assignment_settled: false,
@@ -172,6 +180,7 @@ impl Shared {
             stopping: SetOnce::new(),
             intake_changed: Notify::new(),
             retry_changed: Notify::new(),
+            outbox_changed: Notify::new(),
             is_stream_waiting: false.into(),
             workers_wanted: Notify::new(),
             assigned_changed: Notify::new(),
@@ -234,6 +243,7 @@ impl Shared {
         let new = Signals {
             is_intake_due: state.scheduler.is_intake_due() || !state.acknowledgements.is_empty(),
             is_commit_urgent: state.scheduler.is_commit_urgent(),
+            has_submissions: state.outbox.has_submissions(),
             next_retry: state.scheduler.next_retry(),
             startable: state.scheduler.startable(),
         };
@@ -257,6 +267,9 @@ impl Shared {
         if new.is_commit_urgent && !old.is_commit_urgent {
             self.transactions.wanted.notify_one();
         }
+        if new.has_submissions && !old.has_submissions {
+            self.outbox_changed.notify_one();
+        }
         if new.next_retry != old.next_retry {
             self.retry_changed.notify_one();
         }
@@ -276,6 +289,44 @@ impl Shared {
             }
             self.work_ready[route.index()].notified().await;
             slice.restart(actor_kit::now());
+        }
+    }
+
+    /// Ends a call whose records need no further one. Returns the ticket if it has taken `outputs` for the outbox.
+    #[inline]
+    pub(crate) fn finish(
+        &self,
+        state: &mut State,
+        work: Work<Arc<Received>>,
+        how: Finish,
+        outputs: &mut Vec<Message>,
+        now: Instant,
+    ) -> Option<Ticket> {
+        if (outputs.is_empty() && !state.outbox.orders(&work))
+            || self.completion.outputs() == Outputs::Staged
+        {
+            self.completion.finish(state, work, how, outputs, now);
+            return None;
+        }
+        // The partition may have another owner by the time these outputs would be written.
+        if work.first.record.assignment.is_cancelled() {
+            state.scheduler.abandon(work, now);
+            return None;
+        }
+        let ticket = state.outbox.add(
+            &mut state.scheduler,
+            work,
+            how,
+            std::mem::take(outputs),
+            now,
+        );
+        self.settle_written(state, now);
+        ticket
+    }
+
+    pub(crate) fn settle_written(&self, state: &mut State, now: Instant) {
+        while let Some((work, how)) = state.outbox.pop_finished() {
+            self.completion.finish(state, work, how, &[], now);
         }
     }
 

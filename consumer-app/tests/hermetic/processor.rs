@@ -24,6 +24,7 @@ mod memory;
 mod observability;
 mod operator;
 mod outages;
+mod outputs_ahead;
 mod pipeline;
 mod positions;
 mod progress;

@@ -42,7 +42,8 @@ pub(super) struct Partition<T> {
     pub(super) running: usize,
     /// Only a share group keeps it.
     pub(super) acquired: Acquired,
-    /// The part of `bytes` that [detached](super::side_writes) calls hold.
+    /// The running calls that are [detached](super::side_writes), and the part of `bytes` that they hold.
+    pub(super) detached: usize,
     pub(super) detached_bytes: u64,
     pub(super) stage: Stage<T>,
     /// The open transactions that include it.
@@ -112,6 +113,7 @@ impl<T> Partition<T> {
             bytes: 0,
             running: 0,
             acquired: Acquired::default(),
+            detached: 0,
             detached_bytes: 0,
             stage: Stage::default(),
             selections: 0,

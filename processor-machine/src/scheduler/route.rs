@@ -190,8 +190,8 @@ pub(super) struct Route {
     pub(super) running: usize,
     /// A bound on `running` so far. It doubles when it is exceeded.
     pub(super) busiest: usize,
-    /// The calls that have [returned their slots](super::side_writes).
-    pub(super) detached: usize,
+    /// The [detached](super::side_writes) calls whose outputs have found the budget used up.
+    pub(super) beyond_budget: usize,
     /// The running calls that are no retries.
     pub(super) first_attempts: usize,
     /// Records that may start their first attempt.
@@ -229,7 +229,7 @@ impl Route {
             slot_time: Duration::ZERO,
             running: 0,
             busiest: FIRST_WORKERS / 2,
-            detached: 0,
+            beyond_budget: 0,
             first_attempts: 0,
             fresh: 0,
             last_call: 0,

@@ -1,57 +1,86 @@
-//! Frees the slot of a call whose outputs or dead letter take long to write.
+//! Accounts for the calls whose outputs or dead letter are being written outside a transaction.
 //!
-//! A call keeps its slot while Kafka acknowledges those, which bounds their memory. If one topic is unavailable, its calls would soon
-//! have all slots, and stop the records that do not need it. A slow write is therefore *detached*: it keeps its key, and counts
-//! against its partition's share of the memory instead of against the slots.
+//! Such a call is *detached*: it has returned its slot, and counts only against the memory. Two rules bound that memory, since the
+//! size of the outputs is known only when the handler has returned:
+//!
+//! - When the pool runs short, a partition that exceeds its share waits for its own writes. An unavailable topic therefore stops only
+//!   the partitions that write to it.
+//! - When the whole budget is used, a route runs one more set of calls, and then waits for their writes.
 
 use std::time::{Duration, Instant};
 
-use super::work::Stage;
-use super::{Scheduler, Work};
+use super::Scheduler;
+use super::partition::Partition;
+use super::route::Route;
+use super::work::{Stage, Work};
+use crate::budget::Budget;
 
-/// For how long a write keeps its slot.
-const PATIENCE: Duration = Duration::from_millis(250);
+/// A partition whose writes take less than this fraction of its share continues, so that one stuck write does not stop its other keys.
+const TOLERATED: u64 = 8;
 
-/// The same in a partition that already has a detached write, where the next is likely to be slow too.
-const SHORT_PATIENCE: Duration = Duration::from_millis(10);
+/// What one detached call has added to the counts.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Detached {
+    bytes: u32,
+    is_beyond_budget: bool,
+}
+
+impl<T> Partition<T> {
+    #[inline]
+    pub(super) const fn are_writes_full(&self, budget: &Budget) -> bool {
+        self.detached_bytes > budget.share() / TOLERATED
+            && self.bytes >= budget.share()
+            && budget.is_pool_short()
+    }
+}
+
+impl Route {
+    #[inline]
+    pub(super) const fn are_writes_full(&self, budget: &Budget) -> bool {
+        self.beyond_budget > 0
+            && budget.free() == 0
+            && self.running + self.beyond_budget >= 2 * self.concurrency()
+    }
+}
+
+impl Detached {
+    pub(super) fn end<T>(self, partition: &mut Partition<T>, route: &mut Route) {
+        partition.detached -= 1;
+        partition.detached_bytes -= u64::from(self.bytes);
+        route.beyond_budget -= usize::from(self.is_beyond_budget);
+    }
+}
 
 impl<T> Scheduler<T> {
-    /// After how long the caller should [detach](Self::detach) this call's write.
-    pub fn patience(&self, work: &Work<T>) -> Duration {
-        let is_slow = self.partitions[work.owner.partition].detached_bytes > 0;
-        if is_slow && self.may_detach(work) {
-            SHORT_PATIENCE
-        } else {
-            PATIENCE
-        }
+    /// Always zero: a call can be [detached](Self::detach) as soon as its write begins.
+    pub fn patience(&self, _: &Work<T>) -> Duration {
+        Duration::ZERO
     }
 
-    /// The outputs of one partition's calls can exceed the budget by themselves, so one more set of calls may run beyond it.
-    fn may_detach(&self, work: &Work<T>) -> bool {
-        let route = &self.routes[work.call.route.0];
-        self.budget.free() > 0 || route.detached < route.concurrency()
-    }
-
-    /// Returns the call's slot while its record keeps running. Returns `false` if the memory is too full for further calls.
+    /// Returns the call's slot while its record keeps running. The result is always `true`.
     pub fn detach(&mut self, work: &mut Work<T>, now: Instant) -> bool {
         self.returned(work, now);
+        let id = work.owner.partition;
+        let (partition, route) = (
+            &mut self.partitions[id],
+            &mut self.routes[work.call.route.0],
+        );
         if work.call.stage == Stage::Returned {
-            if !self.may_detach(work) {
-                return false;
-            }
-            let (id, bytes) = (
-                work.owner.partition,
-                u32::try_from(work.first.bytes.max(1)).unwrap_or(u32::MAX),
-            );
-            work.call.stage = Stage::Detached {
-                partition: id as u32,
-                bytes,
-            };
-            self.routes[work.call.route.0].running -= 1;
-            self.routes[work.call.route.0].detached += 1;
-            self.partitions[id].detached_bytes += u64::from(bytes);
-            self.refresh(id);
+            work.call.stage = Stage::Detached;
+            route.running -= 1;
         }
+        let new = Detached {
+            bytes: u32::try_from(work.first.bytes.max(1)).unwrap_or(u32::MAX),
+            is_beyond_budget: self.budget.free() == 0,
+        };
+        // A dead letter can follow a rejected output.
+        if let Some(old) = work.call.detached.replace(new) {
+            old.end(partition, route);
+        }
+        partition.detached += 1;
+        partition.detached_bytes += u64::from(new.bytes);
+        route.beyond_budget += usize::from(new.is_beyond_budget);
+        self.refresh(id);
         true
     }
 }

@@ -204,6 +204,8 @@ impl<T> Scheduler<T> {
             Some(Wait::RateLimit(limiter.reopens_at()))
         } else if route.running >= route.concurrency() {
             Some(Wait::Slots)
+        } else if route.are_writes_full(&self.budget) {
+            Some(Wait::SideWrites)
         } else {
             None
         }

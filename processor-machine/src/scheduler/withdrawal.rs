@@ -80,6 +80,7 @@ impl<T> Scheduler<T> {
             purpose: Purpose::Dismissal,
             records: 1,
             stage: Stage::WithoutSlot,
+            detached: None,
             is_metered: false,
             retry: Retry::Backoff,
         };

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use super::RouteId;
+use super::side_writes::Detached;
 use crate::queue::{Batch, Job};
 
 /// The records of one handler call. They count as running until it is passed to [`Scheduler::settle`](super::Scheduler::settle).
@@ -35,6 +36,7 @@ pub(super) struct Call {
     pub(super) records: usize,
     pub(super) partitions: u32,
     pub(super) stage: Stage,
+    pub(super) detached: Option<Detached>,
     pub(super) is_metered: bool,
     pub(super) is_solo: bool,
     /// The handler has taken longer than the route's [adaptive](super::adaptive) target.
@@ -73,11 +75,8 @@ pub(super) enum Stage {
     InHandler,
     /// The handler has returned, and the slot is still taken, as for a dead letter.
     Returned,
-    /// That [write](super::side_writes) has taken too long to keep the slot.
-    Detached {
-        partition: u32,
-        bytes: u32,
-    },
+    /// The slot is free during that [write](super::side_writes), but the call's outcome has yet to pace the route.
+    Detached,
     WithoutSlot,
 }
 

@@ -1,3 +1,5 @@
+mod outbox;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::repeat;
 use std::time::{Duration, Instant};
@@ -14,7 +16,7 @@ use crate::scheduler::{
     Work, WriteLimits,
 };
 use crate::tracker::{Checkpoint, Position, Tracker};
-use crate::{Cut, Fault, Finish, Planner, Progress, Rate, Selection, WallTime};
+use crate::{Cut, Fault, Finish, Outbox, Planner, Progress, Rate, Selection, WallTime};
 
 const RECORDS: i64 = 60;
 const LARGEST: u64 = 100;
@@ -42,6 +44,14 @@ struct Log {
     keys: BTreeMap<i64, OrderKey>,
 }
 
+/// What follows a record's last call.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Completion {
+    Settled,
+    Written,
+    Staged,
+}
+
 struct Model {
     seed: u64,
     rng: Rng,
@@ -54,8 +64,8 @@ struct Model {
     now: Instant,
     /// Of 10 calls, how many fail.
     failures: u8,
-    /// Finished records are staged, and commit in transactions.
-    is_staging: bool,
+    completion: Completion,
+    outbox: Outbox<Item>,
     transaction: Vec<(usize, Selection<Item>)>,
     /// When each call started.
     starts: Vec<Instant>,
@@ -80,16 +90,26 @@ impl Model {
             record_overhead: 0,
         };
         let writes = (seed % 2 == 1).then_some(write_limits);
-        let is_staging = seed % 4 == 2;
+        let completion = match seed % 6 {
+            2 => Completion::Staged,
+            4 => Completion::Written,
+            _ => Completion::Settled,
+        };
+        let has_outputs = completion != Completion::Settled;
         let most = match writes {
             Some(_) => 40,
-            None if is_staging => 2,
+            None if has_outputs => 2,
             None => 5,
         };
         let limits = Limits {
             batch_size: rng.usize(1..most),
             poll_records: rng.usize(1..20),
-            bytes: rng.u64(50..5000),
+            bytes: rng.u64(50..5000)
+                * if completion == Completion::Written {
+                    10
+                } else {
+                    1
+                },
             rate: (rng.u8(..4) == 0).then(|| Rate::new(rng.u32(1..4), Duration::from_millis(10))),
             writes: None,
             is_bounded: rng.bool(),
@@ -112,7 +132,7 @@ impl Model {
             writes,
         };
         let mut routes = vec![route];
-        routes.extend(rng.bool().then(|| match is_staging {
+        routes.extend(rng.bool().then(|| match has_outputs {
             true => route,
             false => RouteLimits {
                 batch_size: Some(rng.usize(1..10)),
@@ -151,7 +171,8 @@ impl Model {
             running: Vec::new(),
             now: actor_kit::now(),
             failures: 2,
-            is_staging,
+            completion,
+            outbox: Outbox::default(),
             transaction: Vec::new(),
             starts: Vec::new(),
             checkpoints: Default::default(),
@@ -381,6 +402,7 @@ impl Model {
 
     fn give_up(&mut self, partition: usize) {
         let offset = self.rng.i64(0..RECORDS);
+        self.skip_written(partition, offset);
         if let Withdrawal::Taken(work) = self.scheduler.withdraw(&name(partition), offset, self.now)
         {
             let log = &mut self.logs[partition];
@@ -399,13 +421,14 @@ impl Model {
             let log = &mut self.logs[item.partition];
             if item.assignment == log.assignment {
                 log.unfinished.remove(&item.offset);
-                log.staged.extend(self.is_staging.then_some(item.offset));
+                log.staged
+                    .extend((self.completion != Completion::Settled).then_some(item.offset));
             }
         }
-        if self.is_staging {
-            self.scheduler.stage(work, &[], how, self.now);
-        } else {
-            self.scheduler.settle(work, how.outcome(), self.now);
+        match self.completion {
+            Completion::Settled => self.scheduler.settle(work, how.outcome(), self.now),
+            Completion::Written => self.write(work, how),
+            Completion::Staged => self.scheduler.stage(work, &[], how, self.now),
         }
     }
 
@@ -450,7 +473,9 @@ impl Model {
             let is_same = std::mem::replace(known, tracker.checkpoint()) == *known;
             assert!(
                 listed.contains(&name(partition))
-                    || (is_same && self.logs[partition].staged.is_empty()),
+                    || (is_same
+                        && (self.logs[partition].staged.is_empty()
+                            || self.completion == Completion::Written)),
                 "seed {}",
                 self.seed
             );
@@ -490,7 +515,9 @@ impl Model {
             "seed {}",
             self.seed
         );
-        self.scheduler.revoke(&[name(partition)]);
+        self.outbox
+            .cancel(&mut self.scheduler, &[name(partition)], self.now);
+        self.outbox.revoke(&mut self.scheduler, &[name(partition)]);
         self.scheduler.assign([(
             name(partition),
             RouteId(partition % self.routes.len()),
@@ -521,7 +548,8 @@ fn p10_order_and_limits_hold_through_retries_and_reassignments(sweep: &Sweep) {
                 6..24 if !model.running.is_empty() => model.settle(),
                 24..50 => model.start(),
                 50..53 => model.give_up(partition),
-                53..60 if model.is_staging => model.transact(),
+                53..60 if model.completion == Completion::Staged => model.transact(),
+                53..65 if model.completion == Completion::Written => model.respond(),
                 _ => model.admit(),
             }
             model.now += Duration::from_millis(1);
@@ -530,17 +558,17 @@ fn p10_order_and_limits_hold_through_retries_and_reassignments(sweep: &Sweep) {
             check_invariants(&model.scheduler);
             let metrics = model.scheduler.report(model.now);
             // Each call may stage more than was reserved for it, and so may each partition's oldest record.
-            let overdrawn = if model.is_staging {
-                (2 * model
-                    .routes
-                    .iter()
-                    .map(|route| route.concurrency as u64)
-                    .sum::<u64>()
-                    + 3)
-                    * (LARGEST + STAGED)
-            } else {
-                0
-            };
+            let slots: u64 = model
+                .routes
+                .iter()
+                .map(|route| route.concurrency as u64)
+                .sum();
+            let overdrawn = (2 * slots + 3)
+                * match model.completion {
+                    Completion::Settled => 0,
+                    Completion::Written => LARGEST + outbox::WRITTEN,
+                    Completion::Staged => LARGEST + STAGED,
+                };
             assert!(
                 metrics.held_bytes <= model.limits.bytes + LARGEST + overdrawn,
                 "seed {seed}"

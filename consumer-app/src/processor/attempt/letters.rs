@@ -1,22 +1,20 @@
 //! Writes dead letters, and checks their topics at the start.
 
 use std::convert::Infallible;
-use std::pin::pin;
-use std::sync::Arc;
-use std::task::Poll;
 use std::time::Duration;
 
 use actor_kit::Backoff;
 use futures_util::future::join_all;
 use processor_machine::Finish;
-use producer_actor::ProduceError;
+use producer_actor::Message;
+use tokio::sync::oneshot;
 use tokio::time::sleep;
 use tracing::warn;
 
 use super::Attempt;
 use crate::ErrorCode;
 use crate::processor::model::dead_letter::{DeadLetter, Destination};
-use crate::processor::model::error::{BoxError, Failure};
+use crate::processor::model::error::Failure;
 use crate::processor::model::output::UnwritableTopic;
 use crate::processor::shared::Shared;
 use crate::processor::shared::completion::Outputs;
@@ -33,21 +31,19 @@ impl Attempt {
             failure,
             group: self.shared.group().to_owned(),
         };
-        if let Destination::Topic(topic) = &destination
-            && self.shared.completion.outputs() == Outputs::Staged
-        {
-            self.finish_with(Finish::DeadLettered, vec![letter.to_message(topic)]);
-            return true;
-        }
-        let shared = Arc::clone(&self.shared);
-        let result = {
-            let mut write = pin!(destination.write(&shared, letter));
-            match self.write_in_slot(write.as_mut()).await {
-                Poll::Ready(result) => result,
-                Poll::Pending => self.supervise(write).await,
-            }
+        let sink = match destination {
+            Destination::Topic(topic) => return self.send_letter(letter.to_message(&topic)).await,
+            Destination::Sink(sink) => sink,
         };
-        match result {
+        if let Some(work) = &mut self.work {
+            self.shared
+                .with(|state| state.scheduler.detach(work, actor_kit::now()));
+        }
+        let write = async {
+            let _permit = self.shared.letter_writes.acquire().await;
+            sink.write_boxed(letter).await
+        };
+        match self.supervise(write).await {
             Some(Ok(())) => {
                 self.finish(Finish::DeadLettered);
                 return true;
@@ -57,27 +53,20 @@ impl Attempt {
         }
         false
     }
-}
 
-impl Destination {
-    async fn write(&self, shared: &Shared, letter: DeadLetter) -> Result<(), BoxError> {
-        let topic = match self {
-            Self::Topic(topic) => topic,
-            Self::Sink(sink) => {
-                let _permit = shared.letter_writes.acquire().await;
-                return sink.write_boxed(letter).await;
-            }
-        };
-        let producer = shared.producer().await?;
-        loop {
-            // Where idempotence is unavailable, each call retries only for `default.api.timeout.ms`.
-            match producer.send(letter.to_message(topic)).await {
-                Err(error @ ProduceError::TimedOut { .. }) => {
-                    warn!(%error, "cannot write a dead letter; retrying")
-                }
-                result => return Ok(result?),
-            }
-        }
+    async fn send_letter(mut self, letter: Message) -> bool {
+        let (caller, acknowledged) = oneshot::channel();
+        self.shared.with(|state| {
+            let ticket = self.shared.finish(
+                state,
+                self.work.take()?,
+                Finish::DeadLettered,
+                &mut vec![letter],
+                actor_kit::now(),
+            )?;
+            state.awaited_letters.insert(ticket, caller)
+        });
+        self.shared.completion.outputs() == Outputs::Staged || acknowledged.await.is_ok()
     }
 }
 

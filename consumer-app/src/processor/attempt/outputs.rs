@@ -1,98 +1,96 @@
-//! Writes a call's outputs outside a transaction.
+//! Passes the outbox's outputs and dead letters to the producer, and acts on the results.
 
-use std::pin::Pin;
+use std::convert::Infallible;
 use std::sync::Arc;
-use std::task::Poll;
 
-use processor_machine::{Finish, output_bytes};
-use producer_actor::{Message, ProduceError, SendFailure};
-use tokio::time::timeout;
+use processor_machine::Finish;
+use producer_actor::{ProduceError, SendFailure, Submission, Ticket};
 
 use super::Attempt;
-use crate::processor::model::error::{BoxError, Failure, Permanent, ProcessorError};
+use crate::processor::model::error::{Failure, Permanent, ProcessorError};
 use crate::processor::model::output::UnwritableTopic;
+use crate::processor::shared::Shared;
 
-/// `None` if the call was cancelled or interrupted.
-type Written<T> = Option<Result<T, Failure>>;
+/// The results that are applied under one lock, so that a large response does not stop the handlers for long.
+const RESULTS_PER_LOCK: usize = 256;
 
-impl Attempt {
-    /// Returns the attempt if all outputs are acknowledged while it has its slot. A slower write continues in a task of its own.
-    /// The record keeps its key until then, which keeps the outputs in order.
-    pub(super) async fn write_outputs(mut self, outputs: Vec<Message>) -> Option<Self> {
-        let (bytes, work) = (output_bytes(&outputs), self.work.as_mut()?);
-        self.shared.with(|state| {
-            state.scheduler.returned(work, actor_kit::now());
-            state.scheduler.set_extra_bytes(work, 0, bytes);
-        });
-        let shared = Arc::clone(&self.shared);
-        let mut write =
-            Box::pin(async move { Ok(shared.producer().await?.send_all(outputs).await) });
-        if let Poll::Ready(result) = self.write_in_slot(write.as_mut()).await {
-            drop(write);
-            return self.outputs_written(result, bytes);
-        }
-        self.shared.runtime.clone().spawn(async move {
-            let result = self.supervise(write).await;
-            if let Some(attempt) = self.outputs_written(result, bytes) {
-                attempt.finish(Finish::Succeeded);
-            }
-        });
-        None
-    }
-
-    /// Waits for a write to another topic or store. `Pending` means that the scheduler has taken the slot back first.
-    pub(super) async fn write_in_slot<T>(
-        &mut self,
-        mut write: Pin<&mut impl Future<Output = Result<T, BoxError>>>,
-    ) -> Poll<Written<T>> {
-        while let Some(work) = &self.work {
-            let patience = self
-                .shared
-                .with_quietly(|state| state.scheduler.patience(work));
-            if let Ok(result) = timeout(patience, self.supervise(write.as_mut())).await {
-                return Poll::Ready(result);
-            }
-            if let Some(work) = &mut self.work
-                && self
-                    .shared
-                    .with(|state| state.scheduler.detach(work, actor_kit::now()))
-            {
-                break;
+pub(crate) async fn write_continuously(shared: &Arc<Shared>) -> Infallible {
+    // The producer starts with the first write.
+    shared.outbox_changed.notified().await;
+    if let Ok(producer) = shared.producer().await {
+        let mut results = producer.list_results();
+        producer.submit(take_submissions(shared));
+        loop {
+            tokio::select! {
+                biased;
+                results = results.recv() => match results {
+                    Some(results) => results.chunks(RESULTS_PER_LOCK).for_each(|chunk| apply(shared, chunk)),
+                    None => break,
+                },
+                () = shared.outbox_changed.notified() => producer.submit(take_submissions(shared)),
             }
         }
-        Poll::Pending
     }
-
-    fn outputs_written(
-        mut self,
-        result: Written<Result<(), SendFailure>>,
-        bytes: u64,
-    ) -> Option<Self> {
-        let work = self.work.as_mut()?;
-        self.shared
-            .with(|state| state.scheduler.set_extra_bytes(work, bytes, 0));
-        match result {
-            Some(Ok(Ok(()))) => return Some(self),
-            Some(Ok(Err(SendFailure { error, .. }))) if self.is_own_fault(&error) => {
-                self.fail(Failure::Error(Permanent::new(error).into()));
-            }
-            Some(Ok(Err(failure))) => self.cannot_write(failure.error),
-            Some(Err(failure)) => self.cannot_write(failure.to_string()),
-            None => self.interrupted(),
+    loop {
+        drop(take_submissions(shared));
+        for ticket in shared.with_quietly(|state| Vec::from_iter(state.outbox.tickets())) {
+            reject(shared, ticket, ProduceError::Closed);
         }
-        None
+        shared.outbox_changed.notified().await;
     }
+}
 
-    /// Whether the error fails the input, instead of the processor.
-    fn is_own_fault(&self, error: &ProduceError) -> bool {
-        error.is_caused_by_record()
-            || (error.unwritable_topic().is_some()
-                && self.shared.settings.unwritable_topic == UnwritableTopic::FailRecord)
+fn take_submissions(shared: &Shared) -> Vec<Submission> {
+    shared.with_quietly(|state| {
+        let submissions = state.outbox.take_submissions();
+        for submission in &submissions {
+            if let Submission::Withdraw(ticket) = submission {
+                state.awaited_letters.remove(ticket);
+            }
+        }
+        submissions
+    })
+}
+
+fn apply(shared: &Arc<Shared>, results: &[(Ticket, Result<(), SendFailure>)]) {
+    let now = actor_kit::now();
+    shared.with(|state| {
+        for (ticket, _) in results.iter().filter(|(_, result)| result.is_ok()) {
+            state.outbox.acknowledged(*ticket, now);
+            shared.settle_written(state, now);
+            if let Some(caller) = state.awaited_letters.remove(ticket) {
+                // The runtime may be shutting down.
+                let _ = caller.send(());
+            }
+        }
+    });
+    for (ticket, result) in results {
+        if let Err(failure) = result {
+            reject(shared, *ticket, failure.error.clone());
+        }
     }
+}
 
-    fn cannot_write(&self, cause: impl Into<BoxError>) {
-        let received = &self.first.received;
-        let (partition, offset) = (&received.assignment.partition, received.offset());
-        (self.shared).fail(ProcessorError::cannot_write(partition, offset, cause));
+fn reject(shared: &Arc<Shared>, ticket: Ticket, error: ProduceError) {
+    let Some((work, how)) =
+        shared.with(|state| state.outbox.rejected(&mut state.scheduler, ticket))
+    else {
+        return;
+    };
+    let attempt = Attempt::new(shared, work);
+    let fails_input = error.is_caused_by_record()
+        || (error.unwritable_topic().is_some()
+            && shared.settings.unwritable_topic == UnwritableTopic::FailRecord);
+    if how == Finish::DeadLettered {
+        attempt.dead_letter_failed(Failure::Error(error.into()));
+    } else if fails_input {
+        attempt.fail(Failure::Error(Permanent::new(error).into()));
+    } else {
+        let received = &attempt.first.received;
+        shared.fail(ProcessorError::cannot_write(
+            &received.assignment.partition,
+            received.offset(),
+            error,
+        ));
     }
 }

@@ -343,6 +343,12 @@ async fn withdraw(
             if assignment.is_too_late_for(Task::Dismissal) {
                 return (Withdrawal::NotUnfinished, None);
             }
+            if let Some(work) = state
+                .outbox
+                .withdraw(&mut state.scheduler, partition, offset)
+            {
+                return (Withdrawal::Taken(Box::new(work)), last_error);
+            }
             (
                 state
                     .scheduler

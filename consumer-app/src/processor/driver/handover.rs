@@ -208,13 +208,18 @@ pub(crate) fn cancel(shared: &Shared, partitions: &[TopicPartition]) {
             assignment.cancel();
         }
     }
+    shared.with(|state| {
+        state
+            .outbox
+            .cancel(&mut state.scheduler, partitions, actor_kit::now())
+    });
 }
 
 /// Cancels the handlers of these partitions and forgets their records, without a commit.
 pub(crate) fn release(shared: &Shared, partitions: &[TopicPartition]) {
     cancel(shared, partitions);
     shared.with(|state| {
-        state.scheduler.revoke(partitions);
+        state.outbox.revoke(&mut state.scheduler, partitions);
         for partition in partitions {
             state.assignments.remove(partition);
             state.commits.forget(partition);

@@ -64,13 +64,6 @@ const EXPECTED: &[Expected] = &[
         },
         breaches: &[Breach::BystanderSlowed],
     },
-    // An output keeps its key and its slot until it is acknowledged.
-    Expected {
-        id: "N03",
-        example: "api=Transform,link=Region,load=Backlog",
-        applies: |scenario| scenario.api == Api::Transform && is_distant(scenario),
-        breaches: &[Breach::TwinTooSlow],
-    },
     // Inputs leave no memory for outputs, so each transaction has few records.
     Expected {
         id: "N10",

@@ -1,0 +1,109 @@
+//! A record frees its slot and its key before Kafka has acknowledged its outputs.
+
+use consumer_app::processor::{Output, Permanent};
+use test_broker::Link;
+
+use super::*;
+use crate::support::run;
+
+/// One key, a round trip of 100 ms away.
+fn distant(records: i64) -> TestBroker {
+    let broker = with_dead_letters(keyed(1, records, 1));
+    broker
+        .create_topic_with("out", 1, [("max.message.bytes", "50000")])
+        .unwrap();
+    broker.set_link(Link::default().round_trip(SECOND / 10));
+    broker
+}
+
+async fn copy(processor: Processor, oversized: Option<i64>) -> Result<(), ProcessorError> {
+    let handler = boxed(move |record: Delivery| {
+        let size = if Some(record.offset()) == oversized {
+            60_000
+        } else {
+            1
+        };
+        std::future::ready(Ok(vec![
+            Output::to("out")
+                .key(record.offset().to_string())
+                .value(vec![0; size]),
+        ]))
+    });
+    processor.until_end().run_transform(handler).await
+}
+
+fn outputs(broker: &TestBroker) -> Vec<i64> {
+    let records = broker.partition_records("out", 0).unwrap();
+    records
+        .iter()
+        .map(|record| {
+            str::from_utf8(record.key().unwrap())
+                .unwrap()
+                .parse()
+                .unwrap()
+        })
+        .collect()
+}
+
+fn writes(broker: &TestBroker) -> usize {
+    broker
+        .requests()
+        .iter()
+        .filter(|request| request.api_key == test_broker::ApiKey::Produce)
+        .count()
+}
+
+#[test]
+fn the_outputs_of_one_key_share_requests_and_keep_their_order() {
+    run(async {
+        let broker = distant(1_000);
+        copy(processor(&broker), None).await.unwrap();
+        assert_eq!(outputs(&broker), Vec::from_iter(0..1_000));
+        assert!(writes(&broker) <= 10, "{}", writes(&broker));
+    });
+}
+
+#[test]
+fn the_dead_letters_of_one_key_share_requests() {
+    run(async {
+        let broker = distant(500);
+        let service = Service::start(processor(&broker).dead_letter_topic("dead"), async |_| {
+            Err(Permanent::new("invalid").into())
+        });
+        until(|| committed(&broker, 0) == 500).await;
+        service.stop().await;
+        assert_eq!(letters(&broker), 500);
+        assert!(writes(&broker) <= 10, "{}", writes(&broker));
+    });
+}
+
+#[test]
+fn a_key_ends_with_its_highest_offset_after_a_rejected_output_has_stopped_the_processor() {
+    run(async {
+        let broker = distant(20);
+        let error = copy(processor(&broker), Some(5)).await.unwrap_err();
+        assert!(
+            matches!(error, ProcessorError::RecordFailed { offset: 5, .. }),
+            "{error}"
+        );
+        assert_eq!(committed(&broker, 0), 5);
+        copy(processor(&broker), None).await.unwrap();
+        assert!(
+            outputs(&broker).ends_with(&Vec::from_iter(5..20)),
+            "{:?}",
+            outputs(&broker)
+        );
+    });
+}
+
+#[test]
+fn a_rejected_output_that_becomes_a_dead_letter_costs_no_later_one() {
+    run(async {
+        let broker = distant(20);
+        copy(processor(&broker).dead_letter_topic("dead"), Some(5))
+            .await
+            .unwrap();
+        assert_eq!(outputs(&broker), Vec::from_iter((0..5).chain(6..20)));
+        assert_eq!((letters(&broker), committed(&broker, 0)), (1, 20));
+    });
+}
