@@ -44,6 +44,7 @@ mod stuck_keys;
 mod task_budget;
 mod transform;
 mod unwritable_topics;
+mod waiting_work;
 mod write_failures;
 
 use std::sync::{Arc, Mutex};

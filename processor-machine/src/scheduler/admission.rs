@@ -120,7 +120,9 @@ impl<T> Scheduler<T> {
     /// a stopped route would only keep it from the others.
     fn room(&self, id: usize) -> (u64, u64) {
         let pool = if self.is_running_low(id) && !self.route_of(id).is_stopped() {
-            self.budget.pool_free()
+            self.budget
+                .pool_free()
+                .saturating_sub(self.pool_left_by(id))
         } else {
             0
         };
@@ -128,6 +130,27 @@ impl<T> Scheduler<T> {
             .bytes
             .saturating_add(self.promised_bytes(id));
         (self.budget.reserved(held), pool)
+    }
+
+    /// The part of the pool that the partition must leave to work that can run.
+    ///
+    /// Records that wait for a key, a batch or a write would otherwise fill the pool. Another partition could then not fill the slots,
+    /// and the outputs of the waiting records themselves would find no room.
+    pub(super) fn pool_left_by(&self, id: usize) -> u64 {
+        let (partition, route) = (&self.partitions[id], self.route_of(id));
+        // A batch can be larger than the memory, so only a route without neighbours may use everything to fill one.
+        let needed = if self.routes.len() == 1 {
+            route.enough()
+        } else {
+            2 * route.concurrency()
+        };
+        if partition.jobs + partition.stage.count() < needed {
+            0
+        } else if partition.detached > 0 || self.gates.has_outputs() {
+            self.budget.pool() / 2
+        } else {
+            self.budget.pool() / 8
+        }
     }
 
     pub(super) fn fits(&self, id: usize, bytes: u64) -> bool {
@@ -242,7 +265,11 @@ impl<T> Scheduler<T> {
         // Thousands of partitions would otherwise fill the pool with records that only wait. Outputs would then find no room, and each
         // transaction would commit a few records and reopen the gates of all partitions.
         if self.route_of(id).fresh >= self.low_water(id) {
-            pool = pool.saturating_sub(self.budget.pool() / 2);
+            pool = pool.min(
+                self.budget
+                    .pool_free()
+                    .saturating_sub(self.budget.pool() / 2),
+            );
         }
         Some(Quota {
             records: self.limits.poll_records.max(self.route_of(id).batch_size),

@@ -56,6 +56,11 @@ pub(super) struct Gates {
 }
 
 impl Gates {
+    /// Whether records have been staged lately.
+    pub(super) const fn has_outputs(&self) -> bool {
+        self.largest > 0
+    }
+
     pub(super) fn staged(&mut self, added_bytes: u64) {
         self.largest = self.largest.max(added_bytes);
     }

@@ -84,7 +84,10 @@ impl<T> Scheduler<T> {
         let reserved = self.budget.reserved(partition.bytes);
         let need = (self.awaited_bytes(id))
             .filter(|_| (is_leased || assigned.is_paused) && self.is_running_low(id))
-            .map(|bytes| bytes.saturating_sub(reserved));
+            .map(|bytes| match bytes.saturating_sub(reserved) {
+                0 => 0,
+                lacking => lacking + self.pool_left_by(id),
+            });
         let age = need.map(|_| assigned.served);
         let is_empty = partition.jobs + partition.stage.count() == 0;
         let (empty, claim) = (

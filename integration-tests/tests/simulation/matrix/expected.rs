@@ -64,13 +64,6 @@ const EXPECTED: &[Expected] = &[
         },
         breaches: &[Breach::BystanderSlowed],
     },
-    // Inputs leave no memory for outputs, so each transaction has few records.
-    Expected {
-        id: "N10",
-        example: "api=ExactlyOnce,link=Region,order=Partition,load=FanOut",
-        applies: |scenario| scenario.api.is_exactly_once() && scenario.budget() == 1 << 20,
-        breaches: &[Breach::TwinTooSlow],
-    },
     // A share processor acquires fewer records per round trip than it has slots.
     Expected {
         id: "N08",

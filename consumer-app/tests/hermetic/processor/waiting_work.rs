@@ -1,0 +1,23 @@
+//! Work that is blocked or hangs leaves memory, slots and retries to the work that can run.
+
+use super::*;
+use crate::support::run;
+
+#[test]
+fn a_stuck_key_leaves_the_memory_with_which_another_partition_fills_the_slots() {
+    run(async {
+        let broker = broker(100);
+        let small = member(&broker)
+            .set("buffer.memory", "2097152")
+            .processor(["t"]);
+        let service = Service::start(small, async |record| {
+            sleep(SECOND / 10).await;
+            down_if(record.partition() == 0).await
+        });
+        (0..40).for_each(|_| append(&broker, 0, [0; 10], 1_000));
+        sleep(SECOND * 10).await;
+        (0..40).for_each(|batch| append(&broker, 1, batch * 10..batch * 10 + 10, 1_000));
+        sleep(SECOND * 4).await;
+        assert_eq!(service.journal.len(), 400);
+    });
+}
