@@ -33,6 +33,7 @@ mod selection;
 mod side_writes;
 mod sink;
 mod solo;
+mod spare_slots;
 mod staging;
 mod turns;
 mod vacancies;

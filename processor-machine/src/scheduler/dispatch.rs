@@ -4,9 +4,10 @@
 use std::fmt::Debug;
 use std::time::{Duration, Instant};
 
+use super::rounds::Backlog;
 use super::route::Route;
 use super::work::{Call, Purpose};
-use super::{Next, Outcome, RouteId, Scheduler, SlowPartitions, Wait, Work};
+use super::{Next, Outcome, RouteId, Scheduler, SlowPartitions, Source, Wait, Work};
 use crate::queue::{Batch, Claim};
 
 /// `id` is always a partition's. The methods that have a default are events that only a sink follows.
@@ -124,6 +125,14 @@ impl<T> Dispatch<T> for PerPartition {
         now: Instant,
     ) {
         scheduler.succeeded(id, call.purpose, call.started, now);
+        // A share group has acquired its records for the free slots, so it keeps none spare.
+        let partition = &scheduler.partitions[id];
+        if partition.jobs == 0
+            && partition.assigned.backlog == Backlog::None
+            && scheduler.limits.source == Source::Log
+        {
+            scheduler.routes[call.route.0].spare.caught_up(id, now);
+        }
     }
 
     fn retry(

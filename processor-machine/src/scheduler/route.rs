@@ -10,7 +10,8 @@ use super::dispatch::{Dispatch, PerPartition};
 use super::rate::{Limiter, Rate};
 use super::sink::{Collector, Sink, WriteLimits};
 use super::solo::Solo;
-use super::turns::Turns;
+use super::spare_slots::SpareSlots;
+use super::turns::{Turn, Turns};
 use super::work::{Call, Purpose};
 use super::{Limits, Scheduler, Source, Wait};
 
@@ -199,6 +200,7 @@ pub(super) struct Route {
     /// The number of its latest call.
     pub(super) last_call: u64,
     pub(super) solo: Solo,
+    pub(super) spare: SpareSlots,
 }
 
 impl Route {
@@ -234,6 +236,7 @@ impl Route {
             fresh: 0,
             last_call: 0,
             solo: Solo::default(),
+            spare: SpareSlots::default(),
         }
     }
 
@@ -268,6 +271,18 @@ impl Route {
             Slots::Fixed(_) => None,
             Slots::Adaptive(adaptive) => Some(adaptive),
         }
+    }
+
+    /// Whether the partition whose turn it is may take a slot. An adaptive limit below its maximum must be filled in order to rise.
+    #[inline]
+    pub(super) fn has_slot(&self) -> bool {
+        let slots = self.concurrency();
+        let is_kept_from = |turn: &Turn| {
+            self.spare
+                .are_kept_from(turn.partition, turn.running, slots - self.running, slots)
+                && slots == self.max_concurrency()
+        };
+        self.running < slots && !self.turns.first().is_some_and(is_kept_from)
     }
 
     pub(super) fn max_concurrency(&self) -> usize {
@@ -432,6 +447,7 @@ impl<T> Scheduler<T> {
     /// Ends the route's waits that are over.
     pub(super) fn end_waits(&mut self, route: RouteId, now: Instant) {
         self.routes[route.0].hold.take_if(|hold| hold.until <= now);
+        self.routes[route.0].spare.expire(now);
         self.limiters(route).for_each(|limiter| limiter.expire(now));
         if self.routes[route.0].dispatch == DispatchKind::Sink {
             self.routes[route.0].collector.advance_to(now);

@@ -252,7 +252,9 @@ impl<T> Scheduler<T> {
             timeouts: 0,
         };
         stage.records.insert(offset, record);
-        self.succeeded(id, call.purpose, call.started, now);
+        self.routes[call.route.0]
+            .dispatch()
+            .finished(self, id, &call, how.outcome(), now);
         self.end_outage_if_over(self.partitions[id].topic);
         self.refresh(id);
     }

@@ -202,7 +202,7 @@ impl<T> Scheduler<T> {
             Some(Wait::Unconfirmed)
         } else if let Some(limiter) = self.exhausted_limiter(route) {
             Some(Wait::RateLimit(limiter.reopens_at()))
-        } else if route.running >= route.concurrency() {
+        } else if !route.has_slot() {
             Some(Wait::Slots)
         } else if route.are_writes_full(&self.budget) {
             Some(Wait::SideWrites)

@@ -4,7 +4,7 @@
 
 use actor_kit::{Sweep, sweep};
 
-use super::axes::{Api, Handler, Link, Load, Scenario, Slots, Timing};
+use super::axes::{Api, Handler, Link, Load, Scenario, Timing};
 use super::promises::Breach;
 
 pub(super) struct Expected {
@@ -15,13 +15,6 @@ pub(super) struct Expected {
 }
 
 const EXPECTED: &[Expected] = &[
-    // The hanging calls of one partition take all slots.
-    Expected {
-        id: "D11",
-        example: "api=Run,keys=Distinct,handler=PartitionHangs",
-        applies: |scenario| scenario.handler == Handler::PartitionHangs,
-        breaches: &[Breach::BystanderStarved, Breach::BystanderSlowed],
-    },
     // Keys that fail share a few retries, so one that has recovered waits for its turn.
     Expected {
         id: "D08",

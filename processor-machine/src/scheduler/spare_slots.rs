@@ -1,0 +1,58 @@
+//! Keeps a route's last slots free for partitions that have traffic but no backlog.
+//!
+//! Turns divide the slots among the partitions that have a record ready, so one that has caught up loses all its slots. If the calls
+//! of another partition then hang, its next record waits for their timeout. No call is interrupted, so the slots must be kept free
+//! before a hang begins.
+
+use std::time::{Duration, Instant};
+
+/// For how long a partition that has caught up is expected to receive more records.
+const EXPECTED: Duration = Duration::from_secs(10);
+
+/// One in this many slots is spare, rounded to the nearest number. A route with fewer than half as many has none.
+const FRACTION: usize = 16;
+
+/// A partition is busy if it has one in this many slots. The others may need the spare ones beside calls that already hang.
+const BUSY: usize = 4;
+
+#[derive(Debug, Default)]
+pub(super) struct SpareSlots {
+    /// The two partitions that have caught up last, the later one first. One of them differs from any partition that wants a slot.
+    caught_up: [Option<(usize, Instant)>; 2],
+}
+
+impl SpareSlots {
+    /// The partition has finished all its records.
+    pub(super) fn caught_up(&mut self, partition: usize, now: Instant) {
+        let previous = self.caught_up[0].replace((partition, now + EXPECTED));
+        if previous.is_some_and(|(other, _)| other != partition) {
+            self.caught_up[1] = previous;
+        }
+    }
+
+    #[inline]
+    pub(super) fn expire(&mut self, now: Instant) {
+        for entry in &mut self.caught_up {
+            entry.take_if(|(_, until)| *until <= now);
+        }
+    }
+
+    /// Whether the `free` ones of a route's `slots` are kept from a partition that already runs `calls`.
+    #[inline]
+    pub(super) fn are_kept_from(
+        &self,
+        partition: usize,
+        calls: usize,
+        free: usize,
+        slots: usize,
+    ) -> bool {
+        let spare = (slots + FRACTION / 2) / FRACTION;
+        free <= spare
+            && calls >= slots / BUSY
+            && self
+                .caught_up
+                .iter()
+                .flatten()
+                .any(|(other, _)| *other != partition)
+    }
+}
