@@ -4,11 +4,14 @@
 //! succeed continue, while those that fail use up their credit and stop. What has stopped is probed in rounds, with exponential backoff.
 //! A successful probe earns several more, so that a recovery reaches the whole topic within a few calls.
 
+mod pass;
+
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use actor_kit::Jitter;
 
+use self::pass::Pass;
 use super::work::Purpose;
 use super::{RouteId, Scheduler, Source};
 use crate::queue::{Batch, Job};
@@ -65,6 +68,7 @@ struct Outage {
     kind: Probe,
     /// For each kind, the index of the partition at which its rotation continues.
     cursors: [usize; 2],
+    pass: Pass,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -224,6 +228,9 @@ impl<T> Scheduler<T> {
             if has_run_out && brake.has_succeeded {
                 self.restart_rounds(index, now);
             }
+            if purpose == Purpose::Retry {
+                pass::advance(self, index, 1, now);
+            }
         } else if self.topics[index].failing_keys >= FAILING_KEYS {
             self.topics[index].outage = Some(Outage {
                 began: now,
@@ -232,6 +239,7 @@ impl<T> Scheduler<T> {
                 allowance: 0,
                 kind: Probe::Fresh,
                 cursors: [0; 2],
+                pass: Pass::new(now + self.route_of(id).backoff.max),
             });
             self.schedule_round(index, now);
             for id in self.topics[index].partitions.clone() {
@@ -258,6 +266,7 @@ impl<T> Scheduler<T> {
             return;
         }
         brake.has_succeeded = true;
+        outage.pass.succeeded();
         brake.credit = (brake.credit).map(|credit| MAX_CREDIT.min(credit + CREDIT_PER_SUCCESS));
         let earned = match purpose {
             Purpose::Retry => GROWTH * SUCCESSES_PER_RETRY,
@@ -283,6 +292,9 @@ impl<T> Scheduler<T> {
             self.probe(index);
         }
         self.release_retries(id);
+        if purpose == Purpose::Retry {
+            pass::advance(self, index, 1, now);
+        }
     }
 
     /// Starts the retries that the partition has earned, or that its topic has probes left for.
@@ -309,6 +321,7 @@ impl<T> Scheduler<T> {
                 outage.allowance = (PROBES / self.rounds.len()).max(1);
                 outage.rounds = outage.rounds.saturating_add(1);
             }
+            pass::advance(self, index, usize::MAX, now);
             self.schedule_round(index, now);
             self.probe(index);
         }
@@ -327,7 +340,8 @@ impl<T> Scheduler<T> {
         if let Some(outage) = &mut self.topics[index].outage {
             self.rounds.remove(&(outage.next_round, index));
             let delay = backoff.delay(outage.rounds, self.jitter.next());
-            outage.next_round = now + delay.max(SHORTEST_ROUND);
+            let until_pass = outage.pass.time_left(now).unwrap_or(delay);
+            outage.next_round = now + delay.min(until_pass).max(SHORTEST_ROUND);
             self.rounds.insert((outage.next_round, index));
         }
     }

@@ -52,6 +52,10 @@ impl<T> Scheduler<T> {
         let backoff = self.route_of(id).backoff;
         let backoff = match outcome {
             Outcome::Abandoned => backoff.longest(self.jitter.next()),
+            // The brake paces these retries, and each must be back in it before the next pass.
+            Outcome::Outage if self.partitions[id].brake.is_some() => backoff
+                .delay(batch.first.retries, self.jitter.next())
+                .min(backoff.max / 2),
             _ => backoff.delay(batch.first.retries, self.jitter.next()),
         };
         let due = now

@@ -39,3 +39,22 @@ fn hanging_calls_leave_a_slot_to_a_partition_with_traffic() {
         assert_eq!(service.handle.metrics().in_flight, 15);
     });
 }
+
+#[test]
+fn keys_that_recover_among_many_that_still_fail_continue_within_one_backoff() {
+    run(async {
+        let (broker, recovery) = (keyed(1, 1_000, 1_000), Instant::now() + SECOND * 20);
+        let service = Service::start(
+            processor(&broker).retry_backoff(SECOND / 5, SECOND * 5),
+            move |record| {
+                let has_recovered = record.offset() % 200 == 100 && Instant::now() >= recovery;
+                down_if(record.offset() < 1_000 && record.offset() % 2 == 0 && !has_recovered)
+            },
+        );
+        for _ in 0..26 {
+            append(&broker, 0, [1], 1);
+            sleep(SECOND).await;
+        }
+        assert_eq!(service.journal.len(), 500 + 26 + 5);
+    });
+}

@@ -15,13 +15,6 @@ pub(super) struct Expected {
 }
 
 const EXPECTED: &[Expected] = &[
-    // Keys that fail share a few retries, so one that has recovered waits for its turn.
-    Expected {
-        id: "D08",
-        example: "api=Run,keys=Distinct,handler=TwoDependencies,onset=Later",
-        applies: |scenario| scenario.handler == Handler::TwoDependencies,
-        breaches: &[Breach::KeyNotRecovered],
-    },
     // A delay divides the memory among all partitions, also those that are idle or paused.
     Expected {
         id: "P02",

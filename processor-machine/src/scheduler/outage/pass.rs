@@ -1,0 +1,80 @@
+//! Retries every failing key of a partial outage once per maximum backoff.
+//!
+//! In a full outage, any probe finds the recovery. While other records succeed, the failing keys may need different dependencies, and
+//! the few probes would take hours to reach a small group that has recovered. A *pass* therefore retries all of them, in a part of
+//! the slots.
+
+use std::collections::VecDeque;
+use std::time::{Duration, Instant};
+
+use crate::scheduler::Scheduler;
+
+/// Retries take at most one in this many slots during a pass, since a failing call can be slow.
+const SLOTS_DIVISOR: usize = 4;
+
+#[derive(Debug)]
+pub(super) struct Pass {
+    next: Instant,
+    /// A record of the topic has succeeded since the latest pass began.
+    is_partial: bool,
+    /// Each retry's partition, and its key in that partition's brake. A probe may have taken it since.
+    pending: VecDeque<(usize, (u32, u64))>,
+}
+
+impl Pass {
+    pub(super) const fn new(next: Instant) -> Self {
+        Self {
+            next,
+            is_partial: false,
+            pending: VecDeque::new(),
+        }
+    }
+
+    pub(super) const fn succeeded(&mut self) {
+        self.is_partial = true;
+    }
+
+    /// The time until the next pass; `None` if it is overdue.
+    pub(super) fn time_left(&self, now: Instant) -> Option<Duration> {
+        (now < self.next).then(|| self.next - now)
+    }
+}
+
+/// Begins a pass if one is due, and starts up to `most` of its retries. Each retry that ends starts the next.
+pub(super) fn advance<T>(
+    scheduler: &mut Scheduler<T>,
+    topic: usize,
+    mut most: usize,
+    now: Instant,
+) {
+    let topic = &mut scheduler.topics[topic];
+    let Some(pass) = topic.outage.as_mut().map(|outage| &mut outage.pass) else {
+        return;
+    };
+    let route = &scheduler.routes[topic.route.0];
+    if pass.pending.is_empty() && pass.is_partial && pass.next <= now {
+        (*pass, most) = (Pass::new(now + route.backoff.max), usize::MAX);
+        for &id in &topic.partitions {
+            let held = scheduler.partitions[id]
+                .brake
+                .iter()
+                .flat_map(|brake| brake.retries.keys());
+            pass.pending.extend(held.map(|key| (id, *key)));
+        }
+    }
+    let retries = route.running.saturating_sub(route.first_attempts);
+    let room = route
+        .concurrency()
+        .div_ceil(SLOTS_DIVISOR)
+        .saturating_sub(retries);
+    let started = std::iter::from_fn(|| pass.pending.pop_front()).filter_map(|(id, key)| {
+        let partition = scheduler.partitions.get_mut(id)?;
+        partition
+            .queue
+            .push_retry(partition.brake.as_mut()?.retries.remove(&key)?);
+        Some(id)
+    });
+    for id in Vec::from_iter(started.take(room.min(most))) {
+        scheduler.refresh(id);
+    }
+}
