@@ -1,6 +1,7 @@
 //! Checks that programs behave the same after a port from rdkafka, which is the oracle.
 
 mod connections;
+mod gateway;
 mod original;
 mod partitioners;
 mod ported;

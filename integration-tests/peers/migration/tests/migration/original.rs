@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 
 use crate::services::{Ledger, PARTITIONS, Settings, TOPIC};
 
-fn config(settings: &Settings) -> ClientConfig {
+pub(crate) fn config(settings: &Settings) -> ClientConfig {
     settings.iter().cloned().collect()
 }
 
