@@ -377,13 +377,13 @@ impl<T> Scheduler<T> {
         route.running += 1;
         route.first_attempts += usize::from(purpose != Purpose::Retry);
         route.last_call = self.calls;
+        route.adapt(|adaptive| adaptive.started(self.calls, now));
         let wants_workers = route.running > route.busiest;
         route.busiest <<= u32::from(wants_workers);
 
         Call {
             wants_workers,
             is_solo: false,
-            is_slow: false,
             partitions: 1,
             contact: Contact::Likely,
             route: id,
@@ -431,9 +431,7 @@ impl<T> Scheduler<T> {
             route.solo.end(call.number);
             let duration = now.saturating_duration_since(call.started);
             route.returned(duration, now);
-            if let Some(adaptive) = route.adaptive() {
-                call.is_slow = adaptive.is_slow(duration);
-            }
+            route.adapt(|adaptive| adaptive.returned(call, duration));
             self.handler_time.add(duration);
         }
     }
@@ -454,6 +452,7 @@ impl<T> Scheduler<T> {
             self.adapt_to_success(call, now);
         } else {
             self.waited(call.route);
+            self.routes[call.route.0].adapt(|adaptive| adaptive.failed(call));
         }
     }
 

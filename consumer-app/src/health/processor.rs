@@ -240,14 +240,14 @@ fn outage(reports: &Reports) -> Option<Problem> {
 }
 
 fn at_floor(subject: &str, cause: Strain) -> Problem {
-    let cause = match cause {
+    let at_one = |cause: &str| format!("the concurrency of {subject} stays at 1, because {cause}");
+    let message = match cause {
         Strain::Slow(target) => format!(
-            "most calls take longer than {target:?}; check the dependency, or raise the call time of adaptive_concurrency"
+            "most calls of {subject} take longer than {target:?}, also at a lower concurrency; check the dependency, or raise the call time of adaptive_concurrency"
         ),
-        Strain::TimedOut => "calls exceed handler_timeout".to_owned(),
-        _ => "the handler keeps returning Overloaded".to_owned(),
+        Strain::TimedOut => at_one("calls exceed handler_timeout"),
+        _ => at_one("the handler keeps returning Overloaded"),
     };
-    let message = format!("the concurrency of {subject} stays at 1, because {cause}");
     Problem::new(ProblemKind::ConcurrencyAtMinimum, Degraded, message)
 }
 

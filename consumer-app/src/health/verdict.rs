@@ -100,7 +100,8 @@ pub enum ProblemKind {
     WritesFailing,
     /// A share session has kept failing for 20 s, although it works in between. Each failure can spend delivery attempts.
     ShareSessionsFailing,
-    /// The adaptive concurrency of the processor or of one of its routes has stayed at 1 for 5 s.
+    /// The adaptive concurrency of the processor or of one of its routes has stayed at 1 for 5 s, or has missed its call time for that
+    /// long although a lower limit was tried.
     ConcurrencyAtMinimum,
     /// The processor's handler has reported an outage for 30 s, and no record has succeeded meanwhile.
     HandlerOutage,

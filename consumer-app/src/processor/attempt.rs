@@ -127,7 +127,7 @@ impl Attempt {
             || self.other_assignments().any(Assignment::is_cancelled)
     }
 
-    /// Tells the circuit breaker whether the call has used the dependency for a record whose index `counts`.
+    /// Reports to the breaker and the adaptive limit whether the call has used the dependency for a record whose index `counts`.
     pub(crate) fn note_contact(&mut self, has_waited: bool, counts: impl Fn(usize) -> bool) {
         let Some(work) = &mut self.work else { return };
         let mut counted = work.jobs().enumerate().filter(|(index, _)| counts(*index));
@@ -148,7 +148,8 @@ impl Attempt {
     {
         let route = self.first.received.assignment.route;
         let policy = self.shared.settings.policy_of(route);
-        let (timeout, has_breaker) = (policy.handler_timeout, policy.has_breaker);
+        let timeout = policy.handler_timeout;
+        let needs_contact = policy.has_breaker || policy.target_call_time.is_some();
 
         let (mut now, mut solo_calls) = (actor_kit::now(), 0_u32);
         loop {
@@ -172,7 +173,7 @@ impl Attempt {
                     }
                 }
             };
-            if has_breaker {
+            if needs_contact {
                 self.note_contact(has_waited, |_| true);
             }
             let mut outputs = match result {

@@ -1,24 +1,41 @@
 //! Adapts a route's slots to what its dependency can take, for `adaptive_concurrency`.
 //!
-//! A consumer with a backlog always saturates its dependency, so it could never learn the time of an unloaded call. The application
-//! therefore states a target. The limit rises after each *round* of successful calls that has used all slots and has met the target in
-//! the median. It falls after a round that has missed the target, and after a call that reports an overload or times out.
-//!
-//! The limit is the route's number of slots, so a call that it holds back waits for [`Wait::Slots`](super::Wait::Slots).
+//! Each [`Round`] measures the median call time at the present limit, and the [`Target`] decides whether the limit rises or falls.
+//! Rejections and timeouts lower it without a round. While calls are rejected or hang, no round can end, so an [`Incident`] sets the
+//! slots until a later call succeeds. `tests/adaptive` simulates the dependencies that these rules are for.
+
+mod round;
+mod target;
 
 use std::time::{Duration, Instant};
 
-/// The limit at the start, unless the maximum is lower.
+use self::round::{Median, Round};
+use self::target::{Change, Target};
+use super::work::{Call, Contact, Purpose};
+
+/// The limit at the start and after an outage, unless the maximum is lower.
 const INITIAL: usize = 4;
 
-/// A round has as many successful calls as the limit, but at least this many, so that one outlier is not its median.
-const SHORTEST_ROUND: usize = 10;
+/// Rejections without a success are an outage after this time, by which a quota per second has been renewed.
+const QUOTA_PERIOD: Duration = Duration::from_secs(2);
 
-/// After the first decrease, the limit rises by 1 in this many slots, and falls by 1 in that many.
-const STEPS: (usize, usize) = (50, 10);
+/// The shortest and the longest time between two calls while the dependency rejects all of them.
+const HOLD: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(250));
 
-/// A limit of 1 is reported only this long after its latest cause. Without calls, nothing could raise it and end the report.
-const RECENT: Duration = Duration::from_secs(60);
+/// The successes that must follow each rejection before the limit rises.
+const SUCCESSES_PER_REJECTION: usize = 10;
+
+/// Calls count as hanging if none has started or ended for twice their expected time, and at least for this long.
+const SHORTEST_STALL: Duration = Duration::from_secs(2);
+
+/// In light traffic, a decrease is forgotten after this time, so that the next burst does not meet the limit of a past overload.
+const MEMORY: Duration = Duration::from_secs(5);
+
+/// How long a failure is reported if no call follows. This exceeds the default backoff between the probes of an outage.
+const FAILURE_REPORT: Duration = Duration::from_secs(60);
+
+/// How long a slow call is reported, in addition to the time that the next one would take.
+const SLOW_REPORT: Duration = Duration::from_secs(15);
 
 /// What has lowered an adaptive limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,75 +49,89 @@ pub enum Strain {
     Slow(Duration),
 }
 
-/// An adaptive limit that has fallen to 1.
+/// A strain that no lower limit relieves: calls fail at a limit of 1, or stay slow at half the limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Floor {
-    /// When it fell to 1.
+    /// When that was first observed.
     pub since: Instant,
-    /// What keeps it there.
+    /// The strain.
     pub cause: Strain,
-    latest: Instant,
+    until: Instant,
 }
 
+/// How the route responds to a call that has failed under load.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Phase {
-    /// The capacity is unknown, so the limit doubles until the first decrease halves it.
-    Searching,
-    Tracking,
+pub(super) enum Relief {
+    FewerCalls,
+    /// No slot is left to remove, so no call starts before this time.
+    Hold(Instant),
 }
 
-#[derive(Debug, Default)]
-struct Round {
-    calls: usize,
-    slow: usize,
-    /// Whether all slots were in use. If a lack of records or a rate limit leaves some idle, the round says nothing about more of them.
-    is_saturated: bool,
+/// Replaces the limit with `slots` until a call with a number above `after` succeeds.
+#[derive(Debug, Clone, Copy)]
+struct Incident {
+    slots: usize,
+    after: u64,
+    /// When the first call was rejected. `None` if calls hang instead.
+    rejected_since: Option<Instant>,
 }
 
 #[derive(Debug)]
 pub(super) struct Adaptive {
-    target: Duration,
+    target: Target,
+    round: Round,
+    incident: Option<Incident>,
+    floor: Option<Floor>,
     maximum: usize,
     limit: usize,
-    /// The highest limit so far.
+    /// The most calls that it has allowed so far.
     peak: usize,
-    phase: Phase,
-    round: Round,
-    /// The latest call that started before the latest decrease. Calls up to it reflect the earlier limit.
-    last_stale_call: u64,
-    /// Whether a call has succeeded since the latest decrease.
-    has_succeeded: bool,
-    floor: Option<Floor>,
-}
-
-/// A call that has ended.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Ended {
-    pub(super) number: u64,
-    /// The number of the latest call that has started.
-    pub(super) latest: u64,
-    pub(super) is_retry: bool,
-    pub(super) at: Instant,
+    /// The limit at which the next strain is expected, or 0 if the capacity is unknown. Steps grow with the distance above it.
+    ceiling: usize,
+    /// The successes that the recent rejections still require. A quota rejects nothing early in its period, however high the limit.
+    owed: usize,
+    /// The tenths of a slot that earlier decreases have rounded off. Without them, members with 10 and 19 slots would yield equally.
+    tenths: usize,
+    /// The median of the latest round.
+    median: Duration,
+    /// The time of the latest decrease, and the latest call that started before it.
+    decrease: Option<(Instant, u64)>,
+    /// When the dependency last served a call, and the highest number of such a call.
+    success: Option<(Instant, u64)>,
+    /// When a call last started or ended.
+    active_at: Option<Instant>,
+    /// When to check for hanging calls. It does not follow `active_at`, because each change wakes the caller's timer.
+    check_at: Option<Instant>,
 }
 
 impl Adaptive {
     pub(super) fn new(target: Duration, maximum: usize) -> Self {
+        let limit = INITIAL.min(maximum);
         Self {
-            target,
-            maximum,
-            limit: INITIAL.min(maximum),
-            peak: INITIAL.min(maximum),
-            phase: Phase::Searching,
-            round: Round::default(),
-            last_stale_call: 0,
-            has_succeeded: false,
+            target: Target::new(target),
+            round: Round::new(limit),
+            incident: None,
             floor: None,
+            maximum,
+            limit,
+            peak: limit,
+            ceiling: 0,
+            owed: 0,
+            tenths: 0,
+            median: Duration::ZERO,
+            decrease: None,
+            success: None,
+            active_at: None,
+            check_at: None,
         }
     }
 
     pub(super) const fn limit(&self) -> usize {
-        self.limit
+        match self.incident {
+            Some(incident) => incident.slots,
+            None => self.limit,
+        }
     }
 
     pub(super) fn peak(&self) -> usize {
@@ -113,152 +144,223 @@ impl Adaptive {
 
     pub(super) fn set_maximum(&mut self, maximum: usize) {
         (self.maximum, self.limit) = (maximum, self.limit.min(maximum));
-    }
-
-    pub(super) fn is_slow(&self, call_time: Duration) -> bool {
-        call_time > self.target
+        if let Some(incident) = &mut self.incident {
+            incident.slots = incident.slots.min(maximum);
+        }
     }
 
     pub(super) fn floor(&self, now: Instant) -> Option<Floor> {
-        (self.floor).filter(|floor| self.maximum > 1 && now < floor.latest + RECENT)
+        (self.floor).filter(|floor| self.maximum > 1 && now < floor.until)
     }
 
-    /// Counts a successful call. `running` includes it.
-    pub(super) fn succeeded(&mut self, call: Ended, is_slow: bool, running: usize) {
-        self.has_succeeded = true;
-        if call.number <= self.last_stale_call {
+    /// When to call [`check`](Self::check).
+    pub(super) const fn next_check(&self) -> Option<Instant> {
+        self.check_at
+    }
+
+    /// Adds a slot if hanging calls have all of them. Its call shows whether the dependency still serves other records.
+    pub(super) fn check(&mut self, now: Instant) {
+        let running = self.round.in_handler();
+        if self.check_at.take_if(|due| *due <= now).is_none() || running == 0 {
             return;
         }
-        self.round.calls += 1;
-        self.round.slow += usize::from(is_slow);
-        self.round.is_saturated |= running >= self.limit;
-        if self.round.calls < self.limit.max(SHORTEST_ROUND) {
-            return;
-        }
-        let round = std::mem::take(&mut self.round);
-        if 2 * round.slow > round.calls {
-            self.decrease(call, Strain::Slow(self.target));
-        } else if round.is_saturated {
-            let step = match self.phase {
-                Phase::Searching => self.limit,
-                Phase::Tracking => self.limit.div_ceil(STEPS.0),
-            };
-            (self.limit, self.floor) = (self.maximum.min(self.limit + step), None);
-            self.peak = self.peak.max(self.limit);
+        self.check_at = self.after_stall(self.active_at.unwrap_or(now));
+        if self.check_at.is_some_and(|due| due <= now) {
+            self.check_at = self.after_stall(now);
+            if (self.limit()..self.maximum).contains(&running) {
+                self.peak = self.peak.max(running + 1);
+                self.incident = Some(Incident {
+                    slots: running + 1,
+                    after: self.round.latest(),
+                    rejected_since: None,
+                });
+            }
         }
     }
 
-    /// Counts a call that has failed under load. Returns `false` if the limit can fall no further.
-    pub(super) fn strained(&mut self, call: Ended, cause: Strain) -> bool {
-        // A record that keeps failing beside successes must not take the slots of all others.
-        if call.number <= self.last_stale_call || (call.is_retry && self.has_succeeded) {
-            return true;
-        }
-        let can_fall = self.limit > 1;
-        self.decrease(call, cause);
-        can_fall
+    fn after_stall(&self, from: Instant) -> Option<Instant> {
+        let expected = self.target.stated().max(self.median);
+        from.checked_add(expected.saturating_mul(2).max(SHORTEST_STALL))
     }
 
-    fn decrease(&mut self, call: Ended, cause: Strain) {
-        let step = match self.phase {
-            Phase::Searching => self.limit / 2,
-            Phase::Tracking => (self.limit / STEPS.1).max(1),
+    pub(super) fn started(&mut self, number: u64, now: Instant) {
+        self.round.start(number);
+        self.active_at = Some(now);
+        self.check_at = self.check_at.or_else(|| self.after_stall(now));
+    }
+
+    /// Notes the handler's own time, which excludes the write of its outputs.
+    pub(super) fn returned(&mut self, call: &Call, time: Duration) {
+        self.round.returned(call.number, time);
+        self.active_at = Some(call.started + time);
+    }
+
+    /// Ends a call that has not succeeded. Its time does not count, because fast errors would lower the median.
+    pub(super) fn failed(&mut self, call: &Call) {
+        self.round.discard(call.number);
+    }
+
+    /// Ends a successful call. `running` includes it.
+    pub(super) fn succeeded(&mut self, call: &Call, running: usize, now: Instant) {
+        let (time, target) = (self.round.time_of(call.number), self.target.stated());
+        let is_served = match call.contact {
+            Contact::Likely => true,
+            Contact::Unlikely => time > target / 100,
+            Contact::None => false,
         };
-        self.limit = (self.limit - step).max(1);
-        (self.round, self.last_stale_call) = (Round::default(), call.latest);
-        (self.phase, self.has_succeeded) = (Phase::Tracking, false);
-        if self.limit == 1 {
-            // This is more likely an outage than the capacity, and single steps would take too long to recover from it.
-            self.phase = Phase::Searching;
-            self.floor = Some(Floor {
-                since: self.floor.map_or(call.at, |floor| floor.since),
-                cause,
-                latest: call.at,
-            });
+        // A record that was rejected before does need the dependency, however fast its call is.
+        if is_served || (call.contact == Contact::Unlikely && call.purpose == Purpose::Retry) {
+            self.round.measure(call.number, target, running);
+            self.served(call.number, time, now);
+        } else {
+            self.round.bypass(call.number, running);
+        }
+        if self.incident.is_none()
+            && let Some(median) = self.round.median(self.ceiling == 0)
+        {
+            self.end_round(median, now);
         }
     }
-}
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const TARGET: Duration = Duration::from_millis(50);
-
-    /// Numbers calls that run one after another.
-    struct Calls(Adaptive, u64);
-
-    impl Calls {
-        fn new(maximum: usize) -> Self {
-            Self(Adaptive::new(TARGET, maximum), 0)
-        }
-
-        fn next(&mut self) -> Ended {
-            self.1 += 1;
-            let (number, latest, at) = (self.1, self.1, actor_kit::now());
-            Ended {
-                number,
-                latest,
-                at,
-                is_retry: false,
+    fn served(&mut self, number: u64, time: Duration, now: Instant) {
+        let target = self.target.stated();
+        self.success = Some((
+            now,
+            self.success
+                .map_or(number, |(_, highest)| highest.max(number)),
+        ));
+        self.owed = self.owed.saturating_sub(1);
+        if let Some(incident) = self.incident.take_if(|incident| number > incident.after) {
+            if incident.rejected_since.is_some() {
+                self.set_limit(self.limit);
+            } else if time <= target {
+                // A fast call beside hanging ones shows that those are no load, so its slot stays.
+                self.set_limit(self.limit.max(incident.slots));
+            } else {
+                // The calls are slow instead, and the next ones must not count as hanging again.
+                self.median = self.median.max(time);
             }
         }
+        if !self.target.is_unreachable() {
+            self.floor = None;
+        } else if time > target {
+            self.report(Strain::Slow(target), SLOW_REPORT + time, now);
+        }
+    }
 
-        /// Returns the limit after a round whose first `slow` calls miss the target.
-        fn round(&mut self, slow: usize, running: usize) -> usize {
-            for index in 0..self.0.limit().max(SHORTEST_ROUND) {
-                let call = self.next();
-                self.0.succeeded(call, index < slow, running);
+    fn end_round(&mut self, median: Median, now: Instant) {
+        let (limit, used) = (self.limit, self.round.busiest().min(self.limit));
+        let calm = self.decrease.map_or(Duration::MAX, |(at, _)| now - at);
+        self.median = median.time;
+        if calm >= QUOTA_PERIOD {
+            self.owed = 0;
+        }
+        // So few calls, with slots to spare, are not slow because of the limit.
+        if used < limit.min(INITIAL) && median.time > self.target.stated() {
+            return self.set_limit(limit);
+        }
+        match self.target.judge(used, used == limit, median) {
+            Change::Lower(lower) => self.lower(lower, now),
+            Change::Restore(earlier) => self.search_from(earlier),
+            Change::RaiseBy(most) if used == limit && self.owed == 0 => {
+                let step = limit.saturating_sub(self.ceiling).min(most);
+                self.set_limit(limit + step.max(limit.div_ceil(50)));
             }
-            self.0.limit()
-        }
-
-        fn overload(&mut self) -> bool {
-            let call = self.next();
-            self.0.strained(call, Strain::Overloaded)
+            Change::RaiseBy(_) if calm >= MEMORY => self.search_from(limit.max(INITIAL)),
+            Change::RaiseBy(_) | Change::Keep => self.set_limit(limit),
         }
     }
 
-    #[test]
-    fn the_limit_doubles_until_the_first_decrease_and_then_takes_small_steps() {
-        let mut calls = Calls::new(100);
-        assert_eq!([(); 5].map(|()| calls.round(0, 100)), [8, 16, 32, 64, 100]);
-        assert_eq!(calls.round(51, 100), 50);
-        assert_eq!(calls.round(25, 100), 51);
-        assert!(calls.overload());
-        assert_eq!(calls.0.limit(), 46);
-    }
-
-    #[test]
-    fn a_limit_that_is_not_reached_does_not_rise() {
-        assert_eq!(Calls::new(100).round(0, INITIAL - 1), INITIAL);
-    }
-
-    #[test]
-    fn calls_that_started_before_a_decrease_cause_no_further_one() {
-        let (mut adaptive, at) = (Adaptive::new(TARGET, 100), actor_kit::now());
-        for number in 1..=4 {
-            let latest = 4;
-            assert!(adaptive.strained(
-                Ended {
-                    number,
-                    latest,
-                    at,
-                    is_retry: false
+    /// Counts a call that has returned with a sign of overload. Returns `None` if that is an outage, which no limit relieves.
+    pub(super) fn strained(&mut self, call: &Call, cause: Strain, now: Instant) -> Option<Relief> {
+        if cause == Strain::Overloaded {
+            return self.rejected(call, now);
+        }
+        let is_overtaken = self
+            .success
+            .is_some_and(|(_, highest)| highest > call.number);
+        // A record that hangs while later ones succeed quickly must not lower the limit of all others.
+        let is_outlier = is_overtaken && self.median < (now - call.started) / 3;
+        if !is_outlier && self.decrease.is_none_or(|(_, stale)| call.number > stale) {
+            self.incident
+                .take_if(|incident| incident.rejected_since.is_none());
+            self.lower(
+                if is_overtaken {
+                    self.limit * 9 / 10
+                } else {
+                    self.limit / 2
                 },
-                Strain::TimedOut
-            ));
+                now,
+            );
+            if self.limit == 1 {
+                self.ceiling = 0;
+                self.report(cause, FAILURE_REPORT, now);
+            }
         }
-        assert_eq!(adaptive.limit(), 2);
+        Some(Relief::FewerCalls)
     }
 
-    #[test]
-    fn a_limit_of_one_absorbs_no_overload_and_recovers_by_doubling() {
-        let (mut calls, now) = (Calls::new(100), actor_kit::now());
-        assert_eq!([(); 3].map(|()| calls.overload()), [true, true, false]);
-        assert_eq!(calls.0.floor(now).unwrap().cause, Strain::Overloaded);
-        assert_eq!(calls.0.floor(now + 2 * RECENT), None);
-        assert_eq!([(); 3].map(|()| calls.round(0, 100)), [2, 4, 8]);
-        assert_eq!(calls.0.floor(now), None);
+    fn rejected(&mut self, call: &Call, now: Instant) -> Option<Relief> {
+        let since = self.incident.and_then(|incident| incident.rejected_since);
+        // The slot is not used again, or fast rejections would run through the whole backlog.
+        let slots = (self.limit() - 1).min(self.round.in_handler());
+        if since.is_none() {
+            // A few records that keep failing beside successes must not take the slots of all others.
+            let is_serving = self.success.is_some_and(|(at, _)| now < at + QUOTA_PERIOD);
+            if call.purpose == Purpose::Retry && is_serving && self.round.excuse() {
+                return Some(Relief::FewerCalls);
+            }
+            if self.decrease.is_none_or(|(_, stale)| call.number > stale) {
+                // Unpaid rejections show that the previous decrease was too small.
+                let excess = (self.owed / SUCCESSES_PER_REJECTION).min(self.limit / 2);
+                let tenths = self.limit + self.tenths;
+                self.lower(self.limit - (tenths / 10).max(excess).max(1), now);
+                (self.owed, self.tenths) = (0, tenths % 10);
+            }
+        }
+        let since = since.unwrap_or(now);
+        self.owed += SUCCESSES_PER_REJECTION;
+        self.incident = Some(Incident {
+            slots: slots.clamp(1, self.limit),
+            after: call.number,
+            rejected_since: Some(since),
+        });
+        if slots > 0 {
+            Some(Relief::FewerCalls)
+        } else if now < since + QUOTA_PERIOD {
+            Some(Relief::Hold(
+                now + (2 * (now - since)).clamp(HOLD.0, HOLD.1),
+            ))
+        } else {
+            self.search_from(INITIAL);
+            self.report(Strain::Overloaded, FAILURE_REPORT, now);
+            None
+        }
+    }
+
+    fn lower(&mut self, limit: usize, now: Instant) {
+        self.ceiling = self.limit.min(limit + limit / 8 + 2);
+        self.decrease = Some((now, self.round.latest()));
+        self.set_limit(limit);
+    }
+
+    fn search_from(&mut self, limit: usize) {
+        (self.ceiling, self.owed) = (0, 0);
+        self.set_limit(limit);
+    }
+
+    fn set_limit(&mut self, limit: usize) {
+        self.limit = limit.min(self.maximum).max(1);
+        self.peak = self.peak.max(self.limit);
+        self.round.restart(self.limit);
+    }
+
+    fn report(&mut self, cause: Strain, time: Duration, now: Instant) {
+        let since = self.floor(now).map_or(now, |floor| floor.since);
+        self.floor = Some(Floor {
+            since,
+            cause,
+            until: now + time,
+        });
     }
 }

@@ -58,7 +58,7 @@ pub struct RouteReport {
     pub concurrency: usize,
     /// The most slots that an adaptive limit allows, or else the same.
     pub max_concurrency: usize,
-    /// Set while an adaptive limit stays at 1.
+    /// Set while an adaptive limit cannot relieve a strain.
     pub floor: Option<Floor>,
     /// The time until the first of its delayed partitions continues.
     pub next_due: Option<Duration>,

@@ -132,6 +132,7 @@ impl<T> Scheduler<T> {
         for route in 0..self.routes.len() {
             self.end_waits(RouteId(route), now);
             self.routes[route].solo.check(now);
+            self.routes[route].adapt(|adaptive| adaptive.check(now));
         }
     }
 }

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use actor_kit::{Backoff, earlier};
 
-use super::adaptive::{Adaptive, Ended, Strain};
+use super::adaptive::{Adaptive, Relief, Strain};
 use super::breaker::Breaker;
 use super::dispatch::{Dispatch, PerPartition};
 use super::rate::{Limiter, Rate};
@@ -12,7 +12,7 @@ use super::sink::{Collector, Sink, WriteLimits};
 use super::solo::Solo;
 use super::spare_slots::SpareSlots;
 use super::turns::{Turn, Turns};
-use super::work::{Call, Purpose};
+use super::work::Call;
 use super::{Limits, Scheduler, Source, Wait};
 
 /// The most routes of a processor. [`RouteSet`] is a `u64` with one bit per route.
@@ -163,7 +163,7 @@ enum DispatchKind {
 #[derive(Debug)]
 enum Slots {
     Fixed(usize),
-    Adaptive(Adaptive),
+    Adaptive(Box<Adaptive>),
 }
 
 #[derive(Debug)]
@@ -214,7 +214,9 @@ impl Route {
             collector,
             batch_size: limits.batch_size.unwrap_or(defaults.batch_size),
             slots: match limits.target_call_time {
-                Some(target) => Slots::Adaptive(Adaptive::new(target, limits.concurrency)),
+                Some(target) => {
+                    Slots::Adaptive(Box::new(Adaptive::new(target, limits.concurrency)))
+                }
                 None => Slots::Fixed(limits.concurrency),
             },
             delay: limits.delay,
@@ -296,7 +298,7 @@ impl Route {
 
     /// Changes an adaptive limit. Returns `None` if the slots are fixed.
     #[inline]
-    fn adapt<R>(&mut self, change: impl FnOnce(&mut Adaptive) -> R) -> Option<R> {
+    pub(super) fn adapt<R>(&mut self, change: impl FnOnce(&mut Adaptive) -> R) -> Option<R> {
         match &mut self.slots {
             Slots::Fixed(_) => None,
             Slots::Adaptive(adaptive) => Some(change(adaptive)),
@@ -379,35 +381,33 @@ impl<T> Scheduler<T> {
         route.max_concurrency().min(2 * route.busiest)
     }
 
-    fn ended(&self, call: &Call, now: Instant) -> Ended {
-        Ended {
-            number: call.number,
-            latest: self.calls,
-            is_retry: call.purpose == Purpose::Retry,
-            at: now,
-        }
-    }
-
     /// Reports a successful call, which has just returned its slot, to an adaptive limit.
     #[inline]
     pub(super) fn adapt_to_success(&mut self, call: &Call, now: Instant) {
         if self.routes[call.route.0].adaptive().is_none() {
             return;
         }
-        let (ended, route) = (self.ended(call, now), &mut self.routes[call.route.0]);
+        let route = &mut self.routes[call.route.0];
         // A share group acquires no more than its slots can take, and calls that return at once would leave them unfilled for good.
         let acquired = match self.limits.source {
             Source::Log => 0,
             Source::ShareGroup => route.fresh / route.batch_size,
         };
         let running = route.running + 1 + acquired;
-        route.adapt(|adaptive| adaptive.succeeded(ended, call.is_slow, running));
+        route.adapt(|adaptive| adaptive.succeeded(call, running, now));
     }
 
     /// Reports a call that has failed under load to an adaptive limit. Returns whether a lower limit is the remedy.
     pub(super) fn adapt_to_strain(&mut self, call: &Call, cause: Strain, now: Instant) -> bool {
-        let (ended, route) = (self.ended(call, now), &mut self.routes[call.route.0]);
-        route.adapt(|adaptive| adaptive.strained(ended, cause)) == Some(true)
+        let route = &mut self.routes[call.route.0];
+        let relief = route.adapt(|adaptive| adaptive.strained(call, cause, now));
+        if let Some(Some(Relief::Hold(until))) = relief {
+            route.hold(Hold {
+                until,
+                is_outage: false,
+            });
+        }
+        relief.flatten().is_some()
     }
 
     /// The calls that pauses, holds and rate limits allow now, whether or not they have slots.
@@ -467,6 +467,9 @@ impl<T> Scheduler<T> {
                 ),
             );
             next = earlier(next, route.solo.next_check());
+            if let Some(adaptive) = route.adaptive() {
+                next = earlier(next, adaptive.next_check());
+            }
             if route.dispatch == DispatchKind::Sink {
                 next = earlier(next, route.collector.next_due());
             }

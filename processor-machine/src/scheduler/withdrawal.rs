@@ -70,7 +70,6 @@ impl<T> Scheduler<T> {
     pub(super) fn dismissal(&mut self, id: usize, batch: Batch<T>, now: Instant) -> Work<T> {
         let call = Call {
             is_solo: false,
-            is_slow: false,
             wants_workers: false,
             partitions: 1,
             contact: super::Contact::Likely,

@@ -39,8 +39,6 @@ pub(super) struct Call {
     pub(super) detached: Option<Detached>,
     pub(super) is_metered: bool,
     pub(super) is_solo: bool,
-    /// The handler has taken longer than the route's [adaptive](super::adaptive) target.
-    pub(super) is_slow: bool,
     pub(super) wants_workers: bool,
     pub(super) retry: Retry,
     pub(super) contact: Contact,

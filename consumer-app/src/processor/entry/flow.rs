@@ -23,11 +23,15 @@ impl<S> Processor<S> {
     }
 
     /// Adapts the number of simultaneous calls to what the handler's dependency can take, up to [`concurrency`](Self::concurrency).
-    /// `call_time` is the highest acceptable median time of a successful call, and must exceed that of an unloaded one.
+    /// `call_time` is the highest acceptable median time of a successful call, and should exceed that of an unloaded one. For
+    /// [`run_batches`](Self::run_batches), that is a full batch.
     ///
-    /// The limit starts at 4, and rises while all its slots are in use. It falls when most calls take longer than `call_time`, when a
-    /// call exceeds [`handler_timeout`](Self::handler_timeout), and when the handler returns
+    /// The limit starts at 4, and rises while all its slots are in use. It falls when most calls take longer than `call_time`, when
+    /// calls exceed [`handler_timeout`](Self::handler_timeout), and when the handler returns
     /// [`Overloaded`](crate::processor::Overloaded). [`run_sink`](Self::run_sink) rejects this setting.
+    ///
+    /// If half the limit does not shorten slow calls, the limit returns and the health reports it. Mark cache hits with
+    /// [`exclude_from_breaker`](crate::processor::Delivery::exclude_from_breaker), so that their times do not count.
     ///
     /// ```
     /// # use std::time::Duration;

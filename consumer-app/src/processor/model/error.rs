@@ -235,7 +235,8 @@ impl Outage {
 
 /// Marks an error by which the dependency rejects a call for lack of capacity, such as HTTP status 429 or 503. It lowers the limit of
 /// [`adaptive_concurrency`](crate::processor::Processor::adaptive_concurrency), and the record is retried with backoff without using an
-/// attempt. At a limit of 1, and without that setting, it counts as an [`Outage`]. It is recognised like [`Permanent`].
+/// attempt. After 2 s of nothing but rejections, and without that setting, it counts as an [`Outage`].
+/// It is recognised like [`Permanent`].
 ///
 /// ```
 /// use consumer_app::processor::{BoxError, Overloaded};

@@ -197,15 +197,17 @@ fn varying_call_times_do_not_lower_the_limit(sweep: &Sweep) {
 #[test]
 fn the_health_names_a_target_below_the_unloaded_call_time() {
     run(async {
-        let broker = backlog(2_000);
+        let broker = backlog(10_000);
         let processor = adaptive(member(&broker)).adaptive_concurrency(CALL / 2);
-        let service = Dependency::new(50).serve(processor);
+        let service = Dependency::new(10).serve(processor);
+        until(|| service.journal.len() > 0).await;
         sleep(SECOND * 15).await;
         let route = service.handle.metrics().routes.remove(0);
-        assert_eq!((route.concurrency, route.max_concurrency), (1, 1_000));
+        assert_eq!(route.max_concurrency, 1_000);
+        assert!(service.journal.len() >= 15 * 10 * PER_SLOT * 70 / 100);
         let message = floor_problem(&service).await.unwrap();
         assert!(
-            message.contains("stays at 1, because most calls take longer than 10ms"),
+            message.contains("take longer than 10ms, also at a lower concurrency"),
             "{message}"
         );
         assert!(health(&service).await.is_ready());
@@ -247,7 +249,7 @@ fn a_dependency_that_rejects_everything_is_probed_like_an_outage() {
 /// Vector #3493 and #26123: fast errors and whole series of retries were taken for call times.
 #[test]
 fn ordinary_errors_and_their_backoffs_neither_raise_nor_lower_the_limit() {
-    for (call, expected) in [(CALL, 64), (TARGET * 2, 1)] {
+    for call in [CALL, TARGET * 2] {
         run(async {
             let broker = backlog(4_000);
             let processor = adaptive(member(&broker)).concurrency(64);
@@ -256,8 +258,18 @@ fn ordinary_errors_and_their_backoffs_neither_raise_nor_lower_the_limit() {
                 sleep(call).await;
                 Ok(())
             });
-            until(|| service.journal.len() >= 2_000.min(100 * expected)).await;
-            assert_eq!(limit(&service), expected);
+            if call < TARGET {
+                until(|| service.journal.len() >= 2_000).await;
+                assert_eq!(limit(&service), 64);
+            } else {
+                until(|| service.journal.len() >= 4_000).await;
+                assert!(
+                    floor_problem(&service)
+                        .await
+                        .unwrap()
+                        .contains("longer than 50ms")
+                );
+            }
         });
     }
 }

@@ -41,15 +41,6 @@ const EXPECTED: &[Expected] = &[
             Breach::StallUnexplained,
         ],
     },
-    // One partition's slow calls lower the adaptive limit, and then take all of it.
-    Expected {
-        id: "P08",
-        example: "api=Run,slots=Adaptive,load=Backlog,handler=CacheHits",
-        applies: |scenario| {
-            scenario.slots == Slots::Adaptive && scenario.handler == Handler::CacheHits
-        },
-        breaches: &[Breach::BystanderSlowed],
-    },
     // A share processor acquires fewer records per round trip than it has slots.
     Expected {
         id: "N08",

@@ -1,0 +1,134 @@
+//! Decides what a round's median means for the limit.
+//!
+//! The limit falls while calls miss the application's target, but only as long as that shortens them. If half the limit leaves them as
+//! slow, the earlier limit returns, and their time becomes the *baseline*, which replaces the target until a round meets it again.
+
+use std::time::Duration;
+
+use super::round::Median;
+
+/// The rounds after which half the limit is tried again. The member's own load could otherwise hide that the dependency has recovered.
+const RETEST_ROUNDS: u32 = 30;
+
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Change {
+    /// The limit may rise by up to this many slots.
+    RaiseBy(usize),
+    Keep,
+    Lower(usize),
+    /// Lower limits than this one have not shortened the calls.
+    Restore(usize),
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Point {
+    slots: usize,
+    median: Median,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Baseline {
+    median: Median,
+    rounds: u32,
+    /// The first baseline of this backlog, and the most slots that have met it. A longer baseline allows no more slots than those.
+    /// Members that share a queue would otherwise take each other's load for the baseline, and outbid each other without end.
+    first: Option<Point>,
+}
+
+#[derive(Debug)]
+pub(super) struct Target {
+    stated: Duration,
+    baseline: Option<Baseline>,
+    /// While the limit falls, the round with which half as many slots will be compared.
+    reference: Option<Point>,
+}
+
+impl Baseline {
+    /// Returns `None` if the baseline must be measured again.
+    fn judge(&mut self, Point { slots, median }: Point, is_full: bool) -> Option<Change> {
+        self.rounds += 1;
+        self.first.take_if(|_| !is_full);
+        if self.rounds > RETEST_ROUNDS
+            || self.median.is_longer_than(median)
+            || median.low > 2 * self.median.high
+        {
+            return None;
+        }
+        if !is_full {
+            return Some(Change::Keep);
+        }
+        let first = self.first.get_or_insert(Point {
+            slots,
+            median: self.median,
+        });
+        let is_capped = slots >= first.slots && median.is_longer_than(first.median);
+        if is_capped && slots > first.slots {
+            return Some(Change::Lower(first.slots));
+        }
+        if is_capped || median.is_longer_than(self.median) {
+            return Some(Change::Keep);
+        }
+        first.slots = first.slots.max(slots);
+        Some(Change::RaiseBy(slots / 2))
+    }
+}
+
+impl Target {
+    pub(super) const fn new(stated: Duration) -> Self {
+        Self {
+            stated,
+            baseline: None,
+            reference: None,
+        }
+    }
+
+    pub(super) const fn stated(&self) -> Duration {
+        self.stated
+    }
+
+    pub(super) const fn is_unreachable(&self) -> bool {
+        self.baseline.is_some()
+    }
+
+    /// Judges a round that has used this many `slots`. `is_full` means that the limit allowed no more.
+    pub(super) fn judge(&mut self, slots: usize, is_full: bool, median: Median) -> Change {
+        let (point, times) = (Point { slots, median }, |factor| {
+            (slots as f64 * factor) as usize
+        });
+        // In a queue, the time is proportional to the slots, so this factor would just meet the target.
+        let room = self.stated.div_duration_f64(median.time);
+        if median.time <= self.stated {
+            *self = Self::new(self.stated);
+            return Change::RaiseBy(times(room.clamp(1.25, 2.0) - 1.0));
+        }
+        if let (None, Some(baseline)) = (self.reference, &mut self.baseline)
+            && let Some(change) = baseline.judge(point, is_full)
+        {
+            return change;
+        }
+        let reference = match self.reference.take() {
+            Some(earlier) if slots > earlier.slots.div_ceil(2) => earlier,
+            // Longer calls show that the dependency has changed meanwhile, so the comparison begins again.
+            Some(earlier)
+                if !median.is_shorter_than(earlier.median)
+                    && !median.is_longer_than(earlier.median) =>
+            {
+                let first = self.baseline.and_then(|baseline| baseline.first);
+                self.baseline = Some(Baseline {
+                    median,
+                    rounds: 0,
+                    first,
+                });
+                return Change::Restore(earlier.slots);
+            }
+            _ => point,
+        };
+        self.reference = Some(reference);
+        let fitting = if self.is_unreachable() {
+            0
+        } else {
+            times(0.9 * room)
+        };
+        Change::Lower(fitting.max(reference.slots / 2))
+    }
+}
