@@ -1,5 +1,6 @@
 //! The pure parts, against simple models. Each failure names its seed.
 
+mod adaptive;
 mod breaker;
 mod commit_metadata;
 mod growth;
