@@ -162,7 +162,7 @@ fn shrink(mut scenario: Scenario, mut finding: Finding) -> (Scenario, Finding) {
 }
 
 /// Prints the simplest scenario of each unexpected finding, and how often each exception has occurred.
-/// `WITHIN=line` selects the scenarios that have those values.
+/// `WITHIN=line` selects the scenarios that have those values, and `NO_SHRINK=1` saves the search for simpler ones.
 fn check_all(scenarios: &[Scenario]) {
     let within: Option<Scenario> = (std::env::var("WITHIN").ok()).map(|line| {
         line.parse()
@@ -188,6 +188,7 @@ fn check_all(scenarios: &[Scenario]) {
             }
             let (simple, finding) = match scenarios.len() {
                 1 => (scenario, finding),
+                _ if std::env::var_os("NO_SHRINK").is_some() => (scenario, finding),
                 _ => shrink(scenario, finding),
             };
             let promise = (finding.breach.promise())
