@@ -1,9 +1,9 @@
 //! The unacknowledged records of one partition.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use kafka_types::{NodeId, TopicPartition};
 
@@ -163,6 +163,35 @@ pub(super) struct Round {
     /// The leader and the producer id with which the latest batch was written. Only they get several batches at once, because a broker
     /// that does not know the producer accepts any sequence number, and a later batch could overtake a rejected one (KAFKA-15591).
     pub(super) proven: Option<(NodeId, ProducerId)>,
+}
+
+/// Keeps [`Round::proven`] for a moment after a queue has emptied. A sender that waits for memory continues only after a response, and
+/// would otherwise spend every second round trip on a single batch.
+#[derive(Debug, Default)]
+pub(super) struct Proofs {
+    kept: BTreeMap<Route, (NodeId, ProducerId)>,
+    until: Option<Instant>,
+}
+
+impl Proofs {
+    const LIFETIME: Duration = Duration::from_millis(50);
+
+    pub(super) fn expire(&mut self, now: Instant) {
+        if self.until.take_if(|until| *until <= now).is_some() {
+            self.kept.clear();
+        }
+    }
+
+    /// Takes the proof of an empty queue, or returns it to its successor.
+    pub(super) fn carry_over(&mut self, now: Instant, route: &Route, queue: &mut Queue) {
+        if let Some(proof) = self.kept.remove(route) {
+            queue.round.proven = Some(proof);
+        }
+        if let Some(proof) = queue.round.proven.filter(|_| queue.is_empty()) {
+            self.until.get_or_insert(now + Self::LIFETIME);
+            self.kept.insert(route.clone(), proof);
+        }
+    }
 }
 
 #[derive(Debug, Default)]

@@ -22,7 +22,7 @@ use self::watch::Watch;
 use super::batch::Encoder;
 use super::brokers::{Broker, Standing};
 use super::cluster::Cluster;
-use super::queue::{Queue, Route, Run, State};
+use super::queue::{Proofs, Queue, Route, Run, State};
 use super::sequences::{Mode, Sequences};
 use super::{CallId, Effect, RequestId, Session, Settled};
 use crate::intake::Totals;
@@ -97,6 +97,7 @@ pub(crate) struct Writer {
     sequences: Sequences,
     /// The latest call of which each partition has transmitted a record.
     latest_sent: BTreeMap<Route, CallId>,
+    proofs: Proofs,
     encoder: Encoder,
     brokers: BTreeMap<NodeId, Broker>,
     requests: u64,
@@ -133,6 +134,7 @@ impl Writer {
             calls: BTreeMap::new(),
             latest_sent: BTreeMap::new(),
             queues: BTreeMap::new(),
+            proofs: Proofs::default(),
             encoder: Encoder::default(),
             brokers: BTreeMap::new(),
             requests: 0,

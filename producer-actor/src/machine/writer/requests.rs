@@ -60,6 +60,7 @@ impl Writer {
 
     /// Ends backoffs, abandons batches that no call waits for, and drops empty queues.
     fn tidy_queues(&mut self, now: Instant) {
+        self.proofs.expire(now);
         self.queues.retain(|route, queue| {
             match queue.state {
                 State::InFlight => return true,
@@ -83,6 +84,7 @@ impl Writer {
                     self.sequences.acknowledged(route, sequence, batch.records);
                 }
             }
+            self.proofs.carry_over(now, route, queue);
             !queue.is_empty()
         });
     }
