@@ -149,7 +149,7 @@ impl Attempt {
         let route = self.first.received.assignment.route;
         let policy = self.shared.settings.policy_of(route);
         let timeout = policy.handler_timeout;
-        let needs_contact = policy.has_breaker || policy.target_call_time.is_some();
+        let needs_contact = policy.has_breaker() || policy.target_call_time.is_some();
 
         let (mut now, mut solo_calls) = (actor_kit::now(), 0_u32);
         loop {

@@ -94,7 +94,7 @@ impl<S> Processor<S> {
     /// # }
     /// ```
     pub fn circuit_breaker(mut self) -> Self {
-        self.settings.policy.has_breaker = true;
+        self.settings.policy.breaker = Some(true);
         self
     }
 

@@ -203,7 +203,19 @@ impl Route {
 
     /// See [`Processor::circuit_breaker`]. Each route has its own.
     pub const fn circuit_breaker(mut self) -> Self {
-        self.settings.policy.has_breaker = true;
+        self.settings.policy.breaker = Some(true);
+        self
+    }
+
+    /// Exempts the route from the processor's [`circuit_breaker`](Processor::circuit_breaker).
+    pub const fn without_circuit_breaker(mut self) -> Self {
+        self.settings.policy.breaker = Some(false);
+        self
+    }
+
+    /// Stops the processor after a record's last attempt, even if the processor's setting is to skip it or to write a dead letter.
+    pub fn stop_on_failure(mut self) -> Self {
+        self.settings.policy.last_resort = Some(LastResort::Stop);
         self
     }
 

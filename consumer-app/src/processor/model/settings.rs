@@ -110,7 +110,7 @@ pub(crate) struct Policy {
     pub(crate) retry_for: Option<Duration>,
     pub(crate) backoff: Option<Backoff>,
     pub(crate) handler_timeout: Option<Duration>,
-    pub(crate) has_breaker: bool,
+    pub(crate) breaker: Option<bool>,
     pub(crate) last_resort: Option<LastResort>,
 }
 
@@ -137,7 +137,7 @@ impl Policy {
         self.delay = self.delay.or(processor.delay);
         self.backoff = self.backoff.or(processor.backoff);
         self.handler_timeout = self.handler_timeout.or(processor.handler_timeout);
-        self.has_breaker |= processor.has_breaker;
+        self.breaker = self.breaker.or(processor.breaker);
         self.last_resort = self
             .last_resort
             .take()
@@ -146,6 +146,10 @@ impl Policy {
 
     pub(crate) fn concurrency(&self) -> usize {
         self.concurrency.unwrap_or(16)
+    }
+
+    pub(crate) fn has_breaker(&self) -> bool {
+        self.breaker == Some(true)
     }
 
     /// A route overrides the processor's delay with zero.
@@ -251,7 +255,7 @@ impl RouteSettings {
         limits.delay = self.policy.delay();
         limits.max_attempts = self.policy.max_attempts();
         limits.retry_for = self.policy.retry_for;
-        limits.has_breaker = self.policy.has_breaker;
+        limits.has_breaker = self.policy.has_breaker();
         limits.batch_size = Some(self.kind.batch_size());
         if let HandlerKind::Sink { wait, .. } = self.kind {
             let overhead = match processor.group {

@@ -259,3 +259,24 @@ fn a_route_reads_the_letters_of_another_unless_they_return() {
         });
     }
 }
+
+#[test]
+fn a_route_can_return_to_the_default_handling_of_failures() {
+    run(async {
+        let broker = keyed(1, 100, 100);
+        let start = |route| {
+            let router = member(&broker)
+                .router()
+                .local()
+                .circuit_breaker()
+                .skip_failed();
+            timeout(SECOND * 60, router.until_end().route(route).run_routes())
+        };
+        let failing = || Route::topic("t", boxed(|_| fail_if(true))).without_circuit_breaker();
+        let stopped = start(failing().stop_on_failure()).await.unwrap();
+        assert!(matches!(stopped, Err(ProcessorError::RecordFailed { .. })));
+        assert_eq!(committed(&broker, 0), 0);
+        start(failing()).await.unwrap().unwrap();
+        assert_eq!(committed(&broker, 0), 100);
+    });
+}
