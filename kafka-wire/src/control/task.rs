@@ -55,6 +55,7 @@ pub(super) async fn run(
         held: None,
         has_responded: false,
         waiting: VecDeque::new(),
+        backlog: VecDeque::new(),
         response: Vec::new(),
     };
     let Err(error) = connection.serve(&mut calls).await else {
@@ -87,6 +88,8 @@ struct ConnectionTask {
     has_responded: bool,
     /// The calls in flight, in request order, which is also the order of the responses.
     waiting: VecDeque<Call>,
+    /// The frames that follow those in the writer's queue.
+    backlog: VecDeque<BytesMut>,
     /// The bytes of the next response that have arrived so far.
     response: Vec<u8>,
 }
@@ -109,6 +112,7 @@ impl ConnectionTask {
                 timer.as_mut().reset(deadline);
                 is_armed = true;
             }
+            self.fill_writer();
             let is_writing = !self.writer.is_flushed();
             tokio::select! {
                 // Reading has priority, so a response that has arrived never times out.
@@ -128,7 +132,8 @@ impl ConnectionTask {
                     None => return Ok(()),
                 },
                 written = write_some(&mut self.writer), if is_writing => {
-                    if written? > self.waiting.iter().skip(1).map(|call| call.size).sum() {
+                    let unwritten = written? + self.backlog.iter().map(BytesMut::len).sum::<usize>();
+                    if unwritten > self.waiting.iter().skip(1).map(|call| call.size).sum() {
                         self.extend_deadlines(|call| call.timing == Timing::SinceProgress);
                     }
                 }
@@ -143,8 +148,19 @@ impl ConnectionTask {
     }
 
     fn send(&mut self, mut call: Call) {
-        self.writer.queue().unsplit(std::mem::take(&mut call.frame));
+        self.backlog.push_back(std::mem::take(&mut call.frame));
         self.waiting.push_back(call);
+    }
+
+    /// Small frames share a write. A large frame waits until it can replace the empty queue, which saves a copy.
+    fn fill_writer(&mut self) {
+        const MAX_COPIED_BYTES: usize = 64 << 10;
+        while let Some(frame) = self
+            .backlog
+            .pop_front_if(|frame| frame.len() <= MAX_COPIED_BYTES || self.writer.is_flushed())
+        {
+            self.writer.queue().unsplit(frame);
+        }
     }
 
     /// Whether the connection must re-authenticate before it sends another request.
