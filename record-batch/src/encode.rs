@@ -58,23 +58,28 @@ impl BatchFields {
     /// # Panics
     /// If the records exceed the format's 2 GiB limit.
     pub fn encode(&self, records: &[u8]) -> Bytes {
-        let size = HEADER_BYTES + records.len();
+        self.encode_in_place([&[0; HEADER_BYTES], records].concat())
+    }
+
+    /// Like [`encode`](Self::encode), for records that follow [`HEADER_BYTES`] of room for the header.
+    #[doc(hidden)]
+    pub fn encode_in_place(&self, mut batch: Vec<u8>) -> Bytes {
+        let size = batch.len();
         let (producer_id, producer_epoch, base_sequence) = self.producer;
-        let mut batch = Vec::with_capacity(size);
-        batch.put_i64(self.base_offset);
-        batch.put_i32(i32::try_from(size - LOG_OVERHEAD).expect("a batch of less than 2 GiB"));
-        batch.put_i32(self.leader_epoch);
-        batch.put_i8(2); // magic
-        batch.put_u32(0); // CRC
-        batch.put_i16(self.attributes);
-        batch.put_i32(self.last_offset_delta);
-        batch.put_i64(self.base_timestamp);
-        batch.put_i64(self.max_timestamp);
-        batch.put_i64(producer_id);
-        batch.put_i16(producer_epoch);
-        batch.put_i32(base_sequence);
-        batch.put_i32(self.record_count);
-        batch.put_slice(records);
+        let mut header = &mut batch[..HEADER_BYTES];
+        header.put_i64(self.base_offset);
+        header.put_i32(i32::try_from(size - LOG_OVERHEAD).expect("a batch of less than 2 GiB"));
+        header.put_i32(self.leader_epoch);
+        header.put_i8(2); // magic
+        header.put_u32(0); // CRC
+        header.put_i16(self.attributes);
+        header.put_i32(self.last_offset_delta);
+        header.put_i64(self.base_timestamp);
+        header.put_i64(self.max_timestamp);
+        header.put_i64(producer_id);
+        header.put_i16(producer_epoch);
+        header.put_i32(base_sequence);
+        header.put_i32(self.record_count);
         produced::write_crc(&mut batch).expect("one whole batch");
         batch.into()
     }

@@ -2,8 +2,6 @@
 //!
 //! A batch keeps its records and not its bytes, which would double the memory during an outage. A retry encodes the same bytes again.
 
-use std::fmt;
-
 use bytes::Bytes;
 use record_batch::Compression;
 use record_batch::encode::{BatchFields, HEADER_BYTES, TRANSACTIONAL_FLAG, compress, put_record};
@@ -74,26 +72,13 @@ impl Batch {
     pub(super) fn next_sequence(&self) -> Option<Sequence> {
         Some(self.header.sequence?.after(self.records))
     }
-}
 
-/// Keeps the buffer for uncompressed records between batches. `Debug` omits it.
-#[derive(Default)]
-pub(super) struct Encoder(Vec<u8>);
-
-impl fmt::Debug for Encoder {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Encoder").finish_non_exhaustive()
-    }
-}
-
-impl Encoder {
-    /// The most memory that an unusually large batch leaves allocated.
-    const MAX_RETAINED_BYTES: usize = 1 << 20;
-
-    /// Also replaces the batch's estimated sizes.
-    pub(super) fn encode(&mut self, batch: &mut Batch) -> Bytes {
-        let (buffer, header, mut fields) = (&mut self.0, batch.header, BatchFields::default());
-        for record in batch.runs.iter().flat_map(Run::records) {
+    /// Also replaces the estimated sizes.
+    pub(super) fn encode(&mut self) -> Bytes {
+        let (header, mut fields) = (self.header, BatchFields::default());
+        let mut buffer = Vec::with_capacity(self.uncompressed_size);
+        buffer.resize(HEADER_BYTES, 0);
+        for record in self.runs.iter().flat_map(Run::records) {
             let timestamp = record.timestamp.unwrap_or(header.timestamp);
             if fields.record_count == 0 {
                 (fields.base_timestamp, fields.max_timestamp) = (timestamp, timestamp);
@@ -101,7 +86,7 @@ impl Encoder {
             fields.max_timestamp = fields.max_timestamp.max(timestamp);
             let delta = timestamp.wrapping_sub(fields.base_timestamp);
             put_record(
-                buffer,
+                &mut buffer,
                 delta,
                 fields.record_count,
                 record.key,
@@ -118,10 +103,12 @@ impl Encoder {
         if let Some(Sequence { producer, first }) = header.sequence {
             fields.producer = (producer.id, producer.epoch, first);
         }
-        let bytes = fields.encode(&compress(header.compression, buffer));
-        (batch.size, batch.uncompressed_size) = (bytes.len(), HEADER_BYTES + buffer.len());
-        buffer.clear();
-        buffer.shrink_to(Self::MAX_RETAINED_BYTES);
+        self.uncompressed_size = buffer.len();
+        let bytes = match header.compression {
+            Compression::None => fields.encode_in_place(buffer),
+            codec => fields.encode(&compress(codec, &buffer[HEADER_BYTES..])),
+        };
+        self.size = bytes.len();
         bytes
     }
 }

@@ -19,7 +19,6 @@ use kafka_types::{Address, ErrorCode, NodeId, TopicPartition};
 use self::lookups::Lookups;
 use self::unwritable::MissingTopics;
 use self::watch::Watch;
-use super::batch::Encoder;
 use super::brokers::{Broker, Standing};
 use super::cluster::Cluster;
 use super::queue::{Proofs, Queue, Route, Run, State};
@@ -98,7 +97,6 @@ pub(crate) struct Writer {
     /// The latest call of which each partition has transmitted a record.
     latest_sent: BTreeMap<Route, CallId>,
     proofs: Proofs,
-    encoder: Encoder,
     brokers: BTreeMap<NodeId, Broker>,
     requests: u64,
     /// When each throttled broker accepts requests again (KIP-219).
@@ -135,7 +133,6 @@ impl Writer {
             latest_sent: BTreeMap::new(),
             queues: BTreeMap::new(),
             proofs: Proofs::default(),
-            encoder: Encoder::default(),
             brokers: BTreeMap::new(),
             requests: 0,
             throttled: BTreeMap::new(),

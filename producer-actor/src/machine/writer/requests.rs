@@ -265,7 +265,7 @@ impl Writer {
                 .map(|run| (route.clone(), run.call)),
         );
         (queue.state, queue.round.transmitted) = (State::InFlight, index + 1);
-        let bytes = self.encoder.encode(&mut queue.sent[index]);
+        let bytes = queue.sent[index].encode();
         self.totals.batches += 1;
         self.totals.batch_bytes += bytes.len() as u64;
         Some(bytes)
