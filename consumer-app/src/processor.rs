@@ -53,6 +53,7 @@ pub use self::model::delivery_builder::DeliveryBuilder;
 pub use self::model::error::{
     BoxError, Failure, Outage, Overloaded, Permanent, ProcessorError, RetryAfter,
 };
+pub use self::model::metadata::FullMetadata;
 pub use self::model::metrics::{
     HandlerTime, ProcessorMetrics, RouteMetrics, TransactionMetrics, UnfinishedRecord,
 };
@@ -269,6 +270,33 @@ impl<S> Processor<S> {
     /// ```
     pub fn commit_interval(mut self, interval: Duration) -> Self {
         self.settings.commit_interval = Some(interval.min(FOREVER));
+        self
+    }
+
+    /// Chooses between repeating and waiting when a partition has too many unfinished records for a commit's metadata, as in a long
+    /// partial outage. The default is [`FullMetadata::Continue`]. Under [`exactly_once`](Self::exactly_once), outputs always wait.
+    ///
+    /// ```
+    /// use consumer_app::processor::FullMetadata;
+    /// # fn example(builder: consumer_app::ConsumerBuilder) {
+    /// let processor = builder.processor(["payments"]).on_full_commit_metadata(FullMetadata::Wait);
+    /// # }
+    /// ```
+    pub const fn on_full_commit_metadata(mut self, action: FullMetadata) -> Self {
+        self.settings.metadata.when_full = action;
+        self
+    }
+
+    /// The brokers' `offset.metadata.max.bytes`, up to 32,767. The default is 4,096, and release 0.1.3 cannot read longer metadata.
+    /// If a broker rejects this length, the processor warns and shortens the metadata.
+    ///
+    /// ```
+    /// # fn example(builder: consumer_app::ConsumerBuilder) {
+    /// let processor = builder.processor(["payments"]).max_commit_metadata(32_000);
+    /// # }
+    /// ```
+    pub const fn max_commit_metadata(mut self, bytes: usize) -> Self {
+        self.settings.metadata.bytes = bytes;
         self
     }
 

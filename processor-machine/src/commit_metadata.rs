@@ -14,8 +14,12 @@ use kafka_types::TopicPartition;
 use crate::fingerprint::Fingerprint;
 use crate::wall_time::WallTime;
 
-/// The brokers' default `offset.metadata.max.bytes`. Longer metadata is neither written nor read.
+/// The brokers' default `offset.metadata.max.bytes`. [`Finished::encode`] and [`Tracker::commit`](crate::Tracker::commit) write no more.
 pub const MAX_METADATA_LENGTH: usize = 4096;
+
+/// The longest string of Kafka's protocol. Longer metadata is neither written nor read.
+#[doc(hidden)]
+pub const LONGEST_METADATA: usize = i16::MAX as usize;
 
 const CHECKSUM_BYTES: usize = 4;
 
@@ -37,7 +41,7 @@ impl Version {
 
     /// The most bytes of a body in `limit` characters.
     fn capacity(self, limit: usize) -> usize {
-        let characters = (limit.min(MAX_METADATA_LENGTH)).saturating_sub(self.prefix().len());
+        let characters = (limit.min(LONGEST_METADATA)).saturating_sub(self.prefix().len());
         (characters * 3 / 4).saturating_sub(CHECKSUM_BYTES)
     }
 }
@@ -96,6 +100,17 @@ impl Finished {
 
     /// Encodes the lowest ranges that fit into `limit` characters. Returns the text and the number of whole ranges in it.
     pub fn encode(
+        &self,
+        partition: &TopicPartition,
+        committed: i64,
+        limit: usize,
+    ) -> (String, usize) {
+        self.encode_long(partition, committed, limit.min(MAX_METADATA_LENGTH))
+    }
+
+    /// Like [`encode`](Self::encode), for a limit that may exceed the brokers' default.
+    #[doc(hidden)]
+    pub fn encode_long(
         &self,
         partition: &TopicPartition,
         committed: i64,
@@ -215,7 +230,7 @@ impl Finished {
             .into_iter()
             .find_map(|version| Some((version, text.strip_prefix(version.prefix())?)))
             .ok_or(Unreadable::Foreign)?;
-        if text.len() > MAX_METADATA_LENGTH {
+        if text.len() > LONGEST_METADATA {
             return Err(Unreadable::Damaged);
         }
         let bytes = URL_SAFE_NO_PAD
@@ -257,6 +272,24 @@ impl Finished {
             failing_since,
         })
     }
+}
+
+/// How many records may join `unfinished` ones, which are spread over `span` offsets, so that `limit` characters list all finished
+/// records in whatever order they finish.
+///
+/// At worst, each unfinished record is a hole of its own, which takes one byte and the length of the following range. That worst case
+/// does not grow when a record finishes, because two joined ranges take no more bytes than both.
+pub(crate) fn room_for_holes(limit: usize, unfinished: usize, span: u64) -> usize {
+    /// The longest time of failure and leader epoch.
+    const HEADER_BYTES: usize = 9 + 5;
+    /// Compaction may have left a gap beside a new record. This allows for 2^35 offsets.
+    const NEW_HOLE_BYTES: usize = 1 + 5;
+    // Only `span / 128` ranges can be long enough for a second byte, and so on.
+    let longer = (7..u64::BITS)
+        .step_by(7)
+        .map(|bits| (span >> bits).min(unfinished as u64) as usize);
+    let used = HEADER_BYTES + 2 * unfinished + longer.sum::<usize>();
+    Version::V2.capacity(limit).saturating_sub(used) / NEW_HOLE_BYTES
 }
 
 /// Reads at least one entry, and rejects a second one for the same key.

@@ -93,7 +93,7 @@ mod tests;
 mod tracker;
 mod wall_time;
 
-pub use commit_metadata::{Finished, MAX_METADATA_LENGTH, Unreadable};
+pub use commit_metadata::{Finished, LONGEST_METADATA, MAX_METADATA_LENGTH, Unreadable};
 pub use fingerprint::Keyed;
 pub use handler_time::HandlerTime;
 pub use laggards::Laggards;

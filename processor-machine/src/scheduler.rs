@@ -124,6 +124,9 @@ pub struct Limits {
     pub is_bounded: bool,
     /// Where the records come from.
     pub source: Source,
+    /// If set, a partition holds only as many records as commit metadata of this length is certain to list.
+    #[doc(hidden)]
+    pub binding_metadata: Option<usize>,
 }
 
 impl Limits {
@@ -137,6 +140,7 @@ impl Limits {
             writes: None,
             is_bounded: false,
             source: Source::Log,
+            binding_metadata: None,
         }
     }
 }

@@ -18,6 +18,7 @@ pub(super) fn problems(handlers: &HandlerReport) -> impl Iterator<Item = Problem
     let metadata = with_full_metadata(handlers).map(|names| {
         let effect = match is_transactional(handlers) {
             true => "the outputs of later records wait",
+            false if partitions(handlers, |oldest| oldest.bounds.is_commit_incomplete).is_none() => "later records wait",
             false => "a restart or a rebalance would repeat finished records",
         };
         let message = format!("the commit metadata of {names} is full, so {effect}; let the oldest unfinished records succeed, or skip them");
@@ -41,7 +42,8 @@ pub(super) fn holds_outputs(handlers: &HandlerReport) -> bool {
 /// Many short calls can fill the metadata too, but a drain finishes those.
 fn with_full_metadata(handlers: &HandlerReport) -> Option<String> {
     partitions(handlers, |oldest| {
-        oldest.bounds.is_metadata_full && oldest.age >= GRACE
+        (oldest.bounds.is_commit_incomplete || oldest.bounds.waits_for_metadata)
+            && oldest.age >= GRACE
     })
 }
 

@@ -85,7 +85,9 @@ pub(crate) struct Unfinished {
 /// The limits of the processor that a partition has reached.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Bounds {
-    pub(crate) is_metadata_full: bool,
+    /// Its latest commit could not list all finished records.
+    pub(crate) is_commit_incomplete: bool,
+    pub(crate) waits_for_metadata: bool,
     /// Records that wait for their keys fill its memory, while slots are free.
     pub(crate) is_blocked_by_keys: bool,
 }

@@ -6,6 +6,7 @@ pub(crate) mod delivery;
 #[cfg(feature = "test-util")]
 pub(crate) mod delivery_builder;
 pub(crate) mod error;
+pub(crate) mod metadata;
 pub(crate) mod metrics;
 pub(crate) mod output;
 pub(crate) mod settings;

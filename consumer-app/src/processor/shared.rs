@@ -154,7 +154,7 @@ impl Shared {
             assignments: BTreeMap::new(),
             takeovers: 0,
             is_assignment_settled: false,
-            commits: CommitState::default(),
+            commits: CommitState::new(settings.metadata.bytes),
             acknowledgements: Vec::new(),
             totals: ProcessorMetrics::default(),
             given_up: vec![GivenUp::default(); settings.routes.len()],

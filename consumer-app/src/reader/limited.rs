@@ -238,6 +238,7 @@ impl Reader {
             lacked_memory: false,
             room: Some(Room {
                 bytes: quota.bytes,
+                records: quota.max_records,
                 overhead: S::RECORD_OVERHEAD,
                 due: quota.due,
             }),

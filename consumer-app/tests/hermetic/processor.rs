@@ -15,6 +15,7 @@ mod fairness;
 mod fence;
 mod field_reports;
 mod flow;
+mod full_metadata;
 mod hosted;
 mod isolation;
 mod jobs;

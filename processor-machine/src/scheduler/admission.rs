@@ -26,6 +26,9 @@ use crate::tracker::{Position, Receipt};
 pub struct Quota {
     /// The record limit, which is exceeded only to finish a decompressed batch.
     pub records: usize,
+    /// The limit that such a batch must not exceed either.
+    #[doc(hidden)]
+    pub max_records: usize,
     /// The memory that those records may take.
     pub bytes: u64,
     /// The records that it may take, if its route has a delay.
@@ -183,10 +186,13 @@ impl<T> Scheduler<T> {
         })
     }
 
-    /// Whether memory keeps the partition from taking records.
+    /// Whether memory or the commit metadata keeps the partition from taking records.
     pub(super) fn is_full(&self, id: usize) -> bool {
         let partition = &self.partitions[id];
-        if self.holds_overdraft(id) || partition.is_deferred_in_backoff() {
+        if self.holds_overdraft(id)
+            || partition.is_deferred_in_backoff()
+            || partition.metadata_room(&self.limits) == 0
+        {
             return true;
         }
         self.awaited_bytes(id).is_some_and(|bytes| {
@@ -271,8 +277,14 @@ impl<T> Scheduler<T> {
                     .saturating_sub(self.budget.pool() / 2),
             );
         }
+        let max_records = self.partitions[id].metadata_room(&self.limits);
         Some(Quota {
-            records: self.limits.poll_records.max(self.route_of(id).batch_size),
+            max_records,
+            records: self
+                .limits
+                .poll_records
+                .max(self.route_of(id).batch_size)
+                .min(max_records),
             bytes: reserved + pool / 2,
             due,
         })

@@ -18,7 +18,7 @@ use super::staging::Stage;
 use super::turns::Stint;
 use super::vacancies::Acquired;
 use super::work::Purpose;
-use super::{RouteId, Wait};
+use super::{Limits, RouteId, Wait};
 use crate::queue::{Batch, Job, Queue};
 use crate::tracker::{Receipt, Tracker};
 
@@ -153,6 +153,21 @@ impl<T> Partition<T> {
     #[inline]
     pub(super) fn is_reading(&self) -> bool {
         self.assigned.is_open && !self.assigned.is_draining && self.may_read() && !self.is_delayed()
+    }
+
+    /// How many more records its commit metadata allows.
+    #[inline]
+    pub(super) fn metadata_room(&self, limits: &Limits) -> usize {
+        /// It waits until a record per this many characters fits, so that each finished record does not cause an intake round.
+        const STEP: usize = 256;
+        let (Some(limit), Some(tracker)) = (limits.binding_metadata, &self.assigned.tracker) else {
+            return usize::MAX;
+        };
+        match tracker.room(limit) {
+            room if room > limit / STEP => room,
+            // A single record overtakes nothing, so it needs no metadata.
+            _ => usize::from(self.jobs == 0),
+        }
     }
 
     /// Whether its next record is not due yet.

@@ -113,11 +113,15 @@ impl<T> Scheduler<T> {
         })
     }
 
-    /// Whether staged records of the partition wait for room in its commit metadata.
+    /// Whether staged or unread records of the partition wait for room in its commit metadata, and not just for a slot.
     #[doc(hidden)]
     pub fn waits_for_metadata(&self, name: &TopicPartition) -> bool {
-        (self.get(name))
-            .is_some_and(|found| found.stage.is_metadata_full && found.stage.count() > 0)
+        self.get(name).is_some_and(|found| {
+            let is_held_back = found.metadata_room(&self.limits) == 0
+                && found.is_reading()
+                && found.wait.is_some();
+            is_held_back || found.stage.is_metadata_full && found.stage.count() > 0
+        })
     }
 
     /// Whether a slot is free, but records that wait for their keys fill the partition's memory, so that no other key can be read.
@@ -128,6 +132,7 @@ impl<T> Scheduler<T> {
             (self.is_full(id) || partition.assigned.is_paused)
                 // A job also pauses a partition that has reached its end.
 && partition.is_reading() && partition.jobs > partition.running
+                && partition.metadata_room(&self.limits) > 0
                 && matches!(partition.wait, Some(Wait::NoRecord | Wait::Backoff))
                 && self.route_wait(self.route_of(id)).is_none()
         })

@@ -97,7 +97,7 @@ fn damaged_moved_and_foreign_metadata_is_rejected() {
             Err(Unreadable::Foreign)
         );
         assert_eq!(
-            decode(&seal(Version::V1, vec![1; 4001], &partition, offset)),
+            decode(&seal(Version::V1, vec![1; 25_001], &partition, offset)),
             Err(Unreadable::Damaged)
         );
     }
@@ -271,4 +271,27 @@ fn fuzzed_bodies_never_cover_the_committed_offset() {
         accepted += 1;
     }
     assert!(accepted > 1000, "{accepted}");
+}
+
+#[test]
+fn a_tracker_that_keeps_to_its_room_has_only_complete_commits() {
+    let (partition, now) = (TopicPartition::new("t", 0), actor_kit::now());
+    for seed in 0..40 {
+        let (mut rng, mut tracker) = (Rng::with_seed(seed), Tracker::default());
+        let (limit, gap) = (rng.usize(50..200), 1 << rng.u32(..20));
+        let (mut offset, mut unfinished) = (0, Vec::new());
+        for _ in 0..200 {
+            for _ in 0..tracker.room(limit) {
+                offset += rng.i64(1..=gap);
+                let receipt = tracker.receive(offset, Some(i32::MAX), None, now).unwrap();
+                tracker.failed(receipt, WallTime::from_nanos(1 << 62));
+                unfinished.push(receipt);
+            }
+            assert!(
+                tracker.commit(&partition, limit).unwrap().is_complete,
+                "seed {seed}"
+            );
+            tracker.finish(unfinished.swap_remove(rng.usize(..unfinished.len())));
+        }
+    }
 }

@@ -114,6 +114,7 @@ impl Model {
             writes: None,
             is_bounded: rng.bool(),
             source: crate::Source::Log,
+            binding_metadata: None,
         };
         let route = RouteLimits {
             concurrency: rng.usize(1..8),

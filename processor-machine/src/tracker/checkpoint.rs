@@ -8,7 +8,7 @@ use std::ops::Range;
 use kafka_types::TopicPartition;
 
 use super::{Position, Receipt, Tracker, Unfinished};
-use crate::commit_metadata::Finished;
+use crate::commit_metadata::{Finished, MAX_METADATA_LENGTH, room_for_holes};
 
 /// The content of a commit.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -47,6 +47,12 @@ impl Tracker {
 
     /// The commit that lists the most finished records in `limit` characters.
     pub fn commit(&self, partition: &TopicPartition, limit: usize) -> Option<Commit> {
+        self.commit_long(partition, limit.min(MAX_METADATA_LENGTH))
+    }
+
+    /// Like [`commit`](Self::commit), for a limit that may exceed the brokers' default.
+    #[doc(hidden)]
+    pub fn commit_long(&self, partition: &TopicPartition, limit: usize) -> Option<Commit> {
         let Checkpoint { position, finished } = self.checkpoint()?;
         let fit = |finished: &Finished| finished.fit(partition, position.offset, limit);
         let (mut best, end) = (fit(&finished), finished.end());
@@ -62,6 +68,15 @@ impl Tracker {
             metadata: best.text,
             is_complete: best.end == end,
         })
+    }
+
+    /// How many more records it may receive, if each commit must be complete in `limit` characters.
+    pub(crate) fn room(&self, limit: usize) -> usize {
+        let span = self
+            .oldest()
+            .zip(self.next_offset())
+            .map_or(0, |((oldest, _), next)| next.abs_diff(oldest));
+        room_for_holes(limit, self.unfinished.len(), span)
     }
 
     /// The first form that `encode` accepts of the checkpoint once these unfinished offsets, which ascend, have finished. It has only

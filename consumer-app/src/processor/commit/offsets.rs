@@ -339,7 +339,9 @@ fn collect(shared: &Shared, partitions: &[TopicPartition], scope: Scope) -> Boun
 fn encode(state: &State, partition: &TopicPartition) -> Option<(OffsetAndMetadata, bool)> {
     let limit = state.commits.metadata_limit(partition);
     let scheduler = &state.scheduler;
-    let mut commit = scheduler.tracker(partition)?.commit(partition, limit)?;
+    let mut commit = scheduler
+        .tracker(partition)?
+        .commit_long(partition, limit)?;
     scheduler.store_delay(
         partition,
         commit.position.offset,

@@ -250,7 +250,7 @@ fn select(shared: &Shared, planner: &mut Planner) -> Vec<Part> {
             let encode = |Checkpoint {
                               position, finished, ..
                           }| {
-                let (metadata, count) = finished.encode(&partition, position.offset, limit);
+                let (metadata, count) = finished.encode_long(&partition, position.offset, limit);
                 // The next owner would write the outputs of an omitted range again.
                 (count == finished.ranges.len()).then_some(OffsetAndMetadata {
                     offset: position.offset,

@@ -142,8 +142,8 @@ impl StuckWatch {
             let order = (state.assignments.get(name))
                 .and_then(|own| self.shared.settings.policy_of(own.route).order);
             Bounds {
-                is_metadata_full: state.commits.incomplete.contains(name)
-                    || state.scheduler.waits_for_metadata(name),
+                is_commit_incomplete: state.commits.incomplete.contains(name),
+                waits_for_metadata: state.scheduler.waits_for_metadata(name),
                 is_blocked_by_keys: order != Some(Order::Partition)
                     && state.scheduler.is_blocked_by_keys(name),
             }

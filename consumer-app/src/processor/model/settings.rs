@@ -5,11 +5,12 @@ use std::time::{Duration, SystemTime};
 
 use actor_kit::Backoff;
 use processor_machine::{
-    Limits, MAX_ROUTES, Rate, RouteId, RouteLimits, Source, WallTime, WriteLimits,
+    LONGEST_METADATA, Limits, MAX_ROUTES, Rate, RouteId, RouteLimits, Source, WallTime, WriteLimits,
 };
 use tracing::error;
 
 use super::dead_letter::Destination;
+use super::metadata::{FullMetadata, MetadataSettings};
 use super::output::UnwritableTopic;
 use super::topics::Topics;
 use super::wall_clock;
@@ -293,6 +294,7 @@ pub(crate) struct Settings {
 
     pub(crate) batch_bytes: Option<u64>,
     pub(crate) commit_interval: Option<Duration>,
+    pub(crate) metadata: MetadataSettings,
     pub(crate) drain_timeout: Duration,
     pub(crate) unwritable_topic: UnwritableTopic,
     pub(crate) is_bounded: bool,
@@ -314,6 +316,7 @@ impl Settings {
 
             batch_bytes: None,
             commit_interval: None,
+            metadata: MetadataSettings::default(),
             drain_timeout: Duration::from_secs(15),
             unwritable_topic: UnwritableTopic::Stop,
             is_bounded: false,
@@ -328,6 +331,11 @@ impl Settings {
         let mut limits = Limits::new(bytes, poll_records);
 
         limits.rate = self.rate;
+        // A transaction already leaves out the records that its metadata cannot list.
+        if (self.metadata.when_full, self.guarantee) == (FullMetadata::Wait, Guarantee::AtLeastOnce)
+        {
+            limits.binding_metadata = Some(self.metadata.bytes);
+        }
         limits.is_bounded = self.is_bounded;
         limits.source = match self.group {
             GroupKind::Consumer => Source::Log,
@@ -459,6 +467,10 @@ impl Settings {
                 !self.commit_interval().is_zero(),
                 "commit_interval must not be zero",
             ),
+            (
+                self.metadata.bytes <= LONGEST_METADATA,
+                "max_commit_metadata must not exceed 32767 bytes",
+            ),
         ]);
         general
             .or_else(|| {
@@ -513,6 +525,10 @@ Some(rule) })
                 (
                     self.policy.delay().is_none(),
                     "a share group's record would spend its lock and its delivery attempts while it waits; delay needs a consumer group",
+                ),
+                (
+                    self.metadata == MetadataSettings::default(),
+                    "a share group has no commit metadata; its settings need a consumer group",
                 ),
             ]),
         }

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use coordinator_actor::{BoundOffsets, RenewalSchedule};
-use processor_machine::MAX_METADATA_LENGTH;
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -18,6 +17,8 @@ const SHORT_METADATA: usize = 30;
 
 #[derive(Default)]
 pub(crate) struct CommitState {
+    /// The limit of the metadata, until a broker rejects it.
+    max_metadata: usize,
     /// The last commit of each partition, unless it failed.
     pub(crate) sent: BoundOffsets,
     /// For partitions whose metadata the broker rejected: the lowered limit, and its time.
@@ -36,6 +37,13 @@ pub(crate) struct CommitState {
 }
 
 impl CommitState {
+    pub(crate) fn new(max_metadata: usize) -> Self {
+        Self {
+            max_metadata,
+            ..Self::default()
+        }
+    }
+
     pub(crate) fn forget(&mut self, partition: &TopicPartition) {
         self.sent.remove(partition);
         self.limits.remove(partition);
@@ -65,10 +73,9 @@ impl CommitState {
     pub(crate) fn metadata_limit(&self, partition: &TopicPartition) -> usize {
         self.limits
             .get(partition)
-            .map_or(MAX_METADATA_LENGTH, |(limit, since)| {
+            .map_or(self.max_metadata, |(limit, since)| {
                 let doublings = since.elapsed().as_secs() / RECOVERY_INTERVAL.as_secs();
-                (limit << doublings.min(MAX_METADATA_LENGTH.ilog2().into()))
-                    .min(MAX_METADATA_LENGTH)
+                (limit << doublings.min(u16::BITS.into())).min(self.max_metadata)
             })
     }
 

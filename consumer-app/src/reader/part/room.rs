@@ -11,6 +11,8 @@ use crate::records::Chunk;
 #[derive(Debug, Clone, Copy)]
 pub(in crate::reader) struct Room {
     pub(in crate::reader) bytes: u64,
+    /// Unlike the record limit of a poll, this also applies to a decompressed batch.
+    pub(in crate::reader) records: usize,
     /// The memory that each record takes besides its encoded size.
     pub(in crate::reader) overhead: u64,
     /// Reading stops at the first record that this does not include.
@@ -32,6 +34,7 @@ impl Room {
     pub(super) fn spend(&mut self, chunk: &Chunk) {
         let cost = self.cost(chunk.len(), chunk.bytes());
         self.bytes = self.bytes.saturating_sub(cost);
+        self.records = self.records.saturating_sub(chunk.len());
     }
 
     /// A run cannot be split, so it must be certain to fit: its data and its overhead each get half of the room. Returns the part of
@@ -71,7 +74,11 @@ impl Part {
         let (from, end) = (opened.cursor, opened.batch.end());
         let left = end.index() - from.index();
         if room.cost(left, end.bytes() - from.bytes()) <= room.bytes {
-            return if opened.claim.is_some() { left } else { most };
+            return if opened.claim.is_some() {
+                left.min(room.records)
+            } else {
+                most
+            };
         }
         let mut records = opened.batch.records_from(from);
         (1..=most)

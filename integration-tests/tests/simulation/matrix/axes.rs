@@ -240,6 +240,11 @@ axes! {
     onset: Onset { AtStart, Later, }
     /// What an operator does shortly before the trouble ends.
     remedy: Remedy { Wait, Skip, DeadLetter, Restart, }
+    metadata: Metadata {
+        Continue,
+        /// `FullMetadata::Wait`, with the broker's limit as `max_commit_metadata`.
+        Wait,
+    }
 }
 
 pub(super) const TROUBLES: [&str; 4] = ["handler", "topic", "broker", "member"];
@@ -273,6 +278,7 @@ pub(super) fn rules() -> Vec<Rule> {
         Rule::refused(of([Stream]), of([Controls::HandlerTimeout]), "handler_timeout cannot cancel the work of a stream"),
         Rule::refused(of([Sink, ShareSink]), of([Slots::Adaptive]), "adaptive_concurrency cannot judge a sink's writes"),
         Rule::refused(share_processor, of([Timing::Delayed]), "delay needs a consumer group"),
+        Rule::refused(share_processor, of([Metadata::Wait]), "a share group has no commit metadata"),
         Rule::refused(share, of([Life::Ready]), "a share group does not report the ends of its partitions"),
         Rule::refused(share, not([Start::NewGroup]), "set share.auto.offset.reset on the share group"),
 
@@ -284,6 +290,7 @@ pub(super) fn rules() -> Vec<Rule> {
         Rule::meaningless(plain, not([LastResort::LetterTopic])),
         Rule::meaningless(plain, of([Slots::Adaptive])),
         Rule::meaningless(plain, of([Timing::Delayed])),
+        Rule::meaningless(plain, of([Metadata::Wait])),
         Rule::meaningless(plain, letters),
         Rule::meaningless(plain, of([Handler::RetryAfter])),
         Rule::meaningless(plain, of([Remedy::Skip, Remedy::DeadLetter])),
@@ -422,6 +429,17 @@ impl Link {
 
     pub(super) fn to_broker(self) -> test_broker::Link {
         test_broker::Link::default().round_trip(self.round_trip())
+    }
+}
+
+impl Cluster {
+    /// The brokers' `offset.metadata.max.bytes`. A client with the defaults uses half of the usual value.
+    pub(super) const fn metadata_bytes(self) -> usize {
+        match self {
+            Self::ShortMetadata => 20,
+            Self::KeyMetadata => 104,
+            Self::Current | Self::OldTransactions | Self::LastEpochs | Self::RequestLimit => 8192,
+        }
     }
 }
 

@@ -9,8 +9,8 @@ use tokio::runtime::Builder;
 use tokio::task::LocalSet;
 
 use super::axes::{
-    AXES, Api, Controls, LastResort, Life, Order, Scenario, Slots, Start, Subscription, Timing,
-    rules,
+    AXES, Api, Controls, LastResort, Life, Metadata, Order, Scenario, Slots, Start, Subscription,
+    Timing, rules,
 };
 use super::generator;
 use super::scenario::{Rule, Value, Values, of};
@@ -49,6 +49,7 @@ fn features() -> Vec<(&'static str, Vec<Values>)> {
         ("`handler_timeout`", vec![of([Controls::HandlerTimeout])]),
         ("`adaptive_concurrency`", vec![of([Slots::Adaptive])]),
         ("`delay`", vec![of([Timing::Delayed])]),
+        ("`on_full_commit_metadata`", vec![of([Metadata::Wait])]),
         ("`Order::Partition`", vec![of([Order::Partition, Order::NonNullKey])]),
         ("patterns", vec![of([Subscription::Pattern])]),
         ("routes", vec![of([Subscription::RouteNames, Subscription::RoutePatterns, Subscription::RouteBoth])]),

@@ -35,21 +35,36 @@ fn has_route_kind(one: Choice, other: Choice) -> bool {
     api && (routes || retries)
 }
 
+/// The axes after these get scenarios of their own, so that adding one changes no other scenario.
+const MAIN_AXES: usize = 23;
+
+fn has_added_axis(one: Choice, other: Choice) -> bool {
+    [one, other]
+        .iter()
+        .any(|(axis, value)| *axis >= MAIN_AXES && *value > 0)
+}
+
 fn space(is_excluded: fn(Choice, Choice) -> bool) -> Space {
-    let mut space = Space::new(AXES, &rules(), is_excluded);
+    space_of(AXES.len(), is_excluded)
+}
+
+fn space_of(axes: usize, is_excluded: fn(Choice, Choice) -> bool) -> Space {
+    let mut space = Space::new(&AXES[..axes], &rules(), is_excluded);
     space.restricted = vec![of([Topic::None]).axis, of([Load::Light]).axis, API];
     space.troubles = &TROUBLES;
     space
 }
 
 pub(super) fn pairs() -> Vec<Scenario> {
-    let plain = space(|one, other| has_expensive(one, other) || has_route_kind(one, other))
-        .pairs(|_, _| true);
-    Scenario::all(
-        plain
-            .into_iter()
-            .chain(space(has_expensive).pairs(has_route_kind)),
-    )
+    let mut rows = space_of(MAIN_AXES, |one, other| {
+        has_expensive(one, other) || has_route_kind(one, other)
+    })
+    .pairs(|_, _| true);
+    rows.extend(space_of(MAIN_AXES, has_expensive).pairs(has_route_kind));
+    rows.extend(space(has_expensive).pairs(has_added_axis));
+    rows.iter_mut()
+        .for_each(|(row, _)| row.resize(AXES.len(), 0));
+    Scenario::all(rows)
 }
 
 pub(super) fn expensive_pairs() -> Vec<Scenario> {

@@ -6,7 +6,8 @@ use std::ops::Range;
 use std::time::Duration;
 
 use super::axes::{
-    Api, Broker, Controls, Handler, Life, Load, Member, Order, Scenario, Start, Timing, Topic,
+    Api, Broker, Controls, Handler, Life, Load, Member, Metadata, Order, Scenario, Start, Timing,
+    Topic,
 };
 use super::director::Stage;
 use super::handler::FAN_OUT_BYTES;
@@ -111,6 +112,15 @@ pub(super) fn least_time(twin: &History) -> Duration {
         SECOND * calls as u32 / RATE * u32::from(scenario.controls == Controls::RateLimit);
     let work = limited.max(scenario.call_time(false) * rounds as u32);
 
+    // A partition that waits for its metadata holds a record per four characters after the header, and at least one.
+    let held = (scenario.cluster.metadata_bytes().saturating_sub(32) / 4).max(1);
+    let windows =
+        records.len().div_ceil(held) as u32 * u32::from(scenario.metadata == Metadata::Wait);
+    let work = work.max(
+        windows
+            * (scenario.call_time(false)
+                + scenario.request_time() * u32::from(scenario.api.has_outputs())),
+    );
     let reads = match scenario.api.is_share() {
         // A share member acquires only what it can start.
         true => records.len().div_ceil(CONCURRENCY),

@@ -92,12 +92,12 @@ impl World {
         if scenario.broker == Broker::RefusedLogins {
             builder = builder.sasl(["PLAIN"]);
         }
+        builder = builder.offset_metadata_max_bytes(scenario.cluster.metadata_bytes());
         builder = match scenario.cluster {
             Cluster::Current => builder.transaction_version(2),
             Cluster::OldTransactions => builder.transaction_version(1),
             Cluster::LastEpochs => builder.first_producer_epoch(i16::MAX - 8),
-            Cluster::KeyMetadata => builder.offset_metadata_max_bytes(104),
-            Cluster::ShortMetadata => builder.offset_metadata_max_bytes(20),
+            Cluster::KeyMetadata | Cluster::ShortMetadata => builder,
             Cluster::RequestLimit => builder.max_request_bytes(REQUEST_LIMIT),
         };
         START.set(Instant::now());

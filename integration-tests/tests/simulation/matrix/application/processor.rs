@@ -5,14 +5,15 @@ use std::time::Duration;
 
 use consumer_app::ConsumerBuilder;
 use consumer_app::processor::{
-    self, BoxError, Delivery, Processor, ProcessorError, Route, UnwritableTopic,
+    self, BoxError, Delivery, FullMetadata, Processor, ProcessorError, Route, UnwritableTopic,
 };
 use futures_util::StreamExt;
 use tokio::task::spawn_local;
 
 use super::{pattern, topics};
 use crate::matrix::axes::{
-    Api, Controls, Handler, LastResort, Life, Order, Slots, Subscription, Timing, Unwritable,
+    Api, Controls, Handler, LastResort, Life, Metadata, Order, Slots, Subscription, Timing,
+    Unwritable,
 };
 use crate::matrix::handler::{LetterTable, Running, is_filtered};
 use crate::matrix::history::SIDE;
@@ -167,6 +168,11 @@ fn configure(process: &Arc<Process>, processor: Processor) -> Processor {
     }
     if scenario.timing == Timing::Delayed {
         processor = processor.delay(DELAY).wall_clock(wall_time);
+    }
+    if scenario.metadata == Metadata::Wait {
+        processor = processor
+            .on_full_commit_metadata(FullMetadata::Wait)
+            .max_commit_metadata(scenario.cluster.metadata_bytes());
     }
     if scenario.slots == Slots::Adaptive {
         processor = processor.adaptive_concurrency(SECOND);

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use super::{Breach, Findings};
-use crate::matrix::axes::{Broker, Cluster, LastResort, Order, Topic};
+use crate::matrix::axes::{Broker, Cluster, LastResort, Metadata, Order, Topic};
 use crate::matrix::history::{Call, Effect, History, Input, Record, Trouble};
 use crate::matrix::limits::Limit;
 use crate::matrix::world::{LOCK_DURATION, REQUEST_TIMEOUT, SECOND};
@@ -74,6 +74,7 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
 fn is_beyond_metadata(history: &History, record: &Record) -> bool {
     let scenario = history.scenario;
     let (most_ranges, most_keys) = match scenario.cluster {
+        _ if scenario.metadata == Metadata::Wait => return false,
         Cluster::ShortMetadata => (2, 0),
         // The broker does not report its limit, and a client that finds it by halving is sure of only half of it.
         Cluster::KeyMetadata => (12, usize::from(scenario.order == Order::Key)),

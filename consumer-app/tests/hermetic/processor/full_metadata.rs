@@ -1,0 +1,103 @@
+//! A clean restart while more records are unfinished than the commit metadata can list.
+
+use consumer_app::processor::FullMetadata;
+use test_broker::Compression;
+
+use super::*;
+use crate::support::run;
+
+/// One batch of records with distinct keys.
+fn cluster(metadata_bytes: usize, records: i64, codec: Compression) -> TestBroker {
+    let builder = TestBroker::builder().offset_metadata_max_bytes(metadata_bytes);
+    let broker = builder.topic("t", 1).start_in_memory().unwrap();
+    let records = (0..records).map(|key| ProducerRecord::new("v").key(key.to_string()));
+    broker.produce_compressed("t", 0, codec, records).unwrap();
+    broker
+}
+
+fn in_partial_outage(processor: Processor) -> Service {
+    let patient = processor.retry_backoff(SECOND * 100, SECOND * 100);
+    Service::start(patient.drain_timeout(SECOND), |record| {
+        down_if(record.offset() % 2 == 1)
+    })
+}
+
+#[test]
+fn a_partition_that_waits_repeats_nothing_and_the_health_names_the_effect() {
+    for (action, codec, effect) in [
+        (FullMetadata::Continue, Compression::None, "would repeat"),
+        (FullMetadata::Wait, Compression::None, "later records wait"),
+        (FullMetadata::Wait, Compression::Lz4, "later records wait"),
+    ] {
+        run(async {
+            let broker = cluster(200, 400, codec);
+            let settings = || {
+                processor(&broker)
+                    .max_commit_metadata(200)
+                    .on_full_commit_metadata(action)
+            };
+            let service = in_partial_outage(settings());
+            sleep(SECOND * 40).await;
+            let health = service.handle.consumer().await.unwrap().health().await;
+            assert!(health.to_string().contains(effect), "{health}");
+            let journal = service.stop().await;
+            assert!(journal.len() >= 50);
+            let _successor = Service::sharing(&journal, settings(), succeed);
+            until(|| committed(&broker, 0) == 400).await;
+            assert_eq!(journal.len() == 400, action == FullMetadata::Wait);
+        });
+    }
+}
+
+#[test]
+fn without_any_metadata_a_partition_that_waits_takes_single_records() {
+    run(async {
+        let broker = cluster(0, 20, Compression::None);
+        let settings = processor(&broker)
+            .max_commit_metadata(0)
+            .on_full_commit_metadata(FullMetadata::Wait);
+        let service = Service::start(settings, |record| down_if(record.offset() == 5));
+        sleep(SECOND * 10).await;
+        assert_eq!(service.stop().await.offsets(0), [0, 1, 2, 3, 4]);
+    });
+}
+
+#[test]
+fn a_successor_with_the_defaults_reads_longer_metadata() {
+    run(async {
+        let broker = cluster(8_000, 3_400, Compression::None);
+        let service = in_partial_outage(processor(&broker).max_commit_metadata(8_000));
+        until(|| service.journal.len() == 1_700).await;
+        service.stop().await;
+        assert!(broker.committed("g", "t", 0).unwrap().metadata.len() > 4_096);
+        assert_eq!(
+            finish(&broker, 3_400).await,
+            Vec::from_iter((1..3_400).step_by(2))
+        );
+    });
+}
+
+#[test]
+fn a_length_beyond_the_protocol_is_refused() {
+    run(async {
+        let broker = broker(1);
+        let service = Service::start(processor(&broker).max_commit_metadata(32_768), succeed);
+        assert!(service.error().await.to_string().contains("32767"));
+    });
+}
+
+#[test]
+fn transactions_use_longer_metadata_too() {
+    run(async {
+        let broker =
+            pipeline::cluster(TestBroker::builder().offset_metadata_max_bytes(8_000), 1, 0);
+        append(&broker, 0, 0..3_400, 1);
+        let settings = processor(&broker)
+            .exactly_once()
+            .max_commit_metadata(8_000)
+            .retry_backoff(SECOND * 100, SECOND * 100);
+        let service = pipeline::start(settings, |record| down_if(record.offset() % 2 == 1));
+        until(|| service.handle.metrics().succeeded == 1_700).await;
+        assert!(broker.committed("g", "t", 0).unwrap().metadata.len() > 4_096);
+    });
+}
