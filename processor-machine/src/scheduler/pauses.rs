@@ -253,7 +253,8 @@ impl<T> Scheduler<T> {
     fn is_held_by_failures(&self, id: usize, now: Instant) -> bool {
         let assigned = &self.partitions[id].assigned;
         let oldest = || assigned.tracker.as_ref().and_then(Tracker::oldest);
-        (self.has_failed_writes(id) || assigned.last_error.is_some() && self.is_full(id))
+        (self.partitions[id].has_failed_writes()
+            || assigned.last_error.is_some() && self.is_full(id))
             && oldest().is_some_and(|(_, since)| now >= since + STALL)
     }
 

@@ -196,7 +196,7 @@ impl<T> Scheduler<T> {
             && self.budget.used() >= self.limits.bytes / 2;
         failing.run >= longest_run
             || is_hoarding
-            || (failing.records > 0 && self.is_store_down_for(id))
+            || (failing.records > 0 && partition.is_store_down())
             || (partition.untried() > 0 && self.waits_apart(id))
     }
 
@@ -205,7 +205,7 @@ impl<T> Scheduler<T> {
     fn waits_apart(&self, id: usize) -> bool {
         let partition = &self.partitions[id];
         partition.wait == Some(Wait::SideWrites)
-            || self.has_failed_writes(id)
+            || partition.has_failed_writes()
             || partition.due_retries() >= self.only_route().capacity()
     }
 

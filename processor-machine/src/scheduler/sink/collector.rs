@@ -312,6 +312,58 @@ impl Collector {
     }
 }
 
+impl<T> Partition<T> {
+    fn place(&self, wait: Duration) -> (usize, Due, u64) {
+        let (served_at, served) = self.writer.served.unzip();
+        let track = match self.standing() {
+            Standing::Clear => Track::Shared,
+            Standing::Doubted(_) => Track::Trial,
+            Standing::Down => Track::Down,
+        };
+        let due = || {
+            let oldest = self.queue.first_fresh()?;
+            let received = self
+                .assigned
+                .tracker
+                .as_ref()?
+                .received_at(oldest.receipt.offset)?;
+            // Records that return from a backoff wait for a batch again, or each of many would cause a write of its own.
+            let rest = if oldest.retries > 0 {
+                wait
+            } else {
+                Duration::ZERO
+            };
+            Some(received + wait).max(served_at.map(|at| at + rest))
+        };
+        let due = match self.writer.standing {
+            Standing::Doubted(partitions) if self.writer.is_split => Due::Split(partitions),
+            _ if self.assigned.is_draining => Due::Flushed,
+            _ => due().map_or(Due::Flushed, Due::At),
+        };
+        (track as usize, due, served.unwrap_or(0))
+    }
+
+    /// A partition with suspects is written alone, because its next records may be as bad.
+    pub(super) fn standing(&self) -> Standing {
+        match self.writer.standing {
+            Standing::Clear | Standing::Doubted(_) if self.queue.suspects() > 0 => {
+                Standing::Doubted(1)
+            }
+            standing => standing,
+        }
+    }
+
+    /// Whether failed writes keep the partition out of the shared ones.
+    pub(in crate::scheduler) fn has_failed_writes(&self) -> bool {
+        self.standing() != Standing::Clear
+    }
+
+    /// Whether the partition's own writes meet an outage.
+    pub(in crate::scheduler) fn is_store_down(&self) -> bool {
+        self.standing() == Standing::Down
+    }
+}
+
 impl<T> Scheduler<T> {
     /// Makes a sink write without waiting for more records.
     pub const fn set_flushing(&mut self, is_flushing: bool) {
@@ -353,7 +405,7 @@ impl<T> Scheduler<T> {
         let (queue, is_ready) = (&partition.queue, partition.wait.is_none());
         let (records, bytes) = queue.unsuspected();
         let new = Entry {
-            place: (is_ready && records > 0).then(|| self.place(id, limits.wait)),
+            place: (is_ready && records > 0).then(|| partition.place(limits.wait)),
             records,
             bytes: bytes.saturating_sub(records as u64 * limits.record_overhead),
             search: (is_ready && queue.suspects() > 0).then_some(partition.writer.search.0),
@@ -371,57 +423,6 @@ impl<T> Scheduler<T> {
         } else {
             self.routes[route.0].collector.retries.remove(&id);
         }
-    }
-
-    fn place(&self, id: usize, wait: Duration) -> (usize, Due, u64) {
-        let partition = &self.partitions[id];
-        let (served_at, served) = partition.writer.served.unzip();
-        let track = match self.standing(id) {
-            Standing::Clear => Track::Shared,
-            Standing::Doubted(_) => Track::Trial,
-            Standing::Down => Track::Down,
-        };
-        let due = || {
-            let oldest = partition.queue.first_fresh()?;
-            let received = partition
-                .assigned
-                .tracker
-                .as_ref()?
-                .received_at(oldest.receipt.offset)?;
-            // Records that return from a backoff wait for a batch again, or each of many would cause a write of its own.
-            let rest = if oldest.retries > 0 {
-                wait
-            } else {
-                Duration::ZERO
-            };
-            Some(received + wait).max(served_at.map(|at| at + rest))
-        };
-        let due = match partition.writer.standing {
-            Standing::Doubted(partitions) if partition.writer.is_split => Due::Split(partitions),
-            _ if partition.assigned.is_draining => Due::Flushed,
-            _ => due().map_or(Due::Flushed, Due::At),
-        };
-        (track as usize, due, served.unwrap_or(0))
-    }
-
-    /// A partition with suspects is written alone, because its next records may be as bad.
-    pub(super) fn standing(&self, id: usize) -> Standing {
-        match self.partitions[id].writer.standing {
-            Standing::Clear | Standing::Doubted(_) if self.partitions[id].queue.suspects() > 0 => {
-                Standing::Doubted(1)
-            }
-            standing => standing,
-        }
-    }
-
-    /// Whether failed writes keep the partition out of the shared ones.
-    pub(in crate::scheduler) fn has_failed_writes(&self, id: usize) -> bool {
-        self.standing(id) != Standing::Clear
-    }
-
-    /// Whether the partition's own writes meet an outage.
-    pub(in crate::scheduler) fn is_store_down_for(&self, id: usize) -> bool {
-        self.standing(id) == Standing::Down
     }
 
     /// A write has freed memory, so partitions that were full can wait for more records again.

@@ -69,7 +69,10 @@ impl<T> Scheduler<T> {
         let mut queued = None;
         while let Some(next) = self.routes[route.0].collector.next_queued(track, queued) {
             queued = Some(next);
-            let (id, standing) = (next.partition(), self.standing(next.partition()));
+            let (id, standing) = (
+                next.partition(),
+                self.partitions[next.partition()].standing(),
+            );
             // A partition of this write has queued again behind the others.
             let is_included =
                 (self.partitions[id].writer.served).is_some_and(|(_, call)| call > self.calls);
