@@ -39,6 +39,10 @@ impl Budget {
         }
     }
 
+    pub(crate) const fn limit(&self) -> u64 {
+        self.limit
+    }
+
     pub(crate) const fn share(&self) -> u64 {
         self.share
     }

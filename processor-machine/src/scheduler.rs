@@ -8,10 +8,10 @@
 //! ready record goes first, which advances the committed offset and keeps a busy key running. A [sink]'s writes span partitions.
 //! Calls that return at once run [solo].
 
+mod acquisition;
 mod adaptive;
 mod admission;
 mod breaker;
-mod census;
 mod changes;
 mod delay;
 mod dispatch;
@@ -36,7 +36,6 @@ mod solo;
 mod spare_slots;
 mod staging;
 mod turns;
-mod vacancies;
 mod verdict;
 mod wait;
 mod waiters;
@@ -50,10 +49,11 @@ use actor_kit::Jitter;
 use kafka_types::TopicPartition;
 use slab::Slab;
 
+use self::acquisition::Acquisition;
+pub use self::acquisition::SlowPartitions;
 pub use self::adaptive::{Floor, Strain};
 use self::admission::Overdraft;
 pub use self::admission::{Arrival, Oversized, Quota};
-use self::census::Census;
 pub use self::changes::Sweep;
 use self::changes::{Changes, List};
 use self::delay::Departed;
@@ -78,8 +78,6 @@ pub use self::selection::Selection;
 pub use self::sink::{Chain, RecordResult, Remains, WriteLimits};
 pub use self::staging::{Staged, output_bytes};
 use self::turns::Turn;
-pub use self::vacancies::SlowPartitions;
-use self::vacancies::Trials;
 pub use self::verdict::{Fault, Mark, Next, Verdict};
 pub use self::wait::{Intent, Wait};
 use self::waiters::Waiters;
@@ -179,8 +177,7 @@ pub struct Scheduler<T: 'static> {
     /// The number of the latest call or lookup.
     calls: u64,
     running_records: usize,
-    trials: Option<Trials>,
-    census: Census,
+    acquisition: Option<Acquisition>,
     handler_time: HandlerTime,
     /// The bytes that were staged since the latest transaction began.
     staged_bytes: u64,
@@ -237,8 +234,7 @@ impl<T> Scheduler<T> {
             sequence: 0,
             calls: 0,
             running_records: 0,
-            trials: Trials::of(limits.source),
-            census: Census::default(),
+            acquisition: (limits.source == Source::ShareGroup).then(Acquisition::default),
             handler_time: HandlerTime::default(),
             staged_bytes: 0,
             is_waiting_for_commit: false,
@@ -320,7 +316,9 @@ impl<T> Scheduler<T> {
             partition.assigned.tracker.is_some() || partition.running + partition.selections > 0
         });
         self.by_name.retain(|_, id| self.partitions.contains(*id));
-        self.census.retain(|id| self.partitions.contains(id));
+        if let Some(acquisition) = &mut self.acquisition {
+            acquisition.revoked(&self.partitions);
+        }
         self.pauses.retain(|(name, _)| {
             let id = self.by_name.get(name);
             id.is_some_and(|id| self.partitions[*id].assigned.tracker.is_some())
@@ -414,7 +412,9 @@ impl<T> Scheduler<T> {
             self.changes.add(id);
         }
         self.running_records += batch.len();
-        self.begin_trials(id, batch);
+        if self.acquisition.is_some() {
+            partition.acquired.call_started(batch);
+        }
         self.derive(id);
         Owner {
             partition: id,
@@ -488,7 +488,14 @@ impl<T> Scheduler<T> {
     ) {
         let id = owner.partition;
         self.end_part(id, batch.len(), call, now);
-        self.end_trials(id, &mut batch, outcome);
+        if let Some(acquisition) = &mut self.acquisition {
+            acquisition.call_ended(
+                &mut self.partitions[id].acquired,
+                &self.routes[call.route.0],
+                &mut batch,
+                outcome,
+            );
+        }
         if self.partitions[id].revocations != owner.revocations {
             batch.jobs_mut().for_each(|job| self.remove(id, job));
         } else if outcome.is_finish() {
@@ -536,7 +543,9 @@ impl<T> Scheduler<T> {
 
     fn remove(&mut self, id: usize, job: &mut Job<T>) {
         self.set_in_outage(id, job, false);
-        self.end_failing(id, job);
+        if let Some(acquisition) = &mut self.acquisition {
+            acquisition.removed(&mut self.partitions[id].acquired, job);
+        }
         self.withdraw_evidence(id, job);
         self.overdraft
             .take_if(|overdraft| overdraft.sequence == job.sequence);
@@ -561,7 +570,9 @@ impl<T> Scheduler<T> {
         }
         let is_exempt = self.holds_overdraft(id);
         self.refresh_gate(id);
-        self.refresh_census(id);
+        if let Some(acquisition) = &mut self.acquisition {
+            acquisition.changed(id, &mut self.partitions[id]);
+        }
         if self.staged_bytes > 0 {
             let partition = &self.partitions[id];
             self.is_waiting_for_commit |=

@@ -159,7 +159,10 @@ impl<T> Dispatch<T> for PerPartition {
     }
 
     fn slow_partitions(&self, scheduler: &Scheduler<T>) -> Option<SlowPartitions> {
-        scheduler.compare_call_times()
+        scheduler
+            .acquisition
+            .as_ref()?
+            .slow_partitions(&scheduler.partitions, &scheduler.routes[RouteId::ONLY.0])
     }
 
     fn flush_margin(&self, _: Duration) -> Option<Duration> {

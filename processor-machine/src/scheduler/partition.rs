@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 use actor_kit::Jitter;
 use kafka_types::TopicPartition;
 
+use super::acquisition::Acquired;
 use super::admission::Deferred;
-use super::census::Counted;
 use super::delay::Delay;
 use super::drain::Closing;
 use super::ends::End;
@@ -16,7 +16,6 @@ use super::rounds::Backlog;
 use super::sink::Writer;
 use super::staging::Stage;
 use super::turns::Stint;
-use super::vacancies::Acquired;
 use super::work::Purpose;
 use super::{Limits, RouteId, Wait};
 use crate::queue::{Batch, Job, Queue};
@@ -61,7 +60,6 @@ pub(super) struct Partition<T> {
     /// Retries and first attempts alternate, so that neither starves the other.
     prefers_retry: bool,
     // The rest is derived by `Scheduler::refresh`.
-    pub(super) counted: Counted,
     /// Why none of its records is ready.
     pub(super) wait: Option<Wait>,
     pub(super) gate: Gate,
@@ -121,7 +119,6 @@ impl<T> Partition<T> {
             slot_time: Duration::ZERO,
             stint: Stint::default(),
             call_time: None,
-            counted: Counted::default(),
             advanced_at: None,
             prefers_retry: false,
             wait: Some(Wait::Closed),

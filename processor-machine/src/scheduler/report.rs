@@ -162,7 +162,7 @@ impl<T> Scheduler<T> {
                 age: now.saturating_duration_since(since),
                 is_partition_full: self.is_full(id)
                     || partition.assigned.is_paused
-                    || self.is_held_back(id),
+                    || self.is_held_back(partition),
                 last_error: self.last_error(&partition.name, offset).map(str::to_owned),
             })
         });

@@ -1,11 +1,12 @@
-//! Indexes a share group's partitions for [its polls](super::vacancies). The scheduler keeps each partition that ever had a record,
+//! Indexes a share group's partitions for [its polls](super). The scheduler keeps each partition that ever had a record,
 //! so a scan of all would make every poll pay for the idle ones.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::Scheduler;
-use super::partition::Partition;
+use slab::Slab;
+
+use crate::scheduler::partition::Partition;
 
 #[derive(Debug, Default)]
 pub(super) struct Census {
@@ -43,41 +44,32 @@ impl Census {
         self.occupied.retain(|id| exists(*id));
         self.call_times.retain(|(_, id)| exists(*id));
     }
-}
 
-impl<T> Scheduler<T> {
-    /// The partitions with unfinished records.
-    pub(super) fn occupied(&self) -> impl Iterator<Item = (usize, &Partition<T>)> {
-        debug_assert!(self.trials.is_none() || self.is_census_current());
-        (self.census.occupied.iter()).map(|&id| (id, &self.partitions[id]))
-    }
-
-    /// A revoked partition may still be listed as occupied, which only costs a visit.
-    fn is_census_current(&self) -> bool {
-        self.partitions.iter().all(|(_, partition)| {
-            let (counted, actual) = (partition.counted, Counted::of(partition));
+    /// The partitions with unfinished records. A revoked partition may still be listed, which only costs a visit.
+    pub(super) fn occupied<'a, T>(
+        &'a self,
+        partitions: &'a Slab<Partition<T>>,
+    ) -> impl Iterator<Item = &'a Partition<T>> {
+        debug_assert!(partitions.iter().all(|(_, partition)| {
+            let (counted, actual) = (partition.acquired.counted, Counted::of(partition));
             counted.is_occupied >= actual.is_occupied && counted.call_time == actual.call_time
-        })
+        }));
+        self.occupied.iter().map(|id| &partitions[*id])
     }
 
-    #[inline]
-    pub(super) fn refresh_census(&mut self, id: usize) {
-        if self.trials.is_none() {
-            return;
-        }
-        let (census, partition) = (&mut self.census, &mut self.partitions[id]);
+    pub(super) fn refresh<T>(&mut self, id: usize, partition: &mut Partition<T>) {
         let next = Counted::of(partition);
-        let former = std::mem::replace(&mut partition.counted, next);
+        let former = std::mem::replace(&mut partition.acquired.counted, next);
         match (former.is_occupied, next.is_occupied) {
-            (false, true) => _ = census.occupied.insert(id),
-            (true, false) => _ = census.occupied.remove(&id),
+            (false, true) => _ = self.occupied.insert(id),
+            (true, false) => _ = self.occupied.remove(&id),
             _ => {}
         }
         if former.call_time != next.call_time {
             if let Some(time) = former.call_time {
-                census.call_times.remove(&(time, id));
+                self.call_times.remove(&(time, id));
             }
-            (census.call_times).extend(next.call_time.map(|time| (time, id)));
+            (self.call_times).extend(next.call_time.map(|time| (time, id)));
         }
     }
 }
@@ -88,7 +80,7 @@ mod tests {
     use kafka_types::TopicPartition;
 
     use super::*;
-    use crate::{Arrival, Limits, Outcome, RouteId, RouteLimits, Source, Tracker};
+    use crate::{Arrival, Limits, Outcome, RouteId, RouteLimits, Scheduler, Source, Tracker};
 
     fn share_group() -> Scheduler<()> {
         let limits = Limits {
@@ -99,6 +91,7 @@ mod tests {
             writes: None,
             is_bounded: false,
             source: Source::ShareGroup,
+            binding_metadata: None,
         };
         let (base, max) = (Duration::from_secs(1), Duration::from_secs(1));
         let route = RouteLimits::new(4, Backoff { base, max });
@@ -113,13 +106,31 @@ mod tests {
                 let name = TopicPartition::new("jobs", partition);
                 scheduler.assign([(name.clone(), RouteId::ONLY, Tracker::unordered())]);
                 scheduler.admit(&name, [Arrival::new((), 0, None, None, 10)], now);
-                assert_eq!(scheduler.occupied().count(), 1);
+                assert_eq!(
+                    scheduler
+                        .acquisition
+                        .as_ref()
+                        .unwrap()
+                        .census
+                        .occupied
+                        .len(),
+                    1
+                );
                 assert_eq!(scheduler.vacancies(), 3);
                 let work = scheduler.start(RouteId::ONLY, now).unwrap();
                 let duration = Duration::from_millis(if partition == 7 { 900 } else { 1 });
                 scheduler.settle(work, Outcome::Succeeded, now + duration);
             }
-            assert_eq!(scheduler.occupied().count(), 0);
+            assert_eq!(
+                scheduler
+                    .acquisition
+                    .as_ref()
+                    .unwrap()
+                    .census
+                    .occupied
+                    .len(),
+                0
+            );
             let slow = scheduler.slow_partitions().unwrap();
             assert_eq!(slow.names, [TopicPartition::new("jobs", 7)]);
         }

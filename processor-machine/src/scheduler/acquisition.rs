@@ -1,0 +1,290 @@
+//! Decides how many records a share group acquires, and from which partitions.
+//!
+//! Every acquisition spends a delivery attempt, so a record is acquired only if it can start. A failing record keeps its lock but not
+//! its slot, or the failures of one partition would stop all. Two rules keep such records from piling up, because each restart spends
+//! an attempt of all of them:
+//!
+//! - A partition is *held back* after a run of failing records, until one of them finishes.
+//! - Each record that begins to fail lowers the number of untried ones that may be acquired, and each success raises it. An outage
+//!   of everything thus holds one set of calls, and one more record of each partition.
+
+mod census;
+
+use std::time::Duration;
+
+use kafka_types::TopicPartition;
+use slab::Slab;
+
+use self::census::{Census, Counted};
+use super::breaker::Breaker;
+use super::partition::Partition;
+use super::route::Route;
+use super::{Outcome, RouteId, Scheduler, Wait};
+use crate::budget::Budget;
+use crate::queue::{Batch, Job};
+
+/// The shortest run of failing records that holds a partition back while others succeed.
+const RUN: usize = 8;
+
+/// The failing records that one success makes up for.
+const GROWTH: usize = 4;
+
+/// A partition is slow if its calls take this long, and [`SLOW_FACTOR`] times as long as another partition's.
+const SLOW_CALL: Duration = Duration::from_millis(100);
+const SLOW_FACTOR: u32 = 4;
+
+/// The unfinished records, of one partition or of all, that were in a failed call.
+#[derive(Debug, Clone, Copy, Default)]
+struct Failing {
+    records: usize,
+    /// Those that no success has made up for.
+    run: usize,
+}
+
+impl Failing {
+    const fn add(&mut self) {
+        (self.records, self.run) = (self.records + 1, self.run + 1);
+    }
+
+    fn remove(&mut self) {
+        self.records -= 1;
+        self.run = self.run.min(self.records);
+    }
+}
+
+/// What a share group's calls have shown, in all partitions together. Reading a log spends no delivery attempts, so it needs none.
+#[derive(Debug, Default)]
+pub(super) struct Acquisition {
+    failing: Failing,
+    latest_outcome: Option<Outcome>,
+    census: Census,
+}
+
+/// What a share group knows about the records of one partition.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Acquired {
+    failing: Failing,
+    /// The running records that are not failing.
+    on_trial: usize,
+    counted: Counted,
+}
+
+impl Acquired {
+    pub(super) fn call_started<T>(&mut self, batch: &Batch<T>) {
+        self.on_trial += batch.jobs().filter(|job| !job.is_failing).count();
+    }
+}
+
+impl<T> Partition<T> {
+    /// The records that wait for their first call.
+    const fn untried(&self) -> usize {
+        self.jobs - self.acquired.failing.records - self.acquired.on_trial
+    }
+
+    /// Whether the partition's untried records wait for something other than a slot. Its due retries start before them, so after an
+    /// outage they can wait for many calls, in which another partition's records would have had their turn.
+    fn waits_apart(&self, route: &Route) -> bool {
+        self.wait == Some(Wait::SideWrites)
+            || self.has_failed_writes()
+            || self.due_retries() >= route.capacity()
+    }
+
+    /// The failing records that wait for a slot.
+    fn due_retries(&self) -> usize {
+        self.queue.len().saturating_sub(self.untried())
+    }
+}
+
+/// The partitions whose calls take much longer than another's. With equal turns at the broker, they would collect nearly all slots.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct SlowPartitions {
+    /// Their names.
+    pub names: Vec<TopicPartition>,
+    /// The records that they may add before they have half of the slots.
+    pub room: usize,
+}
+
+/// The run of failing records, in all partitions together, that suggests an outage of everything.
+fn tolerance(route: &Route) -> usize {
+    route.capacity().max(RUN)
+}
+
+impl Acquisition {
+    /// The untried records that the recent failures allow.
+    fn window<T: 'static>(&self, route: &Route) -> usize {
+        let (failing, latest_outcome) = (self.failing, self.latest_outcome);
+        let is_store_down =
+            latest_outcome.is_some_and(|outcome| route.dispatch::<T>().stops_all(outcome));
+        // One record can make a whole batch fail, so only a reported outage leaves the others less than half of one.
+        let least = match latest_outcome {
+            Some(Outcome::Outage | Outcome::Unavailable) => 1,
+            _ => route.batch_size.div_ceil(2),
+        };
+        match failing.run {
+            // A shutdown would release them unwritten. An open breaker may be wrong, which only another record can show.
+            _ if is_store_down && failing.records > 0 => {
+                route.breaker.as_ref().is_some_and(Breaker::is_open).into()
+            }
+            0 => usize::MAX,
+            run => tolerance(route).saturating_sub(run).max(least),
+        }
+    }
+
+    pub(super) fn slow_partitions<T>(
+        &self,
+        partitions: &Slab<Partition<T>>,
+        route: &Route,
+    ) -> Option<SlowPartitions> {
+        let fastest = self.census.shortest_call_time()?;
+        let limit = SLOW_CALL.max(fastest.saturating_mul(SLOW_FACTOR));
+        let slow = || self.census.slower_than(limit).map(|id| &partitions[id]);
+        let names = Vec::from_iter(slow().map(|found| found.name.clone()));
+        let half = route.concurrency().div_ceil(2);
+        let slots = half.saturating_sub(slow().map(|found| found.running).sum());
+        let room = (slots.saturating_mul(route.batch_size))
+            .saturating_sub(slow().map(Partition::untried).sum());
+        (!names.is_empty()).then_some(SlowPartitions { names, room })
+    }
+
+    pub(super) fn holds_back<T>(
+        &self,
+        partition: &Partition<T>,
+        partitions: usize,
+        route: &Route,
+        budget: &Budget,
+    ) -> bool {
+        let failing = partition.acquired.failing;
+        let longest_run = match self.failing.run >= tolerance(route) {
+            true => 1,
+            false => RUN.max(route.capacity() / partitions),
+        };
+        // The shares make up one half of the memory, so records that may stay for long must not exceed the other.
+        let is_hoarding = (failing.records > 0 || partition.detached_bytes > 0)
+            && partition.bytes >= budget.share()
+            && budget.used() >= budget.limit() / 2;
+        failing.run >= longest_run
+            || is_hoarding
+            || (failing.records > 0 && partition.is_store_down())
+            || (partition.untried() > 0 && partition.waits_apart(route))
+    }
+
+    pub(super) fn call_ended<T>(
+        &mut self,
+        acquired: &mut Acquired,
+        route: &Route,
+        batch: &mut Batch<T>,
+        outcome: Outcome,
+    ) {
+        if outcome != Outcome::GivenUp {
+            self.latest_outcome = Some(outcome);
+        }
+        if outcome == Outcome::Succeeded {
+            acquired.failing.run = 0;
+            let run = self.failing.run.min(tolerance(route));
+            self.failing.run = run.saturating_sub(GROWTH * batch.len());
+        }
+        for job in batch.jobs_mut().filter(|job| !job.is_failing) {
+            acquired.on_trial -= 1;
+            if !outcome.is_finish() {
+                job.is_failing = true;
+                acquired.failing.add();
+                self.failing.add();
+            }
+        }
+    }
+
+    pub(super) fn removed<T>(&mut self, acquired: &mut Acquired, job: &Job<T>) {
+        if job.is_failing {
+            acquired.failing.remove();
+            self.failing.remove();
+        }
+    }
+
+    pub(super) fn changed<T>(&mut self, id: usize, partition: &mut Partition<T>) {
+        self.census.refresh(id, partition);
+    }
+
+    pub(super) fn revoked<T>(&mut self, remaining: &Slab<Partition<T>>) {
+        self.census.retain(|id| remaining.contains(id));
+    }
+}
+
+/// A share group has one route.
+impl<T> Scheduler<T> {
+    /// How many more records of a share group could start at once, or as soon as a retry has ended.
+    pub fn vacancies(&self) -> usize {
+        let (route, acquisition) = (&self.routes[RouteId::ONLY.0], self.acquisition.as_ref());
+        let batch_size = route.batch_size;
+        let (mut on_trial, mut waiting, mut apart, mut due_retries) = (0, 0, 0, 0);
+        for partition in acquisition
+            .into_iter()
+            .flat_map(|own| own.census.occupied(&self.partitions))
+        {
+            on_trial += partition.acquired.on_trial;
+            due_retries += partition.due_retries();
+            match partition.waits_apart(route) {
+                true => apart += partition.untried(),
+                false => waiting += partition.untried(),
+            }
+        }
+        // A due retry takes a free slot at once, so the others would never be acquired if it counted in full.
+        let first_calls = route.running.min(on_trial);
+        let retries = (route.running - first_calls + due_retries).min(route.concurrency() / 2);
+        let slots = route.concurrency().saturating_sub(first_calls + retries);
+        let calls = slots.min(self.calls_for_untried(route, due_retries));
+        let room =
+            (calls.saturating_mul(batch_size)).saturating_sub(apart.min(route.capacity() / 2));
+        let running = on_trial.min(route.running.saturating_mul(batch_size));
+        let window = acquisition.map_or(usize::MAX, |own| own.window::<T>(route));
+        (room.min(window.saturating_sub(running))).saturating_sub(waiting)
+    }
+
+    /// The vacancies of a stream that waits for an item. Its real concurrency is unknown, so this at most doubles what it runs.
+    pub fn stream_vacancies(&self) -> usize {
+        let route = &self.routes[RouteId::ONLY.0];
+        if route.turns.is_empty() {
+            self.vacancies().min(route.running.max(1))
+        } else {
+            0
+        }
+    }
+
+    /// The partitions of which a share group must acquire no records for now.
+    pub fn held_back(&self) -> impl Iterator<Item = &TopicPartition> {
+        let partitions = self
+            .acquisition
+            .iter()
+            .flat_map(|own| own.census.occupied(&self.partitions));
+        partitions.filter_map(|partition| self.is_held_back(partition).then_some(&partition.name))
+    }
+
+    /// The partitions that should have more than half of the slots only while the others have no records.
+    pub fn slow_partitions(&self) -> Option<SlowPartitions> {
+        self.routes[RouteId::ONLY.0]
+            .dispatch::<T>()
+            .slow_partitions(self)
+    }
+
+    /// Whether every unfinished record of a share group's partition has been in a call that failed.
+    pub fn is_only_retrying(&self, name: &TopicPartition) -> bool {
+        (self.get(name)).is_none_or(|found| found.jobs == found.acquired.failing.records)
+    }
+
+    pub(super) fn is_held_back(&self, partition: &Partition<T>) -> bool {
+        let route = &self.routes[partition.route.0];
+        self.acquisition.as_ref().is_some_and(|own| {
+            own.holds_back(partition, self.partitions.len(), route, &self.budget)
+        })
+    }
+
+    /// Due retries use up a rate limit as soon as it reopens, so untried records compete with them for up to half of it.
+    fn calls_for_untried(&self, route: &Route, due_retries: usize) -> usize {
+        let limiters = route.limiter.iter().chain(&self.limiter);
+        let half = limiters.map(|limiter| limiter.rate.calls.div_ceil(2)).min();
+        match half.filter(|_| !route.is_stopped()) {
+            Some(half) => (self.allowed_calls(route)).max(due_retries.min(half as usize)),
+            None => self.allowed_calls(route),
+        }
+    }
+}
