@@ -73,7 +73,7 @@
 //! | What still starts before a partition is handed back? | [`Drain`] | `scheduler/drain.rs` |
 //! | When does a record with outputs finish, without transactions? | `Outbox` | `scheduler/outbox.rs`, `scheduler/side_writes.rs` |
 //! | What may be committed? | [`Tracker`] | `tracker.rs`, `commit_metadata.rs` |
-//! | What does a transaction take, and what follows its abort? | [`Planner`] | `planner.rs`, `scheduler/selection.rs`, `scheduler/gates.rs` |
+//! | What does a transaction take, and what follows its abort? | [`Planner`] | `planner.rs`, `scheduler/staging/selection.rs`, `scheduler/staging/gates.rs` |
 //!
 //! A delay belongs to the smallest thing that caused it. A backoff holds one key, slow outputs one partition, an outage one topic and
 //! [`Control::Pause`] one route. A *route* is a set of topics with one handler, and its *slots* are the calls that may run at once.

@@ -17,7 +17,6 @@ mod delay;
 mod dispatch;
 mod drain;
 mod ends;
-mod gates;
 #[cfg(test)]
 pub(crate) mod invariants;
 mod outage;
@@ -29,7 +28,6 @@ mod report;
 mod retries;
 mod rounds;
 mod route;
-mod selection;
 mod side_writes;
 mod sink;
 mod solo;
@@ -61,7 +59,6 @@ pub use self::delay::{Due, LogId, LogView};
 use self::drain::{Closing, Life};
 pub use self::drain::{Drain, Stop};
 pub use self::ends::{Cut, Lookup, Progress};
-use self::gates::{Gate, Gates};
 use self::outage::Topic;
 pub use self::outbox::Outbox;
 use self::partition::Partition;
@@ -74,9 +71,9 @@ use self::retries::Backoffs;
 use self::rounds::Backlog;
 use self::route::Route;
 pub use self::route::{Control, MAX_ROUTES, RouteId, RouteLimits, RouteSet};
-pub use self::selection::Selection;
 pub use self::sink::{Chain, RecordResult, Remains, WriteLimits};
-pub use self::staging::{Staged, output_bytes};
+use self::staging::Staging;
+pub use self::staging::{Selection, Staged, output_bytes};
 use self::turns::Turn;
 pub use self::verdict::{Fault, Mark, Next, Verdict};
 pub use self::wait::{Intent, Wait};
@@ -169,7 +166,7 @@ pub struct Scheduler<T: 'static> {
     clocks: Option<(Instant, WallTime)>,
     jitter: Jitter,
     budget: Budget,
-    gates: Gates,
+    staging: Staging,
     overdraft: Option<Overdraft>,
     /// The partitions to pause (`true`) and to resume (`false`).
     pauses: Vec<(TopicPartition, bool)>,
@@ -179,10 +176,6 @@ pub struct Scheduler<T: 'static> {
     running_records: usize,
     acquisition: Option<Acquisition>,
     handler_time: HandlerTime,
-    /// The bytes that were staged since the latest transaction began.
-    staged_bytes: u64,
-    /// Since the latest transaction began, staged records have kept a partition from starting or taking others.
-    is_waiting_for_commit: bool,
     is_intake_due: bool,
     is_suspended: bool,
     /// No more records will come, so no sink waits for its batch to fill.
@@ -228,7 +221,7 @@ impl<T> Scheduler<T> {
             clocks: None,
             jitter,
             budget: Budget::new(limits.bytes, &[]),
-            gates: Gates::default(),
+            staging: Staging::default(),
             overdraft: None,
             pauses: Vec::new(),
             sequence: 0,
@@ -236,8 +229,6 @@ impl<T> Scheduler<T> {
             running_records: 0,
             acquisition: (limits.source == Source::ShareGroup).then(Acquisition::default),
             handler_time: HandlerTime::default(),
-            staged_bytes: 0,
-            is_waiting_for_commit: false,
             is_intake_due: false,
             is_suspended: false,
             is_flushing: false,
@@ -569,14 +560,11 @@ impl<T> Scheduler<T> {
             self.visits += 1;
         }
         let is_exempt = self.holds_overdraft(id);
-        self.refresh_gate(id);
+        if self.staging.concerns(&self.partitions[id]) {
+            self.refresh_gate(id);
+        }
         if let Some(acquisition) = &mut self.acquisition {
             acquisition.changed(id, &mut self.partitions[id]);
-        }
-        if self.staged_bytes > 0 {
-            let partition = &self.partitions[id];
-            self.is_waiting_for_commit |=
-                partition.gate != Gate::Open || (partition.stage.count() > 0 && self.is_full(id));
         }
         let partition = &mut self.partitions[id];
         let fresh = partition.startable_fresh(is_exempt);

@@ -131,7 +131,11 @@ impl<T> Scheduler<T> {
         };
         let held = self.partitions[id]
             .bytes
-            .saturating_add(self.promised_bytes(id));
+            .saturating_add(self.staging.promised_bytes(
+                &self.partitions[id],
+                self.route_of(id),
+                &self.budget,
+            ));
         (self.budget.reserved(held), pool)
     }
 
@@ -149,7 +153,7 @@ impl<T> Scheduler<T> {
         };
         if partition.jobs + partition.stage.count() < needed {
             0
-        } else if partition.detached > 0 || self.gates.has_outputs() {
+        } else if partition.detached > 0 || self.staging.has_outputs() {
             self.budget.pool() / 2
         } else {
             self.budget.pool() / 8

@@ -10,11 +10,10 @@ use super::admission::Deferred;
 use super::delay::Delay;
 use super::drain::Closing;
 use super::ends::End;
-use super::gates::{Debt, Gate};
 use super::outage::Brake;
 use super::rounds::Backlog;
 use super::sink::Writer;
-use super::staging::Stage;
+use super::staging::{Gate, Stage};
 use super::turns::Stint;
 use super::work::Purpose;
 use super::{Limits, RouteId, Wait};
@@ -63,7 +62,6 @@ pub(super) struct Partition<T> {
     /// Why none of its records is ready.
     pub(super) wait: Option<Wait>,
     pub(super) gate: Gate,
-    pub(super) debt: Debt,
     /// It has a turn or a running call.
     pub(super) is_active: bool,
     /// The records that it contributes to `Route::fresh`.
@@ -124,7 +122,6 @@ impl<T> Partition<T> {
             wait: Some(Wait::Closed),
             closing: None,
             gate: Gate::Open,
-            debt: Debt::None,
             is_active: false,
             counted_fresh: 0,
             writer: Writer::default(),

@@ -120,7 +120,7 @@ impl<T> Scheduler<T> {
             let is_held_back = found.metadata_room(&self.limits) == 0
                 && found.is_reading()
                 && found.wait.is_some();
-            is_held_back || found.stage.is_metadata_full && found.stage.count() > 0
+            is_held_back || found.stage.waits_for_metadata()
         })
     }
 

@@ -1,8 +1,11 @@
 //! Holds finished records with their outputs until a transaction has committed them.
 //!
 //! A *staged* record has released its key and its slot, but is still unfinished for the tracker, and still counts against the budget.
-//! The records of a key are staged in offset order, and a [selection](super::selection) keeps that order. Staging survives an abort, so
+//! The records of a key are staged in offset order, and a [selection] keeps that order. Staging survives an abort, so
 //! no handler has to run again.
+
+mod gates;
+mod selection;
 
 use std::collections::BTreeSet;
 use std::time::Instant;
@@ -11,9 +14,12 @@ use kafka_types::TopicPartition;
 use producer_actor::{Message, Packer};
 use smallvec::SmallVec;
 
-use super::changes::SWEPT;
+use self::gates::Debt;
+pub(super) use self::gates::Gate;
+pub use self::selection::Selection;
+use super::changes::{List, SWEPT};
 use super::partition::Partition;
-use super::{Finish, Outcome, Scheduler, Selection, Work};
+use super::{Finish, Outcome, RouteId, Scheduler, Work};
 use crate::queue::{Batch, Job, OrderKey};
 use crate::sorted::SortedMap;
 use crate::tracker::{Receipt, Tracker};
@@ -83,34 +89,58 @@ impl<T> Staged<T> {
     }
 }
 
+/// The staged records of all partitions together, on which each partition's [`Gate`] depends.
+#[derive(Debug, Default)]
+pub(super) struct Staging {
+    /// The most bytes that staging a record has added since a transaction last left room. It is 0 without transactions.
+    largest: u64,
+    /// The partitions with [`Debt::Repaying`].
+    repaying: usize,
+    /// The partitions with [`Debt::Held`].
+    held: usize,
+    /// The bytes that were staged since the latest transaction began.
+    new_bytes: u64,
+    /// Since the latest transaction began, staged records have kept a partition from starting or taking others.
+    is_waiting_for_commit: bool,
+}
+
+impl Staging {
+    /// Whether records have been staged lately.
+    pub(super) const fn has_outputs(&self) -> bool {
+        self.largest > 0
+    }
+}
+
 /// One partition's staged records.
 #[derive(Debug)]
 pub(super) struct Stage<T> {
     /// By offset. Those of the open transaction are in its [`Selection`] instead.
     records: SortedMap<i64, Staged<T>>,
     /// The offsets in the open transaction, ascending.
-    pub(super) selected: Vec<i64>,
+    selected: Vec<i64>,
     /// Including those in the open transaction.
     count: usize,
     /// The memory of those records.
     bytes: u64,
     /// The lowest record that is not staged, if the latest selection could take none of those before it. The first failure time of
     /// that record can displace a range from full commit metadata.
-    pub(super) awaited: Option<i64>,
+    awaited: Option<i64>,
     /// The latest selection could not take every record that has overtaken an unfinished one.
-    pub(super) is_sequential: bool,
+    is_sequential: bool,
     /// The commit metadata could not list all records of the latest selection.
-    pub(super) is_metadata_full: bool,
+    is_metadata_full: bool,
     /// The lowest record that the latest selection has left for a retry.
-    pub(super) held: Option<i64>,
+    held: Option<i64>,
     /// The most bytes that staging one of its recent records has added; 0 before the first.
-    pub(super) usual_bytes: u64,
+    usual_bytes: u64,
     /// The partition continues from an earlier run's commit, and has committed no record since.
-    pub(super) is_resumed: bool,
+    is_resumed: bool,
     /// These records have left the stage to be given up. Later records wait until they are back.
     rejected: BTreeSet<i64>,
     /// Each transaction starts a new one, so that its commit frees whole buffers.
-    pub(super) packer: Packer,
+    packer: Packer,
+    /// How [`Staging`] has counted the partition.
+    debt: Debt,
 }
 
 impl<T> Default for Stage<T> {
@@ -128,6 +158,7 @@ impl<T> Default for Stage<T> {
             is_resumed: false,
             rejected: BTreeSet::new(),
             packer: Packer::default(),
+            debt: Debt::None,
         }
     }
 }
@@ -135,6 +166,10 @@ impl<T> Default for Stage<T> {
 impl<T> Stage<T> {
     pub(super) const fn count(&self) -> usize {
         self.count
+    }
+
+    pub(super) const fn waits_for_metadata(&self) -> bool {
+        self.is_metadata_full && self.count > 0
     }
 
     pub(super) fn contains(&self, offset: i64) -> bool {
@@ -221,7 +256,7 @@ impl<T> Scheduler<T> {
             + overdraft.map_or(0, |record| record.bytes)
             + output_bytes(outputs).max(INLINE_OUTPUT);
         let added = bytes - work.first.bytes;
-        self.gates.staged(added);
+        self.staging.largest = self.staging.largest.max(added);
         self.end_call(&mut work.call, how.outcome(), now);
         let (call, mut job) = (work.call, work.first);
         self.end_part(id, 1, &call, now);
@@ -233,7 +268,7 @@ impl<T> Scheduler<T> {
         (job.bytes, job.holds_key) = (bytes, false);
         let (partition, offset) = (&mut self.partitions[id], job.receipt.offset);
         self.budget.charge(&mut partition.bytes, bytes);
-        self.staged_bytes += bytes;
+        self.staging.new_bytes += bytes;
         partition.advance(offset, now);
         let stage = &mut partition.stage;
         stage.count += 1;
@@ -259,14 +294,47 @@ impl<T> Scheduler<T> {
         self.refresh(id);
     }
 
+    #[inline(never)]
+    pub(super) fn refresh_gate(&mut self, id: usize) {
+        let partition = &mut self.partitions[id];
+        let route = &self.routes[partition.route.0];
+        self.staging.update_gate(partition, route, &self.budget);
+        let (is_open, has_staged) = (partition.gate == Gate::Open, partition.stage.count > 0);
+        // Another partition's commit can open the gate.
+        if !is_open {
+            self.changes.add_to(List::Review, id);
+        }
+        if self.staging.new_bytes > 0 {
+            self.staging.is_waiting_for_commit |= !is_open || (has_staged && self.is_full(id));
+        }
+    }
+
+    /// Updates the gate of the partition whose turn it is, which the outputs of another may have closed since its last change. Doing
+    /// that for all partitions at once would cost each call in proportion to their number.
+    pub(super) fn check_next_gate(&mut self, route: RouteId) {
+        while self.staging.has_outputs()
+            && let Some(id) = self.routes[route.0]
+                .turns
+                .first()
+                .map(|turn| turn.partition)
+            && self.partitions[id].gate
+                != self
+                    .staging
+                    .gate(&self.partitions[id], &self.routes[route.0], &self.budget)
+        {
+            self.derive(id);
+        }
+    }
+
     /// Whether so much has been staged since the last transaction began that the next should not wait for its interval.
     pub const fn is_commit_urgent(&self) -> bool {
-        self.staged_bytes >= self.limits.bytes / EARLY_COMMIT || self.is_waiting_for_commit
+        self.staging.new_bytes >= self.limits.bytes / EARLY_COMMIT
+            || self.staging.is_waiting_for_commit
     }
 
     /// Counts the staged bytes from zero, for [`is_commit_urgent`](Self::is_commit_urgent).
     pub(crate) const fn begin_transaction(&mut self) {
-        (self.staged_bytes, self.is_waiting_for_commit) = (0, false);
+        (self.staging.new_bytes, self.staging.is_waiting_for_commit) = (0, false);
     }
 
     /// Whether the selection's partition has been assigned without interruption since.
@@ -383,7 +451,12 @@ impl<T> Scheduler<T> {
             Some(tracker) => {
                 (stage.rejected).retain(|offset| tracker.received_at(*offset).is_some())
             }
-            None => *stage = Stage::default(),
+            None => {
+                *stage = Stage {
+                    debt: stage.debt,
+                    ..Stage::default()
+                }
+            }
         }
     }
 
@@ -406,7 +479,15 @@ impl<T> Scheduler<T> {
 
     /// The pool may have room again for partitions that were not in the transaction.
     pub fn end_transaction(&mut self) {
-        self.relax_gates();
+        // The size of earlier outputs is forgotten, unless outputs still fill the memory.
+        if self.budget.pool_free() > 0
+            || self
+                .partitions
+                .iter()
+                .all(|(_, partition)| partition.stage.count == 0)
+        {
+            self.staging.largest = 0;
+        }
         let ids = match self.size() <= SWEPT {
             true => self.all(),
             false => self.unsettled(),

@@ -15,9 +15,9 @@ use std::time::Instant;
 
 use kafka_types::TopicPartition;
 
-use super::gates::Gate;
 use super::partition::Partition;
 use super::route::Route;
+use super::staging::Gate;
 use super::{RouteId, RouteSet, Scheduler};
 
 /// The reason why a partition's next call does not start.

@@ -11,10 +11,10 @@ use std::collections::BTreeSet;
 use kafka_types::TopicPartition;
 use producer_actor::Packer;
 
-use super::Scheduler;
-use super::staging::{Stage, Staged};
-use super::work::Owner;
+use super::{Stage, Staged};
 use crate::planner::{Choice, Cutoff, Planner};
+use crate::scheduler::Scheduler;
+use crate::scheduler::work::Owner;
 use crate::tracker::Checkpoint;
 
 /// The records of one partition in a transaction. It must be passed back to the scheduler.

@@ -1,0 +1,182 @@
+//! Decides which records may start while staged outputs fill the memory.
+//!
+//! The size of a record's outputs is known only when its call returns. Calls therefore start freely while the pool has room, and those
+//! that are running may overdraw it. From then on, a partition starts a call only if its own share has room for the outputs.
+//!
+//! That alone could deadlock, because staged records may wait for an earlier one: with `exactly_once_in_order`, or if the commit
+//! metadata cannot list them. The one record that a commit [needs](super::Stage::needed) may therefore start without room,
+//! but only while no commit is about to free memory of the pool. Each of many partitions would otherwise add its own outputs.
+//!
+//! Outputs that wait for an unavailable partition or a slow broker must not stop the partitions that need neither. The exemption
+//! therefore continues beside them, and a partition with smaller outputs is judged by its own. Both end when the pool is overdrawn by
+//! the outputs of `concurrency` calls, so that the running calls can at most double that.
+//!
+//! Outputs that have overtaken many records keep the memory for many transactions, each of which would have only the needed record.
+//! Within the same bound, a few records [after it](super::Stage::next_in_line) may therefore start too, one at a time.
+
+use super::Staging;
+use crate::budget::Budget;
+use crate::scheduler::partition::Partition;
+use crate::scheduler::route::Route;
+use crate::tracker::Receipt;
+
+/// The most records that start without room before the first of them has committed. It bounds the search for the next one.
+const MAX_REACH: usize = 32;
+
+/// Which of a partition's records may start.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::scheduler) enum Gate {
+    Open,
+    /// Only the exempt record, which is the first fresh one.
+    OldestFresh,
+    /// Only the exempt record, which waits for its retry.
+    OldestRetry,
+    Closed,
+}
+
+/// Whether a partition holds more than its share, and what will free that memory.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Debt {
+    /// It is within its share, or its outputs wait for a handler.
+    None,
+    /// It can commit.
+    Repaying,
+    /// Its outputs wait for the retry of a transaction.
+    Held,
+}
+
+impl<T> Partition<T> {
+    /// A record that a rewind has made stale counts too, because it may hold the needed record's key. Its outputs are not staged.
+    fn is_needed(&self, receipt: Receipt) -> bool {
+        self.assigned.tracker.as_ref().is_some_and(|tracker| {
+            !tracker.is_unfinished(receipt) || self.stage.needed(tracker) == Some(receipt.offset)
+        })
+    }
+
+    fn can_commit(&self) -> bool {
+        self.stage.count() > 0
+            && (self.assigned.tracker.as_ref())
+                .is_some_and(|tracker| self.stage.can_commit(tracker))
+    }
+
+    /// An outage's probes prefer the retries that have failed least often, so they would reach the needed record last.
+    fn release_needed_retry(&mut self) {
+        let Some(mut brake) = self.brake.take() else {
+            return;
+        };
+        if let Some(batch) = brake.take_retry_if(|batch| self.is_needed(batch.first.receipt)) {
+            self.queue.push_retry(batch);
+        }
+        self.brake = Some(brake);
+    }
+}
+
+impl Staging {
+    /// The bytes to expect from one call, if they must fit into its partition's share.
+    #[inline]
+    fn expected_bytes<T>(
+        &self,
+        partition: &Partition<T>,
+        route: &Route,
+        budget: &Budget,
+    ) -> Option<u64> {
+        (self.has_outputs() && budget.pool_free() == 0).then(|| {
+            let is_bystander = self.repaying + self.held > 0 && self.may_overdraw(route, budget);
+            match partition.stage.usual_bytes {
+                own @ 1.. if is_bystander => own.min(self.largest),
+                _ => self.largest,
+            }
+        })
+    }
+
+    /// Whether the pool is overdrawn by less than the outputs of `concurrency` calls. A lower adaptive limit does not undo what the
+    /// earlier calls have overdrawn, and must not close the gates of all partitions.
+    fn may_overdraw(&self, route: &Route, budget: &Budget) -> bool {
+        budget.pool_overdrawn() < self.largest.saturating_mul(route.peak_concurrency() as u64)
+    }
+
+    /// Whether a needed record may start without room.
+    fn allows_exemption(&self, route: &Route, budget: &Budget) -> bool {
+        self.repaying == 0 && (self.held == 0 || self.may_overdraw(route, budget))
+    }
+
+    /// The part of a partition's share that its running calls will fill.
+    #[inline]
+    pub(in crate::scheduler) fn promised_bytes<T>(
+        &self,
+        partition: &Partition<T>,
+        route: &Route,
+        budget: &Budget,
+    ) -> u64 {
+        self.expected_bytes(partition, route, budget)
+            .map_or(0, |bytes| bytes.saturating_mul(partition.running as u64))
+    }
+
+    pub(super) fn gate<T>(&self, partition: &Partition<T>, route: &Route, budget: &Budget) -> Gate {
+        let has_room = |bytes: u64| {
+            budget.reserved(partition.bytes) >= bytes.saturating_mul(partition.running as u64 + 1)
+        };
+        if self
+            .expected_bytes(partition, route, budget)
+            .is_none_or(has_room)
+        {
+            return Gate::Open;
+        }
+        let tracker = partition
+            .assigned
+            .tracker
+            .as_ref()
+            .filter(|_| self.may_overdraw(route, budget));
+        let reach = (route.concurrency() / 2).min(MAX_REACH);
+        let next = tracker.and_then(|tracker| partition.stage.next_in_line(tracker, reach));
+        let is_exempt = |receipt: Receipt| {
+            next == Some(receipt.offset)
+                || (self.allows_exemption(route, budget) && partition.is_needed(receipt))
+        };
+        if (partition.queue.first_fresh()).is_some_and(|job| is_exempt(job.receipt)) {
+            Gate::OldestFresh
+        } else if partition.queue.oldest_retry().is_some_and(is_exempt) {
+            Gate::OldestRetry
+        } else {
+            Gate::Closed
+        }
+    }
+
+    /// Without transactions nothing is ever staged, and every call checks this several times.
+    #[inline]
+    pub(in crate::scheduler) fn concerns<T>(
+        &self,
+        Partition { stage, gate, .. }: &Partition<T>,
+    ) -> bool {
+        self.has_outputs()
+            || stage.count > 0
+            || stage.held.is_some()
+            || (*gate, stage.debt) != (Gate::Open, Debt::None)
+    }
+
+    pub(super) fn update_gate<T>(
+        &mut self,
+        partition: &mut Partition<T>,
+        route: &Route,
+        budget: &Budget,
+    ) {
+        let new = match partition.bytes > budget.share() {
+            true if partition.can_commit() => Debt::Repaying,
+            true if partition.stage.held.is_some() => Debt::Held,
+            _ => Debt::None,
+        };
+        let old = std::mem::replace(&mut partition.stage.debt, new);
+        for (count, debt) in [
+            (&mut self.repaying, Debt::Repaying),
+            (&mut self.held, Debt::Held),
+        ] {
+            *count = *count + usize::from(new == debt) - usize::from(old == debt);
+        }
+        if self.gate(partition, route, budget) == Gate::Closed
+            && self.allows_exemption(route, budget)
+        {
+            partition.release_needed_retry();
+        }
+        partition.gate = self.gate(partition, route, budget);
+    }
+}
