@@ -114,22 +114,30 @@ pub mod share;
 #[cfg(feature = "test-util")]
 pub mod testing;
 
-mod backlog;
+// The entry points of the poll loop and the streams.
 mod builder;
 mod consumer;
-mod decode;
 mod error;
-mod facade;
-mod group;
 mod handle;
-mod metrics;
+mod streams;
+
+// The path of the records.
+mod decode;
+mod facade;
 mod reader;
 mod records;
+
+// The lifecycle.
+mod group;
 mod signal;
 mod start;
+
+// Monitoring.
+mod backlog;
+mod metrics;
 mod status;
-mod streams;
 mod telemetry;
+mod wall_clock;
 
 pub use actix_rt::ArbiterHandle;
 pub use buffer_actor::messages::NoPosition;

@@ -3,6 +3,7 @@
 pub(crate) mod application;
 #[cfg(feature = "metrics")]
 mod export;
+pub(crate) mod handlers;
 pub(crate) mod network;
 #[cfg(any(feature = "inspector", feature = "metrics"))]
 pub(crate) mod processor;

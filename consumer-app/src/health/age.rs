@@ -5,7 +5,7 @@ use std::sync::Arc;
 use buffer_actor::{PartitionState, ReadLimit};
 
 use super::{Handlers, Registry};
-use crate::processor::wall_clock;
+use crate::wall_clock;
 
 /// Measures the age of each partition's next unprocessed record at one time.
 pub(crate) struct Ages {

@@ -12,7 +12,7 @@ use super::reports::{GRACE, HandlerReport, Reports, STALL, TransactionWait};
 use super::snapshot::millis;
 use super::{Problem, ProblemKind};
 use crate::error::abridged;
-use crate::processor::{RouteMetrics, TransactionMetrics};
+use crate::metrics::handlers::{RouteMetrics, TransactionMetrics};
 
 /// The number of routes that one problem names.
 const ROUTES_SHOWN: usize = 10;

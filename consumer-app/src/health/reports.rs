@@ -22,7 +22,7 @@ use super::catch_up::{CatchUp, Progress};
 use super::standstill::Standstills;
 use crate::backlog::SharedBacklog;
 use crate::facade::read_limit;
-use crate::processor::ProcessorMetrics;
+use crate::metrics::handlers::ProcessorMetrics;
 use crate::status::Mode;
 use crate::streams::Stuck;
 use crate::{ConsumerHandle, Result};

@@ -1,4 +1,4 @@
-//! The values that all other folders share: settings, records, errors and metrics.
+//! The values that all other folders share: settings, records and errors.
 
 pub(crate) mod assignment;
 pub(crate) mod dead_letter;
@@ -7,8 +7,6 @@ pub(crate) mod delivery;
 pub(crate) mod delivery_builder;
 pub(crate) mod error;
 pub(crate) mod metadata;
-pub(crate) mod metrics;
 pub(crate) mod output;
 pub(crate) mod settings;
 pub(crate) mod topics;
-pub(crate) mod wall_clock;

@@ -94,3 +94,14 @@ fn the_processors_folders_use_only_lower_folders() {
         }
     }
 }
+
+#[test]
+fn the_consumer_and_its_monitoring_do_not_use_the_processor() {
+    for module in [
+        "builder", "consumer", "handle", "health", "metrics", "reader",
+    ] {
+        for line in code_of(&processor().with_file_name(module)) {
+            assert!(!line.contains("crate::processor"), "{module}: {line}");
+        }
+    }
+}

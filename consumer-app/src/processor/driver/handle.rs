@@ -6,7 +6,7 @@ use tokio::sync::watch;
 
 use super::control::EarlyControls;
 use crate::ConsumerHandle;
-use crate::processor::model::metrics::ProcessorMetrics;
+use crate::metrics::handlers::ProcessorMetrics;
 use crate::processor::shared::Shared;
 
 /// Observes and controls a processor; see [`Processor::handle`](crate::processor::Processor::handle). Cheap to clone.

@@ -15,7 +15,7 @@ use tracing::{info, warn};
 use super::given_up::Outcomes;
 use crate::TopicPartition;
 use crate::health::{Bounds, GivenUp, HandlerReport, Handlers, Unfinished};
-use crate::processor::model::metrics::ProcessorMetrics;
+use crate::metrics::handlers::ProcessorMetrics;
 use crate::processor::model::settings::Order;
 use crate::processor::shared::Shared;
 

@@ -13,9 +13,9 @@ use super::dead_letter::Destination;
 use super::metadata::{FullMetadata, MetadataSettings};
 use super::output::UnwritableTopic;
 use super::topics::Topics;
-use super::wall_clock;
 use crate::handle::topics::is_topic_name;
 use crate::producer::Writes;
+use crate::wall_clock;
 
 /// Longer durations are shortened to this, so that deadlines cannot overflow.
 pub(crate) const FOREVER: Duration = Duration::from_secs(365 * 24 * 60 * 60);

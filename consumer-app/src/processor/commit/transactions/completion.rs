@@ -11,10 +11,10 @@ use producer_actor::Message;
 use tokio::time::Instant;
 
 use super::rebalances;
+use crate::metrics::handlers::TransactionMetrics;
 use crate::processor::commit::{Commits, LastCommit, Restored, Stored, read_stored};
 use crate::processor::model::delivery::Received;
 use crate::processor::model::error::ProcessorError;
-use crate::processor::model::metrics::TransactionMetrics;
 use crate::processor::model::settings::CLOSE_TIMEOUT;
 use crate::processor::shared::completion::{Completion, Outputs};
 use crate::processor::shared::{Shared, State};
