@@ -130,13 +130,13 @@ pub(in crate::matrix) async fn remedy(stage: &Stage) {
         stage.is_operator_waiting.set(false);
         stage.read_logs().await;
         let history = &mut *world.history();
-        let record = match lettered_predecessor(history, record, called) {
-            Some(predecessor) if remedy == Remedy::DeadLetter => {
+        let record = match lettered_namesake(history, record, called) {
+            Some(namesake) if remedy == Remedy::DeadLetter => {
                 if history.records[record].effects.is_empty() {
                     history.records[record].finish = before;
                 }
-                history.records[predecessor].finish = Some((called, Finish::ByOperator));
-                predecessor
+                history.records[namesake].finish = Some((called, Finish::ByOperator));
+                namesake
             }
             _ => record,
         };
@@ -154,11 +154,11 @@ pub(in crate::matrix) async fn remedy(stage: &Stage) {
 }
 
 /// A processor keeps retrying the records that it has received from a deleted topic, so one offset can name two records. Returns the
-/// deleted one, if the letter was written for it alone.
-fn lettered_predecessor(history: &History, id: RecordId, since: Duration) -> Option<RecordId> {
+/// other one, if the letter was written for it alone.
+fn lettered_namesake(history: &History, id: RecordId, since: Duration) -> Option<RecordId> {
     let own = &history.records[id];
     let mut same = (history.records_of(own.input)).filter(|record| record.offset == own.offset);
     let has_letter = |record: &Record| record.letters.iter().any(|at| *at >= since);
-    let found = same.find(|record| record.deleted.is_some() && has_letter(record))?;
+    let found = same.find(|record| has_letter(record))?;
     (!has_letter(own)).then_some(found.id)
 }
