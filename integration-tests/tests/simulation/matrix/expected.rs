@@ -15,6 +15,22 @@ pub(super) struct Expected {
 }
 
 const EXPECTED: &[Expected] = &[
+    // The hanging calls of one partition take all but the spare slots, and those too if no other partition has caught up lately.
+    Expected {
+        id: "D11",
+        example: "api=Run,keys=Distinct,handler=PartitionHangs",
+        applies: |scenario| scenario.handler == Handler::PartitionHangs,
+        breaches: &[Breach::BystanderStarved, Breach::BystanderSlowed],
+    },
+    // A partition's outputs cannot use the shares of idle partitions, so a small budget allows few records per round trip.
+    Expected {
+        id: "N10",
+        example: "api=ExactlyOnce,link=Region,order=Partition,load=FanOut",
+        applies: |scenario| {
+            scenario.api.has_outputs() && scenario.budget() == 1 << 20 && is_distant(scenario)
+        },
+        breaches: &[Breach::TwinTooSlow],
+    },
     // A delay divides the memory among all partitions, also those that are idle or paused.
     Expected {
         id: "P02",
