@@ -151,9 +151,12 @@ impl<T> Scheduler<T> {
         } else {
             2 * route.concurrency()
         };
-        if partition.jobs + partition.stage.count() < needed {
+        if route.has_outputs && partition.queue.fresh() > 0 && !partition.is_braked() {
+            // The records that are ready need the pool for their outputs.
+            self.budget.pool()
+        } else if partition.jobs + partition.stage.count() < needed {
             0
-        } else if partition.detached > 0 || self.staging.has_outputs() {
+        } else if route.has_outputs || partition.detached > 0 || self.staging.has_outputs() {
             self.budget.pool() / 2
         } else {
             self.budget.pool() / 8
@@ -274,7 +277,7 @@ impl<T> Scheduler<T> {
         let (reserved, mut pool) = self.room(id);
         // Thousands of partitions would otherwise fill the pool with records that only wait. Outputs would then find no room, and each
         // transaction would commit a few records and reopen the gates of all partitions.
-        if self.route_of(id).fresh >= self.low_water(id) {
+        if self.route_of(id).fresh >= self.low_water(id) || self.route_of(id).has_outputs {
             pool = pool.min(
                 self.budget
                     .pool_free()

@@ -140,6 +140,7 @@ impl<T> Outbox<T> {
         }
         // The breaker and an adaptive limit judge the handler, so they do not wait for Kafka.
         if how == Finish::Succeeded {
+            scheduler.routes[work.call.route.0].has_outputs |= topics.is_some();
             scheduler.end_call(&mut work.call, Outcome::Succeeded, now);
         }
         let bytes = ENTRY_OVERHEAD + output_bytes(&outputs);

@@ -193,6 +193,8 @@ pub(super) struct Route {
     pub(super) busiest: usize,
     /// The [detached](super::side_writes) calls whose outputs have found the budget used up.
     pub(super) beyond_budget: usize,
+    /// Its handler has returned outputs that are written outside a transaction.
+    pub(super) has_outputs: bool,
     /// The running calls that are no retries.
     pub(super) first_attempts: usize,
     /// Records that may start their first attempt.
@@ -234,6 +236,7 @@ impl Route {
             running: 0,
             busiest: FIRST_WORKERS / 2,
             beyond_budget: 0,
+            has_outputs: false,
             first_attempts: 0,
             fresh: 0,
             last_call: 0,

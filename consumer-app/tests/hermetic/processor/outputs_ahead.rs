@@ -107,3 +107,32 @@ fn a_rejected_output_that_becomes_a_dead_letter_costs_no_later_one() {
         assert_eq!((letters(&broker), committed(&broker, 0)), (1, 20));
     });
 }
+
+#[test]
+fn a_backlog_leaves_memory_for_its_outputs() {
+    run(async {
+        let broker = with_dead_letters(broker(4));
+        for index in 0..120 {
+            append(
+                &broker,
+                index as i32 % 4,
+                index * 10..index * 10 + 10,
+                10_000,
+            );
+        }
+        broker.set_link(Link::default().round_trip(SECOND / 10));
+        let builder = member(&broker).set("buffer.memory", "8000000");
+        let processor = builder
+            .processor(["t"])
+            .local()
+            .concurrency(10_000)
+            .until_end();
+        let handler = boxed(async |_| Ok(vec![Output::to("dead").value(vec![0; 10_000])]));
+        let began = Instant::now();
+        processor.run_transform(handler).await.unwrap();
+        let round_trips = began.elapsed().as_millis() / 100;
+        assert_eq!(letters(&broker), 1_200);
+        // The start and the close take about 20, and each of the others must carry a tenth of the records' memory.
+        assert!(round_trips <= 50, "{round_trips}");
+    });
+}
