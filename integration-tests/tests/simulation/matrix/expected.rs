@@ -73,7 +73,7 @@ const EXPECTED: &[Expected] = &[
     // After an outage with plain errors or a bad record, a sink keeps searching its batches for bad records, in small writes.
     Expected {
         id: "S01",
-        example: "api=Sink,handler=Unmarked,seed=101",
+        example: "api=Sink,handler=AllDown,topic=LettersLeaderless,seed=145",
         applies: |scenario| {
             scenario.api.is_sink()
                 && (scenario.handler == Handler::Unmarked

@@ -20,7 +20,7 @@ const SHARED_STREAK: u8 = 2;
 const FULL_CHECKS: usize = 32;
 
 /// After this many failed batches in a row, the whole store may be failing. Only the search can show that to the circuit breaker.
-const FAILING_STORE: u32 = 6;
+pub(super) const FAILING_STORE: u32 = 6;
 
 /// When a sink's batch is complete, apart from its number of records.
 #[derive(Debug, Clone, Copy)]
@@ -170,6 +170,8 @@ pub(in crate::scheduler) struct Collector {
     shared_streak: u8,
     /// The batches that have failed since the latest success.
     pub(super) failures: u32,
+    /// [`FAILING_STORE`] was reached, and no record that had failed alone has succeeded since.
+    pub(super) is_store_suspected: bool,
     /// The writes that have met an outage since the latest success.
     pub(super) outages: u32,
     /// The latest write with a result is one of those.
@@ -200,6 +202,7 @@ impl Collector {
             rotation: [Track::Trial, Track::Search, Track::Retry, Track::Down],
             shared_streak: 0,
             failures: 0,
+            is_store_suspected: false,
             outages: 0,
             has_met_outage: false,
             has_found_partition: false,

@@ -6,7 +6,7 @@
 
 use std::time::Instant;
 
-use super::collector::{Culprit, Failures, Standing, Track};
+use super::collector::{Culprit, FAILING_STORE, Failures, Standing, Track};
 use crate::queue::{Batch, Pick, Room, UNLIMITED};
 use crate::scheduler::partition::Partition;
 use crate::scheduler::route::Hold;
@@ -168,6 +168,9 @@ impl<T> Scheduler<T> {
         // A record that was named or has failed alone now succeeds, so the store was at fault, and probably for the other suspects too.
         if matches!(purpose, Purpose::Retry | Purpose::Confirmation) {
             self.partitions[id].queue.acquit();
+            if std::mem::take(&mut self.routes[route.0].collector.is_store_suspected) {
+                self.acquit_all(route);
+            }
         }
         let Partition { writer, queue, .. } = &mut self.partitions[id];
         if writer.culprit == Culprit::Found {
@@ -318,6 +321,7 @@ impl<T> Scheduler<T> {
             // A growing backoff would make the search for one faulty record take minutes.
             Outcome::Failed if call.records > 1 => {
                 collector.failures = collector.failures.saturating_add(1);
+                collector.is_store_suspected |= collector.failures >= FAILING_STORE;
                 if collector.failures == 1 {
                     return;
                 }
