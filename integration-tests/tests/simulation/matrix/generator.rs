@@ -64,7 +64,13 @@ pub(super) fn pairs() -> Vec<Scenario> {
     rows.extend(space(has_expensive).pairs(has_added_axis));
     rows.iter_mut()
         .for_each(|(row, _)| row.resize(AXES.len(), 0));
-    Scenario::all(rows)
+    // Some pairs need a kind of route as their third value, such as a pattern route with an output topic that is missing.
+    let rest = space(has_expensive).pairs(|one, other| {
+        !rows
+            .iter()
+            .any(|(row, _)| (row[one.0], row[other.0]) == (one.1, other.1))
+    });
+    Scenario::all(rows.into_iter().chain(rest))
 }
 
 pub(super) fn expensive_pairs() -> Vec<Scenario> {

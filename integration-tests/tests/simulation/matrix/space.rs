@@ -100,7 +100,7 @@ impl Space {
         }
     }
 
-    pub(super) fn pairs(&self, is_wanted: fn(Choice, Choice) -> bool) -> Vec<Seeded> {
+    pub(super) fn pairs(&self, is_wanted: impl Fn(Choice, Choice) -> bool) -> Vec<Seeded> {
         self.cover(&self.empty(), is_wanted)
     }
 
@@ -185,7 +185,7 @@ impl Space {
     }
 
     /// Scenarios that extend `base`, and contain every wanted pair that can.
-    fn cover(&self, base: &Draft, is_wanted: fn(Choice, Choice) -> bool) -> Vec<Seeded> {
+    fn cover(&self, base: &Draft, is_wanted: impl Fn(Choice, Choice) -> bool) -> Vec<Seeded> {
         let (mut scenarios, mut missing) = (Vec::new(), Pairs::of(self.axes, is_wanted));
         let mut pairs: Vec<_> = all_pairs(self.axes).collect();
         // The pairs of the longest axes set the number of scenarios, and the others fit in beside them.
