@@ -31,17 +31,20 @@ type arguments struct {
 	ca, group                    string
 	partitions, passes           int
 	records, limit               int64
+	write, input, codec          string
+	size                         int
 }
 
 type pass struct {
-	Client   string  `json:"client"`
-	Records  int64   `json:"records"`
-	Bytes    int64   `json:"bytes"`
-	WallS    float64 `json:"wall_s"`
-	CPUS     float64 `json:"cpu_s"`
-	MaxRSS   int64   `json:"max_rss"`
-	Checksum string  `json:"checksum"`
-	Polls    int64   `json:"polls"`
+	Client    string    `json:"client"`
+	Records   int64     `json:"records"`
+	Bytes     int64     `json:"bytes"`
+	WallS     float64   `json:"wall_s"`
+	CPUS      float64   `json:"cpu_s"`
+	MaxRSS    int64     `json:"max_rss"`
+	Checksum  string    `json:"checksum"`
+	Polls     int64     `json:"polls"`
+	Latencies []float64 `json:"latencies_s,omitempty"`
 }
 
 func main() {
@@ -55,7 +58,17 @@ func main() {
 	flag.Int64Var(&a.limit, "limit", 120, "seconds that a pass may take")
 	flag.StringVar(&a.ca, "ca", "", "PEM file of the CA to trust; enables TLS")
 	flag.StringVar(&a.group, "group", "", "prefix of the groups to join and commit to")
+	flag.StringVar(&a.write, "write", "", "enqueue or single; writes instead of reading")
+	flag.StringVar(&a.input, "input", "", "the file with the keys and values to write")
+	flag.StringVar(&a.codec, "codec", "none", "none or lz4")
+	flag.IntVar(&a.size, "size", 100, "bytes of each value")
 	flag.Parse()
+	if a.write != "" {
+		if err := write(a); err != nil {
+			log.Fatal(err)
+		}
+		return
+	}
 	if a.mode != "default" && a.mode != "pools" {
 		log.Fatalf("no mode %q: there are default and pools", a.mode)
 	}

@@ -4,19 +4,24 @@ import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.ArrayList;
+import java.util.Arrays;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Properties;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.clients.producer.KafkaProducer;
+import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.ByteArrayDeserializer;
+import org.apache.kafka.common.serialization.ByteArraySerializer;
 import org.apache.kafka.common.utils.internals.AppInfoParser;
 
 /** The Java peer, with the client's defaults. Its arguments and output are documented in contract/src/lib.rs. */
 final class Peer {
     private static final Duration WAIT = Duration.ofSeconds(1);
+    private static final int KEY_BYTES = 10;
 
     private final Map<String, String> arguments = new HashMap<>();
     private final Properties properties = new Properties();
@@ -59,6 +64,10 @@ final class Peer {
     }
 
     private void run() throws Exception {
+        if (arguments.containsKey("--write")) {
+            write(arguments.get("--write").equals("single"));
+            return;
+        }
         if (arguments.containsKey("--group")) {
             for (int i = 0; i < Integer.parseInt(arguments.get("--passes")); i++) {
                 properties.put("group.id", arguments.get("--group") + "-" + i);
@@ -106,12 +115,53 @@ final class Peer {
                 consumer.commitSync();
             }
         }
+        report(began, cpu, count, keys + values, offsets + 31 * keys + 1_000_003 * values, polls, List.of());
+    }
+
+    /** Makes all passes of a peer that writes, as contract/src/write.rs describes them. */
+    private void write(boolean isSingle) throws Exception {
+        byte[] input = Files.readAllBytes(Path.of(arguments.get("--input")));
+        int stride = KEY_BYTES + Integer.parseInt(arguments.get("--size"));
+        byte[][] keys = new byte[input.length / stride][];
+        byte[][] values = new byte[keys.length][];
+        Arrays.setAll(keys, i -> Arrays.copyOfRange(input, i * stride, i * stride + KEY_BYTES));
+        Arrays.setAll(values, i -> Arrays.copyOfRange(input, i * stride + KEY_BYTES, (i + 1) * stride));
+        String topic = arguments.get("--topic");
+        Map<String, Object> config = Map.of(
+            "bootstrap.servers", arguments.get("--bootstrap-server"),
+            "compression.type", arguments.get("--codec"),
+            "batch.size", 1_000_000,
+            "max.request.size", 4 << 20,
+            "linger.ms", isSingle ? 0 : 5);
+        try (var producer = new KafkaProducer<>(config, new ByteArraySerializer(), new ByteArraySerializer())) {
+            for (int pass = 0; pass < Integer.parseInt(arguments.get("--passes")); pass++) {
+                long began = System.nanoTime();
+                long cpu = cpu();
+                List<Double> latencies = new ArrayList<>();
+                for (int i = 0; i < records; i++) {
+                    var record = new ProducerRecord<>(topic, keys[i % keys.length], values[i % keys.length]);
+                    if (isSingle) {
+                        long sent = System.nanoTime();
+                        producer.send(record).get();
+                        latencies.add((System.nanoTime() - sent) / 1e9);
+                    } else {
+                        producer.send(record);
+                    }
+                }
+                producer.flush();
+                report(began, cpu, records, records * stride, 0, 0, latencies);
+            }
+        }
+    }
+
+    private static void report(long began, long cpu, long count, long bytes, long sum, long polls, List<Double> latencies)
+            throws IOException {
         double wall = (System.nanoTime() - began) / 1e9;
         double used = (cpu() - cpu) / 1e9;
-        String checksum = Long.toUnsignedString(offsets + 31 * keys + 1_000_003 * values);
+        String checksum = Long.toUnsignedString(sum);
         System.out.printf("{\"client\":\"kafka-clients %s, Java %s\",\"records\":%d,\"bytes\":%d,\"wall_s\":%.6f,\"cpu_s\":%.6f,"
-                + "\"max_rss\":%d,\"checksum\":\"%s\",\"polls\":%d}%n",
-            AppInfoParser.getVersion(), System.getProperty("java.version"), count, keys + values, wall, used, maxRss(), checksum, polls);
+                + "\"max_rss\":%d,\"checksum\":\"%s\",\"polls\":%d,\"latencies_s\":%s}%n",
+            AppInfoParser.getVersion(), System.getProperty("java.version"), count, bytes, wall, used, maxRss(), checksum, polls, latencies);
     }
 
     /** The CPU time of all threads in nanoseconds, including the JIT compilers and the garbage collector. */

@@ -2,7 +2,9 @@
 //!
 //! A peer is a program that reads a whole topic several times through one Kafka client's public API, and prints a JSON
 //! line for each pass ([`Pass`]). It fails with a message on stderr if a pass does not receive all records within the
-//! time limit.
+//! time limit. With `--write`, it [writes](mod@write) the records instead.
+
+pub mod write;
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -45,6 +47,9 @@ pub struct Arguments {
     /// Each pass joins a new group with this prefix, and commits synchronously after every poll of up to [`POLL_RECORDS`] records.
     #[arg(long)]
     pub group: Option<String>,
+    /// The options for writing.
+    #[command(flatten)]
+    pub writing: write::Writing,
 }
 
 /// Java's default `max.poll.records`. A client without such polls commits after this many records.
@@ -93,6 +98,8 @@ pub struct Pass {
     pub checksum: String,
     /// The number of poll calls.
     pub polls: u64,
+    /// The time of each awaited send, in seconds.
+    pub latencies_s: Vec<f64>,
 }
 
 /// Counts the records of a pass.
@@ -103,6 +110,7 @@ pub struct Tally {
     key_bytes: u64,
     value_bytes: u64,
     polls: u64,
+    latencies_s: Vec<f64>,
 }
 
 impl Tally {
@@ -196,6 +204,7 @@ impl Meter {
             max_rss: max_rss()?,
             checksum: tally.checksum().to_string(),
             polls: tally.polls,
+            latencies_s: tally.latencies_s.clone(),
         };
         println!("{}", serde_json::to_string(&pass)?);
         Ok(())

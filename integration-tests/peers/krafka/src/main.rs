@@ -1,6 +1,8 @@
 //! The krafka peer. Its limits on buffered records are lifted, because with them it fetches a topic about twenty times
 //! over.
 
+mod write;
+
 use std::time::Duration;
 
 use anyhow::Result;
@@ -15,6 +17,9 @@ const WAIT: Duration = Duration::from_secs(1);
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]
 async fn main() -> Result<()> {
     let arguments = Arguments::parse();
+    if let Some(style) = arguments.writing.write {
+        return write::run(&arguments, style).await;
+    }
     arguments.without_properties()?;
     let mut builder = Kafka::builder(arguments.bootstrap_server.clone());
     if let Some(ca) = &arguments.ca {

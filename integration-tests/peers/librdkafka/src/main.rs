@@ -3,6 +3,7 @@
 
 mod batch;
 mod poll;
+mod write;
 
 use anyhow::{Result, bail};
 use clap::Parser;
@@ -10,6 +11,9 @@ use contract::Arguments;
 
 fn main() -> Result<()> {
     let arguments = Arguments::parse();
+    if let Some(style) = arguments.writing.write {
+        return write::run(&arguments, style);
+    }
     match arguments.mode.as_str() {
         "poll" => poll::run(&arguments),
         "batch" if arguments.group.is_some() => bail!("--group needs the mode poll"),

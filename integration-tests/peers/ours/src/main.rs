@@ -4,6 +4,8 @@
 //! (`poll_batches`, decoded on the polling thread), `backlog` (polls without waiting, and sleeps when nothing is
 //! buffered) and `processor` (one pass through a handler, in a group).
 
+mod write;
+
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -22,6 +24,9 @@ const AWAY: Duration = Duration::from_millis(10);
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
     let arguments = Arguments::parse();
+    if let Some(style) = arguments.writing.write {
+        return write::run(&arguments, style).await;
+    }
     if arguments.mode != "local" {
         return run(arguments).await;
     }

@@ -4,21 +4,41 @@ use std::fs;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result};
-use integration_tests::kafka::Cluster;
+use integration_tests::Line;
+use integration_tests::kafka::{Builder, Cluster};
 use test_broker::tls::{Authority, Validity};
 
 /// USER_HZ, which is 100 wherever Linux runs.
 const TICKS: f64 = 100.0;
 
 const TLS_LISTENER: &str = "TLS";
+const FAR_LISTENER: &str = "FAR";
 
 pub(crate) fn start() -> Result<Cluster> {
+    start_from(Cluster::builder())
+}
+
+/// Starts the broker with a further listener, which clients reach through `line`.
+pub(crate) fn start_behind(line: &Line) -> Result<Cluster> {
+    let builder = Cluster::builder().listener(FAR_LISTENER, "PLAINTEXT");
+    let kafka = start_from(builder.advertised(1, FAR_LISTENER, &line.address().to_string()))?;
+    line.connect_to(
+        kafka
+            .listener_address(1, FAR_LISTENER)?
+            .context("the broker has no distant listener")?,
+    );
+    Ok(kafka)
+}
+
+fn start_from(builder: Builder) -> Result<Cluster> {
     let ca = Authority::new("peers")?;
     let identity = ca.issue(&["127.0.0.1"], Validity::Now)?;
-    let kafka = Cluster::builder()
+    let kafka = builder
         // As in production, the broker has the optimizing JIT compiler and ample heap.
         .jvm_option("-XX:TieredStopAtLevel=4")
         .jvm_option("-Xmx1g")
+        .property("log.segment.delete.delay.ms", "1000")
+        .property("log.initial.task.delay.ms", "0")
         .listener(TLS_LISTENER, "SSL")
         .property("ssl.keystore.type", "PEM")
         .property("ssl.keystore.key", &identity.key)

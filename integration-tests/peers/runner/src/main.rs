@@ -24,6 +24,7 @@ mod setup;
 mod table;
 mod topic;
 mod verdict;
+mod writes;
 
 use output::{Measured, Suite};
 use peer::{PEERS, Peer};
@@ -41,6 +42,10 @@ struct Arguments {
     /// The production suite instead of large batches: one-record batches, TLS, many partitions, commits and the log end.
     #[arg(long)]
     production: bool,
+    /// Compares the producers instead, in these workloads or in all.
+    #[arg(long, num_args = 0.., value_delimiter = ',', value_name = "WORKLOADS", value_parser = writes::workload)]
+    #[arg(conflicts_with_all = ["production", "only", "render", "against", "out"])]
+    write: Option<Vec<&'static writes::Workload>>,
     /// How many times each client reads each topic; the medians are reported.
     #[arg(long)]
     rounds: Option<usize>,
@@ -122,9 +127,10 @@ impl Arguments {
 
 fn main() -> Result<ExitCode> {
     let arguments = Arguments::parse();
-    let passed = match &arguments.against {
-        Some(checkout) => regression::check(&arguments, checkout)?,
-        None => compare_clients(&arguments)?,
+    let passed = match (&arguments.write, &arguments.against) {
+        (Some(workloads), _) => writes::compare(&arguments, workloads)?,
+        (None, Some(checkout)) => regression::check(&arguments, checkout)?,
+        (None, None) => compare_clients(&arguments)?,
     };
     Ok(if passed {
         ExitCode::SUCCESS

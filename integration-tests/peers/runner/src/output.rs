@@ -36,14 +36,12 @@ impl Suite {
         })
     }
 
-    /// The marker lines that enclose this suite's summary on the benchmarks page.
-    fn marks(self) -> [String; 2] {
-        let flag = match self {
+    /// The option that selects it.
+    fn flag(self) -> &'static str {
+        match self {
             Self::Bulk => "",
             Self::Production => " --production",
-        };
-        ["written", "end of what is written"]
-            .map(|what| format!("<!-- {what} by integration-tests/peers{flag} -->"))
+        }
     }
 }
 
@@ -114,15 +112,26 @@ impl Measured {
             self.failures.is_empty(),
             "a client failed, so {PAGE} was not updated"
         );
-        let path = Path::new(PEERS).join(PAGE);
-        let text = fs::read_to_string(&path).context(PAGE)?;
-        fs::write(
-            &path,
-            between(&text, suite, &self.summary(suite)).context(PAGE)?,
-        )?;
+        publish_block(suite.flag(), &self.summary(suite))?;
         fs::write(Path::new(PEERS).join(OVERVIEW), overview()?)?;
         Ok(())
     }
+}
+
+/// Replaces the block of the benchmarks page that a run with `flag` writes.
+pub(crate) fn publish_block(flag: &str, words: &str) -> Result<()> {
+    let path = Path::new(PEERS).join(PAGE);
+    let text = fs::read_to_string(&path).context(PAGE)?;
+    Ok(fs::write(
+        &path,
+        between(&text, flag, words).context(PAGE)?,
+    )?)
+}
+
+/// The marker lines that enclose that block.
+fn marks(flag: &str) -> [String; 2] {
+    ["written", "end of what is written"]
+        .map(|what| format!("<!-- {what} by integration-tests/peers{flag} -->"))
 }
 
 /// Draws the published results of both suites.
@@ -134,8 +143,8 @@ fn overview() -> Result<String> {
 }
 
 /// Returns the document with `words` replacing the text between the suite's two markers.
-fn between(document: &str, suite: Suite, words: &str) -> Result<String> {
-    let [begin, end] = suite.marks();
+fn between(document: &str, flag: &str, words: &str) -> Result<String> {
+    let [begin, end] = marks(flag);
     let (before, rest) = document
         .split_once(&begin)
         .context("the mark of the summary is gone")?;
@@ -151,13 +160,13 @@ mod tests {
 
     #[test]
     fn only_the_text_between_the_markers_is_replaced() -> Result<()> {
-        let suite = Suite::Bulk;
-        let [begin, end] = suite.marks();
+        let flag = Suite::Bulk.flag();
+        let [begin, end] = marks(flag);
         let document = format!("before\n{begin}\nold\n{end}\nafter\n");
-        let new = between(&document, suite, "new\n")?;
+        let new = between(&document, flag, "new\n")?;
         assert_eq!(new, format!("before\n{begin}\n\nnew\n\n{end}\nafter\n"));
-        assert_eq!(between(&new, suite, "new\n")?, new);
-        assert!(between("no marks", suite, "new").is_err());
+        assert_eq!(between(&new, flag, "new\n")?, new);
+        assert!(between("no marks", flag, "new").is_err());
         Ok(())
     }
 
@@ -168,7 +177,7 @@ mod tests {
             let measured = Measured::load(&suite.folder())?;
             let tables = fs::read_to_string(suite.folder().join("results.md"))?;
             assert!(
-                between(&page, suite, &measured.summary(suite))? == page
+                between(&page, suite.flag(), &measured.summary(suite))? == page
                     && tables == measured.tables(Detail::Page),
                 "{suite:?}: run with --render"
             );

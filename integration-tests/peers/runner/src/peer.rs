@@ -72,6 +72,7 @@ pub(crate) const LIBRDKAFKA: &str = "librdkafka-poll";
 const LIBRDKAFKA_BATCH: &str = "librdkafka-batch";
 pub(crate) const LOCAL: &str = "ours-local";
 pub(crate) const PROCESSOR: &str = "ours-processor";
+const FRANZ: &str = "franz-default";
 const FRANZ_POOLS: &str = "franz-pools";
 const KRAFKA: &str = "krafka";
 
@@ -180,7 +181,7 @@ pub(crate) static PEERS: [Peer; 14] = [
         single: Some(&[ONE_BATCH, CRC]),
     },
     Peer {
-        name: "franz-default",
+        name: FRANZ,
         label: "franz-go",
         what: "`PollFetches`",
         program: Program::Franz,
@@ -222,6 +223,11 @@ impl Peer {
             _ => false,
         };
         takes_part.then(|| self.large.unwrap_or_default())
+    }
+
+    /// Whether it takes part in the comparison of producers, which has one variant of each client.
+    pub(crate) fn writes(&self) -> bool {
+        [OURS, JAVA, LIBRDKAFKA, FRANZ, KRAFKA].contains(&self.name)
     }
 
     /// Whether this is our consumer with another API or other settings than its defaults.

@@ -93,15 +93,8 @@ impl Programs {
         self.target.join("peers")
     }
 
-    /// The command with which a peer reads `records` records of the topic `name`, which has the shape of `topic`.
-    pub(crate) fn command(
-        &self,
-        peer: &Peer,
-        kafka: &Cluster,
-        topic: &Topic,
-        (name, records): (&str, u64),
-        passes: usize,
-    ) -> Result<Command> {
+    /// A peer's command, with the arguments that do not depend on the workload.
+    pub(crate) fn launcher(&self, peer: &Peer, passes: usize) -> Result<Command> {
         let binary = |name: &str| Command::new(self.target.join("release").join(name));
         let mut command = match peer.program {
             Program::Floor => binary("peer-floor"),
@@ -118,12 +111,30 @@ impl Programs {
                 java
             }
         };
-        let Some(properties) = peer.properties(topic.workload) else {
-            bail!("{} does not read {}", peer.name, topic.name);
-        };
         // Capturing a backtrace for each handled error would distort a client's CPU time.
         command.env_remove("RUST_BACKTRACE");
         command.env_remove("RUST_LIB_BACKTRACE");
+        command.args(["--passes", &passes.to_string()]);
+        command.args(["--limit", &LIMIT.to_string()]);
+        if !peer.mode.is_empty() {
+            command.args(["--mode", peer.mode]);
+        }
+        Ok(command)
+    }
+
+    /// The command with which a peer reads `records` records of the topic `name`, which has the shape of `topic`.
+    pub(crate) fn command(
+        &self,
+        peer: &Peer,
+        kafka: &Cluster,
+        topic: &Topic,
+        (name, records): (&str, u64),
+        passes: usize,
+    ) -> Result<Command> {
+        let mut command = self.launcher(peer, passes)?;
+        let Some(properties) = peer.properties(topic.workload) else {
+            bail!("{} does not read {}", peer.name, topic.name);
+        };
         if topic.workload == Workload::Tls {
             let (address, ca) = broker::tls(kafka)?;
             command
@@ -135,11 +146,6 @@ impl Programs {
         command.args(["--topic", name]);
         command.args(["--partitions", &topic.partitions.to_string()]);
         command.args(["--records", &records.to_string()]);
-        command.args(["--passes", &passes.to_string()]);
-        command.args(["--limit", &LIMIT.to_string()]);
-        if !peer.mode.is_empty() {
-            command.args(["--mode", peer.mode]);
-        }
         for (key, value) in properties {
             command.args(["--set", &format!("{key}={value}")]);
         }

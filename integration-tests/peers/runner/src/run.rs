@@ -6,7 +6,8 @@
 )]
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -37,6 +38,8 @@ pub(crate) struct Pass {
     pub(crate) max_rss: u64,
     pub(crate) checksum: String,
     pub(crate) polls: u64,
+    #[serde(default, skip_serializing)]
+    pub(crate) latencies_s: Vec<f64>,
 }
 
 /// The stored result of one peer process.
@@ -201,37 +204,18 @@ impl Job<'_> {
         if topic.workload == Workload::Commits {
             command.args(["--group", &self.name]);
         }
-        fs::create_dir_all(&self.folder)?;
-        Ok(Process::spawn(
-            &command,
-            &self.folder.join("out"),
-            &self.folder.join("err"),
-        )?)
+        spawn(&command, &self.folder)
     }
 
     /// Waits for the peer, and checks that each of its `expected` passes read the right records.
     fn finish(
         &self,
-        mut process: Process,
+        process: Process,
         expected: usize,
         records: u64,
         checksum: u64,
     ) -> Result<Vec<Pass>> {
-        let limit = Duration::from_secs(LIMIT) * u32::try_from(expected)?;
-        let Some(status) = process.wait(limit)? else {
-            bail!("it did not end within {} s", limit.as_secs());
-        };
-        let output = |name| fs::read_to_string(self.folder.join(name));
-        ensure!(status.success(), "{status}: {}", output("err")?.trim());
-        let passes: Vec<Pass> = output("out")?
-            .lines()
-            .map(|line| serde_json::from_str(line).with_context(|| line.to_owned()))
-            .collect::<Result<_>>()?;
-        ensure!(
-            passes.len() == expected,
-            "{} passes of {expected}",
-            passes.len()
-        );
+        let passes = collect(process, &self.folder, expected)?;
         for pass in &passes {
             ensure!(
                 pass.records == records && pass.checksum == checksum.to_string(),
@@ -242,6 +226,36 @@ impl Job<'_> {
         }
         Ok(passes)
     }
+}
+
+/// Starts a peer, with its output in `folder`.
+pub(crate) fn spawn(command: &Command, folder: &Path) -> Result<Process> {
+    fs::create_dir_all(folder)?;
+    Ok(Process::spawn(
+        command,
+        &folder.join("out"),
+        &folder.join("err"),
+    )?)
+}
+
+/// Waits for a peer, and returns its passes.
+pub(crate) fn collect(mut process: Process, folder: &Path, expected: usize) -> Result<Vec<Pass>> {
+    let limit = Duration::from_secs(LIMIT) * u32::try_from(expected)?;
+    let Some(status) = process.wait(limit)? else {
+        bail!("it did not end within {} s", limit.as_secs());
+    };
+    let output = |name| fs::read_to_string(folder.join(name));
+    ensure!(status.success(), "{status}: {}", output("err")?.trim());
+    let passes: Vec<Pass> = output("out")?
+        .lines()
+        .map(|line| serde_json::from_str(line).with_context(|| line.to_owned()))
+        .collect::<Result<_>>()?;
+    ensure!(
+        passes.len() == expected,
+        "{} passes of {expected}",
+        passes.len()
+    );
+    Ok(passes)
 }
 
 impl Run {

@@ -21,6 +21,7 @@ pub(crate) fn run(round: usize, topic: &str, peer: &str, cpu_ns: f64, mb_per_s: 
             max_rss: 20_000_000,
             checksum: "0".to_owned(),
             polls: 1,
+            latencies_s: Vec::new(),
         }],
         counted: 1,
         fetches: 100.0,

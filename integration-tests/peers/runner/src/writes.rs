@@ -1,0 +1,260 @@
+//! Compares the clients' producers. Each run writes a topic of its own, whose end offsets must then match the records.
+
+#![expect(
+    clippy::disallowed_methods,
+    reason = "this drives processes on the real clock, and no actor calls it"
+)]
+
+mod report;
+
+use std::time::Duration;
+use std::{fs, thread};
+
+use anyhow::{Context, Result, ensure};
+use integration_tests::Line;
+use integration_tests::kafka::{Cluster, Key, ProduceSpec, Value};
+use integration_tests::lab::percentile;
+
+use crate::figures::median;
+use crate::peer::{Passes, Peer, Program};
+use crate::programs::Programs;
+use crate::run::{self, Pass};
+use crate::setup::Setup;
+use crate::{Arguments, broker, output};
+
+const PARTITIONS: i32 = 4;
+const ROUND_TRIP: Duration = Duration::from_millis(100);
+const OUTAGE: Duration = Duration::from_secs(5);
+/// Far more than lz4's window, and little beside a client's memory.
+const INPUT_BYTES: u32 = 2_000_000;
+
+/// What a workload does, which also determines its figure and its target.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    Enqueue,
+    Concurrent,
+    Single,
+    DistantSingle,
+    Distant,
+    /// The broker refuses connections for a time, once the first records are written.
+    Outage,
+}
+
+#[derive(Debug)]
+pub(crate) struct Workload {
+    name: &'static str,
+    kind: Kind,
+    size: u32,
+    codec: &'static str,
+    records: u64,
+}
+
+static WORKLOADS: [Workload; 9] = [
+    Workload::new("100B-none", Kind::Enqueue, 100, "none", 1_000_000),
+    Workload::new("100B-lz4", Kind::Enqueue, 100, "lz4", 500_000),
+    Workload::new("1KiB-none", Kind::Enqueue, 1024, "none", 200_000),
+    Workload::new("1KiB-lz4", Kind::Enqueue, 1024, "lz4", 100_000),
+    Workload::new("concurrent", Kind::Concurrent, 100, "none", 1_000_000),
+    Workload::new("single", Kind::Single, 100, "none", 3_000),
+    Workload::new("single-distant", Kind::DistantSingle, 100, "none", 20),
+    Workload::new("distant", Kind::Distant, 10_000, "none", 16_000),
+    Workload::new("outage", Kind::Outage, 1024, "none", 150_000),
+];
+
+pub(crate) fn workload(name: &str) -> Result<&'static Workload> {
+    let found = WORKLOADS.iter().find(|workload| workload.name == name);
+    found.ok_or_else(|| {
+        crate::unknown(
+            "workload",
+            name,
+            WORKLOADS.iter().map(|workload| workload.name),
+        )
+    })
+}
+
+impl Workload {
+    const fn new(
+        name: &'static str,
+        kind: Kind,
+        size: u32,
+        codec: &'static str,
+        records: u64,
+    ) -> Self {
+        Self {
+            name,
+            kind,
+            size,
+            codec,
+            records,
+        }
+    }
+
+    /// The keys and values, from the generator that fills the consumers' topics.
+    fn input(&self, kafka: &Cluster) -> Result<Vec<u8>> {
+        let records = u64::from(INPUT_BYTES / self.size);
+        kafka.create_topic(self.name, 1, 1, &[])?;
+        kafka.produce(ProduceSpec {
+            keys: vec![Key::Numbered {
+                distinct: records,
+                size: 10,
+            }],
+            values: vec![Value::Text(self.size)],
+            ..ProduceSpec::new(self.name, records)
+        })?;
+        let fields = kafka
+            .java_records(self.name)?
+            .into_iter()
+            .flat_map(|record| [record.key, record.value]);
+        Ok(fields.flatten().flatten().collect())
+    }
+}
+
+impl Kind {
+    /// The value of the peers' `--write`.
+    const fn style(self) -> &'static str {
+        match self {
+            Self::Enqueue | Self::Distant | Self::Outage => "enqueue",
+            Self::Single | Self::DistantSingle => "single",
+            Self::Concurrent => "concurrent",
+        }
+    }
+
+    /// The targets of the other kinds do not depend on other clients.
+    const fn is_compared(self) -> bool {
+        matches!(self, Self::Enqueue | Self::Single | Self::Distant)
+    }
+
+    fn passes(self, program: Program, short: bool) -> Passes {
+        match self {
+            Self::Enqueue | Self::Concurrent | Self::Single => program.passes(short),
+            Self::Distant => Passes { all: 2, counted: 1 },
+            Self::DistantSingle | Self::Outage => Passes { all: 1, counted: 1 },
+        }
+    }
+
+    fn figure(self, pass: &Pass) -> f64 {
+        let mut latencies = pass.latencies_s.clone();
+        latencies.sort_by(f64::total_cmp);
+        match self {
+            Self::Enqueue | Self::Concurrent => pass.cpu_s * 1e9 / pass.records as f64,
+            Self::Single => percentile(&latencies, 0.99) * 1e6,
+            Self::DistantSingle => percentile(&latencies, 0.5) * 1e3,
+            Self::Distant => pass.bytes as f64 / 1e6 / pass.wall_s,
+            Self::Outage => pass.max_rss as f64 / 1e6,
+        }
+    }
+}
+
+struct Bench {
+    kafka: Cluster,
+    line: Line,
+    programs: Programs,
+    short: bool,
+}
+
+/// Prints the table, and publishes it after a complete run. Returns whether every target was met, which a short run does not require.
+pub(crate) fn compare(arguments: &Arguments, only: &[&Workload]) -> Result<bool> {
+    let peers = Vec::from_iter(arguments.peers().into_iter().filter(|peer| peer.writes()));
+    let (programs, line) = (Programs::build(&peers)?, Line::with_delay(ROUND_TRIP / 2)?);
+    let bench = Bench {
+        kafka: broker::start_behind(&line)?,
+        line,
+        programs,
+        short: arguments.short,
+    };
+    let mut report = report::Report::default();
+    for workload in WORKLOADS.iter().filter(|workload| {
+        only.is_empty() || only.iter().any(|chosen| chosen.name == workload.name)
+    }) {
+        let input = workload.input(&bench.kafka)?;
+        for round in 0..=arguments.rounds.unwrap_or(if bench.short { 1 } else { 3 }) {
+            let entrants = peers
+                .iter()
+                .filter(|peer| workload.kind.is_compared() || peer.program == Program::Ours);
+            // In round 0, one client warms up the broker.
+            for peer in entrants.take(if round == 0 {
+                workload.kind.is_compared().into()
+            } else {
+                peers.len()
+            }) {
+                let name = format!("{}-{}-{round}", workload.name, peer.name);
+                let (client, figure) = bench
+                    .run(peer, workload, &input, &name)
+                    .with_context(|| name.clone())?;
+                eprintln!("{name}: {figure:.1}");
+                if round > 0 {
+                    report.add(workload, peer.program, client, figure);
+                }
+            }
+        }
+    }
+    let table = report.table(&Setup::now(bench.short)?);
+    print!("{table}");
+    if only.is_empty() && arguments.is_whole() {
+        output::publish_block(" --write", &table)?;
+    }
+    Ok(bench.short || report.meets_targets())
+}
+
+impl Bench {
+    /// Returns the client's version and its figure.
+    fn run(
+        &self,
+        peer: &Peer,
+        workload: &Workload,
+        input: &[u8],
+        topic: &str,
+    ) -> Result<(String, f64)> {
+        let (kafka, kind) = (&self.kafka, workload.kind);
+        let (folder, file) = (
+            kafka.log(1)?.with_file_name(topic),
+            kafka.log(1)?.with_file_name("input"),
+        );
+        let (passes, records) = (
+            kind.passes(peer.program, self.short),
+            workload.records / if self.short { 4 } else { 1 },
+        );
+        let address = match kind {
+            Kind::Enqueue | Kind::Concurrent | Kind::Single => kafka.address(1)?,
+            Kind::DistantSingle | Kind::Distant | Kind::Outage => self.line.address(),
+        };
+        fs::write(&file, input)?;
+        kafka.create_topic(topic, PARTITIONS, 1, &[])?;
+        let mut command = self.programs.launcher(peer, passes.all)?;
+        command.args(["--bootstrap-server", &address.to_string(), "--topic", topic]);
+        command.args(["--partitions", &PARTITIONS.to_string()]);
+        command.args(["--records", &records.to_string()]);
+        command.args(["--write", kind.style(), "--codec", workload.codec]);
+        command
+            .args(["--size", &workload.size.to_string(), "--input"])
+            .arg(file);
+
+        let written = || {
+            anyhow::Ok(u64::try_from(
+                kafka.end_offsets(topic)?.values().sum::<i64>(),
+            )?)
+        };
+        let mut process = run::spawn(&command, &folder)?;
+        if kind == Kind::Outage {
+            while written()? == 0 && process.ended()?.is_none() {
+                thread::sleep(ROUND_TRIP / 10);
+            }
+            self.line.refuse();
+            thread::sleep(OUTAGE);
+            ensure!(
+                self.short || written()? < records / 2,
+                "the outage began too late to fill the memory"
+            );
+            self.line.mend();
+        }
+        let results = run::collect(process, &folder, passes.all)?;
+        let (found, sent) = (written()?, records * passes.all as u64);
+        ensure!(found == sent, "the log has {found} records of {sent}");
+        kafka.delete_topic(topic)?;
+        let counted = &results[passes.all - passes.counted..];
+        Ok((
+            counted[0].client.clone(),
+            median(counted.iter().map(|pass| kind.figure(pass))),
+        ))
+    }
+}
