@@ -1,7 +1,7 @@
-//! Retries every failing key of a partial outage once per maximum backoff.
+//! Retries the failing keys of a partial outage in turn, up to [`MAX_RETRIES`] of them per maximum backoff.
 //!
 //! In a full outage, any probe finds the recovery. While other records succeed, the failing keys may need different dependencies, and
-//! the few probes would take hours to reach a small group that has recovered. A *pass* therefore retries all of them, in a part of
+//! the few probes would take hours to reach a small group that has recovered. A *pass* therefore retries many of them, in a part of
 //! the slots.
 
 use std::collections::VecDeque;
@@ -12,9 +12,14 @@ use crate::scheduler::Scheduler;
 /// Retries take at most one in this many slots during a pass, since a failing call can be slow.
 const SLOTS_DIVISOR: usize = 4;
 
+/// This bounds the load on a dependency that is down: 50 calls per second with the default backoff.
+const MAX_RETRIES: usize = 1_500;
+
 #[derive(Debug)]
 pub(super) struct Pass {
     next: Instant,
+    /// The sequence number of the record at which the next pass continues.
+    cursor: u64,
     /// A record of the topic has succeeded since the latest pass began.
     is_partial: bool,
     /// Each retry's partition, and its key in that partition's brake. A probe may have taken it since.
@@ -25,6 +30,7 @@ impl Pass {
     pub(super) const fn new(next: Instant) -> Self {
         Self {
             next,
+            cursor: 0,
             is_partial: false,
             pending: VecDeque::new(),
         }
@@ -53,13 +59,19 @@ pub(super) fn advance<T>(
     };
     let route = &scheduler.routes[topic.route.0];
     if pass.pending.is_empty() && pass.is_partial && pass.next <= now {
-        (*pass, most) = (Pass::new(now + route.backoff.max), usize::MAX);
+        (pass.next, pass.is_partial, most) = (now + route.backoff.max, false, usize::MAX);
         for &id in &topic.partitions {
             let held = scheduler.partitions[id]
                 .brake
                 .iter()
                 .flat_map(|brake| brake.retries.keys());
             pass.pending.extend(held.map(|key| (id, *key)));
+        }
+        if pass.pending.len() > MAX_RETRIES {
+            let pending = pass.pending.make_contiguous();
+            pending.sort_unstable_by_key(|(_, (_, sequence))| sequence.wrapping_sub(pass.cursor));
+            (_, (_, pass.cursor)) = pending[MAX_RETRIES];
+            pass.pending.truncate(MAX_RETRIES);
         }
     }
     let retries = route.running.saturating_sub(route.first_attempts);
