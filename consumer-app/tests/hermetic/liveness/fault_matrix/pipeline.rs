@@ -275,9 +275,13 @@ impl Pipeline {
                 .iter()
                 .map(|record| String::from_utf8_lossy(record.value().unwrap()))
                 .collect();
-            // Without transactions, a successor writes the interrupted input again.
+            // Without transactions, a successor writes the interrupted input again, and the next one if that has run ahead.
             if has_restarted && self.writes == Writes::Idempotent {
-                values.dedup();
+                if let Some(at) = values.windows(4).position(|run| run[..2] == run[2..]) {
+                    values.drain(at..at + 2);
+                } else {
+                    values.dedup();
+                }
             }
             require(values == expected, || {
                 format!("out-{partition} has {values:?} for {} inputs", self.inputs)
