@@ -24,6 +24,8 @@ const FAILING_KEYS: usize = 8;
 
 /// The probes per round, which the topics in an outage share.
 const PROBES: usize = 8;
+/// So few failing keys get a [`Pass`] even without a success, for which a job may have no records left. The topics share this number.
+const FEW_KEYS: usize = 32;
 const SHORTEST_ROUND: Duration = Duration::from_millis(10);
 
 /// The calls that a successful probe or retry allows.
@@ -333,7 +335,7 @@ impl Outages {
             return;
         }
         brake.has_succeeded = true;
-        outage.pass.succeeded();
+        outage.pass.request();
         brake.credit = (brake.credit).map(|credit| MAX_CREDIT.min(credit + CREDIT_PER_SUCCESS));
         let earned = match purpose {
             Purpose::Retry => GROWTH * SUCCESSES_PER_RETRY,
@@ -384,7 +386,11 @@ impl Outages {
 
     pub(super) fn begin_rounds<T>(&mut self, context: &mut Context<'_, T>, now: Instant) {
         while let Some(&(_, index)) = self.rounds.first().filter(|(due, _)| *due <= now) {
-            if let Some(outage) = &mut self.topics[index].outage {
+            let topic = &mut self.topics[index];
+            if let Some(outage) = &mut topic.outage {
+                if topic.failing_keys <= FEW_KEYS / self.rounds.len() {
+                    outage.pass.request();
+                }
                 outage.allowance = (PROBES / self.rounds.len()).max(1);
                 outage.rounds = outage.rounds.saturating_add(1);
             }

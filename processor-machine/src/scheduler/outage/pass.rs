@@ -20,8 +20,8 @@ pub(super) struct Pass {
     next: Instant,
     /// The sequence number of the record at which the next pass continues.
     cursor: u64,
-    /// A record of the topic has succeeded since the latest pass began.
-    is_partial: bool,
+    /// Since the latest pass began, a record of the topic has succeeded or only a few keys have been failing.
+    is_wanted: bool,
     /// Each retry's partition, and its key in that partition's brake. A probe may have taken it since.
     pending: VecDeque<(usize, (u32, u64))>,
 }
@@ -31,13 +31,13 @@ impl Pass {
         Self {
             next,
             cursor: 0,
-            is_partial: false,
+            is_wanted: false,
             pending: VecDeque::new(),
         }
     }
 
-    pub(super) const fn succeeded(&mut self) {
-        self.is_partial = true;
+    pub(super) const fn request(&mut self) {
+        self.is_wanted = true;
     }
 
     /// The time until the next pass; `None` if it is overdue.
@@ -57,8 +57,8 @@ pub(super) fn advance<T>(
         return;
     };
     let route = &context.routes[topic.route.0];
-    if pass.pending.is_empty() && pass.is_partial && pass.next <= now {
-        (pass.next, pass.is_partial, most) = (now + route.backoff.max, false, usize::MAX);
+    if pass.pending.is_empty() && pass.is_wanted && pass.next <= now {
+        (pass.next, pass.is_wanted, most) = (now + route.backoff.max, false, usize::MAX);
         for &id in &topic.partitions {
             if let Some(brake) = &context.partitions[id].brake {
                 let held = brake.retries.keys().map(|key| (id, *key));
