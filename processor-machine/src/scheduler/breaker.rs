@@ -233,6 +233,11 @@ impl Route {
         match last {
             Some(Last::Deadline) if received.is_some_and(|at| now < at + grace) => Blame::Undecided,
             Some(_) if !is_unproven && self.fresh + self.first_attempts > 0 => Blame::Undecided,
+            // If one key alternates between filtered and failing records, the next filtered one must not end the run.
+            Some(_) if !is_unproven && work.call.contact == Contact::Likely => {
+                breaker.doubt = breaker.doubt.max(DOUBT.0 + 1);
+                Blame::Record
+            }
             Some(_) | None => Blame::Record,
         }
     }
