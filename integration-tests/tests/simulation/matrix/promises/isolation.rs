@@ -9,7 +9,7 @@ use consumer_app::health::{PartitionStatus, ProblemKind};
 
 use super::{Breach, Findings, STALL};
 use crate::matrix::axes::{
-    Api, Broker, Group, Handler, Identity, Load, Member, Order, Scenario, Topic,
+    Api, Broker, Group, Handler, Identity, Keys, Load, Member, Order, Scenario, Topic,
 };
 use crate::matrix::history::{Call, Finish, History, Input, Record, Sample, Trouble};
 use crate::matrix::limits::Limit;
@@ -75,11 +75,15 @@ pub(super) fn lacks_evidence(history: &History) -> bool {
         );
     let Trouble { began, ended, .. } = history.handler_trouble;
     let outage = began.unwrap_or(history.settled)..ended.unwrap_or(history.settled);
+    // A quota keeps the other partitions' records from arriving.
+    let has_one_lane = scenario.broker == Broker::Quota
+        && (scenario.keys == Keys::Null || scenario.order == Order::Partition);
     let has_last_deliveries = |input| history.has_last_delivery(input, outage.clone());
     scenario.controls.has_breaker()
         && scenario.handler.is_full_outage()
         && (scenario.subscription.has_routes()
             || is_divided
+            || has_one_lane
             || Input::ALL.into_iter().any(has_last_deliveries))
 }
 
