@@ -97,7 +97,12 @@ async fn look_up(
     let lookup = shared
         .consumer
         .committed(stored.iter().map(|(partition, ..)| *partition));
-    let found = timeout(TIMEOUT, lookup).await.ok()?;
+    let found = tokio::select! {
+        biased;
+        found = timeout(TIMEOUT, lookup) => found.ok()?,
+        // The final transaction waits for this lookup, and has little time.
+        () = async { shared.stopping.wait().await; sleep(TIMEOUT / 5).await } => return None,
+    };
     let mut found = found.map_err(|error| shared.tolerate(error)).ok()?;
     let offsets = stored.into_iter().filter_map(|(partition, topic_id, own)| {
         let found = found.remove(partition)??;
