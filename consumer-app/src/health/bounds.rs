@@ -24,7 +24,7 @@ pub(super) fn problems(handlers: &HandlerReport) -> impl Iterator<Item = Problem
         let message = format!("the commit metadata of {names} is full, so {effect}; let the oldest unfinished records succeed, or skip them");
         Problem::new(ProblemKind::CommitMetadataFull, Degraded, message)
     });
-    let memory = partitions(handlers, |oldest| oldest.bounds.is_blocked_by_keys && oldest.age >= STALL).map(|names| {
+    let memory = partitions(handlers, blocks_other_keys).map(|names| {
         let message = format!(
             "the memory of {names} is full of records that wait for slow or stuck keys, so other keys wait although slots are \
              free; check those keys, or raise buffer.memory"
@@ -32,6 +32,11 @@ pub(super) fn problems(handlers: &HandlerReport) -> impl Iterator<Item = Problem
         Problem::new(ProblemKind::PartitionMemoryFull, Degraded, message)
     });
     given_up.into_iter().chain(metadata).chain(memory)
+}
+
+/// A busy key fills the memory in any backlog, so that counts only once its records are old, or the first one does not finish.
+fn blocks_other_keys(oldest: &Unfinished) -> bool {
+    oldest.bounds.is_blocked_by_keys && (oldest.age >= STALL || oldest.oldest_for >= 2 * GRACE)
 }
 
 /// Whether full metadata keeps records from finishing, so that a lack of successes shows nothing about the handler.

@@ -72,6 +72,8 @@ pub(crate) enum TransactionWait {
 pub(crate) struct Unfinished {
     pub(crate) offset: i64,
     pub(crate) age: Duration,
+    /// For how long health checks have seen it as the lowest one.
+    pub(crate) oldest_for: Duration,
     pub(crate) is_stuck: bool,
     /// Set if it waits for a resume, for its turn or for a sink's batch.
     pub(crate) intent: Option<Intent>,

@@ -40,6 +40,7 @@ impl Standstills {
             }
             if let Some(record) = reports.handlers.unfinished.get_mut(name) {
                 record.is_stuck |= is_stall && record.age >= GRACE;
+                record.oldest_for = reports.now.saturating_duration_since(standstill.since);
             }
         }
     }

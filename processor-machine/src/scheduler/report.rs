@@ -125,7 +125,10 @@ impl<T> Scheduler<T> {
                 && partition.jobs > partition.running
                 && outputs <= partition.bytes / 2
                 && partition.metadata_room(&self.limits) > 0
-                && matches!(partition.wait, Some(Wait::NoRecord | Wait::Backoff))
+                && matches!(
+                    partition.wait,
+                    Some(Wait::NoRecord | Wait::Backoff | Wait::SideWrites)
+                )
                 && self.route_wait(self.route_of(id)).is_none()
         })
     }

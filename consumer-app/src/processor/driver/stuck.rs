@@ -187,7 +187,8 @@ impl Handlers for StuckWatch {
             let unfinished = Unfinished {
                 offset: record.offset,
                 age: record.age,
-                // The latest sample can be from before a recovery.
+oldest_for: Duration::ZERO,
+// The latest sample can be from before a recovery.
                 is_stuck: intent.is_none()
                     && record.age >= SAMPLE_INTERVAL * STUCK_INTERVALS
                     // The record became the lowest one up to an interval before its first sample.
