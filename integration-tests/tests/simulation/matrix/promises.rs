@@ -194,8 +194,8 @@ fn may_be_passed_over(history: &History, record: &Record) -> Option<Limit> {
         == (Start::AtEnd, Topic::InputDenied, Input::Extra)
         && record.calls == 0
         && (history
-            .samples_in(record.written..std::time::Duration::MAX)
-            .first())
+            .samples_in(std::time::Duration::ZERO..record.written.max(SECOND))
+            .last())
         .is_some_and(|sample| sample.of(Input::Extra).committed.is_none());
     // The safe reset takes a topic's records for history only if they are there when a member subscribes, and its requests get through.
     let lookup = SECOND + 10 * scenario.request_time();
