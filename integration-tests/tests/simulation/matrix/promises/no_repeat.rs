@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
+use super::explained::has_held;
 use super::{Breach, Findings};
 use crate::matrix::axes::{Broker, Cluster, LastResort, Metadata, Order, Topic};
 use crate::matrix::history::{Call, Effect, History, Input, Record, Trouble};
@@ -202,6 +203,10 @@ fn has_lost_its_commit(history: &History, record: &Record) -> bool {
                 && history.processes[last.process].cut_off().is_none()
                 || window.end < cut_off.unwrap_or(last.started).min(last.started)
                     && !lost(window.clone())
+                    && sample.view(first.process).is_none_or(|view| {
+                        has_held(record.input, view, first.started, sample.at)
+                            || !lost(first.started..sample.at)
+                    })
                     && history.steady_owner(record.input, window.clone()) == Some(first.process)
                     && history
                         .samples_in(window.clone())
