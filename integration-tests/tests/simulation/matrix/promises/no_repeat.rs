@@ -144,12 +144,23 @@ fn has_lost_its_lock(history: &History, record: &Record) -> bool {
         return false;
     };
     // A sink renews the locks of the records that wait for its writes.
-    let held = if scenario.api.is_sink() {
-        2 * LOCK_DURATION
-    } else {
-        LOCK_DURATION
-    };
-    let locked = finished.saturating_sub(held)..finished + 2 * SECOND;
+    let held = LOCK_DURATION * (1 + u32::from(scenario.api.is_sink()));
+    // A processor also holds a record through its retries, and a poll loop through the earlier calls of the same poll.
+    let first = history
+        .calls
+        .iter()
+        .find(|call| match scenario.api.is_processor() {
+            true => call.records.contains(&record.id),
+            false => {
+                call.is_long
+                    && call
+                        .ended
+                        .is_some_and(|at| (at..at + 2 * SECOND).contains(&finished))
+            }
+        });
+    let locked = finished
+        .saturating_sub(held)
+        .min(first.map_or(finished, |call| call.started))..finished + 2 * SECOND;
     let is_struck = |trouble: Trouble| trouble.began.is_some_and(|at| locked.contains(&at));
     history.requests_lost_in(locked.clone()) > 0
         || (scenario.topic, record.input) == (Topic::InputLeaderless, Input::Extra)
