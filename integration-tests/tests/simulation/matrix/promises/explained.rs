@@ -152,6 +152,34 @@ fn is_stalled(history: &History, input: Input, since: Duration, now: Duration) -
                 .is_none_or(|before| Some(before) == pair[1].of(input).committed)
         })
         && !has_begun_since(history, input, since, now)
+        && !has_skipped(history, input, since..now + SECOND)
+}
+
+/// A skip has no effect but its commit, which can be late or lost. It follows a failed call, and raises the member's count.
+fn has_skipped(history: &History, input: Input, during: Range<Duration>) -> bool {
+    let mut failed = history.calls.iter().filter(|call| {
+        call.failed
+            .iter()
+            .any(|id| history.records[*id].input == input)
+    });
+    history.scenario.last_resort == LastResort::Skip
+        && failed.any(|call| {
+            let skipped = |sample: &Sample| {
+                Some(
+                    sample
+                        .view(call.process)?
+                        .snapshot
+                        .processor
+                        .as_ref()?
+                        .skipped,
+                )
+            };
+            history.samples_in(during.clone()).windows(2).any(|pair| {
+                call.ended
+                    .is_some_and(|at| (pair[0].at..=pair[1].at).contains(&at))
+                    && skipped(&pair[0]) < skipped(&pair[1])
+            })
+        })
 }
 
 /// Whether the first call for the oldest unfinished record is more recent. Its wait before that has had another cause.
