@@ -5,7 +5,7 @@ use std::time::Duration;
 use consumer_app::health::{PartitionStatus, ProblemKind};
 
 use super::{Breach, Findings, STALL};
-use crate::matrix::axes::{Broker, Group, Handler, Identity, Member, Topic};
+use crate::matrix::axes::{Broker, Cluster, Group, Handler, Identity, Member, Topic};
 use crate::matrix::history::{Finish, History, Sample, Trouble, View};
 use crate::matrix::world::{DRAIN_TIMEOUT, SECOND};
 
@@ -21,7 +21,9 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
         let Some(run) = run else { continue };
         for sample in &run.samples {
             for view in &sample.views {
-                if let Some(cause) = named(view).find(|cause| !is_true(run, sample, *cause)) {
+                if let Some(cause) = named(view).find(|cause| {
+                    !is_true(run, sample, *cause) && !quotes_true_error(run, sample, view, *cause)
+                }) {
                     findings.add(
                         Breach::FalseCause,
                         None,
@@ -121,6 +123,22 @@ fn is_true(history: &History, sample: &Sample, cause: Cause) -> bool {
         || is_recent(history.topic_trouble, now) && is_of_topic(scenario.topic, cause)
         || is_recent(history.broker_trouble, now) && is_of_broker(scenario.broker, cause)
         || is_recent(history.member_trouble, now) && is_of_member(scenario.member, cause)
+}
+
+/// Some causes are true of a trouble only if the health gives that trouble's own error.
+fn quotes_true_error(history: &History, sample: &Sample, view: &View, cause: Cause) -> bool {
+    let (scenario, text) = (history.scenario, view.snapshot.health.to_string());
+    match cause {
+        Cause::Problem(ProblemKind::TransactionsStalled) => {
+            scenario.cluster == Cluster::RequestLimit && text.contains("set max.request.size")
+        }
+        Cause::Partition(PartitionStatus::Failing) => {
+            scenario.topic == Topic::InputLeaderless
+                && is_recent(history.topic_trouble, sample.at)
+                && text.contains("NOT_LEADER_OR_FOLLOWER")
+        }
+        _ => false,
+    }
 }
 
 fn is_of_handler(handler: Handler, cause: Cause) -> bool {
