@@ -404,6 +404,15 @@ fn has_recovered(history: &History, findings: &mut Findings, burst: Duration) {
 /// A record that is still bad after an outage can be distinguished from it only then, and a sink needs several writes to find it.
 fn is_searching(history: &History, process: ProcessId, now: Duration) -> bool {
     let scenario = history.scenario;
+    let is_still_bad = |record: &Record| {
+        let mut later = history
+            .calls
+            .iter()
+            .filter(|call| Some(call.started) > history.handler_trouble.ended);
+        record.is_bad
+            && (scenario.handler != Handler::Unmarked
+                || later.any(|call| call.failed.contains(&record.id)))
+    };
     let is_sought = |record: &Record| {
         let is_found =
             |call: &Call| call.records == [record.id] && call.ended.is_some_and(|at| at <= now);
@@ -417,8 +426,8 @@ fn is_searching(history: &History, process: ProcessId, now: Duration) -> bool {
         is_held || record.is_open_at(now) && !history.calls.iter().any(is_found)
     };
     scenario.api.is_sink()
-        && scenario.handler.is_full_outage()
-        && (history.records.iter()).any(|record| record.is_bad && is_sought(record))
+        && (scenario.handler.is_full_outage() || scenario.handler == Handler::Unmarked)
+        && (history.records.iter()).any(|record| is_still_bad(record) && is_sought(record))
 }
 
 fn standbys_stay_ready(history: &History, findings: &mut Findings) {
