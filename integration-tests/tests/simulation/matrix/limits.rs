@@ -50,6 +50,7 @@ limits! {
     RecentLosses = "recent-losses",
     SinkSearch = "sink-search",
     LaggingMirror = "lagging-mirror",
+    SinkTurns = "sink-turns",
 }
 
 const PAGE: &str = include_str!("../../../../docs/limits.md");

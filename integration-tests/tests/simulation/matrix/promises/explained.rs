@@ -40,7 +40,6 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
                 && is_stalled(history, input, since, sample.at)
                 && history.steady_owner(input, since..sample.at) == Some(view.process)
                 && !names_a_cause(history, sample, view, input)
-                && !queues_after_outage(history, view, input, since..sample.at)
             {
                 let is_own_loop = matches!(scenario.api, Api::Poll | Api::SharePoll)
                     && history.handler_trouble.is_active_at(since);
@@ -51,7 +50,9 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
                 );
                 let limit = is_own_loop
                     .then_some(Limit::OwnLoop)
-                    .or((!has_held(input, view, since, sample.at)).then_some(Limit::Handover));
+                    .or((!has_held(input, view, since, sample.at)).then_some(Limit::Handover))
+                    .or(queues_after_trouble(history, view, input, since..sample.at)
+                        .then_some(Limit::SinkTurns));
                 let breach = if sample.is_group_stable {
                     Breach::StallUnexplained
                 } else {
@@ -92,21 +93,34 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
 
 /// A sink that has recovered writes one batch at a time, so some partition is the last. Promise 7 requires the member to be healthy
 /// meanwhile, and judges that partition's rate.
-fn queues_after_outage(
+fn queues_after_trouble(
     history: &History,
     view: &View,
     input: Input,
     stall: Range<Duration>,
 ) -> bool {
-    history.scenario.api.is_sink()
-        && history.scenario.shares_handler()
-        && history
-            .handler_trouble
-            .ended
-            .is_some_and(|at| stall.contains(&at))
-        && view
-            .of(input)
-            .is_some_and(|own| own.status == PartitionStatus::HandlersBusy)
+    let scenario = history.scenario;
+    let mut slow_calls = history
+        .calls
+        .iter()
+        .filter(|call| call.is_long && call.process == view.process);
+    let has_recovered = history
+        .handler_trouble
+        .ended
+        .is_some_and(|at| stall.contains(&at))
+        || slow_calls
+            .next_back()
+            .and_then(|call| call.ended)
+            .is_some_and(|at| (at..at + MAX_BACKOFF).contains(&stall.end));
+    // A share member does not know of the records that it has yet to acquire.
+    let is_queued = |status| {
+        status == PartitionStatus::HandlersBusy
+            || scenario.api.is_share() && status == PartitionStatus::Consuming
+    };
+    scenario.api.is_sink()
+        && scenario.shares_handler()
+        && has_recovered
+        && view.of(input).is_some_and(|own| is_queued(own.status))
 }
 
 /// The history does not say which member has given a record up, so this judges the times at which there is only one.
