@@ -51,6 +51,7 @@ limits! {
     SinkSearch = "sink-search",
     LaggingMirror = "lagging-mirror",
     SinkTurns = "sink-turns",
+    MetadataWait = "metadata-wait",
 }
 
 const PAGE: &str = include_str!("../../../../docs/limits.md");

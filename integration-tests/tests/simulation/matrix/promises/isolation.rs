@@ -9,7 +9,8 @@ use consumer_app::health::{PartitionStatus, ProblemKind};
 
 use super::{Breach, Findings, STALL};
 use crate::matrix::axes::{
-    Api, Broker, Group, Handler, Identity, Keys, Load, Member, Order, Scenario, Topic,
+    Api, Broker, Cluster, Group, Handler, Identity, Keys, Load, Member, Metadata, Order, Scenario,
+    Topic,
 };
 use crate::matrix::history::{Call, Finish, History, Input, Record, Sample, Trouble};
 use crate::matrix::limits::Limit;
@@ -237,6 +238,11 @@ pub(super) fn exception(
     };
     if scenario.api.is_exactly_once() && is_reported(ProblemKind::CommitMetadataFull) {
         Some(Limit::MetadataFull)
+    } else if scenario.metadata == Metadata::Wait
+        && (is_reported(ProblemKind::CommitMetadataFull)
+            || input == Input::Troubled && scenario.cluster == Cluster::ShortMetadata)
+    {
+        Some(Limit::MetadataWait)
     } else if is_reported(ProblemKind::PartitionMemoryFull) {
         Some(Limit::PartitionMemory)
     } else if scenario.api.is_share() && scenario.broker == Broker::Quota {
