@@ -452,6 +452,9 @@ impl<T> Scheduler<T> {
         if let Some(acquisition) = &mut self.acquisition {
             let acquired = &mut self.partitions[id].acquired;
             acquisition.call_ended(acquired, &self.routes[call.route.0], &mut batch, outcome);
+            if outcome == Outcome::Succeeded {
+                acquisition.succeeded(id, &mut self.partitions[id], now);
+            }
         }
         if self.partitions[id].revocations != owner.revocations {
             batch.jobs_mut().for_each(|job| self.remove(id, job));

@@ -8,14 +8,16 @@
 //! - Each record that begins to fail lowers the number of untried ones that may be acquired, and each success raises it. An outage
 //!   of everything thus holds one set of calls, and one more record of each partition.
 
+pub(super) mod cap;
 mod census;
 pub(super) mod last_deliveries;
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use kafka_types::TopicPartition;
 use slab::Slab;
 
+use self::cap::Cap;
 use self::census::{Census, Counted};
 use super::partition::Partition;
 use super::rate::Limiter;
@@ -59,6 +61,8 @@ pub(super) struct Acquisition {
     failing: Failing,
     latest_outcome: Option<Outcome>,
     census: Census,
+    /// When to review the one partition that has a [`Cap`], and its id.
+    capped: Option<(Instant, usize)>,
 }
 
 /// What a share group knows about the records of one partition.
@@ -68,6 +72,7 @@ pub(super) struct Acquired {
     /// The running records that are not failing.
     on_trial: usize,
     counted: Counted,
+    cap: Cap,
 }
 
 impl Acquired {
@@ -178,8 +183,31 @@ impl Acquisition {
             && budget.used() >= budget.limit() / 2;
         failing.run >= longest_run
             || is_hoarding
+            || partition.is_hanging()
             || (failing.records > 0 && partition.is_store_down())
             || (partition.untried() > 0 && partition.waits_apart(route))
+    }
+
+    pub(super) fn next_review(&self) -> Option<Instant> {
+        Some(self.capped?.0)
+    }
+
+    pub(super) fn call_starts<T>(
+        &mut self,
+        id: usize,
+        partitions: &mut Slab<Partition<T>>,
+        route: &Route,
+        now: Instant,
+    ) {
+        if self.capped.is_none() && partitions.len() > 1 {
+            self.capped = partitions[id].begin_trial(route, now).zip(Some(id));
+        }
+    }
+
+    pub(super) fn succeeded<T>(&mut self, id: usize, partition: &mut Partition<T>, now: Instant) {
+        if self.capped.take_if(|(_, capped)| *capped == id).is_some() {
+            partition.lift_cap(now);
+        }
     }
 
     pub(super) fn call_ended<T>(
@@ -233,8 +261,9 @@ impl<T> Scheduler<T> {
         let occupied = acquisition.map(|own| own.census.occupied(&self.partitions));
         for partition in occupied.into_iter().flatten() {
             on_trial += partition.acquired.on_trial;
-            due_retries += partition.due_retries();
+            due_retries += partition.due_retries() * usize::from(!partition.is_hanging());
             match partition.waits_apart(route) {
+                _ if partition.is_hanging() => {}
                 true => apart += partition.untried(),
                 false => waiting += partition.untried(),
             }

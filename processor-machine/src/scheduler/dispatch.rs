@@ -95,6 +95,9 @@ impl<T> Dispatch<T> for PerPartition {
         expect_traffic(scheduler, id, now);
         let mut call = scheduler.begin_call(route, purpose, batch.len(), now);
         let route = &mut scheduler.routes[route.0];
+        if let Some(acquisition) = &mut scheduler.acquisition {
+            acquisition.call_starts(id, &mut scheduler.partitions, route, now);
+        }
         call.is_solo = route.solo.begin(call.number, route.fresh, now);
         Some(Work::new(call, scheduler.run(id, &batch), batch))
     }

@@ -95,7 +95,10 @@ impl<T> Scheduler<T> {
     pub fn next_retry(&self) -> Option<Instant> {
         let shared = self.limiter.as_ref().and_then(Limiter::reopens_at);
         let ends = self.routes.iter().map(Route::next_wait_end);
-        let next = ends.fold(shared, earlier);
+        let mut next = ends.fold(shared, earlier);
+        if let Some(acquisition) = &self.acquisition {
+            next = earlier(next, acquisition.next_review());
+        }
         // Every access to the scheduler passes here, and usually nothing is scheduled.
         if self.backoffs.0.is_empty() && !self.outages.any() && self.delays.waiting().is_empty() {
             return next;
@@ -127,6 +130,7 @@ impl<T> Scheduler<T> {
         }
         self.update_outages(|outages, context| outages.begin_rounds(context, now));
         self.end_delays(now);
+        super::acquisition::cap::review(self, now);
         for route in &mut self.routes {
             route.end_waits(self.limiter.as_mut(), now);
             route.solo.check(now);

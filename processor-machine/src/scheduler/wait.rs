@@ -136,7 +136,7 @@ impl<T> Partition<T> {
         } else if are_writes_full {
             Some(Wait::SideWrites)
         } else if startable_fresh > 0 || self.has_startable_retry() {
-            None
+            self.is_capped().then_some(Wait::Slots)
         } else if self.gate != Gate::Open {
             Some(Wait::Commit)
         } else if self.is_braked() {
