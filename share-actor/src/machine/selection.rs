@@ -15,6 +15,11 @@ pub(super) struct Selection {
     offered: Partitions,
     /// Those that it omitted, because it was a turn of the others.
     left_out: BTreeSet<PartitionKey>,
+    /// A partition with large batches, which is fetched alone between the turns of the others. The broker divides the byte limit
+    /// equally, and returns a larger batch only if no partition before it has had a record.
+    bulky: Option<PartitionKey>,
+    /// Whether the latest ShareFetch had only that partition.
+    is_alone: bool,
     /// How the wanted partitions differ from `offered`.
     added: Partitions,
     removed: BTreeSet<PartitionKey>,
@@ -45,6 +50,7 @@ impl Selection {
     pub(super) fn will_request(&self, key: &PartitionKey, now: Instant) -> bool {
         let is_kept = self.offered.contains_key(key) && !self.removed.contains(key);
         (is_kept || self.added.contains_key(key))
+            && self.bulky.is_none_or(|bulky| bulky == *key)
             && !self.turns.may_be_due(&self.offered, &self.added, now)
     }
 
@@ -91,6 +97,12 @@ impl Selection {
             absent.insert(key);
         }
         self.left_out = self.turns.left_out(&self.offered, now);
+        self.bulky.take_if(|key| !self.offered.contains_key(key));
+        self.is_alone = self.bulky.is_some() && self.left_out.is_empty();
+        if self.is_alone {
+            let others = self.offered.keys().filter(|key| Some(**key) != self.bulky);
+            self.left_out = others.copied().collect();
+        }
         if std::mem::replace(&mut self.is_established, true) {
             request.forgotten.extend(self.left_out.difference(&absent));
         } else {
@@ -103,22 +115,27 @@ impl Selection {
     }
 
     /// The latest ShareFetch has acquired records of the partitions `served`. It `is_full` if it has reached its record limit.
+    /// `bulky` has taken more than half of its byte limit.
     pub(super) fn responded(
         &mut self,
         served: impl Iterator<Item = PartitionKey>,
         is_full: bool,
+        bulky: Option<PartitionKey>,
         now: Instant,
     ) {
         if !self.is_established {
             return;
         }
-        if is_full {
+        if self.is_alone || bulky.is_some() && !is_full {
+            self.bulky = bulky;
+        }
+        if is_full || self.is_alone || bulky.is_some() {
             let served = Vec::from_iter(served.filter(|key| self.requested(key).is_some()));
             self.turns.passed_over_all_but(served, now);
         } else {
             self.turns.served_all_but(&self.left_out, now);
         }
-        if self.is_turn() {
+        if self.is_turn() && !self.is_alone {
             self.turns.ended(now);
         }
     }

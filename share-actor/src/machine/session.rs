@@ -63,8 +63,8 @@ pub(super) struct Session {
     pub(super) selection: Selection,
     /// Whether the broker leads an assigned partition, and the member is not closing.
     pub(super) is_needed: bool,
-    /// The record limit of the latest ShareFetch.
-    max_records: usize,
+    /// The limits of the latest ShareFetch.
+    limits: FetchLimits,
     pub(super) ledgers: BTreeMap<PartitionKey, Ledger>,
     lock_timeout: Duration,
     throttled_until: Instant,
@@ -89,7 +89,7 @@ impl Session {
             epoch: OPEN,
             selection: Selection::default(),
             is_needed: false,
-            max_records: 0,
+            limits: FetchLimits::default(),
             ledgers: BTreeMap::new(),
             lock_timeout: DEFAULT_LOCK_TIMEOUT,
             throttled_until: now,
@@ -220,7 +220,7 @@ impl Session {
             .max(1);
         self.quota.restrict(&mut limits, cx.now);
         limits.min_bytes = limits.min_bytes.min(limits.max_bytes);
-        self.max_records = limits.max_records;
+        self.limits = limits;
         if self.selection.is_turn() {
             limits.max_wait = Duration::ZERO;
         }
@@ -349,11 +349,19 @@ impl Session {
                 let served = (partitions.values()).filter(|found| !found.acquired.is_empty());
                 let ranges = served.clone().flat_map(|found| &found.acquired);
                 let sizes = ranges.map(|range| range.offsets.end.abs_diff(range.offsets.start));
-                let is_full = sizes.fold(0, u64::saturating_add) >= self.max_records as u64;
-                if is_full {
+                let is_full = sizes.fold(0, u64::saturating_add) >= self.limits.max_records as u64;
+                let bulky = served
+                    .clone()
+                    .find(|found| found.records.len() as u64 > self.limits.max_bytes / 2);
+                if is_full || bulky.is_some() {
                     self.selection.turns.measured(cx.now - self.started);
                 }
-                (self.selection).responded(served.map(|found| found.key), is_full, cx.now);
+                (self.selection).responded(
+                    served.map(|found| found.key),
+                    is_full,
+                    bulky.map(|found| found.key),
+                    cx.now,
+                );
             }
             let bytes: u64 = partitions
                 .into_values()

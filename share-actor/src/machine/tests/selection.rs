@@ -79,8 +79,28 @@ fn the_brokers_session_has_the_wanted_partitions_or_those_whose_turn_is_due() {
             assert!(promised.is_subset(&session), "seed {seed}");
             let served = Keys::from_iter(session.iter().copied().filter(|_| random.u8(..4) == 0));
             let is_full = random.u8(..8) > 0;
-            selection.responded(served.iter().copied(), is_full, now);
+            selection.responded(served.iter().copied(), is_full, None, now);
             model.respond(&session, &served, is_full, now);
         }
     }
+}
+
+#[test]
+fn a_partition_with_large_batches_is_fetched_alone_between_the_turns_of_the_others() {
+    let (mut selection, mut now) = (Selection::default(), actor_kit::now());
+    (0..3).for_each(|index| selection.add(key(index), TopicPartition::new("t", index)));
+    let mut fetch = |bulky: Option<PartitionKey>| {
+        now += Duration::from_millis(400);
+        selection.next_request(now);
+        let requested =
+            Vec::from_iter((0..3).filter(|index| selection.requested(&key(*index)).is_some()));
+        selection.responded(bulky.into_iter(), false, bulky, now);
+        requested
+    };
+    assert_eq!(fetch(Some(key(1))), [0, 1, 2]);
+    assert_eq!(fetch(Some(key(1))), [1]);
+    assert_eq!(fetch(Some(key(1))), [1]);
+    assert_eq!(fetch(None), [0, 2]);
+    assert_eq!(fetch(None), [1]);
+    assert_eq!(fetch(None), [0, 1, 2]);
 }
