@@ -50,7 +50,7 @@ use self::promises::{Breach, Finding};
 use crate::seeds;
 
 sweep!(every_pair_of_values_keeps_the_promises);
-/// With `SCENARIO=line`, runs only that scenario and prints its events.
+/// With `SCENARIO=line`, runs only that scenario and prints its events, or its twin's with `TWIN=1`.
 fn every_pair_of_values_keeps_the_promises(sweep: &Sweep) {
     match std::env::var("SCENARIO") {
         Ok(line) => {
@@ -58,7 +58,14 @@ fn every_pair_of_values_keeps_the_promises(sweep: &Sweep) {
                 .parse()
                 .unwrap_or_else(|error| panic!("SCENARIO: {error}"));
             seeds::log_to_stderr();
-            print(&director::run(scenario));
+            let history = director::run(scenario);
+            print(
+                history
+                    .twin
+                    .as_deref()
+                    .filter(|_| std::env::var_os("TWIN").is_some())
+                    .unwrap_or(&history),
+            );
             check_all(&[scenario]);
         }
         Err(_) => check_all(&sweep.one_in(150, generator::pairs())),
