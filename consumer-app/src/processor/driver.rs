@@ -28,13 +28,13 @@ use self::first_commit::FirstCommits;
 use self::intake::Intake;
 use self::stuck::StuckWatch;
 use crate::processor::attempt::{letters, outputs};
-use crate::processor::commit::Commits;
+use crate::processor::commit;
 use crate::processor::model::settings::CLOSE_TIMEOUT;
 use crate::processor::shared::{Shared, log};
 use crate::{Consumer, Error, ShareConsumer};
 
 pub(crate) enum Member {
-    Consumer(Box<Consumer>, &'static dyn Commits, Box<FirstCommits>),
+    Consumer(Box<Consumer>, Box<FirstCommits>),
     Share(Box<ShareConsumer>),
 }
 
@@ -42,9 +42,7 @@ pub(crate) async fn drive(shared: &Arc<Shared>, mut member: Member) {
     let stuck = StuckWatch::register(shared);
     let run = async {
         match &mut member {
-            Member::Consumer(consumer, commits, first) => {
-                run_consumer_group(shared, consumer, *commits, first).await
-            }
+            Member::Consumer(consumer, first) => run_consumer_group(shared, consumer, first).await,
             Member::Share(consumer) => share_group::run(shared, consumer).await,
         }
     };
@@ -72,25 +70,22 @@ pub(crate) async fn drive(shared: &Arc<Shared>, mut member: Member) {
 async fn run_consumer_group(
     shared: &Arc<Shared>,
     consumer: &mut Consumer,
-    commits: &dyn Commits,
     first: &mut FirstCommits,
 ) -> Result<(), Error> {
     let drained = async {
         shared.stopping.wait().await;
         let (partitions, drain_timeout) = (shared.assigned(), shared.settings.drain_timeout);
         let close_at = Instant::now() + drain_timeout + CLOSE_TIMEOUT;
-        handover::end_handlers(shared, commits, &partitions, drain_timeout, CLOSE_TIMEOUT).await;
-        commits
-            .commit_at_shutdown(shared, partitions, close_at)
-            .await
+        handover::end_handlers(shared, &partitions, drain_timeout, CLOSE_TIMEOUT).await;
+        commit::at_shutdown(shared, partitions, close_at).await
     };
     let last = tokio::select! {
         biased;
         drained = drained => drained,
         never = fence::watch_membership(shared) => match never {},
-        never = until_end::run(shared, commits) => match never {},
-        never = commits.run(shared) => match never {},
-        never = first.run(shared, commits) => match never {},
+        never = until_end::run(shared) => match never {},
+        never = commit::run(shared) => match never {},
+        never = first.run(shared) => match never {},
         never = Intake::new(shared).run(consumer) => match never {},
     };
     // The close revokes the partitions, which must not start a second final commit.

@@ -8,14 +8,13 @@ use std::time::Duration;
 
 use coordinator_actor::{BoundOffset, BoundOffsets, CommitOutcome, RenewalKind};
 use futures_util::StreamExt;
-use futures_util::future::{BoxFuture, LocalBoxFuture};
 use futures_util::stream::FuturesUnordered;
 use processor_machine::{Finish, Work};
 use producer_actor::Message;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout_at};
 use tracing::warn;
 
-use super::{Commits, LastCommit, Restored, is_metadata_too_large};
+use super::{LastCommit, is_metadata_too_large};
 use crate::processor::model::delivery::Received;
 use crate::processor::model::settings::CLOSE_TIMEOUT;
 use crate::processor::shared::completion::Completion;
@@ -63,101 +62,57 @@ impl Completion for Offsets {
     }
 }
 
-impl Commits for Offsets {
-    fn run<'a>(&self, shared: &'a Arc<Shared>) -> LocalBoxFuture<'a, Infallible> {
-        Box::pin(commit_periodically(shared))
+pub(super) async fn commit_job(shared: &Shared, partitions: &[TopicPartition]) -> Result<bool> {
+    let takeovers = shared.with(|state| state.takeovers);
+    let mut failures = commit(shared, partitions.to_vec(), Scope::All, None).await?;
+    failures.retain(|_, error| !is_topic_gone(error));
+    // The shutdown reports an error that needs an operator.
+    if !failures.values().all(is_transient) {
+        return Ok(true);
     }
+    let is_committed = failures.is_empty();
+    report(shared, Ok(failures));
+    Ok(shared.with(|state| {
+        let is_current = is_committed && state.takeovers == takeovers;
+        state.commits.completed_at = is_current.then_some(takeovers);
+        is_current
+    }))
+}
 
-    fn restore<'a>(
-        &self,
-        shared: &'a Shared,
-        partitions: &'a [TopicPartition],
-    ) -> BoxFuture<'a, Restored> {
-        Box::pin(async move { Ok(super::read_stored(shared, partitions).await) })
+pub(super) async fn commit_at_shutdown(
+    shared: &Shared,
+    mut partitions: Vec<TopicPartition>,
+    close_at: Instant,
+) -> LastCommit<'_> {
+    if shared.with(|state| state.commits.completed_at == Some(state.takeovers)) {
+        partitions.clear();
     }
-
-    fn hasten<'a>(
-        &self,
-        shared: &'a Shared,
-        partitions: &'a [TopicPartition],
-        are_finished: bool,
-    ) -> BoxFuture<'a, bool> {
-        // The periodic and the final commit report any failure that lasts.
-        let commit = commit_finally(shared, partitions, Instant::now() + CLOSE_TIMEOUT);
-        Box::pin(async move { are_finished && commit.await.is_ok() })
-    }
-
-    fn commit_job<'a>(
-        &self,
-        shared: &'a Shared,
-        partitions: &'a [TopicPartition],
-    ) -> BoxFuture<'a, Result<bool>> {
-        Box::pin(async move {
-            let takeovers = shared.with(|state| state.takeovers);
-            let mut failures = commit(shared, partitions.to_vec(), Scope::All, None).await?;
-            failures.retain(|_, error| !is_topic_gone(error));
-            // The shutdown reports an error that needs an operator.
-            if !failures.values().all(is_transient) {
-                return Ok(true);
-            }
-            let is_committed = failures.is_empty();
-            report(shared, Ok(failures));
-            Ok(shared.with(|state| {
-                let is_current = is_committed && state.takeovers == takeovers;
-                state.commits.completed_at = is_current.then_some(takeovers);
-                is_current
-            }))
-        })
-    }
-
-    fn may_start_in_drain(&self, state: &mut State, partition: &TopicPartition) -> bool {
-        encode(state, partition).is_some_and(|(_, fits)| !fits)
-    }
-
-    fn commit_finally<'a>(
-        &self,
-        shared: &'a Shared,
-        partitions: &'a [TopicPartition],
-        deadline: Instant,
-    ) -> BoxFuture<'a, Result<()>> {
-        warn_of_repeats(shared, partitions);
-        Box::pin(commit_finally(shared, partitions, deadline))
-    }
-
-    fn commit_at_shutdown<'a>(
-        &self,
-        shared: &'a Shared,
-        mut partitions: Vec<TopicPartition>,
-        close_at: Instant,
-    ) -> LocalBoxFuture<'a, LastCommit<'a>> {
-        if shared.with(|state| state.commits.completed_at == Some(state.takeovers)) {
-            partitions.clear();
+    let deadline = close_at + CLOSE_TIMEOUT;
+    let mut commit = Box::pin(async move { commit_finally(shared, &partitions, deadline).await });
+    // A commit that waits for a rebalance is sent only when the close abandons the join.
+    tokio::select! {
+        biased;
+        committed = &mut commit => LastCommit { result: Box::pin(ready(committed)), close_timeout: CLOSE_TIMEOUT },
+        _ = timeout_at(close_at, until_held(shared)) => {
+            LastCommit { result: commit, close_timeout: deadline.saturating_duration_since(Instant::now()) }
         }
-        let deadline = close_at + CLOSE_TIMEOUT;
-        let mut commit =
-            Box::pin(async move { Self.commit_finally(shared, &partitions, deadline).await });
-        Box::pin(async move {
-            // A commit that waits for a rebalance is sent only when the close abandons the join.
-            tokio::select! {
-                biased;
-                committed = &mut commit => LastCommit { result: Box::pin(ready(committed)), close_timeout: CLOSE_TIMEOUT },
-                _ = timeout_at(close_at, until_held(shared)) => {
-                    LastCommit { result: commit, close_timeout: deadline.saturating_duration_since(Instant::now()) }
-                }
-            }
-        })
     }
 }
 
-fn warn_of_repeats(shared: &Shared, partitions: &[TopicPartition]) {
+pub(super) async fn commit_finally(
+    shared: &Shared,
+    partitions: &[TopicPartition],
+    deadline: Instant,
+) -> Result<()> {
     for partition in partitions {
         if let Some((next, false)) = shared.with(|state| encode(state, partition)) {
             warn!(%partition, offset = next.offset, "the commit metadata cannot list all finished records; the rest will be redelivered");
         }
     }
+    commit_by(shared, partitions, deadline).await
 }
 
-async fn commit_periodically(shared: &Shared) -> Infallible {
+pub(super) async fn commit_periodically(shared: &Shared) -> Infallible {
     let mut ticks = interval(shared.settings.commit_interval());
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut pending = FuturesUnordered::new();
@@ -185,8 +140,8 @@ fn report(shared: &Shared, result: Result<Failures>) {
     }
 }
 
-/// The last commit before these partitions are released. A deleted topic has no records to redeliver, so it causes no error.
-async fn commit_finally(
+/// Commits these partitions by `deadline`. A deleted topic has no records to redeliver, so it causes no error.
+pub(super) async fn commit_by(
     shared: &Shared,
     partitions: &[TopicPartition],
     deadline: Instant,
@@ -330,7 +285,10 @@ fn collect(shared: &Shared, partitions: &[TopicPartition], scope: Scope) -> Boun
 }
 
 /// A partition's commit, and whether its metadata has room for all finished offsets.
-fn encode(state: &State, partition: &TopicPartition) -> Option<(OffsetAndMetadata, bool)> {
+pub(super) fn encode(
+    state: &State,
+    partition: &TopicPartition,
+) -> Option<(OffsetAndMetadata, bool)> {
     let limit = state.commits.metadata_limit(partition);
     let scheduler = &state.scheduler;
     let tracker = scheduler.tracker(partition)?;

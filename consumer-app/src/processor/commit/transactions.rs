@@ -5,7 +5,7 @@
 //! decides what each transaction takes, and when the next begins.
 
 mod completion;
-mod rebalances;
+pub(super) mod rebalances;
 mod renewals;
 mod settlement;
 mod unwritable;
@@ -46,7 +46,7 @@ struct Part {
     selection: Selection<Arc<Received>>,
 }
 
-async fn run(shared: &Arc<Shared>) -> Infallible {
+pub(super) async fn run(shared: &Arc<Shared>) -> Infallible {
     let Err(error) = commit_until_failure(shared).await;
     let rounds = &shared.transactions.rounds;
     rounds.send_modify(|rounds| rounds.has_failed = true);

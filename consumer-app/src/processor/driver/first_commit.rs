@@ -6,7 +6,7 @@ use std::convert::Infallible;
 use buffer_actor::HeldStart;
 
 use super::takeover::Start;
-use crate::processor::commit::Commits;
+use crate::processor::commit;
 use crate::processor::shared::position::follow_jump;
 use crate::processor::shared::{Shared, State};
 use crate::start::HeldStarts;
@@ -17,7 +17,7 @@ pub(crate) struct FirstCommits {
 }
 
 impl FirstCommits {
-    pub(super) async fn run(&mut self, shared: &Shared, commits: &dyn Commits) -> Infallible {
+    pub(super) async fn run(&mut self, shared: &Shared) -> Infallible {
         // The application's listener may seek if it finds no committed offset.
         let is_ready = |state: &State, held: &HeldStart| {
             state.assignments.contains_key(held.state.name())
@@ -28,7 +28,7 @@ impl FirstCommits {
                 let ready = held.iter().filter(|held| is_ready(state, held));
                 Vec::from_iter(ready.map(|held| held.state.name().clone()))
             });
-            commits.hasten(shared, &names, true).await;
+            commit::hasten(shared, &names, true).await;
             shared.with(|state| {
                 held.extract_if(.., |held| is_ready(state, held) && is_covered(state, held))
                     .collect()

@@ -12,7 +12,7 @@ use tracing::warn;
 use super::handle::ProcessorHandle;
 use super::takeover::{Start, take_over};
 use crate::group::{Callback, Callbacks};
-use crate::processor::commit::Commits;
+use crate::processor::commit;
 use crate::processor::shared::standing::standing;
 use crate::processor::shared::{Shared, State, log};
 use crate::{Error, ErrorCode, GroupError, RebalanceContext, TopicPartition};
@@ -26,7 +26,6 @@ pub(crate) const CANCEL_TIMEOUT: Duration = Duration::from_millis(500);
 /// The processor's rebalance listener. It calls the application's listener when no handler of the partitions is running.
 pub(crate) struct Listener {
     pub(crate) processor: ProcessorHandle,
-    pub(crate) commits: &'static dyn Commits,
     pub(crate) application: Option<Arc<dyn Callbacks>>,
 }
 
@@ -37,7 +36,7 @@ impl Callbacks for Listener {
         let start = Start::new(self.application.is_some());
         let is_change = event != RebalanceEvent::Checkpoint;
         is_change.then(|| -> Callback {
-            Box::pin(async move { rebalance(&shared, self.commits, start, &event).await })
+            Box::pin(async move { rebalance(&shared, start, &event).await })
         })
     }
 
@@ -60,7 +59,7 @@ impl Callbacks for Listener {
     }
 }
 
-async fn rebalance(shared: &Shared, commits: &dyn Commits, start: Start, event: &RebalanceEvent) {
+async fn rebalance(shared: &Shared, start: Start, event: &RebalanceEvent) {
     log::rebalance(shared, event);
     // A listener call that takes all of this interval costs the membership.
     let interval = shared.consumer.config().max_poll_interval();
@@ -75,13 +74,13 @@ async fn rebalance(shared: &Shared, commits: &dyn Commits, start: Start, event: 
             if !partitions.is_empty() {
                 release(shared, partitions);
             }
-            take_over(shared, commits, partitions, start, interval / 2).await
+            take_over(shared, partitions, start, interval / 2).await
         }
         RebalanceEvent::Revoked(partitions) => {
             let drain_timeout = shared.settings.drain_timeout.min(interval / 2);
             let deadline = Instant::now() + drain_timeout + interval / 4;
-            end_handlers(shared, commits, partitions, drain_timeout, interval / 4).await;
-            let result = commits.commit_finally(shared, partitions, deadline).await;
+            end_handlers(shared, partitions, drain_timeout, interval / 4).await;
+            let result = commit::finally(shared, partitions, deadline).await;
             release(shared, partitions);
             match result {
                 Ok(()) => {}
@@ -104,18 +103,12 @@ async fn rebalance(shared: &Shared, commits: &dyn Commits, start: Start, event: 
                 shared.fail(Error::from(error).into());
             }
             release(shared, partitions);
-            drain(
-                shared,
-                commits,
-                partitions,
-                CANCEL_TIMEOUT.min(interval / 8),
-            )
-            .await;
+            drain(shared, partitions, CANCEL_TIMEOUT.min(interval / 8)).await;
         }
     }
     if let RebalanceEvent::Revoked(partitions) | RebalanceEvent::Lost(partitions) = event {
         if !partitions.is_empty() {
-            commits.released(shared).await;
+            commit::released(shared).await;
         }
         // The coordinator would remember these records, and take a later assignment's commit below them for a stale one.
         for partition in partitions {
@@ -129,34 +122,22 @@ async fn rebalance(shared: &Shared, commits: &dyn Commits, start: Start, event: 
 /// Drains, then cancels. Cancelled handlers get up to half of `commit_timeout`.
 pub(crate) async fn end_handlers(
     shared: &Shared,
-    commits: &dyn Commits,
     partitions: &[TopicPartition],
     drain_timeout: Duration,
     commit_timeout: Duration,
 ) {
-    if !drain(shared, commits, partitions, drain_timeout).await {
+    if !drain(shared, partitions, drain_timeout).await {
         warn!(
             ?drain_timeout,
             "cancelling handlers that did not finish in time; their records will be redelivered"
         );
     }
     cancel(shared, partitions);
-    drain(
-        shared,
-        commits,
-        partitions,
-        CANCEL_TIMEOUT.min(commit_timeout / 2),
-    )
-    .await;
+    drain(shared, partitions, CANCEL_TIMEOUT.min(commit_timeout / 2)).await;
 }
 
 /// Waits for the running calls and for those that the scheduler still starts. Returns whether they ended in time.
-async fn drain(
-    shared: &Shared,
-    commits: &dyn Commits,
-    partitions: &[TopicPartition],
-    limit: Duration,
-) -> bool {
+async fn drain(shared: &Shared, partitions: &[TopicPartition], limit: Duration) -> bool {
     let began = actor_kit::now();
     let period = began..began + limit;
     let (mut goals, mut laggards) = (BTreeMap::new(), Laggards::default());
@@ -169,7 +150,7 @@ async fn drain(
                 _ if !is_owned => Drain::Running,
                 Some(&(Drain::All, at)) if now < at + ENCODING_INTERVAL => Drain::All,
                 _ => {
-                    let goal = if commits.may_start_in_drain(state, partition) {
+                    let goal = if commit::may_start_in_drain(shared, state, partition) {
                         Drain::All
                     } else {
                         Drain::Collected

@@ -20,7 +20,6 @@ use super::workers::Worker;
 use super::{Member, drive};
 use crate::ConsumerBuilder;
 use crate::builder::ActorThread;
-use crate::processor::commit::Commits;
 use crate::processor::commit::acknowledgements::Acknowledgements;
 use crate::processor::commit::offsets::Offsets;
 use crate::processor::commit::transactions::Transactional;
@@ -132,7 +131,7 @@ impl<S> Processor<S> {
                     .await?;
                 (Member::Share(Box::new(consumer)), &Acknowledgements)
             }
-            Group::Consumer(commits) => {
+            Group::Consumer(completion) => {
                 if self.settings.has_delay() {
                     handle.ports.buffer.do_send(DivideBudget::default());
                 }
@@ -141,10 +140,7 @@ impl<S> Processor<S> {
                     start,
                 });
                 topics::subscribe(&handle, &self.settings.routes).await?;
-                (
-                    Member::Consumer(Box::new(consumer), commits, first),
-                    commits,
-                )
+                (Member::Consumer(Box::new(consumer), first), completion)
             }
         };
         let shared = Arc::new(Shared::new(self.settings, completion, handle, runtime));
@@ -169,7 +165,7 @@ impl<S> Processor<S> {
 
 /// What the processor needs to be a member of its kind of group.
 enum Group {
-    Consumer(&'static dyn Commits),
+    Consumer(&'static dyn Completion),
     Share(UnboundedReceiver<share_actor::Event>),
 }
 
@@ -180,7 +176,8 @@ impl Group {
         builder: ConsumerBuilder,
         processor: ProcessorHandle,
     ) -> (ConsumerBuilder, Self) {
-        let (builder, commits): (_, &dyn Commits) = match (settings.group, settings.guarantee) {
+        let (builder, completion): (_, &dyn Completion) = match (settings.group, settings.guarantee)
+        {
             (GroupKind::Share, _) => {
                 let (builder, events) = builder.for_share_processor();
                 return (builder, Self::Share(events));
@@ -195,11 +192,10 @@ impl Group {
         let builder = builder.for_processor(|application| {
             Arc::new(Listener {
                 processor,
-                commits,
                 application,
             })
         });
-        (builder, Self::Consumer(commits))
+        (builder, Self::Consumer(completion))
     }
 }
 

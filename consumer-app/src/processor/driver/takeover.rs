@@ -8,7 +8,7 @@ use tokio::time::sleep;
 use tracing::warn;
 
 use super::log_start;
-use crate::processor::commit::{Commits, Stored};
+use crate::processor::commit::{self, Stored};
 use crate::processor::model::assignment::Assignment;
 use crate::processor::model::error::ProcessorError;
 use crate::processor::model::settings::EntryPoint;
@@ -39,7 +39,6 @@ impl Start {
 
 pub(super) async fn take_over(
     shared: &Shared,
-    commits: &dyn Commits,
     partitions: &[TopicPartition],
     start: Start,
     limit: Duration,
@@ -49,10 +48,10 @@ pub(super) async fn take_over(
         let next = async {
             let stable = tokio::select! {
                 biased;
-                stored = commits.restore(shared, &pending) => return (pending.clone(), stored),
+                stored = commit::restore(shared, &pending) => return (pending.clone(), stored),
                 stable = some_with_positions(shared, &pending), if start == Start::Separately => stable,
             };
-            let stored = commits.restore(shared, &stable).await;
+            let stored = commit::restore(shared, &stable).await;
             (stable, stored)
         };
         let (taken, stored) = tokio::select! {
@@ -61,7 +60,7 @@ pub(super) async fn take_over(
             next = next => next,
         };
         match stored {
-            Ok(stored) => adopt(shared, commits, &taken, stored, limit).await,
+            Ok(stored) => adopt(shared, &taken, stored, limit).await,
             Err(error) => return shared.fail(error),
         }
         let taken = BTreeSet::from_iter(taken);
@@ -87,13 +86,7 @@ async fn some_with_positions(
     }
 }
 
-async fn adopt(
-    shared: &Shared,
-    commits: &dyn Commits,
-    partitions: &[TopicPartition],
-    committed: Stored,
-    limit: Duration,
-) {
+async fn adopt(shared: &Shared, partitions: &[TopicPartition], committed: Stored, limit: Duration) {
     let routes = partitions
         .iter()
         .map(|partition| route_for(shared, partition));
@@ -135,7 +128,7 @@ async fn adopt(
                 }
             }
         }
-        commits.restored(state, committed);
+        commit::restored(shared, state, committed);
         for (partition, route) in partitions.iter().zip(&routes) {
             let assignment = Assignment::new(partition.clone(), *route);
             state.assignments.insert(partition.clone(), assignment);

@@ -17,7 +17,7 @@ use tracing::{info, warn};
 use crate::backlog::survey::Survey;
 use crate::backlog::{END, END_SPEC, SharedBacklog, open_transaction};
 use crate::facade::read_limit;
-use crate::processor::commit::Commits;
+use crate::processor::commit;
 use crate::processor::shared::Shared;
 use crate::processor::shared::position::synchronise;
 use crate::{Error, ErrorCode, TopicPartition};
@@ -34,17 +34,15 @@ const HANDOVER_WAIT: Duration = Duration::from_secs(15);
 
 struct Job<'a> {
     shared: &'a Shared,
-    commits: &'a dyn Commits,
     backlog: SharedBacklog,
     /// The assigned partitions are finished, so only the rest of the backlog keeps the member running.
     is_waiting: Cell<bool>,
 }
 
-pub(crate) async fn run(shared: &Shared, commits: &dyn Commits) -> Infallible {
+pub(crate) async fn run(shared: &Shared) -> Infallible {
     if shared.settings.is_bounded {
         let job = Job {
             shared,
-            commits,
             backlog: SharedBacklog::default(),
             is_waiting: Cell::new(false),
         };
@@ -144,7 +142,7 @@ impl Job<'_> {
             let is_complete = is_finished && obstacle.is_none();
             let stalled = shared.consumer.ports.registry.set_job_wait(obstacle);
             if is_complete {
-                if !self.commits.commit_job(shared, &assigned).await? {
+                if !commit::finished_job(shared, &assigned).await? {
                     sleep(LOOKUP_INTERVAL).await;
                     continue;
                 }
@@ -168,7 +166,7 @@ impl Job<'_> {
             if has_all_records && committed_after.is_none() && now >= next_commit {
                 next_commit = now + LOOKUP_INTERVAL;
                 // Neither this member nor those that wait for its commits should wait for a long commit interval.
-                let is_committed = self.commits.hasten(shared, &assigned, is_finished).await;
+                let is_committed = commit::hasten(shared, &assigned, is_finished).await;
                 committed_after = is_committed.then_some(takeovers);
             }
         }

@@ -2,22 +2,55 @@
 
 use std::collections::BTreeSet;
 
+use coordinator_actor::BoundOffset;
+use processor_machine::Finished;
 use tokio::time::{Instant, sleep_until};
 
 use super::renewals;
 use crate::health::TransactionWait;
+use crate::processor::commit::{Restored, Stored, read_stored};
+use crate::processor::model::error::ProcessorError;
 use crate::processor::shared::transaction_state::Rounds;
-use crate::processor::shared::{Shared, standing};
-use crate::{ErrorCode, GroupError, TopicPartition};
+use crate::processor::shared::{Shared, State, standing};
+use crate::{ErrorCode, GroupError, OffsetAndMetadata, TopicPartition};
 
-/// Waits until the producer has started, and has settled any transaction that may hold offsets of an earlier assignment.
-pub(super) async fn settled(shared: &Shared) {
+/// Reads the commits once the producer has started, and has settled any transaction that may hold offsets of an earlier assignment.
+pub(crate) async fn restore(shared: &Shared, partitions: &[TopicPartition]) -> Restored {
     drop(shared.transactions.turn.lock().await);
+    let stored = read_stored(shared, partitions).await;
+    unreadable(&stored).map_or(Ok(stored), Err)
+}
+
+fn unreadable(committed: &Stored) -> Option<ProcessorError> {
+    committed.iter().find_map(|(partition, next)| {
+        let OffsetAndMetadata {
+            offset, metadata, ..
+        } = next.as_ref()?;
+        let is_unreadable =
+            Finished::is_ours(metadata) && Finished::decode(metadata, partition, *offset).is_err();
+        is_unreadable.then(|| ProcessorError::UnreadableCommit {
+            partition: partition.clone(),
+            offset: *offset,
+        })
+    })
+}
+
+pub(crate) fn restored(state: &mut State, stored: Stored) {
+    let stored = stored
+        .into_iter()
+        .filter_map(|(partition, next)| Some((partition, next?)));
+    for (partition, next) in stored {
+        state.scheduler.resume_commits(&partition);
+        state
+            .commits
+            .stored
+            .insert(partition, BoundOffset::new(None, next));
+    }
 }
 
 /// Keeps a transaction that has outlasted a revocation from committing. The broker would not always reject it: under KIP-848, a member
 /// that must revoke further partitions keeps its epoch, and the current epoch may commit any partition.
-pub(super) async fn revoke(shared: &Shared) {
+pub(crate) async fn revoke(shared: &Shared) {
     if let Some(TransactionWait::Outcome(_)) = shared.transactions.wait()
         && let Ok(producer) = shared.producer().await
     {
@@ -27,7 +60,7 @@ pub(super) async fn revoke(shared: &Shared) {
 
 /// Commits all that has been staged and can be listed. What remains is handled again by the partition's next owner. At a shutdown, a
 /// timeout with a known cause becomes the processor's result instead of this function's.
-pub(super) async fn commit_finally(
+pub(crate) async fn commit_finally(
     shared: &Shared,
     partitions: &[TopicPartition],
     deadline: Instant,
