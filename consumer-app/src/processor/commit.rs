@@ -1,8 +1,8 @@
 //! The three ways in which finished records become final: plain commits, transactions and a share group's acknowledgements.
 
-pub(crate) mod acknowledgements;
-pub(crate) mod offsets;
-pub(crate) mod transactions;
+pub(crate) mod completions;
+mod offsets;
+mod transactions;
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;

@@ -3,24 +3,18 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::future::ready;
-use std::sync::Arc;
 use std::time::Duration;
 
 use coordinator_actor::{BoundOffset, BoundOffsets, CommitOutcome, RenewalKind};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use processor_machine::{Finish, Work};
-use producer_actor::Message;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout_at};
 use tracing::warn;
 
 use super::{LastCommit, is_metadata_too_large};
-use crate::processor::model::delivery::Received;
 use crate::processor::model::settings::CLOSE_TIMEOUT;
-use crate::processor::shared::completion::Completion;
 use crate::processor::shared::position::{synchronise, take_uncommitted};
 use crate::processor::shared::renewal;
-use crate::processor::shared::spent::Spent;
 use crate::processor::shared::{Shared, State};
 use crate::{Error, ErrorCode, GroupError, OffsetAndMetadata, Result, TopicPartition};
 
@@ -38,28 +32,6 @@ enum Scope {
     /// The last commit again, so that only `commit_interval` decides when progress is committed.
     Renewal,
     All,
-}
-
-/// The completion of an at-least-once processor.
-pub(crate) struct Offsets;
-
-impl Completion for Offsets {
-    fn finish(
-        &self,
-        state: &mut State,
-        work: Work<Arc<Received>>,
-        how: Finish,
-        _: &[Message],
-        now: std::time::Instant,
-    ) {
-        state.count(work.route(), how, work.len());
-        state.scheduler.settle(work, how.outcome(), now);
-    }
-
-    /// Only this completion keeps no finished record, so only here can the intake reuse them.
-    fn prepare(&self, state: &mut State, budget: u64) {
-        state.spent = Spent::new(budget);
-    }
 }
 
 pub(super) async fn commit_job(shared: &Shared, partitions: &[TopicPartition]) -> Result<bool> {

@@ -4,7 +4,6 @@
 //! settles each transaction before it returns. If it cannot tell the outcome, the group's committed offsets do. The [`Planner`]
 //! decides what each transaction takes, and when the next begins.
 
-mod completion;
 pub(super) mod rebalances;
 mod renewals;
 mod settlement;
@@ -25,7 +24,6 @@ use producer_actor::{
 use tokio::time::{Instant, sleep, sleep_until};
 use uuid::Uuid;
 
-pub(crate) use self::completion::Transactional;
 use self::settlement::{count, has_committed, report, settle};
 use crate::config::GroupProtocol;
 use crate::health::TransactionWait;
