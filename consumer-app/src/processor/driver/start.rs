@@ -108,7 +108,7 @@ impl<S> Processor<S> {
         let needs_thread =
             self.builder.has_listener() || !matches!(self.settings.writes(), Writes::DeadLetters);
         let start = Start::new(self.builder.has_listener());
-        let (builder, group) = Group::configure(&self.settings, self.builder, processor);
+        let (builder, share_events) = configure(&self.settings, self.builder, processor);
         let (consumer, host) = if self.settings.is_local {
             (builder.spawn_local()?, Host::Local)
         } else if needs_thread {
@@ -121,15 +121,15 @@ impl<S> Processor<S> {
         if let Some(rule) = keys::violation(handle.config(), self.settings.writes()) {
             return Err(ProcessorError::InvalidSetting(rule));
         }
-        let (member, completion): (_, &dyn Completion) = match group {
-            Group::Share(events) => {
+        let member = match share_events {
+            Some(events) => {
                 let mut consumer = ShareConsumer::new(consumer, events);
                 consumer
                     .subscribe(self.settings.routes[0].topics.listed())
                     .await?;
-                (Member::Share(Box::new(consumer)), &Acknowledgements)
+                Member::Share(Box::new(consumer))
             }
-            Group::Consumer(completion) => {
+            None => {
                 if self.settings.has_delay() {
                     handle.ports.buffer.do_send(DivideBudget::default());
                 }
@@ -138,8 +138,13 @@ impl<S> Processor<S> {
                     start,
                 });
                 topics::subscribe(&handle, &self.settings.routes).await?;
-                (Member::Consumer(Box::new(consumer), first), completion)
+                Member::Consumer(Box::new(consumer), first)
             }
+        };
+        let completion: &dyn Completion = match (self.settings.group, self.settings.guarantee) {
+            (GroupKind::Share, _) => &Acknowledgements,
+            (GroupKind::Consumer, Guarantee::AtLeastOnce) => &Offsets,
+            (GroupKind::Consumer, _) => &Transactional,
         };
         let shared = Arc::new(Shared::new(self.settings, completion, handle, runtime));
         {
@@ -161,40 +166,30 @@ impl<S> Processor<S> {
     }
 }
 
-/// What the processor needs to be a member of its kind of group.
-enum Group {
-    Consumer(&'static dyn Completion),
-    Share(UnboundedReceiver<share_actor::Event>),
-}
-
-impl Group {
-    /// Chooses the completion, and prepares the consumer for it.
-    fn configure(
-        settings: &Settings,
-        builder: ConsumerBuilder,
-        processor: ProcessorHandle,
-    ) -> (ConsumerBuilder, Self) {
-        let (builder, completion): (_, &dyn Completion) = match (settings.group, settings.guarantee)
-        {
-            (GroupKind::Share, _) => {
-                let (builder, events) = builder.for_share_processor();
-                return (builder, Self::Share(events));
-            }
-            (GroupKind::Consumer, Guarantee::AtLeastOnce) => (builder, &Offsets),
-            // Outputs of an aborted input could not be taken back.
-            (GroupKind::Consumer, _) => (
-                builder.set("isolation.level", "read_committed"),
-                &Transactional,
-            ),
-        };
-        let builder = builder.for_processor(|application| {
-            Arc::new(Listener {
-                processor,
-                application,
-            })
-        });
-        (builder, Self::Consumer(completion))
+/// Prepares the consumer for its kind of group. Returns the events of a share group too.
+fn configure(
+    settings: &Settings,
+    mut builder: ConsumerBuilder,
+    processor: ProcessorHandle,
+) -> (
+    ConsumerBuilder,
+    Option<UnboundedReceiver<share_actor::Event>>,
+) {
+    if settings.group == GroupKind::Share {
+        let (builder, events) = builder.for_share_processor();
+        return (builder, Some(events));
     }
+    if settings.guarantee != Guarantee::AtLeastOnce {
+        // Outputs of an aborted input could not be taken back.
+        builder = builder.set("isolation.level", "read_committed");
+    }
+    let builder = builder.for_processor(|application| {
+        Arc::new(Listener {
+            processor,
+            application,
+        })
+    });
+    (builder, None)
 }
 
 /// Where the driver runs.
