@@ -250,7 +250,7 @@ impl Planner {
         }
         Some(Rejection {
             selection,
-            receipt: record.receipt(),
+            receipt: record.job.receipt,
             cause: RejectionCause::TooSlow {
                 outputs: record.outputs.len(),
                 bytes: record.outputs.iter().map(|output| output.size()).sum(),
@@ -287,7 +287,7 @@ fn attribute<T>(selections: &mut [&mut Selection<T>], report: &WriteReport) -> P
                 !report.rejected.is_empty() && failures.is_empty() && missing.is_empty();
             (progress.rejections).extend(failures.first().map(|failure| Rejection {
                 selection: index,
-                receipt: record.receipt(),
+                receipt: record.job.receipt,
                 cause: RejectionCause::Output(failure.error.clone()),
             }));
         }

@@ -85,7 +85,7 @@ impl Pipeline {
             self.open.extend(found.map(|(selection, _)| selection));
         }
         let records = self.open.iter().flat_map(|selection| &selection.records);
-        records.map(|record| *record.input()).collect()
+        records.map(|record| record.job.record).collect()
     }
 
     fn end(&mut self, ending: &Ending, report: &WriteReport) -> Conclusion {

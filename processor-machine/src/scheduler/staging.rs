@@ -22,7 +22,7 @@ use super::partition::Partition;
 use super::work::CallEnd;
 use super::{Finish, Outcome, RouteId, Scheduler, Work};
 use crate::budget::Budget;
-use crate::queue::{Batch, Job, OrderKey};
+use crate::queue::{Batch, Job};
 use crate::sorted::SortedMap;
 use crate::tracker::{Receipt, Tracker};
 
@@ -59,22 +59,9 @@ pub struct Staged<T> {
 }
 
 impl<T> Staged<T> {
-    #[cfg(test)]
-    pub(crate) const fn input(&self) -> &T {
-        &self.job.record
-    }
-
     /// The offset of the input record.
     pub const fn offset(&self) -> i64 {
         self.job.receipt.offset
-    }
-
-    pub(crate) const fn receipt(&self) -> Receipt {
-        self.job.receipt
-    }
-
-    pub(super) const fn key(&self) -> Option<OrderKey> {
-        self.job.key
     }
 
     /// The memory of the record and its outputs.
@@ -240,7 +227,7 @@ impl<T> Partition<T> {
     pub(super) fn prune_stage(&mut self, budget: &mut Budget) {
         let mut records = std::mem::take(&mut self.stage.records);
         while let Some(record) = records.pop_first() {
-            match self.is_unfinished(record.receipt()) {
+            match self.is_unfinished(record.job.receipt) {
                 true => self.stage.records.insert(record.offset(), record),
                 false => self.unstage(budget, &record, true),
             }
@@ -394,7 +381,7 @@ impl<T> Scheduler<T> {
         let (is_owned, id) = (self.is_owned(&selection), selection.owner.partition);
         for record in selection.records {
             let partition = &mut self.partitions[id];
-            if is_owned && partition.is_unfinished(record.receipt()) {
+            if is_owned && partition.is_unfinished(record.job.receipt) {
                 partition.stage.records.insert(record.offset(), record);
             } else {
                 partition.unstage(&mut self.budget, &record, is_owned);

@@ -61,7 +61,7 @@ fn choose<T>(id: usize, stage: &Stage<T>, is_in_order: bool, planner: &mut Plann
             chosen.stopped = Some((offset, Cutoff::FirstRecord));
             break;
         }
-        let choice = match record.key() {
+        let choice = match record.job.key {
             Some(key) if waiting_keys.contains(&key) => Choice::Skip,
             _ => planner.choose(record, taken, share),
         };
@@ -83,7 +83,7 @@ fn choose<T>(id: usize, stage: &Stage<T>, is_in_order: bool, planner: &mut Plann
         if is_in_order {
             break;
         }
-        waiting_keys.extend(record.key());
+        waiting_keys.extend(record.job.key);
     }
     chosen
 }
