@@ -36,6 +36,7 @@ pub use producer_actor::{
 pub use self::builder::ProducerBuilder;
 use self::error::Reason;
 pub use self::error::{FlushError, SendError, SendErrorKind};
+pub(crate) use self::inputs::member_of;
 pub(crate) use self::of_processor::{TopicPolicy, Writes};
 use self::settings::{Mode, Settings};
 pub use self::status::ProducerMetrics;

@@ -14,6 +14,16 @@ type InputOffsets = BTreeMap<TopicPartition, InputOffset>;
 
 const REVOKED: TransactionError = TransactionError::Aborted(AbortCause::Revoked);
 
+/// The identity with which a transaction commits the group's offsets.
+pub(crate) fn member_of(group: GroupMetadata) -> Member {
+    Member::new(
+        group.group_id,
+        group.generation_id,
+        group.member_id,
+        group.group_instance_id,
+    )
+}
+
 /// The records of one assignment of a partition.
 struct Read {
     consumer: ConsumerHandle,
@@ -136,15 +146,7 @@ impl Inputs {
         if is_unfenced || !self.reads.values().all(Read::is_assigned) {
             return Err(REVOKED);
         }
-        Ok(Some((
-            Member::new(
-                member.group_id,
-                member.generation_id,
-                member.member_id,
-                member.group_instance_id,
-            ),
-            self.offsets.clone(),
-        )))
+        Ok(Some((member_of(member), self.offsets.clone())))
     }
 
     /// Leaves the consumer at the first input that the transaction has not committed.

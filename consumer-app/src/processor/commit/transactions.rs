@@ -32,6 +32,7 @@ use crate::processor::model::error::ProcessorError;
 use crate::processor::model::settings::Guarantee;
 use crate::processor::shared::position::{synchronise, take_uncommitted};
 use crate::processor::shared::{Shared, renewal, standing};
+use crate::producer::member_of;
 use crate::{OffsetAndMetadata, TopicPartition};
 
 const JOIN_CHECK_INTERVAL: Duration = Duration::from_millis(50);
@@ -207,13 +208,7 @@ async fn transact(
 }
 
 async fn identity(shared: &Shared) -> crate::Result<Member> {
-    let member = shared.consumer.group_metadata().await?;
-    Ok(Member::new(
-        member.group_id,
-        member.generation_id,
-        member.member_id,
-        member.group_instance_id,
-    ))
+    shared.consumer.group_metadata().await.map(member_of)
 }
 
 fn select(shared: &Shared, planner: &mut Planner) -> Vec<Part> {
