@@ -150,48 +150,33 @@ impl Delivery {
         self.received.record.as_record().to_owned()
     }
 
-    /// The key as text; `None` is null.
-    ///
-    /// # Errors
-    /// It is not UTF-8.
+    /// The key as text; `None` is null. It fails like [`Record::key_str`](crate::Record::key_str).
     pub fn key_str(&self) -> Result<Option<&str>, NotDecodable> {
         self.decode(Field::Key, std::str::from_utf8)
     }
 
-    /// The value as text; `None` is null.
-    ///
-    /// # Errors
-    /// It is not UTF-8.
+    /// The value as text; `None` is null. It fails like [`Record::value_str`](crate::Record::value_str).
     pub fn value_str(&self) -> Result<Option<&str>, NotDecodable> {
         self.decode(Field::Value, std::str::from_utf8)
     }
 
-    /// The key as JSON; `None` is null.
+    /// The key as JSON; `None` is null. It fails like [`Record::key_json`](crate::Record::key_json).
     ///
     /// Requires the feature `json`.
-    ///
-    /// # Errors
-    /// It is not valid JSON for `T`.
     #[cfg(feature = "json")]
     pub fn key_json<'a, T: serde::Deserialize<'a>>(&'a self) -> Result<Option<T>, NotDecodable> {
         self.decode(Field::Key, serde_json::from_slice)
     }
 
-    /// The value as JSON; `None` is null.
+    /// The value as JSON; `None` is null. It fails like [`Record::value_json`](crate::Record::value_json).
     ///
     /// Requires the feature `json`.
-    ///
-    /// # Errors
-    /// It is not valid JSON for `T`.
     #[cfg(feature = "json")]
     pub fn value_json<'a, T: serde::Deserialize<'a>>(&'a self) -> Result<Option<T>, NotDecodable> {
         self.decode(Field::Value, serde_json::from_slice)
     }
 
-    /// Applies a custom decoder to a non-null key or value.
-    ///
-    /// # Errors
-    /// The decoder's error, with the partition and offset.
+    /// Applies a custom decoder to a non-null key or value. It fails like [`Record::decode`](crate::Record::decode).
     pub fn decode<'a, T, E: Into<BoxError>>(
         &'a self,
         field: Field,
