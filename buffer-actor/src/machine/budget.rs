@@ -86,12 +86,14 @@ impl Budget {
     }
 
     /// The bytes for one request while `nodes` nodes share half of the budget equally.
+    #[inline]
     pub(super) fn share(&self, nodes: usize) -> u64 {
         (self.limit / (2 * nodes.max(1) as u64)).max(1)
     }
 
     /// Computes the preferred and the minimum byte limit of a Fetch request for `partitions` partitions, whose node may
     /// use `share` bytes of the budget.
+    #[inline]
     pub(super) fn size_range(
         &self,
         share: u64,

@@ -93,6 +93,7 @@ pub(super) struct Size {
 
 impl LaneState {
     /// The lane's reservation, if the machine must try to grant it.
+    #[inline]
     fn due(&self) -> Option<&Standing> {
         let standing = self.standing.as_ref().filter(|_| self.ticket.is_none());
         standing.filter(|standing| self.check || standing.wait == Wait::Budget)
@@ -136,12 +137,14 @@ impl Node {
         self.candidates.iter().map(|candidate| candidate.partition)
     }
 
+    #[inline]
     pub(super) fn is_in_use(&self) -> bool {
         self.lanes
             .iter()
             .any(|lane| lane.ticket.is_some() || lane.standing.is_some())
     }
 
+    #[inline]
     fn is_due(&self) -> bool {
         self.lanes.iter().any(|lane| lane.due().is_some())
     }
@@ -286,6 +289,8 @@ impl<D> BufferMachine<D> {
         }
     }
 
+    /// It is not inlined, because usually only one of the two lanes is due.
+    #[inline(never)]
     fn examine_due(&mut self, lane: Lane, scarce: &mut bool, effects: &mut Effects<D>) {
         self.due.sort_unstable_by(|one, other| other.cmp(one));
         while let Some((_, id)) = self.due.pop() {
@@ -330,6 +335,7 @@ impl<D> BufferMachine<D> {
     }
 
     /// Decides what the lane could request now, without regard to memory.
+    #[inline]
     pub(super) fn consider(&mut self, id: NodeId, lane: Lane) -> Verdict {
         match lane {
             Lane::Session => self.consider_session(id),
@@ -477,13 +483,18 @@ impl<D> BufferMachine<D> {
     ) -> TicketId {
         self.last_ticket += 1;
         let ticket = TicketId(self.last_ticket);
-        let changes = match (lane, self.nodes.get_mut(&id)) {
-            (Lane::Session, Some(node)) => {
+        let (mut plan, mut changes) = (0, None);
+        if let Some(node) = self.nodes.get_mut(&id) {
+            let state = node.lane(lane);
+            plan = state.standing.take().map_or(0, |standing| standing.plan);
+            state.check = false;
+            state.ticket = Some(ticket);
+            if lane == Lane::Session {
+                node.lane(Lane::Quick).check = true;
                 (node.asked, node.is_yielding.0) = (true, false);
-                node.view.grant(ticket, &mut self.spare_changes)
+                changes = node.view.grant(ticket, &mut self.spare_changes);
             }
-            _ => None,
-        };
+        }
         let custody = match lane {
             Lane::Session => Custody::Session(id),
             Lane::Quick => Custody::Request(ticket),
@@ -527,16 +538,6 @@ impl<D> BufferMachine<D> {
                 truncated: Vec::new(),
             },
         );
-        let mut plan = 0;
-        if let Some(node) = self.nodes.get_mut(&id) {
-            let state = node.lane(lane);
-            plan = state.standing.take().map_or(0, |standing| standing.plan);
-            state.check = false;
-            state.ticket = Some(ticket);
-            if lane == Lane::Session {
-                node.lane(Lane::Quick).check = true;
-            }
-        }
         effects.push(Effect::Granted(Grant {
             ticket,
             node: id,

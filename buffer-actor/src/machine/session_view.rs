@@ -202,6 +202,7 @@ impl SessionView {
 
     /// Records that lane 1 was granted the request `ticket`. Returns how its partitions differ from those of the
     /// previous request, if that is known.
+    #[inline]
     pub(super) fn grant(&mut self, ticket: TicketId, spare: &mut Spare<Ask>) -> Option<Changes> {
         self.quick.invalidate();
         let since = self.last_grant.replace(ticket);
