@@ -20,14 +20,16 @@ impl From<Record<'_>> for PackedRecord {
     fn from(record: Record<'_>) -> Self {
         // A batch has at most u32::MAX bytes.
         let len = |field: &[u8]| field.len() as u32;
+        let key = record.key.unwrap_or_default();
+        let value = record.value.unwrap_or_default();
+        let headers = record.headers.encoded();
+        // For a small record, the loops of `concat` would cost more than the copying.
+        let mut bytes = Vec::with_capacity(key.len() + value.len() + headers.len());
+        bytes.extend_from_slice(key);
+        bytes.extend_from_slice(value);
+        bytes.extend_from_slice(headers);
         Self {
-            bytes: [
-                record.key.unwrap_or_default(),
-                record.value.unwrap_or_default(),
-                record.headers.encoded(),
-            ]
-            .concat()
-            .into(),
+            bytes: bytes.into(),
             key_len: record.key.map(len),
             value_len: record.value.map(len),
             offset: record.offset,
