@@ -4,6 +4,7 @@
 
 mod writes;
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::hash::{BuildHasherDefault, Hasher};
 
@@ -119,7 +120,7 @@ impl<T> Batch<T> {
         std::iter::once(&mut self.first).chain(&mut self.rest)
     }
 
-    pub(crate) fn into_jobs(self) -> impl Iterator<Item = Job<T>> {
+    pub(crate) fn into_jobs(self) -> impl DoubleEndedIterator<Item = Job<T>> {
         std::iter::once(self.first).chain(self.rest)
     }
 }
@@ -142,7 +143,9 @@ pub(crate) struct Queue<T> {
     retried_records: usize,
     /// The first record of each of those calls, by its sequence number.
     retries_by_age: BTreeMap<u64, Receipt>,
-    blocked: BTreeMap<(OrderKey, u64), Job<T>>,
+    /// The jobs that wait for each key, oldest first. No list is empty.
+    blocked: BTreeMap<OrderKey, VecDeque<Job<T>>>,
+    blocked_records: usize,
     /// Keys with a job that is ready, running or in backoff.
     held_keys: Keys,
     claim: Claim,
@@ -159,6 +162,7 @@ impl<T> Queue<T> {
             retried_records: 0,
             retries_by_age: BTreeMap::new(),
             blocked: BTreeMap::new(),
+            blocked_records: 0,
             held_keys: Keys::default(),
             claim,
             unclaimed: Unclaimed::default(),
@@ -175,18 +179,43 @@ impl<T> Queue<T> {
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.fresh.len() + self.retried_records + self.blocked.len()
+        self.fresh.len() + self.retried_records + self.blocked_records
     }
 
     /// Adds a job that does not hold its key.
     pub(crate) fn push(&mut self, job: Job<T>) {
         match job.key {
             _ if self.claim == Claim::OnWrite => self.push_unclaimed(job),
-            Some(key) if !self.held_keys.insert(key) => {
-                self.blocked.insert((key, job.sequence), job);
-            }
+            Some(key) if !self.held_keys.insert(key) => self.block(key, job),
             _ => self.make_ready(job),
         }
+    }
+
+    fn block(&mut self, key: OrderKey, job: Job<T>) {
+        self.blocked_records += 1;
+        // Many keys block only one job, and the budget does not count unused capacity.
+        let jobs = (self.blocked.entry(key)).or_insert_with(|| VecDeque::with_capacity(1));
+        let is_older = |other: &Job<T>| other.sequence < job.sequence;
+        match jobs.back().is_none_or(is_older) {
+            true => jobs.push_back(job),
+            false => jobs.insert(jobs.partition_point(is_older), job),
+        }
+    }
+
+    /// Takes the key's blocked job that has `index` older ones.
+    fn take_blocked(&mut self, key: OrderKey, index: usize) -> Option<Job<T>> {
+        let Entry::Occupied(mut entry) = self.blocked.entry(key) else {
+            return None;
+        };
+        let jobs = entry.get_mut();
+        let job = jobs.remove(index)?;
+        self.blocked_records -= 1;
+        if jobs.is_empty() {
+            entry.remove();
+        } else if jobs.capacity() > 1 + 3 * jobs.len() {
+            jobs.shrink_to_fit();
+        }
+        Some(job)
     }
 
     fn make_ready(&mut self, mut job: Job<T>) {
@@ -214,14 +243,12 @@ impl<T> Queue<T> {
             return self.take_retry(index);
         }
         let index = self.fresh.iter().position(|(_, job)| is_wanted(job));
-        let job = match index {
-            Some(index) => self.take_fresh(index)?,
-            None => {
-                let mut found = self.blocked.extract_if(.., |_, job| is_wanted(job));
-                found.next()?.1
-            }
-        };
-        Some(Batch::single(job))
+        if let Some(index) = index {
+            return self.pop_nth(index);
+        }
+        let (key, index) = (self.blocked.iter())
+            .find_map(|(key, jobs)| Some((*key, jobs.iter().position(is_wanted)?)))?;
+        self.take_blocked(key, index).map(Batch::single)
     }
 
     fn take_fresh(&mut self, index: usize) -> Option<Job<T>> {
@@ -274,7 +301,8 @@ impl<T> Queue<T> {
         let mut successors = BTreeMap::new();
         while !first.is_isolated && rest.len() + 1 < size {
             if let Some(key) = rest.last().unwrap_or(&first).key
-                && let Some(next) = self.successor(key).filter(|next| !next.is_isolated)
+                && let Some(next) = self.blocked.get(&key).and_then(VecDeque::front)
+                && !next.is_isolated
             {
                 successors.insert(next.sequence, key);
             }
@@ -283,19 +311,12 @@ impl<T> Queue<T> {
                 Some((sequence, fresh)) if *sequence < oldest && !fresh.is_isolated => {
                     self.fresh.pop_first()
                 }
-                _ => successors
-                    .pop_first()
-                    .and_then(|(sequence, key)| self.blocked.remove(&(key, sequence))),
+                _ => (successors.pop_first()).and_then(|(_, key)| self.take_blocked(key, 0)),
             };
             let Some(next) = next else { break };
             rest.push(next);
         }
         Some(Batch { first, rest })
-    }
-
-    fn successor(&self, key: OrderKey) -> Option<&Job<T>> {
-        let ((found, _), job) = self.blocked.range((key, 0)..).next()?;
-        (*found == key).then_some(job)
     }
 
     /// A job has left for good, so the next one of its key may start.
@@ -306,9 +327,7 @@ impl<T> Queue<T> {
         let Some(key) = job.key.filter(|_| job.holds_key) else {
             return;
         };
-        let own = (key, 0)..=(key, u64::MAX);
-        let next = self.blocked.extract_if(own, |_, _| true).next();
-        if let Some((_, next)) = next {
+        if let Some(next) = self.take_blocked(key, 0) {
             self.make_ready(next);
         } else {
             self.held_keys.remove(&key);
@@ -320,13 +339,13 @@ impl<T> Queue<T> {
 
     /// Removes all waiting jobs. Their keys stay held until they are released.
     pub(crate) fn take_all(&mut self) -> impl Iterator<Item = Job<T>> + use<T> {
-        self.retried_records = 0;
+        (self.retried_records, self.blocked_records) = (0, 0);
         self.retries_by_age.clear();
         self.unclaimed = Unclaimed::default();
         let mut fresh = std::mem::take(&mut self.fresh);
         let retries = std::mem::take(&mut self.retries);
         std::iter::from_fn(move || fresh.pop_first())
             .chain(retries.into_iter().flat_map(Batch::into_jobs))
-            .chain(std::mem::take(&mut self.blocked).into_values())
+            .chain(std::mem::take(&mut self.blocked).into_values().flatten())
     }
 }

@@ -178,15 +178,12 @@ impl<T> Queue<T> {
 
     /// Makes the jobs fresh again that have waited for this one.
     pub(super) fn unblock_after(&mut self, job: &Job<T>) {
-        let Some(key) = job.key else {
-            return;
-        };
-        if job.holds_key || (job.is_delayed && self.unclaimed.delayed.remove(&(key, job.sequence)))
+        let delayed = &mut self.unclaimed.delayed;
+        if let Some(key) = job.key
+            && (job.holds_key || (job.is_delayed && delayed.remove(&(key, job.sequence))))
         {
-            let jobs = self
-                .blocked
-                .extract_if((key, 0)..=(key, u64::MAX), |_, _| true);
-            for job in Vec::from_iter(jobs.map(|(_, job)| job)) {
+            for job in self.blocked.remove(&key).into_iter().flatten() {
+                self.blocked_records -= 1;
                 self.push_unclaimed(job);
             }
         }
@@ -220,7 +217,7 @@ impl<T> Queue<T> {
             if let Some(key) = held {
                 // The record that holds its key explains the failure of the write that they shared.
                 job.batch_limit = UNLIMITED;
-                self.blocked.insert((key, job.sequence), job);
+                self.block(key, job);
             } else if is_overtaken {
                 overtaken_keys.extend(job.key);
                 overtaken.push(job);

@@ -70,7 +70,8 @@ impl<T> Scheduler<T> {
         if matches!(outcome, Outcome::Outage | Outcome::Overloaded) {
             return self.retry_at(due, id, batch);
         }
-        for mut job in batch.into_jobs() {
+        // In reverse order, each job returns to the front of its key's list, so no other job has to move.
+        for mut job in batch.into_jobs().rev() {
             job.is_isolated = true;
             if job.holds_key {
                 self.retry_at(due, id, Batch::single(job));

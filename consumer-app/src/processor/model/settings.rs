@@ -21,7 +21,7 @@ use crate::wall_clock;
 /// Longer durations are shortened to this, so that deadlines cannot overflow.
 pub(crate) const FOREVER: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
-/// The memory that an unfinished record takes besides its data: its allocations, and entries in half-full B-tree nodes.
+/// The memory that an unfinished record takes besides its data: its allocations, and entries in half-full collections.
 pub(crate) const RECORD_OVERHEAD: u64 = 480;
 
 /// The memory of a record's entries in the share group's feed and in the share actor.
