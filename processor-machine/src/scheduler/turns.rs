@@ -72,6 +72,7 @@ impl Turns {
     }
 
     /// Adds or replaces a partition's turn.
+    #[inline]
     pub(super) fn set(&mut self, turn: Turn) {
         if self.places.len() <= turn.partition {
             self.places.resize(turn.partition + 1, None);
@@ -97,20 +98,20 @@ impl Turns {
 
     /// Stores `turn` where it belongs, above or below the vacant `place`.
     fn sift(&mut self, turn: Turn, mut place: usize) {
+        let (heap, places) = (&mut self.heap[..], &mut self.places[..]);
         loop {
-            let parent = place.checked_sub(1).map(|index| index / 2);
-            let children = 2 * place + 1..self.heap.len().min(2 * place + 3);
-            let next = parent
-                .filter(|parent| turn < self.heap[*parent])
-                .or_else(|| {
-                    let lowest = children.min_by_key(|child| self.heap[*child])?;
-                    (self.heap[lowest] < turn).then_some(lowest)
-                });
-            self.heap[place] = next.map_or(turn, |next| self.heap[next]);
-            self.places[self.heap[place].partition] = Some(place as u32);
-            let Some(next) = next else { return };
+            let (parent, child) = (place.saturating_sub(1) / 2, 2 * place + 1);
+            let next = match heap.get(child..) {
+                _ if place > 0 && turn < heap[parent] => parent,
+                Some([left, right, ..]) if right < left && *right < turn => child + 1,
+                Some([left, ..]) if *left < turn => child,
+                _ => break,
+            };
+            heap[place] = heap[next];
+            places[heap[place].partition] = Some(place as u32);
             place = next;
         }
+        (heap[place], places[turn.partition]) = (turn, Some(place as u32));
     }
 }
 
