@@ -29,6 +29,7 @@ impl<K: Ord + Copy + Into<i128>, V> SortedMap<K, V> {
         self.head.len() + self.tail.len()
     }
 
+    #[inline]
     pub(crate) fn insert(&mut self, key: K, value: V) {
         let newest = self.tail.back().map(|(key, _)| key);
         let last = newest.or_else(|| self.head.keys().next_back());
@@ -62,6 +63,7 @@ impl<K: Ord + Copy + Into<i128>, V> SortedMap<K, V> {
         self.tail.retain(|(other, _)| *other < key);
     }
 
+    #[inline]
     pub(crate) fn pop_first(&mut self) -> Option<V> {
         self.head
             .pop_first()

@@ -247,6 +247,7 @@ impl Tracker {
     }
 
     /// All records before `to` have been received.
+    #[inline]
     pub fn advance(&mut self, to: Position) {
         if self.position.is_some_and(|known| to.offset < known.offset) {
             return;

@@ -112,6 +112,7 @@ pub(super) struct Deferred {
 
 impl Route {
     /// A partition takes records while it has fewer fresh ones than this. A whole poll lets the copying overlap with the handling.
+    #[inline]
     fn low_water(&self, limits: &Limits) -> usize {
         self.enough().max(limits.poll_records)
     }
