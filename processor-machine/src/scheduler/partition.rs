@@ -227,16 +227,14 @@ impl<T> Partition<T> {
         if self.queue.has_retry() && (self.prefers_retry || self.startable_fresh(is_exempt) == 0) {
             return Some((self.queue.pop_retry()?, Purpose::Retry));
         }
-        let brake = self.brake.as_mut();
-        let Some(brake) = brake.filter(|brake| brake.is_engaged() && !is_exempt) else {
-            return Some((self.queue.pop_fresh(batch_size)?, Purpose::FirstAttempt));
-        };
-        let index = brake.take_probe(self.queue.fresh(), jitter);
+        let brake = (self.brake.as_mut()).filter(|brake| brake.is_engaged() && !is_exempt);
+        let probe = brake.map(|brake| brake.take_probe(self.queue.fresh(), jitter));
+        let purpose = probe.map_or(Purpose::FirstAttempt, |_| Purpose::Probe);
         let batch = match batch_size {
-            1 => self.queue.pop_nth(index),
+            1 => self.queue.pop_nth(probe.unwrap_or(0)),
             _ => self.queue.pop_fresh(batch_size),
         };
-        Some((batch?, Purpose::Probe))
+        Some((batch?, purpose))
     }
 
     /// A call counts for at least `spacing`, the time for which it uses up a rate limit. Otherwise a partition with short calls would
