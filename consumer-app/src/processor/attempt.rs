@@ -15,7 +15,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use futures_util::future::select_all;
+use futures_util::future::{select, select_all};
 use processor_machine::{Contact, Finish, Job, Retry, RouteId, Work};
 use producer_actor::Message;
 use tokio::task::coop;
@@ -311,18 +311,13 @@ impl Attempt {
 
     /// Completes when one of the call's partitions is cancelled, or an operator gives one of its records up.
     async fn interruption(&self) {
-        let own = self.interruption_of(self.assignment());
+        let own = pin!(self.interruption_of(self.assignment()));
         let watch = |other| Box::pin(self.interruption_of(other));
         let others: Vec<_> = self.other_assignments().map(watch).collect();
         if others.is_empty() {
-            own.await;
-        } else {
-            tokio::select! {
-                biased;
-                () = own => {}
-                _ = select_all(others) => {}
-            }
+            return own.await;
         }
+        select(own, select_all(others)).await;
     }
 
     async fn interruption_of(&self, assignment: &Assignment) {
