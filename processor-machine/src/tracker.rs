@@ -329,11 +329,10 @@ impl Tracker {
         self.unfinished.iter().map(|(offset, _)| *offset)
     }
 
-    /// Registers a failure of an unfinished record, and returns the time of its first. Another host's clock may be ahead.
-    pub(crate) fn failed(&mut self, receipt: Receipt, now: WallTime) -> WallTime {
+    /// Registers a failure of an unfinished record, and keeps the time of its first. Another host's clock may be ahead.
+    pub(crate) fn failed(&mut self, receipt: Receipt, now: WallTime) {
         let since = self.failing_since.entry(receipt).or_insert(now);
         *since = now.min(*since);
-        *since
     }
 
     /// When the record's first failure was registered.
