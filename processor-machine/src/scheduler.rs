@@ -155,15 +155,12 @@ pub struct Scheduler<T: 'static> {
     outages: Outages,
     routes: Vec<Route>,
     limiter: Option<Limiter>,
-
     backoffs: Backoffs<T>,
-
     delays: Delays,
     jitter: Jitter,
     budget: Budget,
     staging: Staging,
     overdraft: Option<Overdraft>,
-
     sequence: u64,
     /// The number of the latest call or lookup.
     calls: u64,
@@ -207,13 +204,11 @@ impl<T> Scheduler<T> {
             routes: routes.collect(),
             limiter: limits.rate.map(Limiter::new),
             backoffs: Backoffs::default(),
-
             delays: Delays::default(),
             jitter,
             budget: Budget::new(limits.bytes, &[]),
             staging: Staging::default(),
             overdraft: None,
-
             sequence: 0,
             calls: 0,
             running_records: 0,
@@ -260,7 +255,6 @@ impl<T> Scheduler<T> {
         let topic = self.outages.add_partition(id, known, route);
         let queue = Queue::new(self.routes[route.0].dispatch::<T>().claim());
         entry.insert(Partition::new(name.clone(), topic, route, queue));
-
         self.by_name.insert(name, id);
         id
     }
@@ -381,7 +375,6 @@ impl<T> Scheduler<T> {
     fn run(&mut self, id: usize, batch: &Batch<T>) -> Owner {
         let partition = &mut self.partitions[id];
         let route = &mut self.routes[partition.route.0];
-        let revocations = partition.revocations;
         partition.running += 1;
         route.slot_time = route.slot_time.max(partition.slot_time);
         // A start changes no commit and no pause, but a partition that runs low may now use the pool.
@@ -395,7 +388,7 @@ impl<T> Scheduler<T> {
         self.derive(id);
         Owner {
             partition: id,
-            revocations,
+            revocations: self.partitions[id].revocations,
         }
     }
 
@@ -439,9 +432,8 @@ impl<T> Scheduler<T> {
             self.settle_part(owner, batch, CallEnd { call, outcome, now });
         }
         if had_slot {
-            self.routes[call.route.0]
-                .dispatch()
-                .settled(self, call.route);
+            let dispatch = self.routes[call.route.0].dispatch();
+            dispatch.settled(self, call.route);
         }
     }
 
@@ -548,12 +540,11 @@ impl<T> Scheduler<T> {
             partition.slot_time = partition.slot_time.max(earliest);
         }
         if has_turn {
-            let turn = Turn {
+            route.turns.set(Turn {
                 running: partition.running - partition.detached,
                 slot_time: partition.slot_time,
                 partition: id,
-            };
-            route.turns.set(turn);
+            });
         } else {
             route.turns.remove(id);
         }

@@ -85,11 +85,8 @@ impl Solo {
     fn add(&mut self, duration: Duration) {
         let total = duration.as_nanos() + u128::from(self.total_nanos - self.total_nanos / WINDOW);
         self.total_nanos = total.min((LONG_NANOS * WINDOW).into()) as u64;
-        let limit = if self.is_short {
-            SHORT_NANOS.1
-        } else {
-            SHORT_NANOS.0
-        };
+        let (to_begin, to_end) = SHORT_NANOS;
+        let limit = if self.is_short { to_end } else { to_begin };
         self.is_short = self.total_nanos < limit * WINDOW;
     }
 }
