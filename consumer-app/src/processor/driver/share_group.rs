@@ -133,10 +133,6 @@ impl Feed<'_> {
                 Ok(records) => {
                     if count > 0 && records.len() >= count {
                         self.poll_times = [self.poll_times[1], began.elapsed()];
-                        for record in records.iter() {
-                            let id = (record.offset(), record.topic_partition().clone());
-                            self.latest.push(id);
-                        }
                     }
                     if allowed != Allowed::OneOfSuspects {
                         self.is_slow_turn = is_without_slow && records.len() < count;
@@ -294,6 +290,7 @@ impl Feed<'_> {
     ) -> Option<Arrival<Arc<Received>>> {
         let (offset, record) = (delivered.offset(), PackedRecord::from(delivered.inner));
         let id = (offset, assignment.partition.clone());
+        self.latest.push(id.clone());
         let partitions = || self.shared.consumer.assignment().len();
         (self.last_deliveries).delivered(&id, delivered.delivery_count(), now, partitions);
         // After a truncation or in a recreated topic, the offset names another record.
