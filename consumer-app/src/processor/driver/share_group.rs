@@ -117,6 +117,14 @@ impl Feed<'_> {
             } else {
                 allowed
             };
+            // A poll would return the records of a late response too, but would spend a round trip on the acknowledgements alone.
+            if allowed == Allowed::All
+                && let late = self.consumer.take_acquired(count)
+                && !late.is_empty()
+            {
+                self.admit(&late);
+                continue;
+            }
             let (count, is_without_slow) =
                 self.choose_partitions(count.min(allowed.records()), allowed);
             let timeout = match count {
