@@ -15,7 +15,9 @@ pub(super) const RECOVERY: Duration = Duration::from_secs(30);
 const FAILURES: u32 = 3;
 const LASTING: Duration = Duration::from_secs(20);
 
-/// For how long after the latest failure they are reported. That includes one outage that has lasted as long as [`RECOVERY`], because
+/// With the wait for a partition's turn, one outage of this length becomes a stall of 30 s.
+const LONG_OUTAGE: Duration = Duration::from_secs(25);
+/// For how long after the latest failure they are reported. That includes one [`LONG_OUTAGE`], because
 /// its partitions are stalled until each has had a response and a call.
 const RECENT: Duration = Duration::from_secs(10);
 
@@ -71,7 +73,7 @@ impl Relapses {
         } = self.0.as_ref()?;
         let lasting = match phase {
             Phase::Outage => return None,
-            Phase::Recovered => RECOVERY,
+            Phase::Recovered => LONG_OUTAGE,
             Phase::Relapsed => LASTING,
         };
         let is_recent = worked_until < streak.last_failure() + RECENT;
