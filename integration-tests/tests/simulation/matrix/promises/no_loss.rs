@@ -60,8 +60,10 @@ fn has_spent_its_deliveries(history: &History, record: &Record, at: Duration) ->
     let ends = history.processes.iter().flat_map(|process| {
         [
             process.cut_off(),
+            // A long poll that is in flight at the signal can acquire a record that is written after it.
             process
                 .signalled
+                .filter(|at| *at >= during.start)
                 .or(process.end.as_ref().map(|(at, _)| *at)),
         ]
     });
