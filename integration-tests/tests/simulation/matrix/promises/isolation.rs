@@ -209,7 +209,11 @@ pub(super) fn exception(
             let owner = sample.of(input).owner.and_then(|owner| sample.view(owner));
             !sample.is_group_stable && owner.is_some_and(|view| view.of(input).is_none())
         });
-    let has_last_delivery = |sample: &&Sample| sample.of(input).has_last_delivery;
+    // Only a single poll of each partition shows that its last deliveries are over, so their effect outlasts them.
+    let lately = history.samples_in(window.start.saturating_sub(MAX_BACKOFF)..window.end);
+    let last_deliveries = lately
+        .iter()
+        .filter(|sample| sample.of(input).has_last_delivery);
     let is_timing_out = |record: &Record| {
         let is_tried = |call: &Call| call.records == [record.id] && call.started < window.end;
         scenario.cannot_commit(record.outputs)
@@ -252,9 +256,7 @@ pub(super) fn exception(
         && (scenario.group == Group::Range || scenario.api.is_exactly_once() || is_taking_over)
     {
         Some(Limit::ClassicRebalance)
-    } else if scenario.api == Api::ShareSink
-        && 2 * samples.iter().filter(has_last_delivery).count() > samples.len()
-    {
+    } else if scenario.api == Api::ShareSink && 2 * last_deliveries.count() > samples.len() {
         Some(Limit::ShareLastDeliveries)
     } else if scenario.api == Api::SharePoll && scenario.broker == Broker::Slow && has_turn_soon() {
         Some(Limit::ShareTurns)
