@@ -101,3 +101,34 @@ async fn a_processor_renews_the_locks_of_slow_handlers() -> Result<()> {
     assert_eq!(lag(name)?, Some(0));
     Ok(())
 }
+
+/// Each batch exceeds the byte limit, so its partition is fetched alone, and the others in turns.
+#[tokio::test]
+async fn a_turn_acknowledges_the_partition_that_it_omits_without_acquiring_from_it() -> Result<()> {
+    let name = "share-turns";
+    KAFKA.create_topic(name, 6, 1, &[])?;
+    for partition in 0..6 {
+        KAFKA.produce(ProduceSpec {
+            partitioning: Partitioning::Fixed(partition),
+            records_per_batch: Some(5),
+            ..ProduceSpec::new(name, 40)
+        })?;
+    }
+    KAFKA.alter_group_configs(name, &[("share.auto.offset.reset", Some("earliest"))])?;
+    let mut member = builder(name)
+        .set("fetch.max.bytes", "64")
+        .build_share()
+        .await?;
+    member.subscribe([name]).await?;
+    let mut counts = Vec::new();
+    while counts.len() < 6 * 40 {
+        let records = member.poll(LIMIT).await?;
+        assert!(!records.is_empty(), "only {} records", counts.len());
+        counts.extend(records.iter().map(|record| record.delivery_count()));
+        sleep(Duration::from_millis(300)).await;
+    }
+    member.commit().await?.into_result()?;
+    assert_eq!(counts, [1; 6 * 40]);
+    assert!(KAFKA.share_lag(name)?.values().all(|lag| *lag == Some(0)));
+    Ok(member.close(LIMIT).await?)
+}

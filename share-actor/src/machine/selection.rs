@@ -46,12 +46,10 @@ impl Selection {
         self.offered.len() + self.added.len() > self.removed.len()
     }
 
-    /// Whether the next ShareFetch is certain to read the partition.
-    pub(super) fn will_request(&self, key: &PartitionKey, now: Instant) -> bool {
-        let is_kept = self.offered.contains_key(key) && !self.removed.contains(key);
-        (is_kept || self.added.contains_key(key))
-            && self.bulky.is_none_or(|bulky| bulky == *key)
-            && !self.turns.may_be_due(&self.offered, &self.added, now)
+    /// Whether the next ShareFetch reads the partition, unless it is a turn of others.
+    pub(super) fn wants(&self, key: &PartitionKey) -> bool {
+        self.added.contains_key(key)
+            || self.offered.contains_key(key) && !self.removed.contains(key)
     }
 
     /// The name of a partition that the broker has in the session.

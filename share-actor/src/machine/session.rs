@@ -191,7 +191,7 @@ impl Session {
             !ledger.can_send(cx)
                 || (self.epoch != OPEN
                     && self.is_needed
-                    && self.selection.will_request(key, cx.now)
+                    && self.selection.wants(key)
                     && !ledger.has_renewals()
                     && !ledger.has_releases())
         })
@@ -223,6 +223,16 @@ impl Session {
         self.limits = limits;
         if self.selection.is_turn() {
             limits.max_wait = Duration::ZERO;
+            // An acknowledgement adds its partition to the session, unless the same request forgets it.
+            let ready = self
+                .ledgers
+                .iter()
+                .filter(|(_, ledger)| self.epoch != OPEN && ledger.can_send(cx));
+            request.forgotten.extend(
+                ready
+                    .map(|(key, _)| *key)
+                    .filter(|key| self.selection.requested(key).is_none()),
+            );
         }
         request.fetch = Some(limits);
         self.send(request, cx);

@@ -16,10 +16,10 @@ const PATIENCE: Duration = Duration::from_secs(1);
 
 /// At a distance, a partition also waits for a round trip of each other one, up to this many. A turn would come no sooner.
 const ROTATION: usize = 16;
-/// The least time between two turns. Each can cost two round trips, which a fast consumer must not pay for every poll.
+/// The least time between two turns. Each can cost a round trip, which a fast consumer must not pay for every poll.
 const SPACING: Duration = Duration::from_millis(100);
 
-/// At a distance, the turns are this many round trips apart, up to the given time. They then cost 7 % at 100 ms.
+/// At a distance, the turns are this many round trips apart, up to the given time. They then cost 3 % at 100 ms.
 const DISTANT_SPACING: (u32, Duration) = (30, Duration::from_secs(3));
 
 /// For how long a partition that is not wanted keeps its place. It may be excluded from every other poll.
@@ -102,35 +102,19 @@ impl Turns {
         self.rest_since.filter(|_| exceptions < offered.len())
     }
 
-    /// When the next turn became due, if it has. `entering` are the times of partitions that are about to be offered.
-    fn due_at(
-        &self,
-        offered: &Partitions,
-        entering: impl Iterator<Item = Instant>,
-        now: Instant,
-    ) -> Option<Instant> {
+    /// When the next turn became due, if it has.
+    fn due_at(&self, offered: &Partitions, now: Instant) -> Option<Instant> {
         let longest = self.longest_waiting.first().map(|(since, _)| *since);
-        let first = entering.chain(longest).chain(self.rest_of(offered)).min()?;
+        let first = longest.into_iter().chain(self.rest_of(offered)).min()?;
         let is_spaced = self.not_before.is_none_or(|at| at <= now);
         let rotation = self.round_trip() * (offered.len().min(ROTATION) as u32 + 1);
         Some(first + rotation.clamp(PATIENCE, 2 * PATIENCE))
             .filter(|due_at| *due_at <= now && is_spaced)
     }
 
-    /// Whether a ShareFetch could be a turn now, if it also offered `added`.
-    pub(super) fn may_be_due(
-        &self,
-        offered: &Partitions,
-        added: &Partitions,
-        now: Instant,
-    ) -> bool {
-        let entering = added.keys().filter_map(|key| self.absent.get(key).copied());
-        self.due_at(offered, entering, now).is_some()
-    }
-
     /// The partitions that the next ShareFetch omits, because the turn of the others is due.
     pub(super) fn left_out(&self, offered: &Partitions, now: Instant) -> BTreeSet<PartitionKey> {
-        let Some(due_at) = self.due_at(offered, std::iter::empty(), now) else {
+        let Some(due_at) = self.due_at(offered, now) else {
             return BTreeSet::new();
         };
         if self.rest_since.is_some_and(|since| since < due_at) {

@@ -70,13 +70,16 @@ fn the_brokers_session_has_the_wanted_partitions_or_those_whose_turn_is_due() {
             }
             assert_eq!(selection.wants_any(), !model.wanted.is_empty());
             let all = (0..6).map(key);
-            let promised = Keys::from_iter(all.filter(|key| selection.will_request(key, now)));
+            assert_eq!(
+                Keys::from_iter(all.filter(|key| selection.wants(key))),
+                model.wanted
+            );
             let request = selection.next_request(now);
             assert!((request.forgotten.iter()).all(|key| session.remove(key)));
             assert!((request.partitions.keys()).all(|key| session.insert(*key)));
             assert_eq!(session, model.request(now), "seed {seed}");
             assert_eq!(session.len(), selection.requested_count(), "seed {seed}");
-            assert!(promised.is_subset(&session), "seed {seed}");
+
             let served = Keys::from_iter(session.iter().copied().filter(|_| random.u8(..4) == 0));
             let is_full = random.u8(..8) > 0;
             selection.responded(served.iter().copied(), is_full, None, now);
