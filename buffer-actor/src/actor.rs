@@ -110,7 +110,9 @@ impl BufferActor {
         Self {
             memory_limit: config.buffer_memory,
             watchdog: Watchdog::new(config.unasked_limit),
-            machine: BufferMachine::new(config, seed).measuring_links(),
+            machine: BufferMachine::new(config, seed)
+                .measuring_links()
+                .joining_small_fetches(),
             claims: Claims::new(&memory),
             memory,
             shared,
@@ -410,9 +412,14 @@ impl BufferActor {
             self.expected_reader.answered(now, until);
         }
         let mut leased = self.shared.takes().spare_lease(items.len());
-        for item in items.drain(..) {
+        let mut rest = items.drain(..);
+        while let Some(item) = rest.next() {
             match item {
-                Item::Data(completed) => {
+                Item::Data(mut completed) => {
+                    let is_own = |item: &&Item<_>| matches!(item, Item::Data(next) if next.partition == completed.partition);
+                    if let count @ 1.. = rest.as_slice().iter().take_while(is_own).count() {
+                        completed.append(rest.by_ref().take(count), &self.memory);
+                    }
                     if let Some(state) = self.state(completed.partition).cloned() {
                         leased.push(LeasedItem::Data { state, completed });
                     }
@@ -429,6 +436,7 @@ impl BufferActor {
                 }
             }
         }
+        drop(rest);
         self.machine.spare_items.put(items);
         // Sending fails only if the reader was dropped. That can be ignored, because the reader's `ReaderGone` message
         // ends its leases.

@@ -77,6 +77,7 @@ mod seek;
 mod session_view;
 mod sizing;
 mod skip;
+mod small_fetches;
 mod start;
 mod take;
 #[cfg(test)]

@@ -146,6 +146,15 @@ impl Memory {
         self.0.reserved.store(bytes, Ordering::Relaxed);
     }
 
+    /// Charges a copy of fetched records to the budget. The claim counts it as needed by the consumer.
+    pub(crate) fn adopt(&self, mut copy: Vec<u8>) -> (Bytes, Claim) {
+        copy.shrink_to_fit();
+        let counted = copy.capacity() as u64;
+        self.0.resized(0, copy.capacity());
+        self.charge(counted);
+        (self.seal(copy, counted, None), self.claim(counted))
+    }
+
     fn seal(&self, filled: Vec<u8>, counted: u64, lent: Option<Arc<PartitionState>>) -> Bytes {
         let wasted = (filled.capacity() as u64).saturating_sub(counted);
         self.0.wasted.fetch_add(wasted, Ordering::Relaxed);

@@ -4,12 +4,12 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use record_batch::AbortedTransaction;
+use record_batch::{AbortedTransaction, scan};
 
 use crate::error::PartitionError;
 use crate::ids::FetchEpoch;
-use crate::memory::Claim;
-use crate::model::Completed;
+use crate::memory::{Claim, Memory};
+use crate::model::{Completed, Item};
 use crate::shared::PartitionState;
 
 /// The `records` field of one partition in a response, with what is needed to decode it.
@@ -31,6 +31,29 @@ impl fmt::Debug for FetchedRecords {
             .field("bytes", &format_args!("{} bytes", self.bytes.len()))
             .field("aborted", &self.aborted)
             .finish()
+    }
+}
+
+impl Completed<FetchedRecords> {
+    /// Copies this fetch and the partition's `later` ones into one buffer, as if one response had returned them all.
+    #[cold]
+    pub(crate) fn append(
+        &mut self,
+        later: impl Iterator<Item = Item<FetchedRecords>>,
+        memory: &Memory,
+    ) {
+        let (mut joined, mut last) = (self.data.bytes.to_vec(), 0);
+        for item in later {
+            let Item::Data(next) = item else { continue };
+            // The next fetch begins with the batch that the broker has cut off.
+            last += scan(&joined[last..], self.from).whole_bytes;
+            joined.truncate(last);
+            joined.extend_from_slice(&next.data.bytes);
+            self.data.aborted.extend(next.data.aborted);
+            (self.next, self.bytes) = (next.next, self.bytes + next.bytes);
+        }
+        let (bytes, claim) = memory.adopt(joined);
+        (self.data.bytes, self.data.claim) = (bytes, Some(claim));
     }
 }
 

@@ -40,6 +40,8 @@ pub(super) struct Reader {
     /// When to notify the reader of new records, if that was postponed because such notifications are limited to one
     /// per millisecond.
     data_notice_due: Option<Instant>,
+    /// Fetches below this size are [leased together](super::small_fetches).
+    pub(super) small_fetch: u32,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -171,7 +173,10 @@ impl<D> BufferMachine<D> {
             && !self.waits_for_lease()
     }
 
-    fn answer(&mut self, id: TakeId, items: Vec<Item<D>>, effects: &mut Effects<D>) {
+    fn answer(&mut self, id: TakeId, mut items: Vec<Item<D>>, effects: &mut Effects<D>) {
+        if !self.ready.is_empty() {
+            self.add_small_fetches(&mut items);
+        }
         self.reader.answers += 1;
         effects.push(Effect::Answer(id, Lease { items }));
     }

@@ -221,3 +221,19 @@ fn a_consumer_is_a_stream_of_records_and_errors_that_ends_when_it_is_closed() {
         closed.await.unwrap().unwrap();
     });
 }
+
+#[test]
+fn a_loop_that_polls_less_often_than_records_arrive_keeps_up() {
+    run(async {
+        let broker = broker(1);
+        let mut consumer = crate::support::reader_of(&broker, 1, &[]).await;
+        for round in 0..5 {
+            for _ in 0..20 {
+                produce(&broker, 0, 1);
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+            let expected = Vec::from_iter(20 * round..20 * (round + 1));
+            assert_eq!(offsets(&poll(&mut consumer).await), expected);
+        }
+    });
+}

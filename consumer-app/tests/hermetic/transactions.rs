@@ -366,3 +366,20 @@ fn an_open_transaction_does_not_end_the_long_polls_of_others() {
         assert!(requests <= 150, "{requests} requests in 10 s");
     });
 }
+
+#[test]
+fn fetches_that_one_poll_delivers_together_keep_their_aborted_transactions() {
+    run(async {
+        let broker = broker(1);
+        let mut consumer = committed(&broker, 0).await;
+        for (index, value) in (0..).zip(["a", "aborted", "b", "aborted", "c"]) {
+            Log::at(2 * index)
+                .data(7, &[value])
+                .end(7, value != "aborted")
+                .append_to(&broker);
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        assert_eq!(offsets(&poll(&mut consumer).await), [0, 4, 8]);
+        assert_eq!(consumer.position(&tp(0)), Some(10));
+    });
+}
