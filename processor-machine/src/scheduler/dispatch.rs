@@ -148,7 +148,7 @@ impl<T> Dispatch<T> for PerPartition {
 fn expect_traffic<T>(scheduler: &mut Scheduler<T>, id: usize, now: Instant) {
     let partition = &scheduler.partitions[id];
     if partition.queue.len() == 0
-        && partition.assigned.backlog == Backlog::None
+        && (partition.assigned.backlog == Backlog::None || partition.is_delayed())
         && scheduler.limits.source == Source::Log
     {
         scheduler.routes[partition.route.0].spare.caught_up(id, now);
