@@ -7,7 +7,7 @@
 //! metadata cannot list them. The one record that a commit [needs](super::Stage::needed) may therefore start without room,
 //! but only while no commit is about to free memory of the pool. Each of many partitions would otherwise add its own outputs.
 //!
-//! Outputs that wait for an unavailable partition or a slow broker must not stop the partitions that need neither. The exemption
+//! Outputs that wait for a stuck record, an unavailable partition or a slow broker must not stop the other partitions. The exemption
 //! therefore continues beside them, and a partition with smaller outputs is judged by its own. Both end when the pool is overdrawn by
 //! the outputs of `concurrency` calls, so that the running calls can at most double that.
 //!
@@ -78,12 +78,9 @@ impl Staging {
         route: &Route,
         budget: &Budget,
     ) -> Option<u64> {
-        (self.has_outputs() && budget.pool_free() == 0).then(|| {
-            let is_bystander = self.repaying + self.held > 0 && self.may_overdraw(route, budget);
-            match partition.stage.usual_bytes {
-                own @ 1.. if is_bystander => own.min(self.largest),
-                _ => self.largest,
-            }
+        (self.has_outputs() && budget.pool_free() == 0).then(|| match partition.stage.usual_bytes {
+            own @ 1.. if self.may_overdraw(route, budget) => own.min(self.largest),
+            _ => self.largest,
         })
     }
 
