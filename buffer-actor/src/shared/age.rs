@@ -24,6 +24,8 @@ pub(super) struct Dates {
     waiting: Option<(i64, i64)>,
     /// The target of a seek back and its timestamp, which serve until the record is fetched again.
     sought: Option<(i64, i64)>,
+    /// The highest position before a seek back. The records below it exist, although they may not be fetched again yet.
+    reached: i64,
 }
 
 impl Dates {
@@ -32,17 +34,19 @@ impl Dates {
             known: SmallVec::new_const(),
             waiting: None,
             sought: None,
+            reached: 0,
         }
     }
 
     /// What is still true after a seek back to `offset`. A record before all known ones is at least as old as the first of those.
-    pub(super) fn rewound(&self, offset: i64) -> Self {
+    pub(super) fn rewound(&self, from: i64, offset: i64) -> Self {
         let nearest = self
             .before(offset)
             .or(self.sought.filter(|(sought, _)| *sought >= offset))
             .or(self.known.first().copied());
         Self {
             waiting: self.waiting,
+            reached: self.reached.max(from),
             sought: nearest.map(|(_, timestamp)| (offset, timestamp)),
             ..Self::new()
         }
@@ -134,7 +138,7 @@ impl PartitionState {
     #[doc(hidden)]
     pub fn age_at(&self, offset: i64, timestamp: Option<i64>, now: i64) -> Duration {
         let progress = &mut *self.lock();
-        let is_delivered = Some(offset) < progress.offsets.given;
+        let is_delivered = Some(offset) < progress.offsets.given || offset < progress.dates.reached;
         let dates = &mut progress.dates;
         let noted = dates
             .before(offset)

@@ -114,8 +114,8 @@ impl Progress {
         leader_epoch: Option<i32>,
     ) {
         self.unstored.jump(self.offsets.given, offset);
-        self.dates = match offset {
-            Some(offset) if Some(offset) <= self.offsets.given => self.dates.rewound(offset),
+        self.dates = match self.offsets.given.zip(offset) {
+            Some((from, to)) if to <= from => self.dates.rewound(from, to),
             _ => Dates::new(),
         };
         self.epoch = epoch;
