@@ -273,7 +273,9 @@ impl Evidence<'_> {
 
     /// A fault comes first, because it may be what keeps the replacement of a dropped stream from receiving records.
     fn stuck_stream(&self) -> Option<Diagnosis> {
-        let stuck = self.reports.stuck_streams.get(self.state.name())?;
+        let stuck = self.reports.stuck_streams.get(self.state.name());
+        // The stream may have advanced since the driver's latest review.
+        let stuck = stuck.filter(|stuck| self.state.next_unprocessed() <= Some(stuck.offset))?;
         (self.fault()).or_else(|| Some(PartitionStatus::HandlerStuck.because(stuck)))
     }
 

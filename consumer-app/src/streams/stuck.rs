@@ -35,7 +35,7 @@ struct Drops {
 /// A stream that has made no progress for [`STALL`] although its partition has records.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Stuck {
-    offset: i64,
+    pub(crate) offset: i64,
     seconds: u64,
     drops: u32,
 }
