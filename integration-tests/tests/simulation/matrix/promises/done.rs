@@ -225,6 +225,8 @@ fn age_matches_the_timestamps(history: &History, findings: &mut Findings) {
                 call.process == view.process
                     && call.started < sample.at
                     && call.records.contains(&record.id)
+// After a reset, a loop cannot know that the offset still names this record.
+&& (history.scenario.api.is_processor() || history.records[call.records[0]].deleted.is_none())
                     && has_held(input, view, call.started, sample.at)
             })
         };
@@ -236,7 +238,7 @@ fn age_matches_the_timestamps(history: &History, findings: &mut Findings) {
             .iter()
             .find(|record| Some(record.offset) >= found.committed);
         if next
-            .filter(|record| reported < age(record))
+            .filter(|record| reported < age(record) && !found.has_hidden_results)
             .filter(is_delivered)
             .is_some()
             || uncommitted.is_some_and(|record| reported > age(record) + 4 * SECOND)
