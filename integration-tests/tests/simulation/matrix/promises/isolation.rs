@@ -109,7 +109,12 @@ fn backlog_keeps_half_its_rate(history: &History, findings: &mut Findings) {
         );
         findings.add(
             Breach::BystanderSlowed,
-            exception(history, Input::Neighbour, &window),
+            // A shorter window can lie between two samples.
+            exception(
+                history,
+                Input::Neighbour,
+                &(window.start..window.end.max(window.start + SECOND)),
+            ),
             detail,
         );
     }
