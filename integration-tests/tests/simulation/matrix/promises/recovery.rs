@@ -302,12 +302,14 @@ fn recovered_keys_continue(history: &History, findings: &mut Findings) {
     }
 }
 
-/// The time in which the handler has returned for as many records as the burst has. Records that the trouble has left count too.
+/// The time in which the handler has returned for as many records as the burst has. Records that the trouble has left count too,
+/// once for each of their outputs.
 fn burst_time(run: &History) -> Duration {
     let burst = &run.records[run.backlogs.burst.clone()];
     let mut times = Vec::from_iter(
         run.records
             .iter()
+            .flat_map(|record| std::iter::repeat_n(record, record.outputs))
             .filter_map(|record| record.handled?.checked_sub(burst[0].written)),
     );
     times.sort_unstable();
