@@ -3,9 +3,12 @@
 //! Later traffic would hide a reversal, so the rule is applied to every two records of a key.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
+
+use consumer_app::health::RebalanceKind;
 
 use super::{Breach, Findings};
-use crate::matrix::axes::{Broker, Member};
+use crate::matrix::axes::{Api, Broker, Member};
 use crate::matrix::history::{Call, Effect, History, Record};
 use crate::matrix::limits::Limit;
 use crate::matrix::world::{HEARTBEAT_INTERVAL, SECOND, SESSION_TIMEOUT};
@@ -56,7 +59,30 @@ fn is_of_former_owner(history: &History, call: &Call) -> bool {
         .cut_off()
         .is_some_and(|at| call.ended.is_none_or(|ended| ended >= at))
         && resumed.is_some_and(|at| call.started <= at + unaware);
-    was_removed || history.scenario.api.is_streams() && call.is_long
+    let api = history.scenario.api;
+    // A loop learns of its removal only from its next poll.
+    let continues_poll = api == Api::Poll
+        && history.calls.iter().any(|earlier| {
+            (earlier.process, earlier.ended) == (call.process, Some(call.started))
+                && earlier.started < call.started
+                && is_of_former_owner(history, earlier)
+        });
+    // Without a processor, calls continue after lost requests have let the session expire.
+    let next = history
+        .samples_in(call.ended.unwrap_or(history.settled)..Duration::MAX)
+        .first();
+    let has_expired = !api.is_processor()
+        && history.scenario.broker.loses_requests()
+        && next.is_some_and(|sample| {
+            let group = sample
+                .view(call.process)
+                .and_then(|view| view.snapshot.group.as_ref());
+            let mut changes = group.into_iter().flat_map(|group| &group.rebalances);
+            changes.any(|change| {
+                change.kind == RebalanceKind::Lost && call.started + change.age <= sample.at
+            })
+        });
+    was_removed || continues_poll || has_expired || api.is_streams() && call.is_long
 }
 
 fn calls_do_not_overlap(history: &History, findings: &mut Findings) {
