@@ -241,6 +241,7 @@ impl Sample {
 pub(super) struct PartitionSample {
     /// `None` while the topic does not exist.
     pub(super) end: Option<i64>,
+    pub(super) has_leader: bool,
     pub(super) committed: Option<i64>,
     /// An open transaction hides the outputs or letters that were committed after it began.
     pub(super) has_hidden_results: bool,

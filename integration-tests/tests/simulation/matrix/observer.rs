@@ -96,6 +96,7 @@ impl Observer {
             let locks = share.iter().flat_map(|share| &share.records);
             let frozen_locks = locks.filter(|(_, record)| record.holder().is_some_and(is_frozen));
             PartitionSample {
+                has_leader: matches!(world.broker.leader(topic, index), Ok((Some(_), _))),
                 frozen_locks: frozen_locks.map(|(offset, _)| *offset).collect(),
                 has_last_delivery: share.is_some_and(|share| {
                     share.records.values().any(|record| match record.state {

@@ -35,7 +35,10 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
         if history.troubles().iter().any(has_just_ended) {
             continue;
         }
-        for input in Input::ALL {
+        // A broker's restart can elect a leader before the trouble is due to end.
+        let previous = &history.samples_in(sample.at - DETECTION..sample.at)[0];
+        let is_elected = |input| sample.of(input).has_leader && !previous.of(input).has_leader;
+        for input in Input::ALL.into_iter().filter(|input| !is_elected(*input)) {
             if let Some(view) = sample.of(input).owner.and_then(|owner| sample.view(owner))
                 && is_stalled(history, input, since, sample.at)
                 && history.steady_owner(input, since..sample.at) == Some(view.process)
