@@ -52,6 +52,7 @@ limits! {
     LaggingMirror = "lagging-mirror",
     SinkTurns = "sink-turns",
     MetadataWait = "metadata-wait",
+    LetterInOrder = "letter-in-order",
 }
 
 const PAGE: &str = include_str!("../../../../docs/limits.md");

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::explained::has_held;
 use super::{Breach, Findings};
-use crate::matrix::axes::{Broker, Cluster, LastResort, Metadata, Order, Topic};
+use crate::matrix::axes::{Api, Broker, Cluster, LastResort, Metadata, Order, Topic};
 use crate::matrix::history::{Call, Effect, History, Input, Record, Trouble};
 use crate::matrix::limits::Limit;
 use crate::matrix::world::{LOCK_DURATION, REQUEST_TIMEOUT, SECOND};
@@ -57,6 +57,7 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
                     Some(Limit::LaggingMirror)
                 }
                 true => None,
+                false if has_overtaking_letter(history, record) => Some(Limit::LetterInOrder),
                 false if has_lost_its_commit(history, record) => Some(Limit::LostCommit),
                 false if (scenario.topic, record.input) == (Topic::InputDenied, Input::Extra) => {
                     Some(Limit::InputDenied)
@@ -126,6 +127,18 @@ fn awaits_rewrite(history: &History, record: &Record, at: Duration) -> bool {
     let precedes = |id: &usize| history.is_ordered(&history.records[*id], record);
     let mut calls = (record.effects.iter()).map(|effect| &history.calls[effect.call]);
     (calls.rfind(|call| call.started < at)).is_some_and(|call| call.failed.iter().any(precedes))
+}
+
+/// Whether a sink has stored each of the record's repeated letters while an earlier record kept it from being committed.
+fn has_overtaking_letter(history: &History, record: &Record) -> bool {
+    let [.., repeated, _] = record.letters[..] else {
+        return false;
+    };
+    history.scenario.api == Api::ExactlyOnceInOrder
+        && record.effects.len() <= 1
+        && history
+            .records_of(record.input)
+            .any(|earlier| earlier.offset < record.offset && earlier.is_open_at(repeated))
 }
 
 /// Whether a finished record after this one is missing on the mirror.
