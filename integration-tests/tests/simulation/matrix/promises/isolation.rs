@@ -216,9 +216,12 @@ pub(super) fn exception(
         });
     // Only a single poll of each partition shows that its last deliveries are over, so their effect outlasts them.
     let lately = history.samples_in(window.start.saturating_sub(MAX_BACKOFF)..window.end);
-    let last_deliveries = lately
-        .iter()
-        .filter(|sample| sample.of(input).has_last_delivery);
+    let last_deliveries = lately.iter().filter(|sample| {
+        sample
+            .partitions
+            .iter()
+            .any(|found| found.has_last_delivery)
+    });
     let is_timing_out = |record: &Record| {
         let is_tried = |call: &Call| call.records == [record.id] && call.started < window.end;
         scenario.cannot_commit(record.outputs)

@@ -10,7 +10,8 @@ use super::causes::has_given_up;
 use super::isolation::{exception, lacks_evidence, needs_the_same_thing};
 use super::{Breach, Findings, is_owed};
 use crate::matrix::axes::{
-    Api, Broker, Group, Handler, Identity, LastResort, Life, Order, Subscription, Topic, Unwritable,
+    Api, Broker, Group, Handler, Identity, LastResort, Life, Link, Order, Subscription, Topic,
+    Unwritable,
 };
 use crate::matrix::handler::{SHORT_OUTAGE, has_short_outage};
 use crate::matrix::history::{Call, EXTRA, End, History, Input, Process, ProcessId, Record};
@@ -324,7 +325,9 @@ fn has_recovered(history: &History, findings: &mut Findings, burst: Duration) {
     let limit = if scenario.api.is_share() && scenario.broker == Broker::Quota {
         Some(Limit::ShareQuota)
     } else {
-        (scenario.api == Api::ShareSink && Input::ALL.into_iter().any(has_last))
+        let are_polls_slow = scenario.api == Api::ShareSink
+            || scenario.api == Api::ShareRun && scenario.link != Link::Zone;
+        (are_polls_slow && Input::ALL.into_iter().any(has_last))
             .then_some(Limit::ShareLastDeliveries)
     };
     if let Some(twin) = history.twin.as_deref().map(burst_time)
