@@ -158,6 +158,8 @@ fn is_stalled(history: &History, input: Input, since: Duration, now: Duration) -
             .is_some_and(|(at, _)| (since..=now).contains(&at))
             || record.passed.is_some()
             || record.deleted > Some(since)
+// A member cannot tell a redelivery of a finished record from one that still needs its call.
+|| history.scenario.api.is_share() && history.requests_lost_in(since..now) == 0 && record.effects.iter().any(|effect| (since..now).contains(&history.calls[effect.call].started))
     }) && records.any(|record| {
         record.is_open_at(since)
             && !(record.failures > 0 && history.scenario.last_resort == LastResort::Skip)
