@@ -23,9 +23,9 @@ use axum::Router;
 
 pub use self::server::InspectorServer;
 use self::subject::Subject;
-use crate::ConsumerHandle;
 use crate::health::ErrorText;
 use crate::processor::ProcessorHandle;
+use crate::{ConsumerHandle, Producer};
 
 /// Serves the state of a consumer or a [processor](Self::for_processor) over HTTP.
 ///
@@ -42,6 +42,7 @@ use crate::processor::ProcessorHandle;
 pub struct Inspector {
     subject: Subject,
     errors: ErrorText,
+    producer: Option<Producer>,
 }
 
 impl Inspector {
@@ -54,6 +55,7 @@ impl Inspector {
         Self {
             subject: Subject::Consumer(consumer),
             errors: ErrorText::Hidden,
+            producer: None,
         }
     }
 
@@ -75,6 +77,7 @@ impl Inspector {
         Self {
             subject: Subject::Processor(processor),
             errors: ErrorText::Hidden,
+            producer: None,
         }
     }
 
@@ -90,6 +93,21 @@ impl Inspector {
     #[must_use]
     pub const fn show_handler_errors(mut self) -> Self {
         self.errors = ErrorText::Shown;
+        self
+    }
+
+    /// Adds the metrics of `producer` and the number of its [problems](Producer::health) to `/metrics`. The probes and the page
+    /// do not cover it. A second call replaces the first.
+    ///
+    /// ```
+    /// # use consumer_app::inspector::Inspector;
+    /// # fn example(processor: consumer_app::processor::Processor, producer: consumer_app::Producer) -> axum::Router {
+    /// Inspector::for_processor(processor.handle()).producer_metrics(producer.clone()).router()
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn producer_metrics(mut self, producer: Producer) -> Self {
+        self.producer = Some(producer);
         self
     }
 

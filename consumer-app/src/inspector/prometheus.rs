@@ -7,6 +7,7 @@ use std::fmt::{self, Display, Write};
 use crate::health::{Health, PartitionSnapshot, PartitionStatus};
 use crate::metrics::{definitions, processor};
 use crate::processor::ProcessorMetrics;
+use crate::producer::ProducerMetrics;
 use crate::{MetricDefinition, MetricKind, Metrics};
 
 pub(super) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -115,6 +116,46 @@ impl<'a> Exposition<'a> {
         }
         family.suffixed("_sum", &[], metrics.handler_time.sum().as_secs_f64());
         family.suffixed("_count", &[], metrics.handler_time.count());
+    }
+
+    pub(super) fn producer_problems(&mut self, count: usize) {
+        let help = "Problems in the producer's health report.";
+        self.family("producer", "problems", "gauge", help)
+            .sample(&[], count);
+    }
+
+    pub(super) fn producer(&mut self, metrics: &ProducerMetrics) {
+        const GROUP: &str = "producer-metrics";
+        for (name, help, value) in [
+            (
+                "record-send-total",
+                "Records that a broker has acknowledged.",
+                metrics.record_send_total,
+            ),
+            (
+                "record-retry-total",
+                "Records in batches that were retried.",
+                metrics.record_retry_total,
+            ),
+            (
+                "record-error-total",
+                "Admitted records that have failed.",
+                metrics.record_error_total,
+            ),
+            (
+                "record-unknown-total",
+                "Failed records that may be in the log.",
+                metrics.record_unknown_total,
+            ),
+        ] {
+            self.family(GROUP, name, "counter", help).sample(&[], value);
+        }
+        let help = "Free memory for records.";
+        self.family(GROUP, "buffer-available-bytes", "gauge", help)
+            .sample(&[], metrics.buffer_available_bytes);
+        let help = "For how long the oldest record has waited for its result.";
+        self.family(GROUP, "oldest-record-seconds", "gauge", help)
+            .sample(&[], metrics.oldest_record_age.as_secs_f64());
     }
 
     pub(super) fn finish(self) -> String {

@@ -6,9 +6,11 @@ use axum::http::{StatusCode, header};
 use axum::middleware::map_response;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use futures_util::future::try_join;
+use futures_util::future::{join, try_join};
 use serde::Serialize;
+use tokio::time::timeout;
 
+use super::subject::ACTOR_TIMEOUT;
 use super::{Inspector, page, prometheus};
 use crate::health::{Health, Snapshot};
 
@@ -38,7 +40,9 @@ pub(super) fn router() -> Router<Inspector> {
 }
 
 async fn read(inspector: &Inspector) -> Result<Snapshot, Health> {
-    let Inspector { subject, errors } = inspector;
+    let Inspector {
+        subject, errors, ..
+    } = inspector;
     let consumer = subject.consumer()?;
     subject.or_down(consumer.snapshot_with(*errors)).await
 }
@@ -61,7 +65,8 @@ async fn probe(State(inspector): State<Inspector>, passes: fn(&Health) -> bool) 
 }
 
 /// The scrape of a consumer that is down succeeds, so that its health gauges can raise an alert.
-async fn metrics(State(Inspector { subject, .. }): State<Inspector>) -> impl IntoResponse {
+async fn metrics(State(inspector): State<Inspector>) -> impl IntoResponse {
+    let subject = &inspector.subject;
     let consumer = subject.consumer();
     let client_id = consumer.as_ref().map(|found| found.config().client_id());
     let mut exposition = prometheus::Exposition::new(client_id.unwrap_or_default());
@@ -81,6 +86,16 @@ async fn metrics(State(Inspector { subject, .. }): State<Inspector>) -> impl Int
             }
         }
         Err(health) => exposition.health(health),
+    }
+    if let Some(producer) = &inspector.producer {
+        match timeout(ACTOR_TIMEOUT, join(producer.health(), producer.metrics())).await {
+            Ok((health, Ok(metrics))) => {
+                exposition.producer_problems(health.problems.len());
+                exposition.producer(&metrics);
+            }
+            // The producer is closed, or its thread is blocked.
+            _ => exposition.producer_problems(1),
+        }
     }
     (
         [(header::CONTENT_TYPE, prometheus::CONTENT_TYPE)],

@@ -12,7 +12,7 @@ use crate::{ConsumerHandle, Error};
 
 /// The time after which the actors count as unresponsive. It expires only if application code, such as an assignor,
 /// blocks their thread.
-const ACTOR_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const ACTOR_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Clone)]
 #[expect(clippy::large_enum_variant, reason = "an inspector has one subject")]

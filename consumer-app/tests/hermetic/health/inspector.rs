@@ -7,6 +7,7 @@ use axum::body::{Body, to_bytes};
 use axum::http::Request;
 use consumer_app::health::PartitionStatus;
 use consumer_app::inspector::Inspector;
+use consumer_app::producer::Output;
 use test_broker::{ProducerRecord, TestBroker};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -36,6 +37,37 @@ pub(super) async fn send(router: &Router, method: &str, path: &str) -> (u16, Str
         head.status.as_u16(),
         String::from_utf8(body.into()).unwrap(),
     )
+}
+
+#[test]
+fn producer_metrics_follow_a_send_an_outage_and_a_close() {
+    run(async {
+        let broker = consumer_app::testing::broker("invoices", 1);
+        let client = || consumer_app::testing::builder(&broker).client_id("test");
+        let consumer = client().spawn_local().unwrap();
+        let producer = client().spawn_producer_local().unwrap();
+        let inspector = Inspector::new(consumer.handle()).producer_metrics(producer.clone());
+        let app = inspector.router();
+        let value = async |name: &str| {
+            let (_, metrics) = send(&app, "GET", "/metrics").await;
+            let series = format!("kafka_producer_{name}{{client_id=\"test\"}} ");
+            metrics
+                .lines()
+                .find_map(|line| line.strip_prefix(&series)?.parse::<f64>().ok())
+        };
+        producer.send(Output::to("invoices")).await.unwrap();
+        assert_eq!(value("metrics_record_send_total").await, Some(1.0));
+        assert_eq!(value("problems").await, Some(0.0));
+
+        broker.kill_node(1).await.unwrap();
+        let _receipt = producer.enqueue(Output::to("invoices")).await.unwrap();
+        tokio::time::sleep(10 * SECOND).await;
+        assert!(value("metrics_oldest_record_seconds").await > Some(9.0));
+        assert!(value("problems").await > Some(0.0));
+
+        producer.close(SECOND).await.unwrap_err();
+        assert_eq!(value("problems").await, Some(1.0));
+    });
 }
 
 #[test]
