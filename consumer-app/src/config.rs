@@ -1,6 +1,6 @@
 //! The configuration: the keys of the Java client and of librdkafka.
 //!
-//! [`ConsumerConfig`] holds the settings, and `docs/configuration.md` lists every key.
+//! [`ConsumerConfig`] holds the settings, and [`crate::guide::configuration`] lists every key.
 
 pub use consumer_config::{
     Assignor, BootstrapServers, ConfigError, ConfigErrors, ConfigKey, ConfigWarning,

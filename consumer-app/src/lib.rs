@@ -61,7 +61,7 @@
 //!
 //! A [`Producer`] publishes records.
 //!
-//! The user guide is in the repository's `docs/guide`; start with `getting-started.md`.
+//! The module [`guide`] has the manual; begin with [getting started](guide::getting_started).
 //!
 //! # Configure and connect
 //!
@@ -125,8 +125,8 @@
 //!
 //! # Features
 //!
-//! `docs/guide/getting-started.md` lists the Cargo features. The documentation of an optional item names the feature that it
-//! requires. A service should set `default-features = false` and omit `cli`.
+//! The guide lists the [Cargo features](guide::getting_started#cargo-features). The documentation of an optional item names
+//! the feature that it requires. A service should set `default-features = false` and omit `cli`.
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
@@ -143,6 +143,10 @@ pub mod schema;
 pub mod share;
 #[cfg(feature = "test-util")]
 pub mod testing;
+
+// `Examples`, below, runs the doctests of these pages.
+#[cfg(all(doc, not(doctest)))]
+manual_macro::guide!();
 
 // The entry points of the poll loop and the streams.
 mod builder;

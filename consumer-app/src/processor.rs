@@ -22,7 +22,7 @@
 //! ```
 //!
 //! A commit never passes an unfinished record. Records can be delivered again after a crash, so handlers must be idempotent. The
-//! guide is `docs/guide/processor.md`.
+//! guide is [`crate::guide::processor`].
 
 // A folder uses only those that are listed after it.
 mod entry;

@@ -12,7 +12,7 @@
 //! ```
 //!
 //! Writes are idempotent, and wait for all in-sync replicas. A failed send has an [`Outcome`], which says whether the record can be in
-//! the log. The guide is `docs/guide/producing.md`.
+//! the log. The guide is [`crate::guide::producing`].
 
 mod builder;
 mod error;

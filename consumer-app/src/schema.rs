@@ -1,7 +1,7 @@
 //! Decodes Avro, Protobuf and JSON Schema records through a schema registry. Requires the feature `schema-registry`.
 //!
 //! Each of the features `avro`, `protobuf` and `json-schema` enables this module and adds that format's decoder.
-//! `docs/guide/schema-registry.md` has the settings, and `schema-formats.md` the type mappings and memory limits.
+//! [`crate::guide::schema_registry`] has the settings, and [`crate::guide::schema_formats`] the type mappings and memory limits.
 //!
 //! ```
 //! # use consumer_app::{Records, schema::{DecodeError, SchemaRegistry}};

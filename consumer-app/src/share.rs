@@ -23,7 +23,7 @@
 //! ```
 //!
 //! There is no order, and the broker drops a record after `share.delivery.count.limit` deliveries. The guide is
-//! `docs/guide/share-groups.md`.
+//! [`crate::guide::share_groups`].
 
 mod consumer;
 mod reader;

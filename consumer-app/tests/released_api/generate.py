@@ -97,7 +97,8 @@ def walk(c, module, prefix, outer):
             walk(*target, prefix, outer | cfg(item))
             continue
         key, full = tuple(c["paths"][str(use["id"])]["path"]), f"{prefix}::{use['name']}"
-        if key in items and is_hidden(items[key][1]):
+        # The module `guide` exists only in rustdoc.
+        if full == "consumer_app::guide" or key in items and is_hidden(items[key][1]):
             continue
         public[key].append(full)
         conditions[full] = outer | cfg(item)

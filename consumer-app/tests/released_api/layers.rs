@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 /// Lowest first.
 const LAYERS: [&[&str]; 8] = [
-    &["kafka-types", "actor-kit"],
+    &["kafka-types", "actor-kit", "manual-macro"],
     &["kafka-wire", "record-batch", "schema-registry"],
     &["buffer-actor", "test-broker", "kafka-auth"],
     &["metadata-actor", "consumer-config"],

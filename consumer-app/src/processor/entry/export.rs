@@ -15,7 +15,7 @@ const METADATA: Metadata<'static> =
 
 impl ProcessorHandle {
     /// Exports the processor's metrics as `kafka.processor-metrics.*`, and [the consumer's](crate::ConsumerHandle::export_metrics), at
-    /// the interval `every` until the processor stops. Spawn it on a tokio runtime. `docs/guide/monitoring.md` lists the series.
+    /// the interval `every` until the processor stops. Spawn it on a tokio runtime. [`crate::guide::monitoring`] lists the series.
     ///
     /// Requires the feature `metrics`.
     ///

@@ -12,7 +12,7 @@ impl<S> Processor<S> {
     /// every 100 ms, so that a `read_committed` consumer sees each output once. Handlers run concurrently, and do not wait for commits.
     ///
     /// A handler can still be called again for a record, so its effects outside Kafka remain at-least-once. It needs a consumer group
-    /// and Kafka 2.5, and implies `isolation.level=read_committed`. The guide is `docs/guide/exactly-once.md`.
+    /// and Kafka 2.5, and implies `isolation.level=read_committed`. The guide is [`crate::guide::exactly_once`].
     ///
     /// ```
     /// use consumer_app::processor::{BoxError, Delivery, Output};
