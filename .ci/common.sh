@@ -6,6 +6,14 @@ export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false
 # The client comparison is a separate workspace, whose default member is the runner.
 peers=integration-tests/peers/Cargo.toml
 
+# The example service is another. With our profile, it shares many compiled dependencies in our target directory.
+service=examples/order-service
+service_options=(
+    --locked --manifest-path "$service/Cargo.toml"
+    --config='profile.dev.package."*".debug-assertions=false' --config="profile.dev.codegen-units=${CARGO_PROFILE_DEV_CODEGEN_UNITS:-1}"
+)
+target=${CARGO_TARGET_DIR:-target}
+
 step() { printf '\n== %s (at %d s)\n' "$*" "$SECONDS"; }
 
 # need PROGRAM DEBIAN_PACKAGE
@@ -32,6 +40,10 @@ need_gssapi() {
 need_openssl() {
     need pkg-config pkg-config
     pkg-config --exists openssl || install_package libssl-dev
+}
+
+need_postgres() {
+    compgen -G '/usr/lib/postgresql/*/bin/pg_ctl' >/dev/null || need pg_ctl postgresql
 }
 
 # The tests against Apache Kafka that .ci/run selects, one line per suite. `.ci/full kafka` runs all others.
