@@ -89,7 +89,7 @@ async fn main() -> Result<()> {
         .spawn_in(&arbiter.handle())
         .await?;
 
-    // A real service waits for a signal here, as axum_service does.
+    // A real service waits for a `ShutdownSignal` here.
     let stop = async {
         while demo::committed(&broker) < 100 {
             tokio::time::sleep(Duration::from_millis(20)).await;

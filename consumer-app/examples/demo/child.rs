@@ -52,7 +52,6 @@ impl Child {
         std::fs::write(directory.path().join(CONFIG), settings)?;
         let mut process = Command::new(std::env::current_exe()?)
             .current_dir(&directory)
-            .env("INSPECTOR", "127.0.0.1:0")
             .stdout(Stdio::piped())
             .spawn()?;
         let output = BufReader::new(process.stdout.take().context("no stdout")?).lines();

@@ -48,5 +48,14 @@ async fn main() -> Result<()> {
         "100 rows in {} writes, and one dead letter",
         1 + others.len()
     );
+
+    // A signal that arrives before the start stops the processor too.
+    #[cfg(unix)]
+    {
+        let processor = consumer_app::testing::builder(&broker).group_id("billing");
+        let processor = processor.processor(["payments"]).shutdown_on_signals();
+        nix::sys::signal::raise(nix::sys::signal::SIGINT)?;
+        processor.run(async |_| anyhow::Ok(())).await?;
+    }
     Ok(())
 }
