@@ -11,7 +11,7 @@ pub use handler::{processor, transform};
 pub use outputs::check_outputs;
 
 /// The two output topics.
-pub const OUTPUTS: [&str; 2] = ["invoices", "receipts"];
+pub const OUTPUTS: [&str; 2] = ["charges", "receipts"];
 /// The dead-letter topic.
 pub const DEAD_LETTERS: &str = "declined";
 

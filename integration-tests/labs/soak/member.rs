@@ -26,7 +26,7 @@ use super::brokers::CA_FILE;
 use super::journal::Journal;
 use super::sample::Sample;
 
-pub(crate) const TOPIC: &str = "orders";
+pub(crate) const TOPIC: &str = "events";
 
 const POLL: Duration = Duration::from_millis(200);
 /// How long a consumer stays out of the group when it rejoins.
