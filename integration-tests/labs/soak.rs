@@ -17,7 +17,11 @@
 //! | telemetry | the brokers receive a lasting member's metrics in three of four push intervals, and after the last fault |
 //! | growth | after the first third, a lasting member's memory grows by at most 16 MiB per hour. Its live allocations, lag, descriptors, threads, tasks and actor response time stay flat |
 //! | limit | its heap never exceeds `buffer.memory` by more than 2 MiB |
+//!
+//! `.ci/soak` adds the example [`service`] and its database, at a round trip of 20 ms from the same brokers. With
+//! `--service-only`, the five groups do not run, and the controller restarts too.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -26,10 +30,12 @@ use integration_tests::lab::print_targets;
 
 mod allocator;
 mod brokers;
+mod clock;
 mod journal;
 pub(crate) mod member;
 mod run;
 mod sample;
+mod service;
 mod telemetry;
 mod verdict;
 
@@ -45,17 +51,32 @@ pub(crate) struct Arguments {
     /// Seconds between two restarts of a broker.
     #[arg(long, default_value_t = 180)]
     restart: u64,
-    /// `group.protocol` of the consumers, the sink and the pipeline. The processor and the streams use the other one.
+    /// `group.protocol` of the consumers, the sink, the pipeline and the service. The processor and the streams use the
+    /// other one.
     #[arg(long, default_value = "consumer")]
     protocol: member::Protocol,
+    /// Also runs this build of `examples/order-service`. `.ci/soak` sets this option, and starts PostgreSQL.
+    #[arg(long, value_name = "PROGRAM")]
+    service: Option<PathBuf>,
+    /// Omits the five groups, which need the most CPU time.
+    #[arg(long, requires = "service")]
+    service_only: bool,
+    /// The most orders that the service receives per second.
+    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..))]
+    orders: u32,
 }
 
 pub(crate) fn run(arguments: Arguments) -> Result<bool> {
+    let service = arguments
+        .service
+        .map(|program| service::Plan::new(&program, arguments.orders));
     let plan = run::Plan {
         length: Duration::from_secs(60 * arguments.minutes),
         interval: Duration::from_secs(arguments.interval),
         restart: Duration::from_secs(arguments.restart),
         protocol: arguments.protocol,
+        has_groups: !arguments.service_only,
+        service: service.transpose()?,
     };
     let mut has_passed = true;
     for (subject, targets) in run::run(&plan)? {

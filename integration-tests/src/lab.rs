@@ -124,9 +124,18 @@ pub fn rss(field: &str) -> Result<u64> {
 /// # Errors
 /// Fails if the field does not exist, or the system is not Linux.
 pub fn process_status(field: &str) -> Result<u64> {
+    process_status_of(std::process::id(), field)
+}
+
+/// Like [`process_status`], for another process.
+///
+/// # Errors
+/// Fails if the process or the field does not exist, or the system is not Linux.
+pub fn process_status_of(pid: u32, field: &str) -> Result<u64> {
+    let path = format!("/proc/{pid}/status");
     let status =
-        fs::read_to_string("/proc/self/status").context("measuring a process requires Linux")?;
-    parse_status(&status, field).with_context(|| format!("/proc/self/status has no number {field}"))
+        fs::read_to_string(&path).with_context(|| format!("read {path}, which requires Linux"))?;
+    parse_status(&status, field).with_context(|| format!("{path} has no number {field}"))
 }
 
 fn parse_status(status: &str, field: &str) -> Option<u64> {

@@ -1,8 +1,9 @@
 //! Runs the producer and the members, schedules the samples and the churn, and collects the results.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 use std::{fs, panic, thread};
 
@@ -12,8 +13,10 @@ use integration_tests::kafka::{Cluster, Key, ProduceSpec, Production, Value};
 use integration_tests::lab::Target;
 use integration_tests::pipeline::check_outputs;
 
+use super::clock::Clock;
 use super::member::{Command, Group, Protocol, TOPIC, Task};
 use super::sample::Sample;
+use super::service::{self, Service};
 use super::{brokers, journal, telemetry, verdict};
 use crate::Child;
 
@@ -22,7 +25,7 @@ const CHURN: Duration = Duration::from_secs(8);
 /// The interval at which the lasting consumers take turns leaving and rejoining their group.
 const REJOINS: Duration = Duration::from_secs(45);
 /// The time in which each group must commit the whole topic after the last fault.
-const CATCH_UP: Duration = Duration::from_secs(180);
+const CATCH_UP: Duration = Duration::from_secs(600);
 /// The timeout for a member to close. It covers a processor's drain and final commit during a broker's restart.
 const CLOSE: Duration = Duration::from_secs(60);
 
@@ -44,42 +47,88 @@ pub(crate) struct Plan {
     pub(crate) interval: Duration,
     pub(crate) restart: Duration,
     pub(crate) protocol: Protocol,
+    /// Whether the five groups run.
+    pub(crate) has_groups: bool,
+    pub(crate) service: Option<service::Plan>,
 }
 
-/// Runs the soak test, and returns the targets by subject.
-pub(crate) fn run(plan: &Plan) -> Result<Vec<(&'static str, Vec<Target>)>> {
+/// The targets by subject.
+pub(crate) type Results = Vec<(&'static str, Vec<Target>)>;
+
+/// Runs the soak test.
+pub(crate) fn run(plan: &Plan) -> Result<Results> {
     let folder = std::env::temp_dir().join(format!("soak-{}", std::process::id()));
     fs::create_dir(&folder)?;
     println!("The members' logs are in {}.", folder.display());
-    let kafka = Arc::new(brokers::start(&folder)?);
-    let production = Production::start(Arc::clone(&kafka), records(), Duration::from_millis(700));
-    let mut members = Members::start(Task {
-        servers: brokers::tls_servers(&kafka)?,
+    let (kafka, relays) = brokers::start(&folder)?;
+    let kafka = Arc::new(kafka);
+    let start_service =
+        |service| Service::start(service, &kafka, &relays.servers(), plan.protocol, &folder);
+    let mut service = plan.service.as_ref().map(start_service).transpose()?;
+    let groups = plan.has_groups.then(|| start_groups(&kafka, plan, &folder));
+    let mut groups = groups.transpose()?;
+    let clock = Clock {
+        begin: Instant::now(),
+        is_over: &AtomicBool::new(false),
+    };
+    let faults = thread::scope(|scope| {
+        let faults = scope.spawn(|| clock.end_on_error(brokers::disturb(&kafka, plan, clock)));
+        let service = service
+            .as_mut()
+            .map(|service| scope.spawn(|| service.run(plan.interval, plan.restart, clock)));
+        let outcome = match &mut groups {
+            Some((_, members)) => members.run(plan, clock.begin, || clock.is_over()),
+            None => {
+                clock.wait(plan.length);
+                Ok(())
+            }
+        };
+        clock.end();
+        outcome.and(service.map_or(Ok(()), join)).and(join(faults))
+    })?;
+    let mut results = vec![("brokers", vec![faults.target()])];
+    if let Some((production, members)) = groups {
+        results.extend(judge_groups(&kafka, plan, production, members)?);
+    }
+    if let Some(service) = service {
+        results.extend(service.finish(&kafka)?);
+    }
+    Ok(results)
+}
+
+/// Waits for a thread, and resumes its panic.
+pub(crate) fn join<T>(thread: thread::ScopedJoinHandle<T>) -> T {
+    thread
+        .join()
+        .unwrap_or_else(|panic| panic::resume_unwind(panic))
+}
+
+fn start_groups(kafka: &Arc<Cluster>, plan: &Plan, folder: &Path) -> Result<(Production, Members)> {
+    brokers::prepare_groups(kafka)?;
+    let production = Production::start(Arc::clone(kafka), records(), Duration::from_millis(700));
+    let members = Members::start(Task {
+        servers: brokers::tls_servers(kafka)?,
         name: String::new(),
         protocol: plan.protocol,
-        folder: folder.clone(),
+        folder: folder.to_owned(),
         group: Group::Consumers,
         one_thread: false,
     })?;
-    let (begin, is_over) = (Instant::now(), AtomicBool::new(false));
-    let faults = thread::scope(|scope| {
-        let faults = scope.spawn(|| brokers::disturb(&kafka, plan.restart, begin, &is_over));
-        // The thread ends early only if a broker does not start again.
-        let outcome = members.run(plan, begin, || faults.is_finished());
-        is_over.store(true, Ordering::Relaxed);
-        let faults = faults
-            .join()
-            .unwrap_or_else(|panic| panic::resume_unwind(panic));
-        outcome.and(faults)
-    })?;
+    Ok((production, members))
+}
+
+fn judge_groups(
+    kafka: &Cluster,
+    plan: &Plan,
+    production: Production,
+    members: Members,
+) -> Result<Results> {
+    let folder = members.common.folder.clone();
     let acknowledged = production.end()?;
-    let mut results = vec![("faults", vec![faults.target(), members.churn()])];
+    let mut results = vec![("guests", vec![members.churn()])];
     let clients = LASTING.map(|(name, group)| client_id(name, group));
-    results.push((
-        "telemetry",
-        telemetry::judge(&kafka, &clients, plan.length)?,
-    ));
-    results.extend(members.finish(&kafka)?);
+    results.push(("telemetry", telemetry::judge(kafka, &clients, plan.length)?));
+    results.extend(members.finish(kafka)?);
 
     let inputs = kafka.java_texts(TOPIC)?;
     let acknowledged: u64 = acknowledged
@@ -106,7 +155,7 @@ pub(crate) fn run(plan: &Plan) -> Result<Vec<(&'static str, Vec<Target>)>> {
         ));
     }
     drop(inputs);
-    let outputs = check_outputs(&kafka, TOPIC);
+    let outputs = check_outputs(kafka, TOPIC);
     records.push(Target {
         is_met: outputs.is_ok(),
         description: match outputs {
@@ -218,7 +267,7 @@ impl Members {
     }
 
     /// Lets the groups commit the whole topic, closes the members, and judges their samples.
-    fn finish(mut self, kafka: &Cluster) -> Result<Vec<(&'static str, Vec<Target>)>> {
+    fn finish(mut self, kafka: &Cluster) -> Result<Results> {
         self.guests
             .into_values()
             .try_for_each(|mut guest| guest.close(CLOSE))?;
@@ -226,7 +275,7 @@ impl Members {
             send(consumer, Command::Settle)?;
         }
         for group in Group::ALL {
-            await_commits(kafka, group)?;
+            await_commits(kafka, &group.to_string(), TOPIC)?;
         }
         let judged = self.lasting.into_iter().map(|(name, mut member, samples)| {
             member
@@ -264,10 +313,12 @@ fn send(member: &mut Program, command: Command) -> Result<()> {
     member.send(&serde_json::to_string(&command)?)
 }
 
-fn await_commits(kafka: &Cluster, group: Group) -> Result<()> {
-    let (begin, ends) = (Instant::now(), kafka.end_offsets(TOPIC)?);
+pub(crate) fn await_commits(kafka: &Cluster, group: &str, topic: &str) -> Result<()> {
+    let begin = Instant::now();
     loop {
-        let committed = kafka.committed(&group.to_string())?.into_iter();
+        // An order whose request has timed out can still arrive.
+        let ends = kafka.end_offsets(topic)?;
+        let committed = kafka.committed(group)?.into_iter();
         let committed: BTreeMap<_, _> = committed.map(|one| (one.partition, one.offset)).collect();
         if committed == ends {
             return Ok(());

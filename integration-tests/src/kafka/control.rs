@@ -47,6 +47,15 @@ impl Cluster {
         self.await_ready(node)
     }
 
+    /// Continues to wait for a node whose [start](Self::start_node) has timed out.
+    ///
+    /// # Errors
+    ///
+    /// See above.
+    pub fn await_node(&self, node: i32) -> Result<()> {
+        self.await_ready(self.node(node)?)
+    }
+
     /// Stops a node and starts it again.
     ///
     /// # Errors
