@@ -33,7 +33,7 @@ axes! {
         Pattern,
         RouteNames,
         RoutePatterns,
-        /// Named routes beside a pattern route.
+        /// Named routes beside a pattern route. They opt out of the processor's breaker and last resort if the scenario has none.
         RouteBoth,
     }
     life: Life {

@@ -128,10 +128,12 @@ pub(in crate::matrix) fn route_name(subscription: Subscription, topic: &str) -> 
 }
 
 fn subscribe(process: &Arc<Process>, builder: ConsumerBuilder) -> Processor {
-    let subscription = process.world.scenario.subscription;
+    let scenario = process.world.scenario;
+    let subscription = scenario.subscription;
+    let overrides = subscription == Subscription::RouteBoth;
     let route = |topic: &&str| {
         let (own, name) = (Arc::clone(process), route_name(subscription, topic));
-        let route = match process.world.scenario.api {
+        let mut route = match scenario.api {
             Api::Batches => Route::batches(&name, BATCH_RECORDS, move |records| {
                 call(&own, &records).store()
             }),
@@ -143,6 +145,12 @@ fn subscribe(process: &Arc<Process>, builder: ConsumerBuilder) -> Processor {
             }
             _ => Route::topic(&name, move |record| call(&own, &[record]).store()),
         };
+        if overrides && !scenario.controls.has_breaker() {
+            route = route.without_circuit_breaker();
+        }
+        if overrides && scenario.last_resort == LastResort::Stop {
+            route = route.stop_on_failure();
+        }
         if name == *topic {
             route
         } else {
@@ -153,7 +161,11 @@ fn subscribe(process: &Arc<Process>, builder: ConsumerBuilder) -> Processor {
         Subscription::Names => builder.processor(topics(process)),
         Subscription::Pattern => builder.processor_matching(&pattern(process)),
         Subscription::RouteNames | Subscription::RoutePatterns | Subscription::RouteBoth => {
-            (topics(process).iter().map(route)).fold(builder.router(), Processor::route)
+            let router = match overrides {
+                true => builder.router().circuit_breaker().skip_failed(),
+                false => builder.router(),
+            };
+            (topics(process).iter().map(route)).fold(router, Processor::route)
         }
     }
 }
