@@ -11,6 +11,7 @@ axes! {
     /// How the application receives its records.
     api: Api {
         Run,
+        /// As a route, its store names the records that it cannot take, like a sink's.
         Batches,
         Stream,
         /// `run_sink`, whose store names the records that it cannot take for now.

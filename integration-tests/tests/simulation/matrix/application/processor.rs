@@ -135,7 +135,7 @@ fn subscribe(process: &Arc<Process>, builder: ConsumerBuilder) -> Processor {
         let (own, name) = (Arc::clone(process), route_name(subscription, topic));
         let mut route = match scenario.api {
             Api::Batches => Route::batches(&name, BATCH_RECORDS, move |records| {
-                call(&own, &records).store()
+                call(&own, &records).store_in_bulk()
             }),
             api if api.is_sink() => Route::sink(&name, BATCH_RECORDS, SECOND, move |records| {
                 call(&own, &records).store_in_bulk()
