@@ -126,6 +126,9 @@ impl Selection {
         }
         if self.is_alone || bulky.is_some() && !is_full {
             self.bulky = bulky;
+        } else if is_full {
+            // Another partition has a backlog too, for which turns would be too rare.
+            self.bulky = None;
         }
         if is_full || self.is_alone || bulky.is_some() {
             let served = Vec::from_iter(served.filter(|key| self.requested(key).is_some()));
