@@ -4,6 +4,7 @@ mod cluster;
 mod lanes;
 mod outbox;
 mod position;
+mod replies;
 pub(crate) mod report;
 mod sizing;
 pub(crate) mod start;
@@ -21,6 +22,7 @@ use tokio::sync::{mpsc, oneshot};
 use tracing::{debug, warn};
 
 use self::outbox::Outbox;
+use self::replies::{Countdown, Replies};
 use crate::depletion::Depletion;
 use crate::ids::{PartitionId, TakeId, TicketId};
 use crate::machine::{BufferMachine, NotAssigned};
@@ -71,6 +73,7 @@ pub struct BufferActor {
     /// The shared state of each assigned partition, at the index that [`PartitionId::slot`] returns for it.
     states: Vec<Option<(PartitionId, Arc<PartitionState>)>>,
     waiting: SmallMap<TakeId, WaitingTake>,
+    replies: Replies,
     sessions: BTreeMap<TicketId, Recipient<MemoryDecision>>,
     /// For each partition whose position is being looked up, the channels of the callers that wait for that position.
     awaited: BTreeMap<TopicPartition, Vec<oneshot::Sender<i64>>>,
@@ -122,6 +125,7 @@ impl BufferActor {
             attachment: None,
             states: Vec::new(),
             waiting: SmallMap::new(),
+            replies: Replies::default(),
             sessions: BTreeMap::new(),
             awaited: BTreeMap::new(),
             effects: Vec::new(),
@@ -438,9 +442,7 @@ impl BufferActor {
         }
         drop(rest);
         self.machine.spare_items.put(items);
-        // Sending fails only if the reader was dropped. That can be ignored, because the reader's `ReaderGone` message
-        // ends its leases.
-        let _ = reply.send(leased);
+        self.replies.send(reply, leased);
     }
 
     fn decide(&mut self, ticket: TicketId, keep: bool) {
@@ -457,6 +459,7 @@ impl Actor for BufferActor {
         let address = ctx.address();
         self.abandoned = Some(Arc::new(address.clone().recipient()));
         self.memory.set_wake(address.recipient());
+        ctx.spawn(Countdown);
     }
 }
 
