@@ -198,7 +198,7 @@ impl Route {
         let adaptive = |target| Box::new(Adaptive::new(target, limits.concurrency));
         Self {
             dispatch: writes.map_or(DispatchKind::PerPartition, |_| DispatchKind::Sink),
-            collector: Collector::new(writes, batch_size),
+            collector: Collector::new(writes, batch_size, defaults.source),
             batch_size,
             max_concurrency: limits.concurrency,
             adaptive: limits.target_call_time.map(adaptive),

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use actor_kit::earlier;
 
+use crate::scheduler::Source;
 use crate::scheduler::partition::Partition;
 
 /// The shared batches that may precede each write of the other tracks, which leaves healthy partitions most of their rate.
@@ -150,6 +151,7 @@ struct Batches {
 pub(in crate::scheduler) struct Collector {
     pub(super) limits: WriteLimits,
     pub(super) batch_size: usize,
+    source: Source,
     /// For [`Track::Shared`], [`Track::Trial`] and [`Track::Down`].
     batches: [Batches; 3],
     pub(super) searches: BTreeSet<(u64, usize)>,
@@ -177,10 +179,15 @@ pub(in crate::scheduler) struct Collector {
 
 impl Collector {
     /// A route without `limits` is no sink, so its collector stays empty.
-    pub(in crate::scheduler) fn new(limits: Option<WriteLimits>, batch_size: usize) -> Self {
+    pub(in crate::scheduler) fn new(
+        limits: Option<WriteLimits>,
+        batch_size: usize,
+        source: Source,
+    ) -> Self {
         Self {
             limits: limits.unwrap_or(WriteLimits::new(Duration::ZERO, 0, 0)),
             batch_size,
+            source,
             batches: Default::default(),
             searches: BTreeSet::new(),
             retries: BTreeSet::new(),
@@ -308,7 +315,7 @@ impl Collector {
         let (queue, is_ready) = (&partition.queue, partition.wait.is_none());
         let (records, bytes) = queue.unsuspected();
         let new = Entry {
-            place: (is_ready && records > 0).then(|| partition.place(limits.wait)),
+            place: (is_ready && records > 0).then(|| partition.place(limits.wait, self.source)),
             records,
             bytes: bytes.saturating_sub(records as u64 * limits.record_overhead),
             search: (is_ready && queue.suspects() > 0).then_some(partition.writer.search.0),
@@ -349,7 +356,7 @@ impl Collector {
 }
 
 impl<T> Partition<T> {
-    fn place(&self, wait: Duration) -> (usize, Due, u64) {
+    fn place(&self, wait: Duration, source: Source) -> (usize, Due, u64) {
         let (served_at, served) = self.writer.served.unzip();
         let track = match self.standing() {
             Standing::Clear => Track::Shared,
@@ -360,7 +367,8 @@ impl<T> Partition<T> {
             let oldest = self.queue.first_fresh()?;
             let received = self.tracker()?.received_at(oldest.receipt.offset)?;
             // Records that return from a backoff wait for a batch again, or each of many would cause a write of its own.
-            let rest = (oldest.retries > 0).then_some(wait);
+            // So does the rest of a share group's full batch, to which nothing could be added while that was written.
+            let rest = (oldest.retries > 0 || source == Source::ShareGroup).then_some(wait);
             Some(received + wait).max(served_at.map(|at| at + rest.unwrap_or_default()))
         };
         let due = match self.writer.standing {
