@@ -65,7 +65,12 @@ impl Relapses {
     }
 
     /// The latest failure and the time for which they have recurred, unless the session has worked for a while by `worked_until`.
-    pub(super) fn report(&self, worked_until: Instant) -> Option<(ShareError, Duration)> {
+    /// A response that `is_overdue` counts as a relapse before its timeout.
+    pub(super) fn report(
+        &self,
+        worked_until: Instant,
+        is_overdue: bool,
+    ) -> Option<(ShareError, Duration)> {
         let Failures {
             streak,
             count,
@@ -73,8 +78,8 @@ impl Relapses {
         } = self.0.as_ref()?;
         let lasting = match phase {
             Phase::Outage => return None,
-            Phase::Recovered => LONG_OUTAGE,
-            Phase::Relapsed => LASTING,
+            Phase::Recovered if !is_overdue => LONG_OUTAGE,
+            Phase::Recovered | Phase::Relapsed => LASTING,
         };
         let is_recent = worked_until < streak.last_failure() + RECENT;
         (is_recent && *count >= FAILURES && streak.lasted() >= lasting)

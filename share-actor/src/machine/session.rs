@@ -466,7 +466,10 @@ impl Session {
             throttle: self.unthrottled_at().saturating_duration_since(now),
             rate_limit: self.quota.rate(now),
             failure: self.slow_response(now).or_else(|| self.retry.failure()),
-            recurring_failure: self.relapses.report(self.worked_until(now)),
+            recurring_failure: self.relapses.report(
+                self.worked_until(now),
+                self.overdue_at().is_some_and(|at| at <= now),
+            ),
         }
     }
 
