@@ -21,7 +21,7 @@ pub(super) fn problems(handlers: &HandlerReport) -> impl Iterator<Item = Problem
             false if partitions(handlers, |oldest| oldest.bounds.is_commit_incomplete).is_none() => "later records wait",
             false => "a restart or a rebalance would repeat finished records",
         };
-        let message = format!("the commit metadata of {names} is full, so {effect}; let the oldest unfinished records succeed, or skip them");
+        let message = format!("the commit metadata of {names} is full, so {effect}; let the oldest unfinished records succeed, or give them up with dead_letter");
         Problem::new(ProblemKind::CommitMetadataFull, Degraded, message)
     });
     let memory = partitions(handlers, blocks_other_keys).map(|names| {
