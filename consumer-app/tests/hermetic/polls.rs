@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use consumer_app::{Consumer, Error, Records};
 use futures_util::StreamExt;
-use test_broker::{ApiKey, Fault, TestBroker};
+use test_broker::{ApiKey, BatchBuilder, Fault, TestBroker};
 
 use crate::support::delivered::Delivered;
 use crate::support::pipes::{FarPipe, Pipe};
@@ -226,7 +226,7 @@ fn a_consumer_is_a_stream_of_records_and_errors_that_ends_when_it_is_closed() {
 fn a_loop_that_polls_less_often_than_records_arrive_keeps_up() {
     run(async {
         let broker = broker(1);
-        let mut consumer = crate::support::reader_of(&broker, 1, &[]).await;
+        let mut consumer = reader_of(&broker, 1, &[]).await;
         for round in 0..5 {
             for _ in 0..20 {
                 produce(&broker, 0, 1);
@@ -235,5 +235,29 @@ fn a_loop_that_polls_less_often_than_records_arrive_keeps_up() {
             let expected = Vec::from_iter(20 * round..20 * (round + 1));
             assert_eq!(offsets(&poll(&mut consumer).await), expected);
         }
+    });
+}
+
+#[test]
+fn queued_fetches_that_are_cut_off_or_overlap_deliver_each_record_once() {
+    run(async {
+        let broker = broker_with(&[5]);
+        let batch = |offset| {
+            BatchBuilder::new()
+                .base_offset(offset)
+                .record("a")
+                .record("b")
+                .build()
+        };
+        for response in [
+            [batch(0), batch(2).slice(..70)].concat(),
+            batch(2).to_vec(),
+            batch(3).to_vec(),
+        ] {
+            broker.inject(Fault::records(response).times(1));
+        }
+        let mut consumer = reader_of(&broker, 1, &[]).await;
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        assert_eq!(offsets(&poll(&mut consumer).await), [0, 1, 2, 3, 4]);
     });
 }
