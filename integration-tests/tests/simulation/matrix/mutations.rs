@@ -113,12 +113,12 @@ const MUTATIONS: [Mutation; 17] = [
         original: "if !error.precedes_append() {",
         replacement: "if !error.precedes_append() && !MUTATED {",
     },
-    // Rejected records return to the end of their queue.
+    // A batch has the records of a run in reverse order.
     Mutation {
         breaks: Guarantee(4),
         file: "producer-actor/src/machine/queue.rs",
-        original: "self.runs.insert(at, run)",
-        replacement: "self.runs.insert(if MUTATED { self.runs.len() } else { at }, run)",
+        original: "return self.runs.pop_front();",
+        replacement: "if MUTATED { front.indices.make_contiguous().reverse(); } return self.runs.pop_front();",
     },
     // A flush learns of no failure.
     Mutation {
