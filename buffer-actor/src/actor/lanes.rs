@@ -27,7 +27,7 @@ impl Handler<FetchDone> for BufferActor {
             }
         }
         self.sessions.remove(&id);
-        self.replies.postpone();
+        self.replies.fetched(message.received);
         Self::handle(self, ctx, |machine, now, effects| {
             if let Outcome::Reply(replies) = &message.outcome {
                 machine.measured(now, id, replies, message.received, arrival);

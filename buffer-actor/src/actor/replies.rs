@@ -1,8 +1,8 @@
 //! Sends the responses to the reader's takes, and chooses the moment at which a Fetch response wakes the reader.
 //!
 //! After a Fetch response, the actors exchange four more messages before the next request leaves. A reader that is woken
-//! at once competes with them for a core, which costs context switches. Its lease therefore waits for that request.
-//! The wait is counted in polls of the buffer's task, so it also ends if no request follows.
+//! at once competes with them for a core, which costs context switches. The lease of a small response therefore waits for
+//! that request. The wait is counted in polls of the buffer's task, so it also ends if no request follows.
 
 use std::pin::Pin;
 use std::task::{Context as TaskContext, Poll};
@@ -16,6 +16,9 @@ use crate::records::LeasedItem;
 /// One yield each for the planner to offer the lane, for the planner to pass the grant on, and for the lane to write.
 const YIELDS: u8 = 3;
 
+/// From this size on, reading a response takes much longer than the context switches, so the reader should begin at once.
+const LARGE_RESPONSE: u64 = 64 << 10;
+
 /// Sends the responses to takes in order. Dropping it sends the postponed one.
 #[derive(Default)]
 pub(super) struct Replies {
@@ -25,10 +28,11 @@ pub(super) struct Replies {
 }
 
 impl Replies {
-    /// Postpones the next response. Call it only in a message handler, after which actix polls [`Countdown`].
-    pub(super) fn postpone(&mut self) {
+    /// Notes a Fetch response of `bytes`. If it is small, the next lease is postponed.
+    /// Call it only in a message handler, after which actix polls [`Countdown`].
+    pub(super) fn fetched(&mut self, bytes: u64) {
         // A steady flow of Fetch responses must not prolong the wait.
-        if self.postponed.is_none() {
+        if bytes < LARGE_RESPONSE && self.postponed.is_none() {
             self.yields_left = YIELDS;
         }
     }
@@ -98,20 +102,27 @@ mod tests {
     #[test]
     fn further_fetch_responses_do_not_prolong_the_wait() {
         let mut replies = Replies::default();
-        replies.postpone();
+        replies.fetched(100);
         let mut response = respond(&mut replies);
         for _ in 0..=YIELDS {
             assert!(response.try_recv().is_err());
-            replies.postpone();
+            replies.fetched(100);
             replies.count_down(&TaskContext::from_waker(Waker::noop()));
         }
         assert!(response.try_recv().is_ok());
     }
 
     #[test]
+    fn large_fetch_response_wakes_the_reader_at_once() {
+        let mut replies = Replies::default();
+        replies.fetched(LARGE_RESPONSE);
+        assert!(respond(&mut replies).try_recv().is_ok());
+    }
+
+    #[test]
     fn fetch_response_without_a_lease_delays_no_later_take() {
         let mut replies = Replies::default();
-        replies.postpone();
+        replies.fetched(100);
         replies.count_down(&TaskContext::from_waker(Waker::noop()));
         assert!(respond(&mut replies).try_recv().is_ok());
     }
@@ -119,7 +130,7 @@ mod tests {
     #[test]
     fn postponed_response_is_neither_overtaken_nor_lost() {
         let mut replies = Replies::default();
-        replies.postpone();
+        replies.fetched(100);
         let (mut first, mut second) = (respond(&mut replies), respond(&mut replies));
         assert!(first.try_recv().is_ok());
         drop(replies);
