@@ -18,6 +18,12 @@ pub(crate) fn start() -> Result<Cluster> {
     start_from(Cluster::builder())
 }
 
+/// Starts a broker that serves all connections on one thread. With several threads, the order of a client's connections selects the
+/// one that sends the records, and the client's CPU time depends on the core on which that thread runs.
+pub(crate) fn start_with_one_network_thread() -> Result<Cluster> {
+    start_from(Cluster::builder().property("num.network.threads", "1"))
+}
+
 /// Starts the broker with a further listener for each line, through which clients reach it. Also returns those listeners' addresses.
 pub(crate) fn start_behind(lines: &[&Line]) -> Result<(Cluster, Vec<SocketAddr>)> {
     let named = || (0..).map(|index| format!("FAR{index}")).zip(lines);

@@ -36,7 +36,7 @@ pub(crate) fn check(arguments: &Arguments, checkout: &Path) -> Result<bool> {
         .unwrap_or(if short { 1 } else { DEFAULT_ROUNDS });
     let earlier = Programs::build_ours_in(checkout)?;
     let current = Programs::build(&peers)?;
-    let kafka = broker::start()?;
+    let kafka = broker::start_with_one_network_thread()?;
     println!(
         "| topic | peer | CPU ns/record | earlier build | ratio | result |\n|---|---|--:|--:|--:|---|"
     );
