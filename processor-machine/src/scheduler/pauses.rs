@@ -172,12 +172,17 @@ impl Starved {
         memory: u64,
         now: Instant,
     ) -> bool {
+        let is_any_starved = self.fastest.is_some() || !self.untried_topics.is_empty();
+        // A paused route frees no memory, and does not fetch the dropped records again before it is resumed.
+        if route.is_paused() {
+            return is_any_starved;
+        }
         if partition.batch_bytes > memory / LARGE_BATCH {
             return self.is_urgent;
         }
         // A delayed partition frees its memory only as fast as its records were produced, however fast its calls are.
         if partition.is_delayed() {
-            return self.fastest.is_some() || !self.untried_topics.is_empty();
+            return is_any_starved;
         }
         // One long call does not make a partition slow.
         let silence = partition.silence(now);
