@@ -164,16 +164,19 @@ impl<T> Scheduler<T> {
             next_due[route.0].get_or_insert(until.saturating_duration_since(now));
         }
         let routes = self.routes.iter().enumerate();
-        let routes = routes.map(|(index, route)| RouteReport {
-            concurrency: route.concurrency(),
-            max_concurrency: route.max_concurrency(),
-            floor: route.adaptive().and_then(|limit| limit.floor(now)),
-            next_due: next_due[index],
-            running: route.running,
-            is_paused: route.is_paused(),
-            // A breaker outlasts the revocation of its route's partitions, but then it holds nothing back.
-            is_breaker_open: route.is_breaker_open()
-                && self.outages.topics().any(|(_, route, _)| route.0 == index),
+        let routes = routes.map(|(index, route)| {
+            // A breaker and a lowered limit outlast the revocation of their route's partitions, but then they hold nothing back.
+            let is_assigned = || self.outages.topics().any(|(_, route, _)| route.0 == index);
+            let floor = route.adaptive().and_then(|limit| limit.floor(now));
+            RouteReport {
+                concurrency: route.concurrency(),
+                max_concurrency: route.max_concurrency(),
+                floor: floor.filter(|_| is_assigned()),
+                next_due: next_due[index],
+                running: route.running,
+                is_paused: route.is_paused(),
+                is_breaker_open: route.is_breaker_open() && is_assigned(),
+            }
         });
         Report {
             running: self.running_records,
