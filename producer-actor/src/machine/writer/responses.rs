@@ -219,8 +219,13 @@ impl Writer {
                 self.split(route, batch, &error)
             }
             _ if is_oversized && (batch.records > 1 || has_parcels) => {
+                let is_divisible = batch.records > 1;
                 self.rebatch(route, batch, &error);
                 self.back_off(now, route, error);
+                // The failure counts, but the smaller batches need not wait.
+                if is_divisible {
+                    self.queue(route).state = State::Ready;
+                }
             }
             Some(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER | ErrorCode::UNKNOWN_PRODUCER_ID)
                 if is_idempotent =>
