@@ -216,6 +216,20 @@ async fn in_transaction(stage: &Stage) -> Option<Arc<Process>> {
         {
             return Some(process);
         }
+        // A process whose transaction has expired must be able to end it before it can open another.
+        if api == ApiKey::EndTxn {
+            let is_open = || {
+                broker
+                    .transactions()
+                    .iter()
+                    .any(|found| found.state.is_open())
+            };
+            world
+                .until(TROUBLE, SECOND / 1000, || {
+                    is_open() || stage.members.are_gone()
+                })
+                .await;
+        }
     }
     None
 }
