@@ -14,6 +14,7 @@ mod settings;
 
 use std::fmt::Display;
 
+pub(super) use self::bounded_cost::running_bytes;
 pub(super) use self::explained::STALL;
 pub(super) use self::recovery::BURST_TIME;
 use super::axes::{Api, Client, Cluster, Start, Topic};

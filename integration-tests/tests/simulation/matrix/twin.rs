@@ -12,6 +12,7 @@ use super::axes::{
 use super::director::Stage;
 use super::handler::FAN_OUT_BYTES;
 use super::history::{History, Input, Record, RecordId};
+use super::promises::running_bytes;
 use super::traffic::MOST_OUTPUTS;
 use super::trouble::broker::slow_down;
 use super::world::{
@@ -136,7 +137,10 @@ pub(super) fn least_time(twin: &History) -> Duration {
     };
     let writes = (outputs * FAN_OUT_BYTES).div_ceil(pipeline * MAX_REQUEST_BYTES);
     // A transaction frees its memory only after three requests.
-    let commits = 3 * fills * usize::from(scenario.api.is_exactly_once());
+    let room = scenario.budget() as usize + running_bytes(twin) as usize;
+    let commits = 3
+        * fills.max(outputs * FAN_OUT_BYTES / room + 1)
+        * usize::from(scenario.api.is_exactly_once());
     let delay = DELAY * u32::from(scenario.timing == Timing::Delayed);
     delay + work + scenario.request_time() * (reads.max(fills) + writes + commits) as u32
 }

@@ -109,7 +109,7 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
 }
 
 /// The most that the running calls can add: their outputs, or the batch that a poll has returned.
-fn running_bytes(history: &History) -> u64 {
+pub(in crate::matrix) fn running_bytes(history: &History) -> u64 {
     let scenario = history.scenario;
     let mut outputs: Vec<_> = history
         .records
