@@ -6,7 +6,7 @@ use consumer_app::health::RebalanceKind;
 
 use super::recovery::stops_at;
 use super::{Breach, Findings};
-use crate::matrix::axes::{Handler, Identity, Load, Member};
+use crate::matrix::axes::{Broker, Handler, Identity, Load, Member};
 use crate::matrix::handler::FAN_OUT_BYTES;
 use crate::matrix::history::{History, Input};
 use crate::matrix::limits::Limit;
@@ -78,6 +78,9 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
         && scenario.member == Member::None
         && !scenario.topic.hides_input()
         && !scenario.broker.loses_requests();
+    // A frozen broker still serves the one request that has timed out.
+    let is_one_lost_response =
+        scenario.broker == Broker::FrozenNode && totals.fetched_bytes <= 2 * totals.produced_bytes;
     if 2 * totals.fetched_bytes > 3 * totals.produced_bytes {
         let detail = format_args!(
             "{} bytes are fetched for a log of {}",
@@ -85,7 +88,7 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
         );
         findings.add(
             Breach::TooManyFetches,
-            (seeks || !is_steady).then_some(Limit::SentAgain),
+            (seeks || !is_steady || is_one_lost_response).then_some(Limit::SentAgain),
             detail,
         );
     }
