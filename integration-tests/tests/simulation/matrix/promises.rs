@@ -190,14 +190,15 @@ fn may_be_passed_over(history: &History, record: &Record) -> Option<Limit> {
     let is_unseen = record.calls == 0 || may_lose_start && !is_start_durable;
     // Under `latest` a member keeps its position in a recreated topic, and may commit it before a Fetch shows it to be out of range.
     let is_handled = record.finish.is_some();
-    // The broker has refused the commit of the start, so the group is still new when the ACL is granted.
-    let is_start_denied = (scenario.start, scenario.topic, record.input)
-        == (Start::AtEnd, Topic::InputDenied, Input::Extra)
+    // The broker has refused the commit of the start, or the member has crashed during it. The group is then still new.
+    let is_start_lost = scenario.start == Start::AtEnd
+        && ((scenario.topic, record.input) == (Topic::InputDenied, Input::Extra)
+            || history.in_open_transaction.contains(&record.input))
         && record.calls == 0
         && (history
             .samples_in(std::time::Duration::ZERO..record.written.max(SECOND))
             .last())
-        .is_some_and(|sample| sample.of(Input::Extra).committed.is_none());
+        .is_some_and(|sample| sample.of(record.input).committed.is_none());
     // The safe reset takes a topic's records for history only if they are there when a member subscribes, and its requests get through.
     let lookup = SECOND + 10 * scenario.request_time();
     let is_history = !scenario.start.is_safe()
@@ -207,7 +208,7 @@ fn may_be_passed_over(history: &History, record: &Record) -> Option<Limit> {
         });
     if is_early
         && scenario.start != Start::NewGroup
-        && (is_start_denied
+        && (is_start_lost
             || was_overtaken && !scenario.start.is_safe()
             || has_new_log && is_history && (is_unseen || is_handled))
     {
