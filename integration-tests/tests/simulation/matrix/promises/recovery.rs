@@ -95,11 +95,12 @@ pub(super) fn stops_at(history: &History, record: &Record) -> usize {
         return 0;
     }
     let ends = history.processes.iter().flat_map(|process| &process.end);
-    let names_it = |end: &End| {
-        matches!(end, End::Failed(ProcessorError::RecordFailed { partition, offset, .. })
-            if (partition.topic(), partition.partition(), *offset) == (record.input.topic(), record.input.partition(), record.offset))
-    };
-    ends.filter(|(_, end)| names_it(end)).count()
+    ends.filter(|(_, end)| is_stopped_by(end, record)).count()
+}
+
+pub(super) fn is_stopped_by(end: &End, record: &Record) -> bool {
+    matches!(end, End::Failed(ProcessorError::RecordFailed { partition, offset, .. })
+        if (partition.topic(), partition.partition(), *offset) == (record.input.topic(), record.input.partition(), record.offset))
 }
 
 /// Under KIP-848 the broker resolves the pattern, and notices a new ACL only after ten minutes.
