@@ -334,9 +334,12 @@ fn has_recovered(history: &History, findings: &mut Findings, burst: Duration) {
     if let Some(twin) = history.twin.as_deref().map(burst_time)
         && burst_time(history).saturating_sub(jitter(scenario)) / 10 > twin / 9
     {
+        // The records of the burst may be ordered after the one that is sought.
+        let is_held =
+            (0..history.processes.len()).any(|id| is_searching(history, id, burst + twin));
         findings.add(
             Breach::SlowAfterTrouble,
-            limit,
+            limit.or(is_held.then_some(Limit::SinkSearch)),
             format_args!(
                 "the burst at {burst:?} takes {:?}, and {twin:?} in the twin",
                 burst_time(history)
