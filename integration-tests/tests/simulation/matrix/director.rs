@@ -185,7 +185,9 @@ impl Stage {
     /// The members start only when this first waits, so a trouble at the start precedes their first request.
     async fn troubles(&self) {
         let world = &self.world;
-        let open = world.write_backlog();
+        let mut open = None;
+        let load = world.written_by(|| open = world.write_backlog());
+        world.history().backlogs.load = load;
         let transaction = async {
             if let Some(open) = open {
                 world

@@ -305,13 +305,22 @@ fn recovered_keys_continue(history: &History, findings: &mut Findings) {
 }
 
 /// The time in which the handler has returned for as many records as the burst has. Records that the trouble has left count too,
-/// once for each of their outputs.
+/// once for each of their outputs. If a record of the load takes several times as long in the twin, it counts as that many.
 fn burst_time(run: &History) -> Duration {
     let burst = &run.records[run.backlogs.burst.clone()];
+    let load_weight = run.twin.as_deref().and_then(|twin| {
+        let (load, time) = (&twin.backlogs.load, twin.time_for(&twin.backlogs.load)?);
+        let per_record = (time.end - time.start).checked_div(load.len() as u32)?;
+        Some((per_record * burst.len() as u32).div_duration_f64(burst_time(twin)) as usize)
+    });
+    let weight = |record: &Record| {
+        let of_load = load_weight.filter(|_| run.backlogs.load.contains(&record.id));
+        record.outputs.max(of_load.unwrap_or(0).min(burst.len()))
+    };
     let mut times = Vec::from_iter(
         run.records
             .iter()
-            .flat_map(|record| std::iter::repeat_n(record, record.outputs))
+            .flat_map(|record| std::iter::repeat_n(record, weight(record)))
             .filter_map(|record| record.handled?.checked_sub(burst[0].written)),
     );
     times.sort_unstable();
