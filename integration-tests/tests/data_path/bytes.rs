@@ -12,7 +12,7 @@ use integration_tests::{Reading, read_to};
 
 use super::shared::{KAFKA, consumer};
 
-/// The default of `max.partition.fetch.bytes`.
+/// The value of `max.partition.fetch.bytes`. Without one, the size of a fetch depends on the broker's latency.
 const PARTITION_LIMIT: u64 = 1 << 20;
 
 /// An allowance for the header of a response, and for each partition's fields other than its records.
@@ -92,6 +92,7 @@ async fn check(
     consumer: ConsumerBuilder,
     application: impl FnMut(&Consumer),
 ) -> Result<f64> {
+    let consumer = consumer.set("max.partition.fetch.bytes", &PARTITION_LIMIT.to_string());
     let (mut consumer, mut application) = (consumer.build().await?, application);
     let ends = KAFKA.end_offsets(topic)?;
     let Reading { total, metrics, .. } = read_to(&mut consumer, topic, &ends, |consumer, _| {
@@ -142,7 +143,10 @@ async fn batches_of_64_kib_add_at_most_3_percent_of_traffic() -> Result<()> {
         check("64 KiB, max.poll.records=1", topic, &logs, single, |_| ())
     };
     let (a, b, c, d) = tokio::try_join!(single(), single(), single(), single())?;
-    for ratio in [quick, slow, a, b, c, d] {
+    let (mut default, ends) = (consumer().build().await?, KAFKA.end_offsets(topic)?);
+    let Reading { metrics, .. } = read_to(&mut default, topic, &ends, |_, _| ()).await?;
+    let automatic = metrics.bytes_received as f64 / logs.iter().flatten().sum::<u64>() as f64;
+    for ratio in [quick, slow, a, b, c, d, automatic] {
         ensure!(ratio <= 1.03, "{ratio}");
     }
     Ok(())
