@@ -134,8 +134,6 @@ fn scenario(pipeline: &Pipeline, life: Life) -> Result<()> {
     wait_for(&mut members, "the quiet partition's commit", quiet_is_done)?;
     passed("three members work");
 
-    // `check_outputs` requires the aborted outputs that this kill leaves.
-    members.freeze_in_transaction(KILLED)?;
     replace_member(kafka, &mut members)?;
     passed("a member was killed, and another has joined");
 
@@ -202,7 +200,10 @@ fn produce(kafka: &Cluster, partition: i32, records: u64) -> Result<u64> {
 
 /// Kills one of three members and starts another, which must receive partitions and commit.
 fn replace_member(kafka: &Cluster, members: &mut Members) -> Result<()> {
+    // The member's session can already expire while it is frozen.
     let before = owners(kafka)?;
+    // `check_outputs` requires the aborted outputs that this kill leaves.
+    members.freeze_in_transaction(KILLED)?;
     members.kill(KILLED)?;
     wait_for(members, "the killed member's removal", || {
         Ok(!before.is_subset(&owners(kafka)?))
