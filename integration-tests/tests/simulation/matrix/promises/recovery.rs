@@ -441,7 +441,11 @@ fn is_searching(history: &History, process: ProcessId, now: Duration) -> bool {
             && own.clone().any(|call| call.started <= now)
             && own.clone().any(|call| call.ended > Some(now))
             && !own.any(is_found);
-        is_held || record.is_open_at(now) && !history.calls.iter().any(is_found)
+        // A new owner does not know what the previous one has found.
+        let latest = (history.calls.iter())
+            .rfind(|call| call.started <= now && call.records.contains(&record.id));
+        let is_owners = |call: &&Call| latest.is_some_and(|latest| latest.process == call.process);
+        is_held || record.is_open_at(now) && !history.calls.iter().filter(is_owners).any(is_found)
     };
     scenario.api.is_sink()
         && (scenario.handler.is_full_outage() || scenario.handler == Handler::Unmarked)
