@@ -125,7 +125,12 @@ impl Writer {
             .iter()
             .map(|route| self.queues[route].waiting.bytes())
             .sum();
-        let full = self.config.batch_size.min(limit);
+        // A request has one batch per partition, and a topic may accept only smaller batches than the configured size.
+        let topics = routes
+            .iter()
+            .filter_map(|route| self.cluster.topics.get(&route.topic));
+        let most = topics.fold(0, |sum, topic| topic.batch_size.saturating_add(sum));
+        let full = self.config.batch_size.min(limit).min(most.max(1));
         if broker.in_flight.is_empty() {
             return (waiting >= full || broker.gathers_until <= Some(now)).then_some(limit);
         }
