@@ -1,6 +1,6 @@
 //! gzip members (RFC 1952) around a raw inflater. In gzip mode, `flate2` allocates a new state at every reset.
 
-use crc_fast::crc32_iso_hdlc as crc32;
+use crc32fast::hash as crc32;
 use flate2::{Decompress, FlushDecompress, Status};
 
 use super::{CodecError, next_capacity, take, take_slice};
