@@ -218,14 +218,14 @@ impl Writer {
             _ if error.is_caused_by_record() && batch.records > 1 => {
                 self.split(route, batch, &error)
             }
-            _ if is_oversized && (batch.records > 1 || has_parcels) => {
-                let is_divisible = batch.records > 1;
+            // Smaller batches remove the cause of the failure, so they need no backoff.
+            _ if is_oversized && batch.records > 1 => {
+                self.rebatch(route, batch, &error);
+                self.count_failure(now, route, error);
+            }
+            _ if is_oversized && has_parcels => {
                 self.rebatch(route, batch, &error);
                 self.back_off(now, route, error);
-                // The failure counts, but the smaller batches need not wait.
-                if is_divisible {
-                    self.queue(route).state = State::Ready;
-                }
             }
             Some(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER | ErrorCode::UNKNOWN_PRODUCER_ID)
                 if is_idempotent =>
@@ -327,6 +327,13 @@ impl Writer {
     }
 
     pub(super) fn back_off(&mut self, now: Instant, route: &Route, error: ProduceError) {
+        let queue = self.queues.entry(route.clone()).or_default();
+        queue.state =
+            State::BackingOff(now + self.config.retry.delay(queue.failures, self.jitter.next()));
+        self.count_failure(now, route, error);
+    }
+
+    fn count_failure(&mut self, now: Instant, route: &Route, error: ProduceError) {
         self.extend_wait(now, route, &error);
         self.cluster.forget_leader(route);
         if let Some(watch) = &mut self.watch {
@@ -337,8 +344,7 @@ impl Writer {
         if queue.last_error.is_none() {
             self.effects.push(Effect::Retrying(error.clone()));
         }
-        queue.state =
-            State::BackingOff(now + self.config.retry.delay(queue.failures, self.jitter.next()));
+
         queue.failures = queue.failures.saturating_add(1);
         let is_same =
             (queue.last_error.as_ref()).is_none_or(|last| last.rejection() == error.rejection());
