@@ -194,7 +194,11 @@ fn may_be_passed_over(history: &History, record: &Record) -> Option<Limit> {
     let is_start_lost = scenario.start == Start::AtEnd
         && ((scenario.topic, record.input) == (Topic::InputDenied, Input::Extra)
             || history.in_open_transaction.contains(&record.input))
-        && record.calls == 0
+        && (history.records_of(record.input))
+            .all(|other| other.offset > record.offset || other.calls == 0)
+        && (history.samples.iter())
+            .find_map(|sample| sample.of(record.input).committed)
+            .is_none_or(|first| first > record.offset)
         && (history
             .samples_in(std::time::Duration::ZERO..record.written.max(SECOND))
             .last())
