@@ -15,6 +15,7 @@ use super::changes::{List, Sweep};
 use super::partition::Partition;
 use super::rounds::Backlog;
 use super::route::Route;
+use super::wait::Wait;
 use super::{RouteId, RouteSet, Scheduler};
 
 /// A full partition that has not advanced for this long has stalled.
@@ -23,7 +24,7 @@ const STALL: Duration = Duration::from_secs(5);
 /// A partition is slower than another if its calls take this many times as long, and at least the given time.
 const SLOWER: (u32, Duration) = (8, Duration::from_millis(5));
 
-/// A batch above this fraction of the memory is too large to be worth dropping: it would soon fill the buffer again.
+/// A batch above this fraction of the memory is worth dropping only if its partition will not fetch it again within [`STALL`].
 const LARGE_BATCH: u64 = 8;
 
 /// A partition with less work than this in the processor will soon free its memory in the buffer without a pause.
@@ -99,6 +100,18 @@ impl Route {
     const fn has_idle_slots(&self) -> bool {
         self.running < self.concurrency() && self.turns.is_empty()
     }
+
+    /// The time of a call, if the wait for a rate limit, a hold or a pause counts as part of it.
+    fn effective_call_time(&self, measured: Duration, now: Instant) -> Duration {
+        let wait = match self.own_wait() {
+            None => Duration::ZERO,
+            Some(Wait::Hold(until) | Wait::StoreDown(until)) => {
+                until.saturating_duration_since(now)
+            }
+            Some(_) => Duration::MAX,
+        };
+        measured.max(self.pace()).max(wait)
+    }
 }
 
 /// The partitions for which others are paused.
@@ -119,6 +132,7 @@ impl Starved {
         scheduler: &Scheduler<T>,
         shortage: Shortage,
         is_caught_up: impl Fn(&TopicPartition) -> bool,
+        now: Instant,
     ) -> Self {
         let mut starved = Self::default();
         for (index, route, partitions) in scheduler.outages.topics() {
@@ -141,9 +155,9 @@ impl Starved {
                     continue;
                 }
                 let measured = partition.call_time.or(topic_call_time);
-                let call_time = measured.map(|time| time.max(route.pace()));
+                let call_time = measured.map(|time| route.effective_call_time(time, now));
                 let patience = match (is_caught_up(&partition.name), call_time) {
-                    (false, _) if route.has_idle_slots() => {
+                    (false, _) if route.has_idle_slots() && !route.is_stopped() => {
                         // If the batches of equally fast partitions do not fit together, each pause drops what another needs next.
                         starved.wastes_slots = !shortage.has_evicted_much;
                         patience::LAGGING
@@ -172,31 +186,29 @@ impl Starved {
         memory: u64,
         now: Instant,
     ) -> bool {
-        let is_any_starved = self.fastest.is_some() || !self.untried_topics.is_empty();
-        // A paused route frees no memory, and does not fetch the dropped records again before it is resumed.
-        if route.is_paused() {
-            return is_any_starved;
-        }
-        if partition.batch_bytes > memory / LARGE_BATCH {
-            return self.is_urgent;
-        }
-        // A delayed partition frees its memory only as fast as its records were produced, however fast its calls are.
-        if partition.is_delayed() {
-            return is_any_starved;
-        }
         // One long call does not make a partition slow.
         let silence = partition.silence(now);
         let call_time = match partition.call_time {
             Some(mean) if silence < STALL => mean,
             _ => silence,
         };
-        let call_time = call_time.max(route.pace());
+        let call_time = route.effective_call_time(call_time, now);
         let is_faster = |other: Duration| call_time >= other.saturating_mul(SLOWER.0);
         let has_untried = self.untried_topics.iter().any(|id| *id != partition.topic);
-        let is_slower = self.fastest.is_some_and(is_faster) || has_untried;
+        let is_slower =
+            (self.fastest.is_some_and(is_faster) || has_untried) && call_time >= SLOWER.1;
         let rounds = u32::try_from(partition.jobs / partition.running.max(1)).unwrap_or(u32::MAX);
-        let is_supplied = call_time.saturating_mul(rounds) >= SUPPLY;
-        self.is_urgent || (self.wastes_slots && is_supplied) || (is_slower && call_time >= SLOWER.1)
+        let supply = call_time.saturating_mul(rounds.max(1));
+        if self.is_urgent {
+            true
+        } else if partition.batch_bytes > memory / LARGE_BATCH {
+            is_slower && supply >= STALL
+        } else if partition.is_delayed() {
+            // It frees its memory only as fast as its records were produced, however fast its calls are.
+            self.fastest.is_some() || !self.untried_topics.is_empty()
+        } else {
+            is_slower || (self.wastes_slots && supply >= SUPPLY)
+        }
     }
 }
 
@@ -304,7 +316,7 @@ impl<T> Scheduler<T> {
             reviews.has_changed_for_all(&self.routes, share, shortage, is_overdraft_stalled);
         let visits_all = has_changed || is_sweep;
         let starved = (shortage.filter(|_| visits_all))
-            .map(|shortage| Starved::find(self, shortage, is_caught_up));
+            .map(|shortage| Starved::find(self, shortage, is_caught_up, now));
         let ids = self.unsettled(visits_all);
         self.changes.retain(List::Review, |_| false);
         self.reviews.has_backlog &= !visits_all;

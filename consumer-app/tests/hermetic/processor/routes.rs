@@ -1,7 +1,7 @@
 //! Patterns, and a handler for each topic.
 
 use actor_kit::{Sweep, sweep};
-use consumer_app::processor::{Order, Route, with_state};
+use consumer_app::processor::{Order, Outage, Route, with_state};
 
 use super::*;
 use crate::support::run;
@@ -92,21 +92,57 @@ fn routes_share_the_processors_rate_limit_equally_and_keep_their_own() {
     });
 }
 
-#[test]
-fn the_backlog_of_a_paused_or_limited_route_does_not_starve_another() {
-    for is_paused in [true, false] {
+/// Why a route does not work through its backlog.
+#[derive(Debug, Clone, Copy, PartialEq)]
+enum Obstacle {
+    Pause,
+    RateLimit,
+    RetryAfter(Duration),
+    OpenBreaker,
+}
+
+sweep!(the_backlog_of_a_waiting_route_does_not_starve_another);
+fn the_backlog_of_a_waiting_route_does_not_starve_another(sweep: &Sweep) {
+    let obstacles = [
+        Obstacle::RetryAfter(SECOND * 600),
+        Obstacle::RetryAfter(SECOND * 4),
+        Obstacle::RetryAfter(SECOND),
+        Obstacle::Pause,
+        Obstacle::OpenBreaker,
+        Obstacle::RateLimit,
+    ];
+    // A batch of 140 records is large compared with the buffer.
+    let cases = obstacles.map(|obstacle| [(obstacle, 140), (obstacle, 20)]);
+    for (obstacle, batch_size) in sweep.one_in(4, cases.concat()) {
+        println!("{obstacle:?}, batches of {batch_size}");
         run(async {
             let broker = broker(8);
             broker.create_topic("fast", 1).unwrap();
-            for batch in 0..160 {
-                append(&broker, batch % 8, 0..20, 5000);
+            for batch in 0..3200 / batch_size {
+                append(&broker, batch % 8, 0..batch_size.into(), 5000);
             }
             let (slow, fast) = (Counter::default(), Counter::default());
+            let handler = with_state(slow.clone(), move |calls, _: Delivery| {
+                calls.count_if(true);
+                std::future::ready::<Handled>(match obstacle {
+                    Obstacle::Pause | Obstacle::RateLimit => Ok(()),
+                    Obstacle::RetryAfter(delay) => {
+                        Err(Outage::new("busy").retry_after(delay).into())
+                    }
+                    Obstacle::OpenBreaker => Err("down".into()),
+                })
+            });
+            let route = Route::topic("t", handler);
             let router = member(&broker)
                 .set("buffer.memory", "4194304")
                 .router()
-                .route(Route::topic("t", counting(&slow)).rate_limit(1, SECOND))
+                .route(match obstacle {
+                    Obstacle::RateLimit => route.rate_limit(1, SECOND),
+                    Obstacle::OpenBreaker => route.circuit_breaker(),
+                    Obstacle::Pause | Obstacle::RetryAfter(_) => route,
+                })
                 .route(Route::topic("fast", counting(&fast)));
+            let is_paused = obstacle == Obstacle::Pause;
             if is_paused {
                 router.handle().route("t").pause().unwrap();
             }
