@@ -21,7 +21,9 @@ async fn serve(status: u16, body: &'static str) -> (String, Receiver<String>) {
     let url = format!("http://{}", listener.local_addr().unwrap());
     let router = axum::Router::new().fallback(move |request: String| async move {
         let _ = sender.send(request);
-        (StatusCode::from_u16(status).unwrap(), body)
+        // The SDK rejects a metadata server's response without this header.
+        let headers = [("Metadata-Flavor", "Google")];
+        (StatusCode::from_u16(status).unwrap(), headers, body)
     });
     tokio::spawn(axum::serve(listener, router).into_future());
     (url, requests)
