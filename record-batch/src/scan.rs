@@ -2,6 +2,12 @@
 
 use crate::{BatchError, BatchHeader, Tail, entries};
 
+const CACHE_LINE: usize = 64;
+/// The bytes that one [`preload`] reads. They fit into the first-level cache.
+const PRELOAD: usize = 16 << 10;
+/// Up to this mean size, reading all cache lines of a batch in advance is clearly faster than waiting for that of its header.
+const SMALL_BATCH: usize = 512;
+
 /// A summary of the entry headers in a `records` field; see [`scan`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -64,10 +70,18 @@ pub fn scan(records: &[u8], fetch_offset: i64) -> Scan {
         fetch_offset,
     };
     // Whole v2 batches are the common case, and need no error handling.
-    let mut rest = records;
+    let (mut rest, mut cold_bytes) = (records, records.len());
     while let Some((header, _, after)) = BatchHeader::split_v2(rest) {
         scan.add(&header);
         rest = after;
+        if rest.len() < cold_bytes {
+            cold_bytes = rest.len().saturating_sub(PRELOAD);
+            if let Some(ahead) = rest.first_chunk()
+                && (records.len() - rest.len()) / SMALL_BATCH < scan.entries
+            {
+                preload(ahead);
+            }
+        }
     }
     let mut walk = entries(rest);
     for entry in walk.by_ref() {
@@ -79,4 +93,11 @@ pub fn scan(records: &[u8], fetch_offset: i64) -> Scan {
     scan.whole_bytes = records.len() - rest.len() + walk.position();
     scan.tail = walk.tail();
     scan
+}
+
+/// Brings `bytes` into the cache. The CPU overlaps these loads, whereas each header's address depends on the previous header.
+#[inline(never)]
+fn preload(bytes: &[u8; PRELOAD]) {
+    let (lines, _) = bytes.as_chunks::<CACHE_LINE>();
+    std::hint::black_box(lines.iter().fold(0, |sum, [first, ..]| sum ^ first));
 }
