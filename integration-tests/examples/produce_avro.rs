@@ -1,4 +1,4 @@
-//! Writes an Avro record in the schema registry's format, with the encoder of `serde_avro_fast`.
+//! Writes an Avro record in the schema registry's format, with the encoder of `apache-avro`.
 //!
 //! Register `SCHEMA` under the subject `orders-value` first, and pass its id:
 //!
@@ -9,9 +9,9 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use apache_avro::Schema;
+use apache_avro::writer::datum::GenericDatumWriter;
 use consumer_app::producer::{Output, Producer};
-use serde_avro_fast::Schema;
-use serde_avro_fast::ser::SerializerConfig;
 
 const SCHEMA: &str =
     r#"{"type": "record", "name": "Order", "fields": [{"name": "cents", "type": "long"}]}"#;
@@ -23,12 +23,10 @@ struct Order {
 
 /// The registry's format is a zero byte, the schema's id in big-endian order, and the datum.
 fn encode(order: &Order, schema: &Schema, id: u32) -> Result<Vec<u8>> {
-    let prefix = [&[0][..], &id.to_be_bytes()].concat();
-    Ok(serde_avro_fast::to_datum(
-        order,
-        prefix,
-        &mut SerializerConfig::new(schema),
-    )?)
+    let mut value = [&[0][..], &id.to_be_bytes()].concat();
+    let writer = GenericDatumWriter::builder(schema).build()?;
+    writer.write_ser(&mut value, order)?;
+    Ok(value)
 }
 
 #[tokio::main(flavor = "current_thread")]
@@ -38,7 +36,8 @@ async fn main() -> Result<()> {
         .next()
         .zip(arguments.next())
         .context("usage: produce_avro HOST:PORT SCHEMA_ID")?;
-    let value = encode(&Order { cents: 250 }, &SCHEMA.parse()?, id.parse()?)?;
+    let schema = Schema::parse_str(SCHEMA)?;
+    let value = encode(&Order { cents: 250 }, &schema, id.parse()?)?;
     let producer = Producer::builder()
         .bootstrap_servers(&servers)
         .build()
