@@ -1,5 +1,8 @@
 //! gzip members (RFC 1952) around a raw inflater. In gzip mode, `flate2` allocates a new state at every reset.
 
+#[cfg(feature = "libdeflate")]
+mod libdeflate;
+
 use crc32fast::hash as crc32;
 use flate2::{Decompress, FlushDecompress, Status};
 
@@ -16,12 +19,16 @@ const EARLY: &str = "a member ends early";
 
 pub(super) struct Gzip {
     inflate: Decompress,
+    #[cfg(feature = "libdeflate")]
+    single: libdeflate::SingleMember,
 }
 
 impl Gzip {
     pub(super) fn new() -> Self {
         Self {
             inflate: Decompress::new(false),
+            #[cfg(feature = "libdeflate")]
+            single: libdeflate::SingleMember::new(),
         }
     }
 
@@ -32,6 +39,10 @@ impl Gzip {
         cap: usize,
         output: &mut Vec<u8>,
     ) -> Result<(), CodecError> {
+        #[cfg(feature = "libdeflate")]
+        if self.single.decompress(input, cap, output).is_some() {
+            return Ok(());
+        }
         let mut rest = input;
         output.clear();
         while !rest.is_empty() {
