@@ -146,8 +146,8 @@ impl<S> Processor<S> {
         self
     }
 
-    /// The delay before the first retry, which doubles up to `max`, with 20 % jitter. The defaults are 200 ms and 30 s. A record in
-    /// backoff occupies no handler, and delays only the records that are ordered after it.
+    /// The delay before the first retry, which doubles up to `max`. Each delay has 20 % jitter, but never exceeds `max`. The defaults
+    /// are 200 ms and 30 s. A record in backoff occupies no handler, and delays only the records that are ordered after it.
     ///
     /// ```
     /// # use std::time::Duration;

@@ -26,6 +26,7 @@ mod pauses;
 mod rate;
 mod report;
 mod retries;
+mod retry_backoff;
 mod rounds;
 mod route;
 mod side_writes;

@@ -312,7 +312,7 @@ impl Outages {
                 allowance: 0,
                 kind: Probe::Fresh,
                 cursors: [0; 2],
-                pass: Pass::new(now + context.routes[self.topics[index].route.0].backoff.max),
+                pass: Pass::new(now + context.routes[self.topics[index].route.0].backoff.max()),
             });
             self.schedule_round(context, index, now);
             for id in self.topics[index].partitions.clone() {

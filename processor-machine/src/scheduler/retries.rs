@@ -52,7 +52,7 @@ impl<T> Scheduler<T> {
             // The brake paces these retries, and each must be back in the brake before the next pass.
             Outcome::Outage if self.partitions[id].brake.is_some() => backoff
                 .delay(batch.first.retries, self.jitter.next())
-                .min(backoff.max / 2),
+                .min(backoff.max() / 2),
             _ => backoff.delay(batch.first.retries, self.jitter.next()),
         };
         let due = now

@@ -8,6 +8,7 @@ use super::adaptive::{Adaptive, Relief, Strain};
 use super::breaker::Breaker;
 use super::dispatch::{Dispatch, PerPartition};
 use super::rate::{Limiter, Rate};
+use super::retry_backoff::RetryBackoff;
 use super::sink::{Collector, Sink, WriteLimits};
 use super::solo::Solo;
 use super::spare_slots::SpareSlots;
@@ -159,7 +160,7 @@ pub(super) struct Route {
     pub(super) batch_size: usize,
     pub(super) collector: Collector,
     pub(super) delay: Option<Duration>,
-    pub(super) backoff: Backoff,
+    pub(super) backoff: RetryBackoff,
     pub(super) max_attempts: u32,
     pub(super) retry_for: Option<Duration>,
     pub(super) limiter: Option<Limiter>,
@@ -203,7 +204,7 @@ impl Route {
             max_concurrency: limits.concurrency,
             adaptive: limits.target_call_time.map(adaptive),
             delay: limits.delay,
-            backoff: limits.backoff,
+            backoff: RetryBackoff::new(limits.backoff),
             max_attempts: limits.max_attempts,
             retry_for: limits.retry_for,
             limiter: limits.rate.map(Limiter::new),

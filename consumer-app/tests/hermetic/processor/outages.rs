@@ -7,8 +7,8 @@ use super::*;
 use crate::support::log::logged;
 use crate::support::run;
 
-/// The default maximum backoff, with its jitter.
-const BACKOFF: Duration = Duration::from_secs(36);
+/// The default maximum backoff.
+const BACKOFF: Duration = Duration::from_secs(30);
 
 sweep!(a_ten_minute_outage_is_probed_and_summarised);
 fn a_ten_minute_outage_is_probed_and_summarised(sweep: &Sweep) {

@@ -58,7 +58,7 @@ pub(super) fn advance<T>(
     };
     let route = &context.routes[topic.route.0];
     if pass.pending.is_empty() && pass.is_wanted && pass.next <= now {
-        (pass.next, pass.is_wanted, most) = (now + route.backoff.max, false, usize::MAX);
+        (pass.next, pass.is_wanted, most) = (now + route.backoff.max(), false, usize::MAX);
         for &id in &topic.partitions {
             if let Some(brake) = &context.partitions[id].brake {
                 let held = brake.retries.keys().map(|key| (id, *key));
