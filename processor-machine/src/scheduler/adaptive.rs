@@ -95,6 +95,8 @@ pub(super) struct Adaptive {
     tenths: usize,
     /// The median of the latest round.
     median: Duration,
+    /// A moving average of the latest served calls. While most calls time out, a round can take a minute to show that.
+    recent: Duration,
     /// The time of the latest decrease, and the latest call that started before it.
     decrease: Option<(Instant, u64)>,
     /// When the dependency last served a call.
@@ -215,6 +217,7 @@ impl Adaptive {
         let target = self.target.stated();
         (self.served_at, self.highest_served) = (Some(now), self.highest_served.max(number));
         self.owed = self.owed.saturating_sub(1);
+        self.recent = self.recent - self.recent / 8 + time / 8;
         if let Some(incident) = self.incident.take_if(|incident| number > incident.after) {
             if incident.rejected_since.is_some() {
                 self.set_limit(self.limit);
@@ -261,13 +264,15 @@ impl Adaptive {
         if cause == Strain::Overloaded {
             return self.rejected(call, now);
         }
-        let is_overtaken = self.highest_served > call.number;
+        let (is_overtaken, timeout) = (self.highest_served > call.number, now - call.started);
         // A record that hangs while later ones succeed quickly must not lower the limit of all others.
-        let is_outlier = is_overtaken && self.median < (now - call.started) / 3;
+        let is_outlier = is_overtaken && self.recent < timeout / 3;
         if !is_outlier && self.decrease.is_none_or(|(_, stale)| call.number > stale) {
             self.incident
                 .take_if(|incident| incident.rejected_since.is_none());
-            let tenths = if is_overtaken { 9 } else { 5 };
+            // Each step takes a whole timeout. If even the successes are near it, small steps would use up the records' attempts.
+            let has_margin = is_overtaken && self.recent <= timeout / 2;
+            let tenths = if has_margin { 9 } else { 5 };
             self.lower(self.limit * tenths / 10, now);
             if self.limit == 1 {
                 self.ceiling = 0;

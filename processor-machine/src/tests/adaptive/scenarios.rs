@@ -18,12 +18,22 @@ macro_rules! check {
 
 /// A world with one adaptive member for each seed.
 fn worlds(setup: Setup) -> impl Iterator<Item = World> {
-    (0..seeds(1)).map(move |seed| {
-        println!("seed {seed}");
-        let mut world = World::new(setup, seed);
-        world.join(None);
-        world
-    })
+    worlds_from(0, setup)
+}
+
+/// The same, beginning with a seed that is known to be difficult.
+fn worlds_from(first: u64, setup: Setup) -> impl Iterator<Item = World> {
+    let others = (0..).filter(move |seed| *seed != first);
+    [first]
+        .into_iter()
+        .chain(others)
+        .take(seeds(1) as usize)
+        .map(move |seed| {
+            println!("seed {seed}");
+            let mut world = World::new(setup, seed);
+            world.join(None);
+            world
+        })
 }
 
 fn fixed(setup: Setup) -> World {
@@ -388,11 +398,14 @@ fn many_members_do_not_drive_a_queue_up() {
 
 #[test]
 fn brownout_gives_no_record_up() {
-    for mut world in worlds(Setup {
-        timeout: Some(5 * SECOND),
-        has_breaker: true,
-        ..Setup::new(Shared, 100, |rng, _| log_normal(rng, 500.0, 0.5), 1000)
-    }) {
+    for mut world in worlds_from(
+        279,
+        Setup {
+            timeout: Some(5 * SECOND),
+            has_breaker: true,
+            ..Setup::new(Shared, 100, |rng, _| log_normal(rng, 500.0, 0.5), 1000)
+        },
+    ) {
         world.run(20);
         world.setup.capacity = 10;
         world.run(120);
