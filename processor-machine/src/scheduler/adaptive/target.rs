@@ -126,7 +126,8 @@ impl Target {
         let fitting = if self.is_unreachable() {
             0
         } else {
-            times(0.9 * room)
+            // Rounding down would take the largest part from the member with the fewest slots.
+            ((slots as f64 * 0.9 * room).round() as usize).min(slots.saturating_sub(1))
         };
         Change::Lower(fitting.max(reference.slots / 2))
     }

@@ -365,7 +365,7 @@ fn limit_rises_when_a_rate_limit_is_cleared() {
 #[ignore = "simulates many calls"]
 fn late_member_gets_its_share() {
     for excess in [Rejected, Queued] {
-        for mut world in worlds(Setup::new(excess, 80, about::<200>, 400)) {
+        for mut world in worlds_from(159, Setup::new(excess, 80, about::<200>, 400)) {
             (0..2).for_each(|_| world.join(None));
             world.run(30);
             world.join(None);
