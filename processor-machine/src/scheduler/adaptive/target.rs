@@ -3,6 +3,7 @@
 //! The limit falls while calls miss the application's target, but only as long as that shortens them. If half the limit leaves them as
 //! slow, the earlier limit returns, and their time becomes the *baseline*, which replaces the target until a round meets it again.
 
+use std::cmp::Ordering;
 use std::time::Duration;
 
 use super::round::Median;
@@ -12,7 +13,7 @@ const RETEST_ROUNDS: u32 = 30;
 
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Change {
-    /// The limit may rise by up to this many slots.
+    /// The limit may rise by up to this many slots, or by its smallest step.
     RaiseBy(usize),
     Keep,
     Lower(usize),
@@ -30,9 +31,9 @@ struct Point {
 struct Baseline {
     median: Median,
     rounds: u32,
-    /// The first baseline of this backlog, and the most slots that have met it. A longer baseline allows no more slots than those.
+    /// The shortest call time of this backlog, and the most slots that have met it. Longer calls allow no more slots than those.
     /// Members that share a queue would otherwise take each other's load for the baseline, and outbid each other without end.
-    first: Option<Point>,
+    best: Option<Point>,
 }
 
 #[derive(Debug, Default)]
@@ -47,7 +48,7 @@ impl Baseline {
     /// Returns `None` if the baseline must be measured again.
     fn judge(&mut self, Point { slots, median }: Point, is_full: bool) -> Option<Change> {
         self.rounds += 1;
-        self.first.take_if(|_| !is_full);
+        self.best.take_if(|_| !is_full);
         if self.rounds > RETEST_ROUNDS
             || self.median.is_longer_than(median)
             || median.low > 2 * self.median.high
@@ -57,18 +58,25 @@ impl Baseline {
         if !is_full {
             return Some(Change::Keep);
         }
-        let first = self.first.get_or_insert(Point {
+        let best = self.best.get_or_insert(Point {
             slots,
             median: self.median,
         });
-        let is_capped = slots >= first.slots && median.is_longer_than(first.median);
-        if is_capped && slots > first.slots {
-            return Some(Change::Lower(first.slots));
+        if best.median.is_longer_than(median) {
+            best.median = median;
         }
-        if is_capped || median.is_longer_than(self.median) {
+        if median.is_longer_than(best.median) {
+            // The calls may be waiting behind those of other members, so slots return in the smallest steps, and never while the time grows.
+            return Some(match slots.cmp(&best.slots) {
+                Ordering::Greater => Change::Lower(best.slots),
+                Ordering::Less if median.time <= self.median.time => Change::RaiseBy(0),
+                Ordering::Less | Ordering::Equal => Change::Keep,
+            });
+        }
+        if median.is_longer_than(self.median) {
             return Some(Change::Keep);
         }
-        first.slots = first.slots.max(slots);
+        best.slots = best.slots.max(slots);
         Some(Change::RaiseBy(slots / 2))
     }
 }
@@ -112,11 +120,11 @@ impl Target {
                 if !median.is_shorter_than(earlier.median)
                     && !median.is_longer_than(earlier.median) =>
             {
-                let first = self.baseline.and_then(|baseline| baseline.first);
+                let best = self.baseline.and_then(|baseline| baseline.best);
                 self.baseline = Some(Baseline {
                     median,
                     rounds: 0,
-                    first,
+                    best,
                 });
                 return Change::Restore(earlier.slots);
             }

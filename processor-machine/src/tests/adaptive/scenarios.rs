@@ -382,7 +382,7 @@ fn late_member_gets_its_share() {
 #[ignore = "simulates many calls"]
 fn many_members_do_not_drive_a_queue_up() {
     for target_ms in [1000, 300] {
-        for mut world in worlds(Setup::new(Queued, 60, about::<500>, target_ms)) {
+        for mut world in worlds_from(4, Setup::new(Queued, 60, about::<500>, target_ms)) {
             for _ in 0..11 {
                 world.run(10);
                 world.join(None);
