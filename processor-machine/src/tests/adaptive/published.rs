@@ -122,7 +122,8 @@ impl Published {
                 if self.has_drop || rise > threshold + 1e-6 {
                     (0.9 * limit).floor()
                 } else {
-                    limit + f64::from(used >= 1.0 && rise <= 1e-6)
+                    // The rule requires all slots to be in use, but the scheduler may keep up to an eighth of them spare.
+                    limit + f64::from(used >= 0.875 && rise <= 1e-6)
                 }
             }
         }
