@@ -272,7 +272,12 @@ impl Adaptive {
                 .take_if(|incident| incident.rejected_since.is_none());
             // Each step takes a whole timeout. If even the successes are near it, small steps would use up the records' attempts.
             let has_margin = is_overtaken && self.recent <= timeout / 2;
-            let tenths = if has_margin { 9 } else { 5 };
+            let tenths = if has_margin {
+                9
+            } else {
+                self.target.cancel_comparison();
+                5
+            };
             self.lower(self.limit * tenths / 10, now);
             if self.limit == 1 {
                 self.ceiling = 0;

@@ -98,6 +98,11 @@ impl Target {
         self.baseline.is_some()
     }
 
+    /// The dependency has changed, so the limit of an earlier round must not be restored.
+    pub(super) const fn cancel_comparison(&mut self) {
+        self.reference = None;
+    }
+
     /// Judges a round that has used this many `slots`. `is_full` means that the limit allowed no more.
     pub(super) fn judge(&mut self, slots: usize, is_full: bool, median: Median) -> Change {
         let point = Point { slots, median };

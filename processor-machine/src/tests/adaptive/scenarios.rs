@@ -18,16 +18,15 @@ macro_rules! check {
 
 /// A world with one adaptive member for each seed.
 fn worlds(setup: Setup) -> impl Iterator<Item = World> {
-    worlds_from(0, setup)
+    worlds_with(&[], setup)
 }
 
-/// The same, beginning with a seed that is known to be difficult.
-fn worlds_from(first: u64, setup: Setup) -> impl Iterator<Item = World> {
-    let others = (0..).filter(move |seed| *seed != first);
-    [first]
-        .into_iter()
-        .chain(others)
-        .take(seeds(1) as usize)
+/// The same, with further seeds that are known to be difficult.
+fn worlds_with(difficult: &[u64], setup: Setup) -> impl Iterator<Item = World> {
+    difficult
+        .iter()
+        .copied()
+        .chain(0..seeds(1))
         .map(move |seed| {
             println!("seed {seed}");
             let mut world = World::new(setup, seed);
@@ -365,7 +364,7 @@ fn limit_rises_when_a_rate_limit_is_cleared() {
 #[ignore = "simulates many calls"]
 fn late_member_gets_its_share() {
     for excess in [Rejected, Queued] {
-        for mut world in worlds_from(159, Setup::new(excess, 80, about::<200>, 400)) {
+        for mut world in worlds_with(&[159], Setup::new(excess, 80, about::<200>, 400)) {
             (0..2).for_each(|_| world.join(None));
             world.run(30);
             world.join(None);
@@ -382,7 +381,7 @@ fn late_member_gets_its_share() {
 #[ignore = "simulates many calls"]
 fn many_members_do_not_drive_a_queue_up() {
     for target_ms in [1000, 300] {
-        for mut world in worlds_from(4, Setup::new(Queued, 60, about::<500>, target_ms)) {
+        for mut world in worlds_with(&[4], Setup::new(Queued, 60, about::<500>, target_ms)) {
             for _ in 0..11 {
                 world.run(10);
                 world.join(None);
@@ -398,8 +397,8 @@ fn many_members_do_not_drive_a_queue_up() {
 
 #[test]
 fn brownout_gives_no_record_up() {
-    for mut world in worlds_from(
-        279,
+    for mut world in worlds_with(
+        &[121, 279],
         Setup {
             timeout: Some(5 * SECOND),
             has_breaker: true,
