@@ -3,4 +3,5 @@
 mod comparison;
 mod published;
 mod scenarios;
+mod setups;
 mod world;

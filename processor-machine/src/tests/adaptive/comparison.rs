@@ -2,7 +2,7 @@
 //! `docs/decisions/processor.md`.
 
 use super::published::{Controller, Fixed, Published, RULES};
-use super::scenarios::{batches, bucket, cache, hangs, heavy_tail, window};
+use super::setups::{batches, bucket, cache, hangs, heavy_tail, window};
 use super::world::Excess::{Queued, Rejected};
 use super::world::{Response, SECOND, Setup, World, about, log_normal};
 use crate::Contact;
