@@ -82,7 +82,7 @@ async fn broken_vector_is_an_error(vector: &Vector) {
 #[test]
 fn f045_f046_f047_f048_f049_f051_f053_b067_b068_b069_every_test_vector_has_its_result() {
     let vectors = vectors::all();
-    assert_eq!(vectors.len(), 24);
+    assert_eq!(vectors.len(), 28);
     for vector in vectors {
         run(async {
             if vector.is_error {

@@ -17,7 +17,7 @@ fn first_offset(name: &str) -> i64 {
 #[test]
 fn every_vector_decodes_to_its_expected_result() {
     let vectors = vectors::all();
-    assert_eq!(vectors.len(), 24);
+    assert_eq!(vectors.len(), 28);
     for vector in vectors {
         let name = vector.name;
         let consumed = consume(&vector.bytes, first_offset(name));
