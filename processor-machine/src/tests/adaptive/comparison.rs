@@ -1,5 +1,6 @@
-//! The adaptive limit and the published controllers against the best fixed limit. `--nocapture` shows the table of
-//! `docs/decisions/processor.md`.
+//! The adaptive limit and the published controllers against the best fixed limit.
+
+use std::fmt::Write;
 
 use super::published::{Controller, Fixed, Published, RULES};
 use super::setups::{batches, bucket, cache, hangs, heavy_tail, window};
@@ -7,6 +8,9 @@ use super::world::Excess::{Queued, Rejected};
 use super::world::{Response, SECOND, Setup, World, about, log_normal};
 use crate::Contact;
 use crate::tests::seeds;
+
+/// The page that publishes the results, relative to this crate.
+const PAGE: &str = "../docs/decisions/processor.md";
 
 /// The seconds before the measurement, and of each third of it.
 const WARM_UP: u32 = 60;
@@ -170,9 +174,10 @@ fn limit_reaches_most_of_the_best_fixed_rate_with_few_rejections() {
 #[ignore = "simulates many calls"]
 fn each_published_controller_fails_against_some_dependency() {
     let mut has_failed = [false; 5];
+    let mut table = String::new();
     for case in cases() {
         let best = case.best_rate();
-        print!("| {} |", case.name);
+        write!(table, "| {} |", case.name).unwrap();
         for (index, rule) in [None].into_iter().chain(RULES.map(Some)).enumerate() {
             let result = case.measure(0, || {
                 Some(Box::new(Published::new(rule?, case.setup.maximum)))
@@ -180,16 +185,21 @@ fn each_published_controller_fails_against_some_dependency() {
             has_failed[index] |= !passes(result, best);
             let mark = if passes(result, best) { "" } else { "**" };
             if result.0 == 0.0 {
-                print!(" **storm** |");
+                table.push_str(" **storm** |");
             } else {
-                print!(
+                write!(
+                    table,
                     " {mark}{:.0} / {:.0}{mark} |",
                     100.0 * result.0 / best,
                     100.0 * result.1
-                );
+                )
+                .unwrap();
             }
         }
-        println!();
+        table.push('\n');
     }
+    print!("{table}");
     assert_eq!(has_failed, [false, true, true, true, true]);
+    let page = std::fs::read_to_string(PAGE).unwrap();
+    assert!(page.contains(&table), "copy the printed rows to {PAGE}");
 }
