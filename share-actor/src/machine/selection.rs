@@ -137,7 +137,10 @@ impl Selection {
             self.turns.served_all_but(&self.left_out, now);
         }
         if self.is_turn() && !self.is_alone {
-            self.turns.ended(now);
+            match is_full {
+                true => self.turns.ended_full(now),
+                false => self.turns.ended_with_room(now),
+            }
         }
     }
 }

@@ -19,7 +19,7 @@ const ROTATION: usize = 16;
 /// The least time between two turns. Each can cost a round trip, which a fast consumer must not pay for every poll.
 const SPACING: Duration = Duration::from_millis(100);
 
-/// At a distance, the turns are this many round trips apart, up to the given time. They then cost 3 % at 100 ms.
+/// At a distance, a turn that was not full delays the next by this many round trips, up to the given time. That costs 3 % at 100 ms.
 const DISTANT_SPACING: (u32, Duration) = (30, Duration::from_secs(3));
 
 /// For how long a partition that is not wanted keeps its place. It may be excluded from every other poll.
@@ -102,28 +102,28 @@ impl Turns {
         self.rest_since.filter(|_| exceptions < offered.len())
     }
 
-    /// When the next turn became due, if it has.
-    fn due_at(&self, offered: &Partitions, now: Instant) -> Option<Instant> {
+    /// If a turn is due, it is for the partitions that began to wait before this time. Later ones could displace the longest waiting.
+    fn cutoff(&self, offered: &Partitions, now: Instant) -> Option<Instant> {
         let longest = self.longest_waiting.first().map(|(since, _)| *since);
         let first = longest.into_iter().chain(self.rest_of(offered)).min()?;
         let is_spaced = self.not_before.is_none_or(|at| at <= now);
         let rotation = self.round_trip() * (offered.len().min(ROTATION) as u32 + 1);
-        Some(first + rotation.clamp(PATIENCE, 2 * PATIENCE))
-            .filter(|due_at| *due_at <= now && is_spaced)
+        let is_due = first + rotation.clamp(PATIENCE, 2 * PATIENCE) <= now;
+        (is_due && is_spaced).then(|| first + PATIENCE)
     }
 
     /// The partitions that the next ShareFetch omits, because the turn of the others is due.
     pub(super) fn left_out(&self, offered: &Partitions, now: Instant) -> BTreeSet<PartitionKey> {
-        let Some(due_at) = self.due_at(offered, now) else {
+        let Some(cutoff) = self.cutoff(offered, now) else {
             return BTreeSet::new();
         };
-        if self.rest_since.is_some_and(|since| since < due_at) {
+        if self.rest_since.is_some_and(|since| since < cutoff) {
             let latest = self.longest_waiting.iter().rev();
-            let latest = latest.take_while(|(since, _)| *since >= due_at);
+            let latest = latest.take_while(|(since, _)| *since >= cutoff);
             let latest = latest.map(|(_, key)| key);
             return latest.chain(&self.served).copied().collect();
         }
-        let has_waited = |key| self.waiting.get(&key).is_some_and(|since| *since < due_at);
+        let has_waited = |key| self.waiting.get(&key).is_some_and(|since| *since < cutoff);
         let all = offered.keys().copied();
         all.filter(|key| !has_waited(*key)).collect()
     }
@@ -162,8 +162,13 @@ impl Turns {
         }
     }
 
-    /// A turn has its response.
-    pub(super) fn ended(&mut self, now: Instant) {
+    /// A turn has a full response, so it has wasted no round trip. The spacing counts from its request.
+    pub(super) fn ended_full(&mut self, now: Instant) {
+        self.not_before = Some(now + SPACING.saturating_sub(self.round_trip()));
+    }
+
+    /// A turn has a response with room left, which the other partitions could have filled.
+    pub(super) fn ended_with_room(&mut self, now: Instant) {
         let (round_trips, longest) = DISTANT_SPACING;
         self.not_before = Some(now + (self.round_trip() * round_trips).clamp(SPACING, longest));
     }

@@ -107,3 +107,62 @@ fn a_partition_with_large_batches_is_fetched_alone_between_the_turns_of_the_othe
     assert_eq!(fetch(None), [1]);
     assert_eq!(fetch(None), [0, 1, 2]);
 }
+
+/// The partitions of each request to a distant broker, which fills a response from the first one with a backlog.
+fn distant_requests(partitions: i32, backlogs: i32) -> Vec<Vec<i32>> {
+    let round_trip = Duration::from_millis(200);
+    let (mut selection, mut now) = (Selection::default(), actor_kit::now());
+    (0..partitions).for_each(|index| selection.add(key(index), TopicPartition::new("t", index)));
+    Vec::from_iter((0..150).map(|_| {
+        selection.next_request(now);
+        let is_requested = |index: &i32| selection.requested(&key(*index)).is_some();
+        let requested = Vec::from_iter((0..partitions).filter(is_requested));
+        let served = (requested[0] < backlogs).then(|| key(requested[0]));
+        now += round_trip;
+        selection.turns.measured(round_trip);
+        selection.responded(served.into_iter(), served.is_some(), None, now);
+        requested
+    }))
+}
+
+#[test]
+fn each_backlog_of_a_distant_broker_gets_half_of_its_share() {
+    let requests = distant_requests(5, 5);
+    for index in 0..5 {
+        let served = requests
+            .iter()
+            .filter(|request| request[0] == index)
+            .count();
+        assert!(
+            served >= requests.len() / 5 / 2,
+            "partition {index}: {served}"
+        );
+    }
+}
+
+#[test]
+fn a_distant_backlog_waits_for_the_rotation_and_one_turn_of_each_other() {
+    // One response passes the partition over, the rotation gets six, and four others can have their turns first.
+    let longest_wait = 1 + 6 + 4;
+    let served = Vec::from_iter(distant_requests(5, 5).iter().map(|request| request[0]));
+    for responses in served.windows(longest_wait + 1) {
+        assert!(
+            (0..5).all(|index| responses.contains(&index)),
+            "{responses:?}"
+        );
+    }
+}
+
+#[test]
+fn empty_turns_at_a_distant_broker_stay_three_seconds_apart() {
+    for backlogs in 1..5 {
+        let requests = distant_requests(5, backlogs);
+        let empty = (0..requests.len()).filter(|at| requests[*at][0] >= backlogs);
+        let empty = Vec::from_iter(empty);
+        assert!(empty.len() > 1, "{empty:?}");
+        assert!(
+            empty.windows(2).all(|pair| pair[1] - pair[0] >= 15),
+            "{empty:?}"
+        );
+    }
+}
