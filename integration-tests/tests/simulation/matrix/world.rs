@@ -28,8 +28,9 @@ pub(super) const SESSION_TIMEOUT: Duration = Duration::from_secs(18);
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
 /// The processor's default.
 pub(super) const DRAIN_TIMEOUT: Duration = Duration::from_secs(15);
-/// No backoff or refresh interval of the members is longer, with its jitter.
-pub(super) const MAX_BACKOFF: Duration = Duration::from_secs(12);
+pub(super) const POLL_TIMEOUT: Duration = Duration::from_secs(2);
+/// The maximum of the processors' `retry_backoff`. No other backoff or refresh interval of the members is longer.
+pub(super) const MAX_BACKOFF: Duration = Duration::from_secs(10);
 pub(super) const LOCK_DURATION: Duration = Duration::from_secs(15);
 pub(super) const RETENTION: Duration = Duration::from_secs(60);
 /// How long an application without a processor sleeps after a failure.

@@ -17,9 +17,7 @@ use crate::matrix::axes::{Api, Subscription};
 use crate::matrix::history::RecordId;
 use crate::matrix::members::Process;
 use crate::matrix::traffic::id_of;
-use crate::matrix::world::{DRAIN_TIMEOUT, RETRY_DELAY, SECOND};
-
-const POLL_TIMEOUT: Duration = Duration::from_secs(2);
+use crate::matrix::world::{DRAIN_TIMEOUT, POLL_TIMEOUT, RETRY_DELAY, SECOND};
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(20);
 

@@ -20,7 +20,8 @@ use crate::matrix::history::SIDE;
 use crate::matrix::members::Process;
 use crate::matrix::traffic::{ORIGIN, id_of};
 use crate::matrix::world::{
-    BATCH_RECORDS, CONCURRENCY, DELAY, DRAIN_TIMEOUT, LETTERS, RATE, RETRY_FOR, SECOND, wall_time,
+    BATCH_RECORDS, CONCURRENCY, DELAY, DRAIN_TIMEOUT, LETTERS, MAX_BACKOFF, RATE, RETRY_FOR,
+    SECOND, wall_time,
 };
 
 pub(super) async fn run(
@@ -173,7 +174,7 @@ fn subscribe(process: &Arc<Process>, builder: ConsumerBuilder) -> Processor {
 fn configure(process: &Arc<Process>, processor: Processor) -> Processor {
     let scenario = process.world.scenario;
     let mut processor = (processor.local().drain_timeout(DRAIN_TIMEOUT))
-        .retry_backoff(Duration::from_millis(200), 10 * SECOND);
+        .retry_backoff(Duration::from_millis(200), MAX_BACKOFF);
     // One write at a time is a sink's default.
     if !scenario.api.is_sink() {
         processor = processor.concurrency(CONCURRENCY);

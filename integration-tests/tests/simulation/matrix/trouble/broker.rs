@@ -10,8 +10,8 @@ use crate::matrix::axes::{Broker, Cluster, Scenario};
 use crate::matrix::director::Stage;
 use crate::matrix::history::{History, Input, Trouble};
 use crate::matrix::world::{
-    GROUP, OUTPUTS, PASSWORD, REQUEST_TIMEOUT, SECOND, SLOW_WRITE, TROUBLED_NODE, USER, World,
-    millis, one_of,
+    GROUP, OUTPUTS, PASSWORD, POLL_TIMEOUT, REQUEST_TIMEOUT, SECOND, SLOW_WRITE, TROUBLED_NODE,
+    USER, World, millis, one_of,
 };
 
 /// It is shorter than the request timeout, and longer than two heartbeat intervals.
@@ -176,12 +176,14 @@ pub(in crate::matrix) async fn run(stage: &Stage) {
         faults
             .into_iter()
             .for_each(|fault| world.broker.remove_fault(fault));
-        // A request that has been hit may stay without a response until it times out.
-        if matches!(
-            scenario.broker,
-            Broker::FailingRequests | Broker::SlowAssignment
-        ) {
-            sleep(REQUEST_TIMEOUT + 4 * SECOND).await;
+        match scenario.broker {
+            // A request that has been hit may stay without a response until it times out.
+            Broker::FailingRequests | Broker::SlowAssignment => {
+                sleep(REQUEST_TIMEOUT + 4 * SECOND).await
+            }
+            // The damage to a waiting ShareFetch occurs only with its response.
+            Broker::DamagedConnections if scenario.api.is_share() => sleep(POLL_TIMEOUT).await,
+            _ => {}
         }
     }
     world.broker.set_link(scenario.link.to_broker());
