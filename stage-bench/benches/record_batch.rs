@@ -7,8 +7,8 @@
 //! | crc | checking the header and CRC of a 14.9 KB batch | 0.018 ns per byte | 0.027 |
 //! | walk | iterating over a batch's 140 records of 100 bytes | 4.2 ns per record | 6.4 |
 //! | decode none | checking that batch's CRC and validating each record | 5.4 ns per record | 8.2 |
-//! | decode gzip | the same, with decompression | 124 ns per record | 187 |
-//! | decode snappy |  | 61 ns per record | 92 |
+//! | decode gzip | the same, with decompression; timed without the faster `libdeflate` | 124 ns per record | 187 |
+//! | decode snappy | the same, with decompression | 61 ns per record | 92 |
 //! | decode lz4 |  | 29 ns per record | 43 |
 //! | decode zstd |  | 97 ns per record | 145 |
 
