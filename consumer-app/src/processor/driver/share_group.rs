@@ -3,6 +3,8 @@
 //! Every acquisition spends a delivery attempt. The feed therefore acquires only what can start, and a stop still runs all of that. A
 //! crash cannot, so a record that would be dropped by one runs apart from the others.
 
+mod full_polls;
+
 use std::collections::BTreeSet;
 use std::collections::btree_map::{BTreeMap, Entry};
 use std::sync::Arc;
@@ -14,6 +16,7 @@ use record_batch::PackedRecord;
 use tokio::time::{Instant, timeout_at};
 use tracing::warn;
 
+use self::full_polls::FullPolls;
 use super::handover::{self, CANCEL_TIMEOUT};
 use crate::processor::model::assignment::Assignment;
 use crate::processor::model::delivery::Received;
@@ -28,8 +31,6 @@ use crate::{Result, ShareConsumer, TopicPartition};
 const BUSY_POLL: Duration = Duration::from_millis(100);
 const IDLE_POLL: Duration = Duration::from_millis(500);
 
-/// Shorter round trips are below the timer's precision.
-const DISTANT: Duration = Duration::from_millis(5);
 /// How often a stopping member looks for the records of a late ShareFetch response.
 const RESPONSE_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -49,7 +50,7 @@ pub(crate) async fn run(shared: &Arc<Shared>, consumer: &mut ShareConsumer) -> R
         is_slow_turn: false,
         is_flushing: false,
         latest: Vec::new(),
-        poll_times: [Duration::ZERO; 2],
+        full_polls: FullPolls::default(),
         // The feed begins with one record. Batch handlers forgo that, for a full first batch.
         last_deliveries: LastDeliveries::new(usize::from(
             shared.settings.kind_of(RouteId::ONLY).batch_size() == 1,
@@ -94,14 +95,14 @@ struct Feed<'a> {
     is_flushing: bool,
     /// The records of the latest poll that may be unfinished.
     latest: Vec<RecordId>,
-    /// How long the latest two polls that filled their count have taken. One of them may have been a long poll.
-    poll_times: [Duration; 2],
+    full_polls: FullPolls,
 }
 
 impl Feed<'_> {
     /// Runs until shutdown. It never cancels a poll, which would waste delivery attempts.
     async fn take_records(&mut self) {
         let shared = self.shared;
+        let kind = shared.settings.kind_of(RouteId::ONLY);
         let mut polled_at = Instant::now();
         while !shared.stopping.initialized() {
             let count = self.demand();
@@ -112,7 +113,10 @@ impl Feed<'_> {
                 |name| shared.with(|state| state.scheduler.is_only_retrying(name)),
             );
             self.set_flushing(allowed == Allowed::Nothing);
-            let allowed = if count == 0 {
+            let is_too_late = self
+                .full_polls
+                .would_miss_batch(kind, count, Instant::now());
+            let allowed = if count == 0 || is_too_late {
                 Allowed::Nothing
             } else {
                 allowed
@@ -139,9 +143,8 @@ impl Feed<'_> {
             let began = Instant::now();
             match self.consumer.poll_at_most(count, timeout).await {
                 Ok(records) => {
-                    if count > 0 && records.len() >= count {
-                        self.poll_times = [self.poll_times[1], began.elapsed()];
-                    }
+                    self.full_polls
+                        .polled(count, records.len(), began, Instant::now());
                     if allowed != Allowed::OneOfSuspects {
                         self.is_slow_turn = is_without_slow && records.len() < count;
                     }
@@ -164,9 +167,10 @@ impl Feed<'_> {
     /// Waits for the calls of the latest poll, for at most a round trip. A slot that becomes free just after a request has left stays
     /// idle for two round trips, so short calls would use only half of the slots.
     async fn await_latest_calls(&mut self) {
-        let (began, round_trip) = (Instant::now(), self.poll_times[0].min(self.poll_times[1]));
+        let began = Instant::now();
         // A batch may be waiting for more records.
-        while round_trip >= DISTANT && self.shared.settings.kind_of(RouteId::ONLY).batch_size() == 1
+        while let Some(round_trip) = self.full_polls.round_trip()
+            && self.shared.settings.kind_of(RouteId::ONLY).batch_size() == 1
         {
             self.acknowledge();
             self.latest.retain(|id| self.receipts.contains_key(id));
