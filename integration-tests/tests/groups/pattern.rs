@@ -104,6 +104,8 @@ fn meanwhile<T: Send + 'static>(
 fn records(topic: &str, records: u64) -> ProduceSpec {
     ProduceSpec {
         partitioning: Partitioning::RoundRobin,
+        // The Java producer never recovers if a new partition's leader rejects its first batch and accepts the second.
+        properties: [("max.in.flight.requests.per.connection".into(), "1".into())].into(),
         ..ProduceSpec::new(topic, records)
     }
 }
@@ -235,7 +237,14 @@ async fn b032_b153_a_pattern_over_300_topics_finds_200_new_partitions_with_few_m
         };
         delivered
             .poll_until(&mut consumer, "the new records", all)
-            .await?;
+            .await
+            .with_context(|| {
+                let running = [&early, &late]
+                    .iter()
+                    .filter(|task| !task.is_finished())
+                    .count();
+                format!("{running} producers are still running")
+            })?;
         let mut written = BTreeMap::new();
         for produced in [early.await??, late.await??] {
             for (partition, produced) in produced.partitions {
