@@ -55,6 +55,15 @@ impl ProduceSpec {
             ..Self::default()
         }
     }
+
+    /// Keeps one request in flight per broker. The idempotent Java producer never recovers if a broker that has not yet learned of its
+    /// leadership rejects the first batch and then accepts the second.
+    #[must_use]
+    pub fn surviving_new_leaders(mut self) -> Self {
+        let key = "max.in.flight.requests.per.connection";
+        self.properties.insert(key.into(), "1".into());
+        self
+    }
 }
 
 impl Default for ProduceSpec {

@@ -35,13 +35,11 @@ impl Production {
     ///
     /// To survive broker failures, the Java producer uses `acks=all`, idempotence, one request in flight per broker,
     /// and a delivery timeout of four minutes.
-    pub fn start(kafka: Arc<Cluster>, mut spec: ProduceSpec, pause: Duration) -> Self {
+    pub fn start(kafka: Arc<Cluster>, spec: ProduceSpec, pause: Duration) -> Self {
+        let mut spec = spec.surviving_new_leaders();
         let settings = [
             ("acks", "all"),
             ("enable.idempotence", "true"),
-            // An idempotent producer never recovers if a broker that has not yet learned of its leadership rejects the
-            // first batch and then accepts the second.
-            ("max.in.flight.requests.per.connection", "1"),
             ("request.timeout.ms", "2000"),
             ("delivery.timeout.ms", "240000"),
             ("max.block.ms", "240000"),

@@ -85,7 +85,7 @@ impl Pipeline<'_> {
             }],
             values: vec![Value::Empty],
             linger_ms: 50,
-            ..ProduceSpec::new(ORDERS, 4_000)
+            ..ProduceSpec::new(ORDERS, 4_000).surviving_new_leaders()
         };
         while !is_over.load(Ordering::Relaxed) {
             self.kafka.produce_paced(spec.clone(), INPUT_INTERVAL)?;

@@ -104,9 +104,7 @@ fn meanwhile<T: Send + 'static>(
 fn records(topic: &str, records: u64) -> ProduceSpec {
     ProduceSpec {
         partitioning: Partitioning::RoundRobin,
-        // The Java producer never recovers if a new partition's leader rejects its first batch and accepts the second.
-        properties: [("max.in.flight.requests.per.connection".into(), "1".into())].into(),
-        ..ProduceSpec::new(topic, records)
+        ..ProduceSpec::new(topic, records).surviving_new_leaders()
     }
 }
 
