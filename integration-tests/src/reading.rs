@@ -78,7 +78,8 @@ pub async fn read_to(
             stalled_for + POLL
         };
         if stalled_for >= STALL_TIMEOUT {
-            bail!("{topic} is stalled: positions {positions:?}, ends {ends:?}");
+            let snapshot = consumer.handle().snapshot().await?;
+            bail!("{topic} is stalled: positions {positions:?}, ends {ends:?}; {snapshot:?}");
         }
     }
     let mut total = Tally::default();
