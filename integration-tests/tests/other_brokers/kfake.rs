@@ -14,7 +14,7 @@ use anyhow::{Context, Result};
 use consumer_app::{Consumer, ConsumerBuilder, OffsetReset, TopicPartition};
 use integration_tests::kafka::{
     Builder, Cluster, Codec, ConsumeSpec, Isolation, Outcome, Partitioning, ProduceSpec,
-    Transactions,
+    Transactions, Value,
 };
 use integration_tests::pipeline::OUTPUTS;
 use integration_tests::read_to;
@@ -38,6 +38,22 @@ fn builder(kafka: &Cluster) -> ConsumerBuilder {
 async fn next_offset(consumer: &mut Consumer) -> Result<i64> {
     let records = consumer.poll(LIMIT).await?;
     Ok(records.iter().next().context("no record")?.offset())
+}
+
+/// kfake omits the remaining partitions from a response that has reached its byte limit, even in a session's first response.
+#[tokio::test]
+async fn backlogs_beyond_the_first_responses_limit_are_read() -> Result<()> {
+    let kafka = cluster().start()?;
+    kafka.create_topic("t", 30, 1, &[])?;
+    let produced = kafka.produce(ProduceSpec {
+        values: vec![Value::Text(10_000)],
+        partitioning: Partitioning::RoundRobin,
+        ..ProduceSpec::new("t", 6_000)
+    })?;
+    let mut consumer = builder(&kafka).build().await?;
+    let reading = read_to(&mut consumer, "t", &kafka.end_offsets("t")?, |_, _| ()).await?;
+    assert_eq!(reading.total.records, produced.all.records);
+    Ok(())
 }
 
 #[tokio::test]
