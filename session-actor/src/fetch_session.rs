@@ -348,6 +348,18 @@ impl FetchSession {
         head: AnswerHead,
         partitions: impl IntoIterator<Item = Option<PartitionId>>,
     ) -> Verdict {
+        self.validate(now, head, partitions, || false)
+    }
+
+    /// Like [`receive`](Self::receive), but a full response that has records may omit partitions. Some brokers end a
+    /// response at its byte limit, and would do the same on every retry.
+    pub(crate) fn validate(
+        &mut self,
+        now: Instant,
+        head: AnswerHead,
+        partitions: impl IntoIterator<Item = Option<PartitionId>>,
+        has_records: impl FnOnce() -> bool,
+    ) -> Verdict {
         let reject = |reason| Verdict::Rejected {
             reason,
             refresh_metadata: false,
@@ -386,12 +398,12 @@ impl FetchSession {
         }
         match self.next {
             Next::Full { .. } => {
-                let requested = self.len;
+                let is_partial = mentioned != self.len;
                 if mentioned == 0 && head.throttled {
                     self.next = Next::Full { closes: 0 };
                     return reject("throttled");
                 }
-                if mentioned != requested || unexpected > 0 {
+                if unexpected > 0 || is_partial && !has_records() {
                     self.next = Next::Full { closes: 0 };
                     return reject(
                         "the full Fetch response does not match the requested partitions",
@@ -404,9 +416,12 @@ impl FetchSession {
                 } else {
                     self.refusals = 0;
                     self.retry_session_at = None;
-                    self.next = Next::Incremental {
-                        id: head.session_id,
-                        epoch: 1,
+                    let id = head.session_id;
+                    // An incremental response might never report the omitted partitions. Another full request lists them first.
+                    self.next = if is_partial {
+                        Next::Full { closes: id }
+                    } else {
+                        Next::Incremental { id, epoch: 1 }
                     };
                 }
             }

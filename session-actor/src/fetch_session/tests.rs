@@ -577,3 +577,30 @@ fn keeping_an_idle_fetch_session_alive_does_not_grow_memory_while_the_high_water
     }
     assert!(world.session.misparked.len() <= 1);
 }
+
+#[test]
+fn full_response_with_records_may_omit_partitions_which_are_requested_again() {
+    let mut world = World::new(FetchSession::incremental());
+    world.build(&[ask(0, 0), ask(1, 0)]);
+    let verdict = world
+        .session
+        .validate(world.now, head(123), [Some(id(0))], || true);
+    assert_eq!(verdict, Verdict::Accepted);
+    assert_eq!(world.session.untold(), []);
+
+    let served = Ask {
+        served: 1,
+        ..ask(0, 5)
+    };
+    let plan = world.build(&[served, ask(1, 0)]);
+    assert_eq!((plan.session_id, plan.session_epoch), (123, INITIAL_EPOCH));
+    assert_eq!(
+        Vec::from_iter(plan.named.iter().map(|named| named.index)),
+        [1, 0]
+    );
+
+    let unrequested = world
+        .session
+        .validate(world.now, head(124), [None], || true);
+    assert_ne!(unrequested, Verdict::Accepted);
+}

@@ -42,7 +42,13 @@ impl SessionMachine {
             throttled: !response.throttle.is_zero(),
         };
         let mentioned = response.partitions.iter().map(|part| part.partition);
-        let verdict = self.session.receive(now, head, mentioned);
+        let has_records = || {
+            response
+                .partitions
+                .iter()
+                .any(|part| part.fetched.is_some())
+        };
+        let verdict = self.session.validate(now, head, mentioned, has_records);
         let mut delay = response.throttle;
         let outcome = match verdict {
             Verdict::Accepted => {
