@@ -293,7 +293,7 @@ impl Stage {
             }
         }
         world
-            .until(MAX_BACKOFF, SECOND, || !self.awaits_reset_to_end())
+            .until(2 * SECOND, SECOND, || !self.awaits_reset_to_end())
             .await;
         world.history().burst = Some(world.now());
         let burst = world.write_burst();
