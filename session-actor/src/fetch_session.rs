@@ -104,6 +104,8 @@ pub struct FetchSession {
     /// two reasons. An incremental response would not repeat the watermarks that were discarded. The broker has also
     /// moved the partitions whose records were discarded to the end of the order in which it serves the session.
     has_missed_response: bool,
+    /// Whether a full response with records has omitted a partition, which Apache Kafka never does.
+    broker_omits_partitions: bool,
     /// The partitions whose cached watermarks the buffer may lack. A partition is added when its fetch epoch changes,
     /// because the buffer needs the watermarks again under the new epoch. It is also added when it receives watermarks
     /// while parked, because results for parked partitions are not passed to the buffer.
@@ -161,6 +163,7 @@ impl FetchSession {
             refusals: 0,
             retry_session_at: None,
             has_missed_response: false,
+            broker_omits_partitions: false,
             renewed: Vec::new(),
             misparked: Derived(Vec::new()),
             base: Derived(None),
@@ -351,8 +354,8 @@ impl FetchSession {
         self.validate(now, head, partitions, || false)
     }
 
-    /// Like [`receive`](Self::receive), but a full response that has records may omit partitions. Some brokers end a
-    /// response at its byte limit, and would do the same on every retry.
+    /// Like [`receive`](Self::receive), but accepts a full response that has records and omits partitions, unless it is
+    /// the first such response. Some brokers end a response at its byte limit, and do the same on every retry.
     pub(crate) fn validate(
         &mut self,
         now: Instant,
@@ -403,7 +406,10 @@ impl FetchSession {
                     self.next = Next::Full { closes: 0 };
                     return reject("throttled");
                 }
-                if unexpected > 0 || is_partial && !has_records() {
+                let may_be_partial = is_partial
+                    && has_records()
+                    && std::mem::replace(&mut self.broker_omits_partitions, true);
+                if unexpected > 0 || is_partial && !may_be_partial {
                     self.next = Next::Full { closes: 0 };
                     return reject(
                         "the full Fetch response does not match the requested partitions",

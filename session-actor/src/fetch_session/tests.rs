@@ -579,13 +579,15 @@ fn keeping_an_idle_fetch_session_alive_does_not_grow_memory_while_the_high_water
 }
 
 #[test]
-fn full_response_with_records_may_omit_partitions_which_are_requested_again() {
+fn broker_that_keeps_omitting_partitions_from_full_responses_is_read() {
     let mut world = World::new(FetchSession::incremental());
-    world.build(&[ask(0, 0), ask(1, 0)]);
-    let verdict = world
-        .session
-        .validate(world.now, head(123), [Some(id(0))], || true);
-    assert_eq!(verdict, Verdict::Accepted);
+    for (has_records, is_accepted) in [(true, false), (false, false), (true, true)] {
+        world.build(&[ask(0, 0), ask(1, 0)]);
+        let verdict = world
+            .session
+            .validate(world.now, head(123), [Some(id(0))], || has_records);
+        assert_eq!(verdict == Verdict::Accepted, is_accepted);
+    }
     assert_eq!(world.session.untold(), []);
 
     let served = Ask {
