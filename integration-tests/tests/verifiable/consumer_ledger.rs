@@ -40,6 +40,8 @@ pub(crate) struct ConsumerLedger {
     pub(crate) commits: BTreeMap<i32, i64>,
     /// The first partition that was assigned while another member still had it.
     pub(crate) first_overlap: Option<i32>,
+    /// The first offset and the next position of every poll, by partition.
+    polls: BTreeMap<i32, BTreeSet<(i64, i64)>>,
 }
 
 impl ConsumerLedger {
@@ -51,6 +53,7 @@ impl ConsumerLedger {
             positions: BTreeMap::new(),
             commits: BTreeMap::new(),
             first_overlap: None,
+            polls: BTreeMap::new(),
         }
     }
 
@@ -77,6 +80,21 @@ impl ConsumerLedger {
         let mut owned = Vec::from_iter(owned.copied());
         owned.sort_unstable();
         owned.into_iter().eq(0..partitions)
+    }
+
+    /// Checks that some member has received each offset from 0 on. This finds a gap between two owners of a partition.
+    pub(crate) fn ensure_no_gap(&self) -> Result<()> {
+        for (partition, polls) in &self.polls {
+            let mut position = 0;
+            for &(first, next) in polls {
+                ensure!(
+                    first <= position,
+                    "the group lost records of partition {partition}: it skipped from offset {position} to {first}"
+                );
+                position = position.max(next);
+            }
+        }
+        Ok(())
     }
 
     fn assign(&mut self, member: usize, partition: i32) {
@@ -121,6 +139,10 @@ impl ConsumerLedger {
             );
         }
         self.positions.insert(partition, next);
+        self.polls
+            .entry(partition)
+            .or_default()
+            .insert((first, next));
         Ok(())
     }
 

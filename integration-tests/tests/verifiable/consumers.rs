@@ -199,6 +199,7 @@ impl Consumers {
 
     /// Checks that no record was lost, and that none was repeated unless members were killed.
     pub(crate) fn ensure_delivery(&self, members_ended: Shutdown) -> Result<()> {
+        self.ledger.ensure_no_gap()?;
         let (consumed, position) = (self.ledger.consumed, self.position()?);
         ensure!(
             consumed >= position,
