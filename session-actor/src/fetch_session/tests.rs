@@ -1,7 +1,9 @@
-//! Tests of the fetch session: the cases of the Java client's `FetchSessionHandlerTest`, plus parked partitions,
-//! touches and partitions that are unassigned and assigned again.
+//! Tests of the fetch session: the cases of the Java client's `FetchSessionHandlerTest`, plus partitions that
+//! are unassigned and assigned again.
 
 mod changes;
+mod parked;
+mod responses;
 
 use std::collections::BTreeSet;
 
@@ -47,14 +49,6 @@ const fn head(session_id: i32) -> AnswerHead {
     AnswerHead {
         error_code: 0,
         session_id,
-        throttled: false,
-    }
-}
-
-const fn failed(error_code: i16) -> AnswerHead {
-    AnswerHead {
-        error_code,
-        session_id: 0,
         throttled: false,
     }
 }
@@ -189,36 +183,6 @@ fn b041_b042_b053_incremental_fetch_request_lists_only_new_and_changed_partition
 }
 
 #[test]
-fn b043_f010_top_level_error_in_a_fetch_response_makes_the_next_request_a_full_one() {
-    for (code, closes, refresh) in [(70, 0, false), (71, 123, false), (106, 123, true)] {
-        let mut world = World::live(1);
-        world.build(&[ask(0, 1)]);
-        let verdict = world.respond(failed(code), &[]);
-        assert!(
-            matches!(verdict, Verdict::Rejected { refresh_metadata, .. } if refresh_metadata == refresh),
-            "{code}"
-        );
-        let plan = world.build(&[ask(0, 1)]);
-        assert_eq!(
-            (session(&plan), named(&plan)),
-            ((closes, 0), vec![(0, 1)]),
-            "{code}"
-        );
-    }
-}
-
-#[test]
-fn b044_after_a_lost_response_the_next_request_is_a_full_one_that_replaces_the_fetch_session() {
-    let mut world = World::live(1);
-    world.build(&[ask(0, 1)]);
-    world.session.lost();
-    assert_eq!(session(&world.build(&[ask(0, 1)])), (123, 0));
-    // If the response to the full request is lost too, the next full request again closes the old session 123.
-    world.session.lost();
-    assert_eq!(session(&world.build(&[ask(0, 1)])), (123, 0));
-}
-
-#[test]
 fn b045_f008_partitions_missing_from_the_grant_are_removed_from_the_fetch_session() {
     let mut world = World::live(3);
     let plan = world.build(&[ask(1, 0)]);
@@ -281,35 +245,6 @@ fn b048_fetch_session_is_recreated_when_requests_switch_between_topic_ids_and_to
 }
 
 #[test]
-fn b049_responses_that_do_not_match_the_requested_partitions_are_rejected() {
-    let mut world = World::new(FetchSession::incremental());
-    world.build(&[ask(0, 0), ask(1, 0)]);
-    assert_ne!(world.respond(head(123), &[0]), Verdict::Accepted);
-    assert_eq!(session(&world.build(&[ask(0, 0), ask(1, 0)])), (0, 0));
-    assert_ne!(world.respond(head(123), &[0, 1, 2]), Verdict::Accepted);
-
-    let mut world = World::live(2);
-    world.build(&[ask(0, 0), ask(1, 0)]);
-    assert_ne!(world.respond(head(123), &[2]), Verdict::Accepted);
-    assert_eq!(session(&world.build(&[ask(0, 0), ask(1, 0)])), (123, 0));
-    // A response that lists a partition twice is accepted, because the duplicate is harmless. The partition counts
-    // once.
-    assert_eq!(world.respond(head(5), &[0, 1, 1]), Verdict::Accepted);
-}
-
-#[test]
-fn b050_empty_throttled_response_to_a_full_request_is_rejected() {
-    let mut world = World::new(FetchSession::incremental());
-    world.build(&[ask(0, 0)]);
-    let throttled = AnswerHead {
-        throttled: true,
-        ..head(0)
-    };
-    assert_ne!(world.respond(throttled, &[]), Verdict::Accepted);
-    assert_eq!(session(&world.build(&[ask(0, 0)])), (0, 0));
-}
-
-#[test]
 fn b051_b202_closing_a_fetch_session_twice_sends_only_one_request() {
     let mut world = World::live(1);
     let plan = world.session.close().unwrap();
@@ -357,83 +292,6 @@ fn f011_b056_no_partition_leaves_the_fetch_session_while_offsets_advance_over_10
     }
 }
 
-#[test]
-fn parked_partition_stays_in_the_session_with_a_byte_limit_of_zero() {
-    let mut world = World::live(2);
-    let parked = Ask {
-        offset: 50,
-        max_bytes: 0,
-        parked: true,
-        ..ask(1, 0)
-    };
-    let plan = world.build(&[ask(0, 0), parked]);
-    assert_eq!((named(&plan), forgotten(&plan)), (vec![(1, 50)], vec![]));
-    assert_eq!(plan.named[0].sent.max_bytes, 0);
-    assert_eq!(world.session.asked(id(1)), None);
-    assert_eq!(world.session.asked(id(0)), Some(FetchEpoch(1)));
-}
-
-#[test]
-fn fetch_offset_of_a_parked_partition_is_raised_when_its_high_watermark_rises() {
-    let mut world = World::live(2);
-    let parked = Ask {
-        offset: 50,
-        max_bytes: 0,
-        parked: true,
-        ..ask(1, 0)
-    };
-    world.build(&[ask(0, 0), parked]);
-    // The response raises the parked partition's high watermark to 60. If its fetch offset stayed at 50, the broker
-    // would return the same batch at once for every request.
-    world.session.observe(id(1), watermarks(60));
-    world.respond(head(123), &[1]);
-    let plan = world.build(&[ask(0, 0), parked]);
-    assert_eq!(named(&plan), [(1, 60)]);
-    let later = Ask {
-        offset: 70,
-        ..parked
-    };
-    assert_eq!(named(&world.build(&[ask(0, 0), later])), [(1, 70)]);
-}
-
-/// With `read_committed` and an open transaction, a parked partition is fetched at the last stable offset. A higher
-/// offset would make the broker respond at once, which defeats the long poll.
-#[test]
-fn fetch_offset_of_a_parked_partition_is_the_last_stable_offset_with_read_committed() {
-    for (isolation, expected) in [
-        (IsolationLevel::ReadCommitted, 40),
-        (IsolationLevel::ReadUncommitted, 60),
-    ] {
-        let mut world = World::new(FetchSession::incremental().isolated(isolation));
-        world.build(&[ask(0, 0), ask(1, 0)]);
-        world.respond(head(123), &[0, 1]);
-        let parked = Ask {
-            offset: 50,
-            max_bytes: 0,
-            parked: true,
-            ..ask(1, 0)
-        };
-        world.build(&[ask(0, 0), parked]);
-        let open = Watermarks {
-            last_stable: 40,
-            ..watermarks(60)
-        };
-        world.session.observe(id(1), open);
-        world.respond(head(123), &[1]);
-        assert_eq!(named(&world.build(&[ask(0, 0), parked])), [(1, expected)]);
-        // The open transaction commits, so the last stable offset reaches the high watermark.
-        world.session.observe(id(1), watermarks(60));
-        world.respond(head(123), &[1]);
-        let plan = world.build(&[ask(0, 0), parked]);
-        let moved = if expected == 40 {
-            vec![(1, 60)]
-        } else {
-            vec![]
-        };
-        assert_eq!(named(&plan), moved);
-    }
-}
-
 fn watermarks(high: i64) -> Watermarks {
     Watermarks {
         high,
@@ -474,59 +332,6 @@ fn buffer_receives_the_last_known_watermarks_if_the_fetch_response_after_a_seek_
 }
 
 #[test]
-fn session_id_in_the_response_to_a_sessionless_request_is_ignored() {
-    let mut world = World::new(FetchSession::sessionless());
-    world.build(&[ask(0, 0)]);
-    assert_eq!(world.respond_in_full(9, 1), Verdict::Accepted);
-    assert_eq!(world.session.id(), None);
-    assert_eq!(session(&world.build(&[ask(0, 0)])), (0, -1));
-
-    // The session lane sends sessionless requests too, for a while after the broker has refused to create a session. It
-    // also ignores a session id in the responses to those.
-    let mut world = World::new(FetchSession::incremental());
-    world.build(&[ask(0, 0)]);
-    world.respond_in_full(0, 1);
-    assert_eq!(session(&world.build(&[ask(0, 0)])), (0, -1));
-    world.respond_in_full(9, 1);
-    assert_eq!(session(&world.build(&[ask(0, 0)])), (0, -1));
-}
-
-#[test]
-fn touch_sets_the_byte_limit_of_every_partition_to_zero_until_the_next_regular_fetch() {
-    let mut world = World::live(2);
-    world.session.observe(id(0), watermarks(30));
-    let plan = world.session.touch().unwrap();
-    assert_eq!(
-        (session(&plan), named(&plan)),
-        ((123, 1), vec![(0, 30), (1, 0)])
-    );
-    assert!(plan.named.iter().all(|named| named.sent.max_bytes == 0));
-    assert_eq!(world.session.asked(id(0)), None);
-    world.respond(head(123), &[]);
-    let plan = world.build(&[ask(0, 0), ask(1, 0)]);
-    assert_eq!(
-        (session(&plan), named(&plan)),
-        ((123, 2), vec![(0, 0), (1, 0)])
-    );
-    assert_eq!(FetchSession::incremental().touch(), None);
-}
-
-/// A touch in between still uses the existing fetch session.
-#[test]
-fn skipping_a_fetch_response_without_decoding_it_makes_the_next_fetch_a_full_request() {
-    let mut world = World::live(1);
-    world.build(&[ask(0, 0)]);
-    world.session.skipped();
-    assert_eq!(session(&world.session.touch().unwrap()), (123, 2));
-    world.respond(head(123), &[]);
-    assert_eq!(session(&world.build(&[ask(0, 0)])), (123, 0));
-    let mut fresh = World::new(FetchSession::incremental());
-    fresh.build(&[ask(0, 0)]);
-    fresh.session.skipped();
-    assert_eq!(session(&fresh.build(&[ask(0, 0)])), (0, 0));
-}
-
-#[test]
 fn partition_that_is_unassigned_and_reassigned_between_two_requests_stays_in_the_fetch_session() {
     let mut world = World::live(1);
     // Partition 0 is unassigned, and the newly assigned partition 5 takes over its position in the session's array of
@@ -562,47 +367,4 @@ fn sessionless_request_lists_the_least_recently_served_partition_first() {
     assert_eq!(world.respond_in_full(0, 3), Verdict::Accepted);
     world.now += Duration::from_secs(600);
     assert_eq!(session(&world.build(&[ask(0, 1)])), (0, -1));
-}
-
-/// A touch parks every partition at its high watermark. When a response shows a higher watermark, the partition is
-/// added to the list `misparked`, so that the next request updates its offset. That list must not grow while an idle
-/// lane sends one touch after another.
-#[test]
-fn keeping_an_idle_fetch_session_alive_does_not_grow_memory_while_the_high_watermark_rises() {
-    let mut world = World::live(1);
-    for high in 1..100 {
-        world.session.touch().unwrap();
-        world.respond(head(123), &[0]);
-        world.session.observe(id(0), watermarks(high));
-    }
-    assert!(world.session.misparked.len() <= 1);
-}
-
-#[test]
-fn broker_that_keeps_omitting_partitions_from_full_responses_is_read() {
-    let mut world = World::new(FetchSession::incremental());
-    for (has_records, is_accepted) in [(true, false), (false, false), (true, true)] {
-        world.build(&[ask(0, 0), ask(1, 0)]);
-        let verdict = world
-            .session
-            .validate(world.now, head(123), [Some(id(0))], || has_records);
-        assert_eq!(verdict == Verdict::Accepted, is_accepted);
-    }
-    assert_eq!(world.session.untold(), []);
-
-    let served = Ask {
-        served: 1,
-        ..ask(0, 5)
-    };
-    let plan = world.build(&[served, ask(1, 0)]);
-    assert_eq!((plan.session_id, plan.session_epoch), (123, INITIAL_EPOCH));
-    assert_eq!(
-        Vec::from_iter(plan.named.iter().map(|named| named.index)),
-        [1, 0]
-    );
-
-    let unrequested = world
-        .session
-        .validate(world.now, head(124), [None], || true);
-    assert_ne!(unrequested, Verdict::Accepted);
 }
