@@ -2,7 +2,7 @@
 //! `share_consumer_test.py`).
 //!
 //! A test's name begins with its client: `ours::`, `java::` for the control, or `broken::` for ours with a deliberate bug.
-//! The `protocol::` tests compare our program with the Java tools.
+//! The `protocol::` tests compare our program with the Java tools, and the `gaps::` tests check the ledger itself.
 //!
 //! The port differs from the original in these ways:
 //!
@@ -30,6 +30,7 @@ mod consumer_ledger;
 mod consumer_scenarios;
 mod consumers;
 mod events;
+mod gaps;
 mod members;
 mod protocol;
 mod run;
@@ -56,6 +57,7 @@ fn main() -> ExitCode {
         let name = format!("protocol::options::{name}");
         trials.push(Trial::test(name, move || Ok(protocol::options(tool)?)));
     }
+    trials.extend(gaps::trials());
     let conclusion = libtest_mimic::run(&arguments, trials);
     clusters::stop_all();
     conclusion.exit_code()
