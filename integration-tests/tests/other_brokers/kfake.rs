@@ -44,15 +44,18 @@ async fn next_offset(consumer: &mut Consumer) -> Result<i64> {
 #[tokio::test]
 async fn backlogs_beyond_the_first_responses_limit_are_read() -> Result<()> {
     let kafka = cluster().start()?;
-    kafka.create_topic("t", 30, 1, &[])?;
-    let produced = kafka.produce(ProduceSpec {
-        values: vec![Value::Text(10_000)],
-        partitioning: Partitioning::RoundRobin,
-        ..ProduceSpec::new("t", 6_000)
-    })?;
-    let mut consumer = builder(&kafka).build().await?;
-    let reading = read_to(&mut consumer, "t", &kafka.end_offsets("t")?, |_, _| ()).await?;
-    assert_eq!(reading.total.records, produced.all.records);
+    for partitions in [30, 1_000] {
+        let topic = &format!("t-{partitions}");
+        kafka.create_topic(topic, partitions, 1, &[])?;
+        let produced = kafka.produce(ProduceSpec {
+            values: vec![Value::Text(10_000)],
+            partitioning: Partitioning::RoundRobin,
+            ..ProduceSpec::new(topic, 6_000)
+        })?;
+        let mut consumer = builder(&kafka).build().await?;
+        let reading = read_to(&mut consumer, topic, &kafka.end_offsets(topic)?, |_, _| ()).await?;
+        assert_eq!(reading.total.records, produced.all.records);
+    }
     Ok(())
 }
 
