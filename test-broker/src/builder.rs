@@ -69,6 +69,7 @@ impl Default for Builder {
                     version: 2,
                     marker_delay: Duration::from_millis(3),
                     first_epoch: 0,
+                    verifies_partitions: true,
                 },
                 sasl: SaslSettings::default(),
                 #[cfg(feature = "tls")]
@@ -235,6 +236,20 @@ impl Builder {
     /// ```
     pub fn transaction_version(mut self, level: i16) -> Self {
         self.settings.transactions.version = level;
+        self
+    }
+
+    /// `transaction.partition.verification.enable`; `true` by default. Without it, a leader behaves as before Kafka 3.6:
+    /// it appends a batch of protocol version 1 even if the batch's transaction has ended. The producer's next marker
+    /// then commits or aborts that batch. The offsets in a TxnOffsetCommit are always verified.
+    ///
+    /// ```
+    /// let kafka_3_5 = test_broker::TestBroker::builder()
+    ///     .transaction_version(0)
+    ///     .transaction_partition_verification(false);
+    /// ```
+    pub fn transaction_partition_verification(mut self, is_enabled: bool) -> Self {
+        self.settings.transactions.verifies_partitions = is_enabled;
         self
     }
 

@@ -66,6 +66,8 @@ pub(crate) struct TransactionSettings {
     pub(crate) marker_delay: Duration,
     /// The epoch of a new transactional id.
     pub(crate) first_epoch: i16,
+    /// `transaction.partition.verification.enable`.
+    pub(crate) verifies_partitions: bool,
 }
 
 /// A node's advertised address and rack.

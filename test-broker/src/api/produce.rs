@@ -245,6 +245,12 @@ fn append(
         };
         let admitted = match partition.log.is_fenced(&header) {
             true => Err(ResponseError::InvalidProducerEpoch),
+            false
+                if protocol == Protocol::V1
+                    && !cluster.settings.transactions.verifies_partitions =>
+            {
+                Ok(())
+            }
             false => cluster.transactions.admit_write(
                 transactional_id,
                 producer,

@@ -264,3 +264,25 @@ async fn the_feature_level_is_advertised_and_validated() {
         ));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn without_verification_only_a_marker_with_a_higher_epoch_fences_a_late_write() {
+    let broker = start(
+        builder()
+            .transaction_version(0)
+            .transaction_partition_verification(false),
+    );
+    let mut producer = Producer::start(&broker, Protocol::V1).await;
+    assert_eq!(producer.add(&[0]).await, [Ok(())]);
+    assert_eq!(producer.end(false).await, Ok(()));
+    markers().await;
+    let mut next = Producer::start(&broker, Protocol::V1).await;
+    assert_eq!(producer.produce(9).await, Ok(1));
+    assert_eq!(stable_and_end(&broker), (1, 2));
+
+    assert_eq!(next.add(&[0]).await, [Ok(())]);
+    assert_eq!(next.end(true).await, Ok(()));
+    markers().await;
+    assert_eq!(broker.records("t").unwrap().len(), 1);
+    assert_eq!(producer.produce(9).await, Err(InvalidProducerEpoch));
+}
