@@ -1,5 +1,6 @@
 //! An application's producer. The matrix checks its guarantees under faults.
 
+mod aborts;
 mod admission;
 mod keys;
 mod reports;

@@ -3,15 +3,16 @@
 //! ```text
 //! Idle -> Route -> AddPartitions -> AddOffsets -> CommitOffsets -> Flush -> Commit -> Idle
 //!                  \------------------ any failure --------------------------/
-//!                                           -> Abort -> Init -> Idle
+//!                                  -> Drain -> Abort -> Init -> Idle
 //! ```
 //!
 //! Protocol version 2 skips the two `Add` steps. The writer sends its batches from the end of `AddPartitions` on, and the
 //! offsets follow them. Every failure ends with InitProducerId, which succeeds only when the transaction is settled, and
-//! whose new epoch fences delayed requests. The abort comes first because older coordinators fence a producer whose own
-//! InitProducerId finds its transaction open. `Probe` is described at `Transactions::fenced`. These steps are retried
-//! indefinitely, unless there has been a fatal error.
+//! whose new epoch fences delayed requests to the coordinator. The abort comes first because older coordinators fence a
+//! producer whose own InitProducerId finds its transaction open. [`abort`] describes `Drain`, and the steps that can
+//! replace `Abort`. These steps are retried indefinitely, unless there has been a fatal error.
 
+mod abort;
 mod failure;
 mod open;
 mod requests;
@@ -48,7 +49,13 @@ enum Step {
     /// Waits for the acknowledgement of all records.
     Flush,
     Commit,
+    /// Waits for the responses to the Produce requests of a transaction that has failed.
+    Drain,
     Abort,
+    /// Repeats an `Add` request, which succeeds only while the epoch is the producer's.
+    CheckEpoch,
+    /// Sends InitProducerId while the transaction is open, so that the coordinator aborts it with a higher epoch.
+    Fence,
     /// Repeats a commit that the rejection of the abort has revealed, because its response has the producer's new epoch.
     Confirm,
     /// Repeats the abort with the next epoch, to find out who fenced the producer.
@@ -128,6 +135,10 @@ struct Evidence {
     may_have_opened: bool,
     /// A request got no response, so it may still arrive.
     lost_response: bool,
+    /// That request was Produce or TxnOffsetCommit.
+    lost_write: bool,
+    /// The latest AddPartitionsToTxn or AddOffsetsToTxn that succeeded. Protocol version 2 has neither.
+    last_add: Option<Request>,
     /// An EndTxn may have committed.
     may_have_committed: bool,
     /// An EndTxn may have committed or aborted.
@@ -242,7 +253,8 @@ impl Transactions {
             return;
         };
         active.evidence.opened |= std::mem::take(&mut writer.acknowledged);
-        active.evidence.lost_response |= std::mem::take(&mut writer.lost_response);
+        active.evidence.lost_write |= std::mem::take(&mut writer.lost_response);
+        active.evidence.lost_response |= active.evidence.lost_write;
         if std::mem::take(&mut writer.met_concurrent) {
             active.evidence.blocked = Some(ApiKey::Produce);
         }
@@ -293,7 +305,7 @@ impl Transactions {
                 self.finish(writer);
                 return true;
             }
-            step if step.is_running() && active.error.is_some() => return self.enter(Step::Abort),
+            step if step.is_running() && active.error.is_some() => return self.enter(Step::Drain),
             Step::Idle | Step::Route => {
                 let is_ready = !writer.lacks_leader() && writer.throttled_until().is_none();
                 let Some(partitions) = writer.partitions().filter(|_| is_ready) else {
@@ -338,6 +350,18 @@ impl Transactions {
                 session,
                 commit: true,
             },
+            Step::Drain => {
+                // After a fatal error, the abort needs all of the time that is left.
+                let may_wait = active.fatal.is_none() && now - active.started < self.config.timeout;
+                let next = active
+                    .evidence
+                    .after_drain(writer.has_batch_in_flight(producer), may_wait);
+                return next.is_some_and(|step| self.enter(step));
+            }
+            Step::CheckEpoch => match active.evidence.last_add.clone() {
+                Some(add) => add,
+                None => return self.enter(Step::Abort),
+            },
             Step::Abort => Request::End {
                 session,
                 commit: false,
@@ -346,7 +370,7 @@ impl Transactions {
                 session: session.with_next_epoch(),
                 commit: false,
             },
-            Step::Init => Request::Init(
+            Step::Fence | Step::Init => Request::Init(
                 Some(producer).filter(|_| !self.is_epoch_stale),
                 self.config.timeout,
             ),

@@ -23,7 +23,7 @@ use super::brokers::{Broker, Standing};
 use super::cluster::Cluster;
 use super::queue::{Proofs, Queue, Route, Run, State};
 use super::sequences::{Mode, Sequences};
-use super::{CallId, Effect, RequestId, Session, Settled};
+use super::{CallId, Effect, ProducerId, RequestId, Session, Settled};
 use crate::intake::Totals;
 use crate::message::{Records, View};
 use crate::{Message, ProduceError, ProducerConfig, SendFailure, UnwritableTopic};
@@ -332,6 +332,16 @@ impl Writer {
     pub(super) fn is_confined_to(&self, partitions: &[TopicPartition]) -> bool {
         let is_listed = |partition: &TopicPartition| partitions.binary_search(partition).is_ok();
         (self.partitions()).is_some_and(|waiting| waiting.iter().all(is_listed))
+    }
+
+    /// Whether a batch with this producer id and epoch awaits its response.
+    pub(super) fn has_batch_in_flight(&self, producer: ProducerId) -> bool {
+        let queues = self
+            .queues
+            .values()
+            .filter(|queue| queue.state == State::InFlight);
+        let mut sequences = queues.filter_map(|queue| queue.sent.back()?.header.sequence);
+        sequences.any(|sequence| sequence.producer == producer)
     }
 
     /// The latest failure of a partition whose records are being retried.

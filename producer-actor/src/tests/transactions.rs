@@ -47,7 +47,11 @@ fn in_both_versions(test: impl AsyncFn(Fixture)) {
 
 impl Fixture {
     async fn new(level: i16, builder: Builder) -> Self {
-        let broker = start(builder.transaction_version(level));
+        let broker = start(
+            builder
+                .transaction_version(level)
+                .transaction_partition_verification(false),
+        );
         let (group, node) = (
             GroupId("group".into()),
             broker.coordinator("group").unwrap(),

@@ -12,6 +12,7 @@ pub(super) fn with_transactions(test: impl AsyncFn(TestBroker, Producer)) {
         run(async {
             let broker = TestBroker::builder()
                 .transaction_version(version)
+                .transaction_partition_verification(false)
                 .topic("t", 2)
                 .topic("in", 1)
                 .start_in_memory()

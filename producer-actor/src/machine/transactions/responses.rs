@@ -1,4 +1,4 @@
-//! How a transaction reacts to the coordinators' responses, including the decision whether the producer has been replaced.
+//! How a transaction reacts to the coordinators' responses.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use kafka_types::{ErrorCode, TopicPartition};
 use kafka_wire::WireError;
 
 use super::failure::{Failure, is_fenced, may_be_too_large, transient};
-use super::{Active, Call, Request, Response, Step, Transactions};
+use super::{Call, Request, Response, Step, Transactions};
 use crate::machine::writer::{Scope, Writer};
 use crate::machine::{CONCURRENT_BACKOFF, Effect, Protocol, Session};
 use crate::{FatalError, TransactionError};
@@ -47,6 +47,9 @@ impl Transactions {
             // EndTxn would commit the records even if an offset was rejected, so every partition's code counts.
             Ok(Response::Partitions(codes)) => {
                 let rejected = call.request.rejected(&codes);
+                if self.step == Step::CheckEpoch && rejected.values().copied().any(is_fenced) {
+                    return self.fenced(now, writer);
+                }
                 if self.split_offsets(&call.request, &rejected) {
                     return;
                 }
@@ -85,15 +88,20 @@ impl Transactions {
             self.limit_if_fatal(now, writer, error);
         }
         match failure {
-            None => self.succeeded(now, writer),
-            Some(Failure::Retry(error)) => self.back_off(now, writer, &call, error),
+            None => self.succeeded(now, writer, call.request),
+            Some(Failure::Retry(error)) => {
+                self.back_off(now, writer, &call, error);
+                if self.step == Step::Fence {
+                    self.step = Step::CheckEpoch;
+                }
+            }
             Some(Failure::End(error)) => match self.step {
                 // There may be nothing to abort. InitProducerId shows whether the failure lasts.
-                Step::Abort | Step::Confirm => self.start_init(),
+                Step::Abort | Step::CheckEpoch | Step::Confirm => self.start_init(),
                 Step::Probe if matches!(error, TransactionError::Aborted(_)) => {
                     self.fenced(now, writer)
                 }
-                Step::Probe | Step::Init => self.stop(writer, error),
+                Step::Probe | Step::Fence | Step::Init => self.stop(writer, error),
                 _ => self.fail(writer, error),
             },
         }
@@ -138,6 +146,7 @@ impl Transactions {
             Request::AddPartitions(..) | Request::AddOffsets(..) => {
                 evidence.may_have_opened |= may_have_applied
             }
+            Request::CommitOffsets(..) => evidence.lost_write |= response.is_err(),
             Request::End { commit, .. } => {
                 evidence.may_have_ended |= may_have_applied;
                 evidence.may_have_committed |= commit && may_have_applied;
@@ -146,9 +155,9 @@ impl Transactions {
         }
     }
 
-    fn succeeded(&mut self, now: Instant, writer: &mut Writer) {
+    fn succeeded(&mut self, now: Instant, writer: &mut Writer, request: Request) {
         let is_v1 = self.is_v1();
-        if self.step == Step::Init {
+        if matches!(self.step, Step::Fence | Step::Init) {
             let active = self.active.as_mut();
             self.needs_init =
                 active.is_some_and(|active| std::mem::take(&mut active.evidence.may_share_epoch));
@@ -162,7 +171,15 @@ impl Transactions {
             return;
         };
         active.evidence.opened |= self.step.is_running();
+        if matches!(
+            request,
+            Request::AddPartitions(..) | Request::AddOffsets(..)
+        ) {
+            active.evidence.last_add = Some(request);
+        }
         match self.step {
+            // The two steps share one backoff, which `enter` would reset.
+            Step::CheckEpoch => self.step = Step::Fence,
             Step::Abort | Step::Confirm => self.start_init(),
             Step::Probe => {
                 self.session = self.session.map(Session::with_next_epoch);
@@ -193,7 +210,7 @@ impl Transactions {
                 active.offsets.pop();
                 self.enter(Step::CommitOffsets);
             }
-            Step::Idle | Step::Route | Step::Flush | Step::Init => {}
+            Step::Idle | Step::Route | Step::Flush | Step::Drain | Step::Fence | Step::Init => {}
         }
     }
 
@@ -205,52 +222,14 @@ impl Transactions {
             && evidence.is_some_and(|evidence| evidence.may_have_committed)
     }
 
-    fn start_init(&mut self) {
+    pub(super) fn start_init(&mut self) {
         self.needs_init = true;
         self.enter(Step::Init);
     }
 
-    fn is_v1(&self) -> bool {
+    pub(super) fn is_v1(&self) -> bool {
         self.session
             .is_some_and(|session| session.protocol == Protocol::V1)
-    }
-
-    /// Handles a newer epoch at the coordinator, which has either aborted the transaction or given the id to a successor.
-    ///
-    /// In version 1 the coordinator rejects the old epoch in both cases. But its own abort leaves an aborted transaction at the
-    /// next epoch, where a repeated abort succeeds and changes nothing. A successor has no such transaction, and it is two
-    /// epochs ahead if it found ours open. InitProducerId would abort the successor's transaction, so it is sent only if ours
-    /// may have been aborted and the next epoch may be the successor's.
-    fn fenced(&mut self, now: Instant, writer: &mut Writer) {
-        if self.config.is_exclusive && !std::mem::replace(&mut self.is_epoch_stale, true) {
-            return self.start_init();
-        }
-        let is_v1 = self.is_v1();
-        if let Some(Active {
-            evidence, started, ..
-        }) = &mut self.active
-            && !evidence.has_probed
-        {
-            let is_aborting = self.step == Step::Abort;
-            let stayed_open = evidence.opened && !evidence.may_have_ended;
-            // Besides the timeout, a delayed InitProducerId of our own makes the coordinator abort.
-            let may_have_been_open = evidence.may_have_opened || evidence.lost_response;
-            let can_probe = if is_aborting {
-                stayed_open
-            } else {
-                may_have_been_open
-            };
-            if is_v1 && can_probe {
-                (evidence.has_probed, evidence.may_share_epoch) = (true, !is_aborting);
-                self.enter(Step::Probe);
-                return;
-            }
-            let is_overdue = now - *started >= self.config.timeout;
-            if is_aborting && (is_overdue || (is_v1 && may_have_been_open)) {
-                return self.start_init();
-            }
-        }
-        self.stop_permanently(writer, FatalError::Fenced);
     }
 
     /// Like [`stop`](Self::stop), and also fails all later calls.

@@ -13,8 +13,8 @@ use crate::{AbortCause, FatalError, RetriedError, TransactionError, TransientCau
 const SEARCH_TIME: Duration = Duration::from_secs(5);
 
 impl Transactions {
-    /// When the running transaction is aborted, or the abort after a fatal error is abandoned. A missing topic has its own deadline,
-    /// whose error names it. A throttle that precedes the transaction does not count against it.
+    /// When the running transaction is aborted, its drain ends, or the abort after a fatal error is abandoned. A missing topic has its
+    /// own deadline, whose error names it. A throttle that precedes the transaction does not count against it.
     pub(super) fn deadline(&self, writer: &Writer) -> Option<Instant> {
         if let Some((_, deadline)) = self.fatal() {
             return Some(*deadline);
@@ -23,6 +23,13 @@ impl Transactions {
             true => writer.throttled_until().is_some(),
             false => writer.awaits_topic(),
         };
+        if self.step == Step::Drain {
+            return self
+                .active
+                .as_ref()?
+                .started
+                .checked_add(self.config.timeout);
+        }
         if !self.step.is_running() || (self.step == Step::Route && is_excused()) {
             return None;
         }

@@ -1,0 +1,76 @@
+//! Chooses how a failed transaction is aborted, and decides whether the producer has been replaced.
+//!
+//! In protocol version 1, the markers of an EndTxn keep the producer's epoch. A leader that does not verify partitions
+//! (KIP-890) therefore appends a late batch after the abort's marker, and the producer's next marker commits that batch.
+//!
+//! ```text
+//! Drain -> Abort -> Init                          every write has its response
+//! Drain -> CheckEpoch <-> Fence                   a write may still arrive
+//!          CheckEpoch -> Probe -> Init
+//! ```
+//!
+//! Like Java, `Drain` waits for the responses. If one is missing, `Fence` makes the coordinator abort as it does at a
+//! timeout, with markers whose higher epoch rejects the late batch. That request would also abort a successor's
+//! transaction, so `CheckEpoch` precedes each attempt.
+
+use std::time::Instant;
+
+use super::{Active, Evidence, Step, Transactions};
+use crate::FatalError;
+use crate::machine::writer::Writer;
+
+impl Evidence {
+    /// The first step of the abort; `None` while it waits for a batch in flight.
+    pub(super) const fn after_drain(&self, is_writing: bool, may_wait: bool) -> Option<Step> {
+        // A commit follows the acknowledgement of every batch, so a leader recognizes a late copy by its sequence number.
+        if self.last_add.is_none() || self.may_have_ended {
+            Some(Step::Abort)
+        } else if self.lost_write || (is_writing && !may_wait) {
+            Some(Step::CheckEpoch)
+        } else if is_writing {
+            None
+        } else {
+            Some(Step::Abort)
+        }
+    }
+}
+
+impl Transactions {
+    /// Handles a newer epoch at the coordinator, which has either aborted the transaction or given the id to a successor.
+    ///
+    /// In version 1 the coordinator rejects the old epoch in both cases. But its own abort leaves an aborted transaction at the
+    /// next epoch, where a repeated abort succeeds and changes nothing. A successor has no such transaction, and it is two
+    /// epochs ahead if it found ours open. InitProducerId would abort the successor's transaction, so it is sent only if ours
+    /// may have been aborted and the next epoch may be the successor's.
+    pub(super) fn fenced(&mut self, now: Instant, writer: &mut Writer) {
+        if self.config.is_exclusive && !std::mem::replace(&mut self.is_epoch_stale, true) {
+            return self.start_init();
+        }
+        let is_v1 = self.is_v1();
+        if let Some(Active {
+            evidence, started, ..
+        }) = &mut self.active
+            && !evidence.has_probed
+        {
+            let is_aborting = matches!(self.step, Step::Abort | Step::CheckEpoch);
+            let stayed_open = evidence.opened && !evidence.may_have_ended;
+            // Besides the timeout, a delayed InitProducerId of our own makes the coordinator abort.
+            let may_have_been_open = evidence.may_have_opened || evidence.lost_response;
+            let can_probe = if is_aborting {
+                stayed_open
+            } else {
+                may_have_been_open
+            };
+            if is_v1 && can_probe {
+                (evidence.has_probed, evidence.may_share_epoch) = (true, !is_aborting);
+                self.enter(Step::Probe);
+                return;
+            }
+            let is_overdue = now - *started >= self.config.timeout;
+            if is_aborting && (is_overdue || (is_v1 && may_have_been_open)) {
+                return self.start_init();
+            }
+        }
+        self.stop_permanently(writer, FatalError::Fenced);
+    }
+}
