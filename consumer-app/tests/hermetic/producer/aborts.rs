@@ -87,3 +87,19 @@ fn t19_a_replaced_producer_with_a_lost_write_does_not_abort_its_successor() {
         assert_eq!(visible(&broker).await, [1]);
     });
 }
+
+#[test]
+fn t19_a_replaced_producer_does_not_abort_its_successor_at_its_own_timeout() {
+    with_transactions(async |broker, producer| {
+        let old = with_record(&producer, 0).await;
+        producer.flush().await.unwrap();
+        let new = with_record(&start(&broker, &[("transactional.id", "id")]), 1).await;
+        sleep(30 * SECOND).await;
+        assert!(matches!(
+            old.commit().await,
+            Err(TransactionError::Fatal(FatalError::Fenced))
+        ));
+        new.commit().await.unwrap();
+        assert_eq!(visible(&broker).await, [1]);
+    });
+}

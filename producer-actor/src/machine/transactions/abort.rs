@@ -13,8 +13,6 @@
 //! timeout, with markers whose higher epoch rejects the late batch. That request would also abort a successor's
 //! transaction, so `CheckEpoch` precedes each attempt.
 
-use std::time::Instant;
-
 use super::{Active, Evidence, Step, Transactions};
 use crate::FatalError;
 use crate::machine::writer::Writer;
@@ -38,18 +36,18 @@ impl Evidence {
 impl Transactions {
     /// Handles a newer epoch at the coordinator, which has either aborted the transaction or given the id to a successor.
     ///
+    /// In version 2 an abort succeeds after a mere timeout, so its rejection proves a successor.
+    ///
     /// In version 1 the coordinator rejects the old epoch in both cases. But its own abort leaves an aborted transaction at the
     /// next epoch, where a repeated abort succeeds and changes nothing. A successor has no such transaction, and it is two
     /// epochs ahead if it found ours open. InitProducerId would abort the successor's transaction, so it is sent only if ours
     /// may have been aborted and the next epoch may be the successor's.
-    pub(super) fn fenced(&mut self, now: Instant, writer: &mut Writer) {
+    pub(super) fn fenced(&mut self, writer: &mut Writer) {
         if self.config.is_exclusive && !std::mem::replace(&mut self.is_epoch_stale, true) {
             return self.start_init();
         }
-        let is_v1 = self.is_v1();
-        if let Some(Active {
-            evidence, started, ..
-        }) = &mut self.active
+        if self.is_v1()
+            && let Some(Active { evidence, .. }) = &mut self.active
             && !evidence.has_probed
         {
             let is_aborting = matches!(self.step, Step::Abort | Step::CheckEpoch);
@@ -61,13 +59,12 @@ impl Transactions {
             } else {
                 may_have_been_open
             };
-            if is_v1 && can_probe {
+            if can_probe {
                 (evidence.has_probed, evidence.may_share_epoch) = (true, !is_aborting);
                 self.enter(Step::Probe);
                 return;
             }
-            let is_overdue = now - *started >= self.config.timeout;
-            if is_aborting && (is_overdue || (is_v1 && may_have_been_open)) {
+            if is_aborting && may_have_been_open {
                 return self.start_init();
             }
         }

@@ -48,7 +48,7 @@ impl Transactions {
             Ok(Response::Partitions(codes)) => {
                 let rejected = call.request.rejected(&codes);
                 if self.step == Step::CheckEpoch && rejected.values().copied().any(is_fenced) {
-                    return self.fenced(now, writer);
+                    return self.fenced(writer);
                 }
                 if self.split_offsets(&call.request, &rejected) {
                     return;
@@ -65,7 +65,7 @@ impl Transactions {
                 }
             }
             Ok(Response::Error(code)) if is_fenced(code) && self.step > Step::Commit => {
-                return self.fenced(now, writer);
+                return self.fenced(writer);
             }
             // A coordinator that has taken over does not know the epoch before the commit, so InitProducerId would be fenced.
             Ok(Response::Error(ErrorCode::INVALID_TXN_STATE)) if self.has_missed_commit() => {
@@ -98,9 +98,7 @@ impl Transactions {
             Some(Failure::End(error)) => match self.step {
                 // There may be nothing to abort. InitProducerId shows whether the failure lasts.
                 Step::Abort | Step::CheckEpoch | Step::Confirm => self.start_init(),
-                Step::Probe if matches!(error, TransactionError::Aborted(_)) => {
-                    self.fenced(now, writer)
-                }
+                Step::Probe if matches!(error, TransactionError::Aborted(_)) => self.fenced(writer),
                 Step::Probe | Step::Fence | Step::Init => self.stop(writer, error),
                 _ => self.fail(writer, error),
             },
