@@ -171,3 +171,13 @@ fn a_fenced_producer_is_down() {
         assert!(!old.health().await.is_live() && new.health().await.is_live());
     });
 }
+
+#[test]
+fn a_coordinator_that_does_not_know_a_new_topic_yet_causes_no_abort() {
+    with_transactions(async |broker, producer| {
+        let fault = Fault::error(ResponseError::UnknownTopicOrPartition);
+        broker.inject(fault.on(ApiKey::AddPartitionsToTxn).times(3));
+        with_record(&producer, 0).await.commit().await.unwrap();
+        assert_eq!(visible(&broker).await, [0]);
+    });
+}

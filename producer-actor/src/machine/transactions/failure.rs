@@ -7,7 +7,7 @@ use kafka_protocol::messages::ApiKey;
 use kafka_types::{ErrorCode, TopicPartition};
 use kafka_wire::WireError;
 
-use super::{Call, Request};
+use super::{Call, Request, Step};
 use crate::{
     AbortCause, FatalError, ProduceError, Resource, SendFailure, TransactionError, TransientCause,
 };
@@ -145,6 +145,7 @@ impl Failure {
     /// The failure of AddPartitionsToTxn or TxnOffsetCommit; `None` if no partition was rejected.
     pub(super) fn of_partitions(
         call: &Call,
+        step: Step,
         mut rejected: BTreeMap<TopicPartition, ErrorCode>,
     ) -> Option<Self> {
         let api = call.request.api();
@@ -166,8 +167,11 @@ impl Failure {
             ErrorCode::TOPIC_AUTHORIZATION_FAILED => {
                 TransactionError::Fatal(FatalError::Produce(ProduceError::Unauthorized { topic }))
             }
-            // The next transaction looks the topic up again, and reports it if it is still missing.
-            ErrorCode::UNKNOWN_TOPIC_OR_PARTITION if !of_offsets => transient(api, code),
+            // The processor's next transaction looks the topic up again, and leaves it out if it is still missing. An
+            // application's transaction retries, as in Java, because the coordinator may not know a new topic yet.
+            ErrorCode::UNKNOWN_TOPIC_OR_PARTITION if !of_offsets && step != Step::Open => {
+                transient(api, code)
+            }
             // Kafka calls an unknown topic retriable, but a deleted one would hold all other partitions until the timeout.
             ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
             | ErrorCode::UNKNOWN_TOPIC_ID

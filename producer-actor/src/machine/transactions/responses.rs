@@ -61,7 +61,7 @@ impl Transactions {
                 let is_of_outputs = matches!(call.request, Request::AddPartitions(..));
                 match is_of_outputs.then(|| writer.partitions_denied(now, &rejected)) {
                     Some(Some(cause)) => Some(Failure::End(TransactionError::Aborted(cause))),
-                    _ => Failure::of_partitions(&call, rejected),
+                    _ => Failure::of_partitions(&call, self.step, rejected),
                 }
             }
             Ok(Response::Error(code)) if is_fenced(code) && self.step > Step::Commit => {
