@@ -123,7 +123,8 @@ pub enum TransactionError {
     /// EndTxn was sent, and the transaction has either committed or been aborted. An OffsetFetch with `require_stable` shows
     /// which. The producer is ready for the next one.
     #[error(
-        "EndTxn did not report whether the transaction committed; the group's committed offsets show the outcome"
+        "EndTxn did not report whether the transaction committed; if it had input offsets, the group's committed offsets show the outcome, \
+         and otherwise only a read_committed consumer of its records does"
     )]
     Unknown,
     /// Transactions cannot succeed without an operator's action. The last one may have committed, if EndTxn was sent.

@@ -48,6 +48,7 @@ enum Step {
     CommitOffsets,
     /// Waits for the acknowledgement of all records.
     Flush,
+    /// Repeats EndTxn until the coordinator reports a result. An abort would hide whether an earlier attempt has committed.
     Commit,
     /// Waits for the responses to the Produce requests of a transaction that has failed.
     Drain,
@@ -56,15 +57,13 @@ enum Step {
     CheckEpoch,
     /// Sends InitProducerId while the transaction is open, so that the coordinator aborts it with a higher epoch.
     Fence,
-    /// Repeats a commit that the rejection of the abort has revealed, because its response has the producer's new epoch.
-    Confirm,
     /// Repeats the abort with the next epoch, to find out who fenced the producer.
     Probe,
     Init,
 }
 
 impl Step {
-    /// Whether the transaction may still commit, and is subject to its timeout.
+    /// Whether the transaction may still commit.
     fn is_running(self) -> bool {
         (Self::Route..=Self::Commit).contains(&self)
     }
@@ -346,7 +345,7 @@ impl Transactions {
             },
             // The broker would commit without the missing records.
             Step::Flush => return active.is_flushed && self.enter(Step::Commit),
-            Step::Commit | Step::Confirm => Request::End {
+            Step::Commit => Request::End {
                 session,
                 commit: true,
             },

@@ -271,7 +271,7 @@ fn t05_every_request_can_be_lost_or_repeated() {
 }
 
 #[test]
-fn t06_an_unconfirmed_commit_is_settled_and_reported_as_unknown() {
+fn t06_a_commit_is_repeated_beyond_its_timeout_and_then_settled() {
     let faults = [
         Fault::silence(),
         Fault::error(ResponseError::UnknownServerError),
@@ -286,11 +286,17 @@ fn t06_an_unconfirmed_commit_is_settled_and_reported_as_unknown() {
             } else {
                 fault.clone()
             };
-            test.broker.inject(fault.on(ApiKey::EndTxn).times(6));
-            let result = test.copy(0).await;
-            assert!(matches!(result, Err(Unknown)), "{result:?}");
-            assert_eq!(test.state().state, TransactionState::Empty);
-            test.broker.clear_faults();
+            test.broker.inject(fault.on(ApiKey::EndTxn));
+            let (result, ()) = tokio::join!(test.copy(0), async {
+                sleep(2 * TIMEOUT).await;
+                test.broker.clear_faults();
+            });
+            if is_applied {
+                result.unwrap();
+            } else {
+                assert!(matches!(result, Err(Unknown)), "{result:?}");
+                assert_eq!(test.state().state, TransactionState::Empty);
+            }
             test.copy(1).await.unwrap();
             test.assert_copied(if is_applied { &[0, 1] } else { &[1] })
                 .await;

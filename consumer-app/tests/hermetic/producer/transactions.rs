@@ -114,16 +114,14 @@ fn a_revocation_or_a_rewind_aborts_the_inputs_before_it() {
 
 #[test]
 fn an_unknown_commit_leaves_the_consumer_at_the_stable_offset() {
-    for (fault, repeated) in [
-        (Fault::silence().after_applying(), 0),
-        (Fault::silence(), 3),
-    ] {
+    let rejection = Fault::error(ResponseError::TransactionAbortable).after_applying();
+    for (fault, repeated) in [(rejection.times(1), 0), (Fault::silence().times(10), 3)] {
         with_transactions(async |broker, producer| {
             let mut consumer = reader(&broker).await;
             let (records, mut transaction) =
                 (poll(&mut consumer).await, with_record(&producer, 0).await);
             transaction.add_inputs(&consumer, &records);
-            broker.inject(fault.clone().on(ApiKey::EndTxn).times(10));
+            broker.inject(fault.clone().on(ApiKey::EndTxn));
             assert!(matches!(
                 transaction.commit().await,
                 Err(TransactionError::Unknown)
@@ -180,4 +178,24 @@ fn a_coordinator_that_does_not_know_a_new_topic_yet_causes_no_abort() {
         with_record(&producer, 0).await.commit().await.unwrap();
         assert_eq!(visible(&broker).await, [0]);
     });
+}
+
+#[test]
+fn t06_a_commit_is_repeated_until_the_coordinator_reports_its_result() {
+    for fault in [
+        Fault::close(),
+        Fault::error(ResponseError::UnknownServerError),
+    ] {
+        with_transactions(async |broker, producer| {
+            broker.inject(fault.clone().on(ApiKey::EndTxn).after_applying());
+            let commit = with_record(&producer, 0).await.commit();
+            let (result, ()) = tokio::join!(commit, async {
+                // This exceeds the transaction's timeout.
+                sleep(30 * SECOND).await;
+                broker.clear_faults();
+            });
+            result.unwrap();
+            assert_eq!(visible(&broker).await, [0]);
+        });
+    }
 }

@@ -128,12 +128,8 @@ impl Failure {
                 TransactionError::Fatal(FatalError::Fenced)
             }
             _ if is_recoverable(code) && outside_transaction => return Self::Retry(source),
-            // These codes show nothing about the transaction's state, and the abort must reach a result.
-            _ if code.is_unexplained()
-                && matches!(call.request, Request::End { commit: false, .. }) =>
-            {
-                return Self::Retry(source);
-            }
+            // These codes show nothing about the transaction's state, and EndTxn must reach a result.
+            _ if code.is_unexplained() && api == ApiKey::EndTxn => return Self::Retry(source),
             _ if is_recoverable(code) => transient(api, code),
             _ if is_membership(code) && api == ApiKey::TxnOffsetCommit => {
                 TransactionError::Aborted(AbortCause::Membership(code))

@@ -67,11 +67,6 @@ impl Transactions {
             Ok(Response::Error(code)) if is_fenced(code) && self.step > Step::Commit => {
                 return self.fenced(writer);
             }
-            // A coordinator that has taken over does not know the epoch before the commit, so InitProducerId would be fenced.
-            Ok(Response::Error(ErrorCode::INVALID_TXN_STATE)) if self.has_missed_commit() => {
-                self.enter(Step::Confirm);
-                return;
-            }
             Ok(Response::Error(code)) => Some(Failure::of_code(&call, code)),
             Err(source) => {
                 writer.cluster.avoid(&call.peer);
@@ -97,7 +92,7 @@ impl Transactions {
             }
             Some(Failure::End(error)) => match self.step {
                 // There may be nothing to abort. InitProducerId shows whether the failure lasts.
-                Step::Abort | Step::CheckEpoch | Step::Confirm => self.start_init(),
+                Step::Abort | Step::CheckEpoch => self.start_init(),
                 Step::Probe if matches!(error, TransactionError::Aborted(_)) => self.fenced(writer),
                 Step::Probe | Step::Fence | Step::Init => self.stop(writer, error),
                 _ => self.fail(writer, error),
@@ -178,7 +173,7 @@ impl Transactions {
         match self.step {
             // The two steps share one backoff, which `enter` would reset.
             Step::CheckEpoch => self.step = Step::Fence,
-            Step::Abort | Step::Confirm => self.start_init(),
+            Step::Abort => self.start_init(),
             Step::Probe => {
                 self.session = self.session.map(Session::with_next_epoch);
                 self.start_init();
@@ -210,14 +205,6 @@ impl Transactions {
             }
             Step::Idle | Step::Route | Step::Flush | Step::Drain | Step::Fence | Step::Init => {}
         }
-    }
-
-    /// Whether an abort may come after a commit that has bumped the epoch.
-    fn has_missed_commit(&self) -> bool {
-        let evidence = self.active.as_ref().map(|active| &active.evidence);
-        self.step == Step::Abort
-            && !self.is_v1()
-            && evidence.is_some_and(|evidence| evidence.may_have_committed)
     }
 
     pub(super) fn start_init(&mut self) {

@@ -30,7 +30,8 @@ impl Transactions {
                 .started
                 .checked_add(self.config.timeout);
         }
-        if !self.step.is_running() || (self.step == Step::Route && is_excused()) {
+        let is_timed = (Step::Route..Step::Commit).contains(&self.step);
+        if !is_timed || (self.step == Step::Route && is_excused()) {
             return None;
         }
         let limit = match writer.rejection() {

@@ -209,21 +209,3 @@ fn random_faults_copy_each_input_once_and_are_never_fatal() {
         });
     }
 }
-
-/// InitProducerId with the epoch from before the commit succeeds without a bump, but only at the coordinator that has seen the commit.
-/// Kafka 4.4 does not store that epoch, so after a failover it would fence the producer.
-#[test]
-fn t06_recovery_from_a_missed_commit_names_the_epoch_after_it() {
-    run(async {
-        let test = Fixture::new(V2, TestBroker::builder()).await;
-        test.copy(0).await.unwrap();
-        let before = test.state().producer_epoch;
-        let fault = Fault::error(ResponseError::UnknownServerError).after_applying();
-        test.broker.inject(fault.on(ApiKey::EndTxn).times(1));
-        let result = test.copy(1).await;
-        assert!(matches!(result, Err(Unknown)), "{result:?}");
-        assert_eq!(test.state().producer_epoch, before + 2);
-        test.copy(2).await.unwrap();
-        test.assert_copied(&[0, 1, 2]).await;
-    });
-}

@@ -46,7 +46,7 @@ fn t06_the_committed_offsets_decide_an_unknown_outcome(sweep: &Sweep) {
             let broker = versioned(version, 2, 10);
             let service = start(pipeline(member(&broker)), succeed);
             complete(&broker, 2, 10).await;
-            let fault = Fault::error(ResponseError::UnknownServerError).on(ApiKey::EndTxn);
+            let fault = Fault::error(ResponseError::TransactionAbortable).on(ApiKey::EndTxn);
             let fault = if is_applied {
                 fault.after_applying()
             } else {
