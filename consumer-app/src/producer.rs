@@ -144,8 +144,8 @@ impl Producer {
         async { FlushError::check(tally.await) }
     }
 
-    /// Ends the admission for all clones, flushes, and aborts an open transaction. Records that have no result after `timeout` fail as
-    /// [`Closed`](SendErrorKind::Closed).
+    /// Ends the admission for all clones, flushes, and aborts an open transaction unless its commit has begun. Records that have no
+    /// result after `timeout` fail as [`Closed`](SendErrorKind::Closed).
     ///
     /// ```
     /// # async fn example(producer: consumer_app::Producer) -> Result<(), consumer_app::producer::FlushError> {

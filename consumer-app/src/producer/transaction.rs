@@ -84,19 +84,18 @@ impl Transaction {
         self.inputs.add_offsets(member, offsets);
     }
 
-    /// Waits for all records, and commits. Once it has been polled, dropping the future does not stop the commit.
+    /// Waits for all records, and commits. Once it has been polled, neither dropping the future nor a [close](Producer::close) stops
+    /// the commit. Only this future returns its result.
     ///
     /// # Errors
     /// After [`Aborted`](TransactionError::Aborted) or [`Unknown`](TransactionError::Unknown), the consumer of the
     /// [inputs](Self::add_inputs) continues with the first uncommitted record. [`Fatal`](TransactionError::Fatal) needs an operator.
     pub async fn commit(self) -> Result<(), TransactionError> {
         let Self {
-            mut inputs,
-            mut open,
-            producer,
+            mut inputs, open, ..
         } = self;
         let (reply, result) = oneshot::channel();
-        producer.sender.spawn(async move {
+        open.begin_commit(|mut open| async move {
             let result = match inputs.to_commit().await {
                 Ok(offsets) => {
                     open.commit(offsets);
@@ -109,7 +108,9 @@ impl Transaction {
                 }
             };
             inputs.settle(&result).await;
-            drop(reply.send(result));
+            if let Err(Err(error)) = reply.send(result) {
+                tracing::warn!(%error, "a commit failed after its future was dropped");
+            }
         });
         result
             .await

@@ -1,5 +1,6 @@
 //! The part of the shell that serves an [intake](crate::intake).
 
+use std::collections::BTreeSet;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -33,7 +34,8 @@ pub(crate) enum Command {
         Duration,
         oneshot::Sender<Result<bool, CreateError>>,
     ),
-    Spawn(Pin<Box<dyn Future<Output = ()> + Send>>),
+    /// The task prepares and ends this transaction's commit.
+    Commit(CallId, Pin<Box<dyn Future<Output = ()> + Send>>),
 }
 
 pub(crate) struct Feed {
@@ -41,8 +43,8 @@ pub(crate) struct Feed {
     /// The partitions of the current round's parcels.
     taken: Vec<Route>,
     opening: Option<(CallId, oneshot::Sender<()>)>,
-    /// A close waits for them.
-    tasks: usize,
+    /// The transactions whose commit has begun. A close waits for them.
+    committing: BTreeSet<CallId>,
     close_at: Option<Instant>,
 }
 
@@ -52,7 +54,7 @@ impl Feed {
             shared,
             taken: Vec::new(),
             opening: None,
-            tasks: 0,
+            committing: BTreeSet::new(),
             close_at: None,
         }
     }
@@ -75,6 +77,11 @@ impl Drop for Feed {
         let tally = self.shared.with(Intake::stop);
         if let Some(first) = tally.first {
             tracing::warn!(tally.not_written, tally.unknown, topic = %first.topic, "the producer has stopped with failed records that no flush has reported yet");
+        }
+        if !self.committing.is_empty() {
+            tracing::warn!(
+                "the producer has stopped during a commit, so that transaction may not have committed"
+            );
         }
         self.shared.resolved.send_replace(Shared::STOPPED);
     }
@@ -116,9 +123,9 @@ impl ProducerActor {
         feed.opening
             .take_if(|(id, _)| !self.transactions.contains_key(id));
         if is_empty
-            && feed
-                .close_at
-                .is_some_and(|at| at <= now || self.transactions.is_empty() && feed.tasks == 0)
+            && feed.close_at.is_some_and(|at| {
+                at <= now || self.transactions.is_empty() && feed.committing.is_empty()
+            })
         {
             self.vital.stopped();
             ctx.stop();
@@ -138,7 +145,8 @@ impl Handler<Command> for ProducerActor {
             Command::Wake => return,
             Command::Close(timeout) => {
                 feed.close_at = earlier(feed.close_at, Some(now() + timeout.min(LONGEST_CLOSE)));
-                for id in self.transactions.keys() {
+                let ids = self.transactions.keys();
+                for id in ids.filter(|id| !feed.committing.contains(id)) {
                     self.machine.end(*id, Ending::Abort(AbortCause::Requested));
                 }
             }
@@ -173,11 +181,11 @@ impl Handler<Command> for ProducerActor {
                 );
                 ctx.spawn(wrap_future(async { drop(reply.send(created.await)) }));
             }
-            Command::Spawn(task) => {
-                feed.tasks += 1;
-                ctx.spawn(wrap_future::<_, Self>(task).map(|(), actor, ctx| {
+            Command::Commit(id, task) => {
+                feed.committing.insert(id);
+                ctx.spawn(wrap_future::<_, Self>(task).map(move |(), actor, ctx| {
                     if let Some(feed) = &mut actor.feed {
-                        feed.tasks -= 1;
+                        feed.committing.remove(&id);
                     }
                     actor.advance(ctx);
                 }));

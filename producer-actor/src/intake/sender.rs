@@ -203,9 +203,4 @@ impl Sender {
             .do_send(Command::CreateTopic(topic, timeout, reply));
         result
     }
-
-    /// Runs a task on the actor's thread.
-    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.core.actor.do_send(Command::Spawn(Box::pin(task)));
-    }
 }

@@ -40,6 +40,15 @@ impl Sender {
 }
 
 impl OpenTransaction {
+    /// Runs the commit's task on the actor's thread. From now on, a close waits for the transaction instead of aborting it.
+    pub fn begin_commit<F: Future<Output = ()> + Send + 'static>(
+        self,
+        task: impl FnOnce(Self) -> F,
+    ) {
+        let (actor, id) = (self.actor.clone(), CallId(*self.turn));
+        actor.do_send(Command::Commit(id, Box::pin(task(self))));
+    }
+
     pub fn commit(&self, inputs: Option<(Member, BTreeMap<TopicPartition, InputOffset>)>) {
         self.end(Ending::Commit(inputs));
     }

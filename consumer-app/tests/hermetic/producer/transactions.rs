@@ -2,6 +2,7 @@
 
 use consumer_app::producer::{AbortCause, FatalError, Transaction, TransactionError};
 use consumer_app::{Consumer, TopicPartition};
+use futures_util::FutureExt;
 
 use super::*;
 use crate::support::{offsets, poll};
@@ -198,4 +199,18 @@ fn t06_a_commit_is_repeated_until_the_coordinator_reports_its_result() {
             assert_eq!(visible(&broker).await, [0]);
         });
     }
+}
+
+#[test]
+fn a_close_completes_a_commit_whose_future_was_dropped() {
+    with_transactions(async |broker, producer| {
+        let mut consumer = reader(&broker).await;
+        let (records, mut transaction) =
+            (poll(&mut consumer).await, with_record(&producer, 0).await);
+        transaction.add_inputs(&consumer, &records);
+        assert!(transaction.commit().now_or_never().is_none());
+        producer.close(10 * SECOND).await.unwrap();
+        assert_eq!(visible(&broker).await, [0]);
+        assert_eq!(broker.committed("g", "in", 0).unwrap().offset, 3);
+    });
 }
