@@ -231,6 +231,7 @@ pub use buffer_actor::Policy;
 #[doc = include_str!("../../docs/guide/partition-streams.md")]
 #[doc = include_str!("../../docs/guide/processor.md")]
 #[doc = include_str!("../../docs/guide/producing.md")]
+#[doc = include_str!("../../docs/guide/transactions.md")]
 #[doc = include_str!("../../docs/guide/replays.md")]
 #[doc = include_str!("../../docs/guide/retries.md")]
 #[doc = include_str!("../../docs/guide/routes.md")]

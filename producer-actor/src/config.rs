@@ -113,6 +113,14 @@ pub struct IntakeConfig {
     pub needs_idempotence: bool,
 }
 
+impl IntakeConfig {
+    /// The longest wait in a transaction's `begin`, `commit` or `abort`. An application may set `max.block.ms` to 0 so that
+    /// `enqueue` never waits, but these calls need several round trips.
+    pub fn max_transaction_block(&self) -> Duration {
+        self.max_block.max(Duration::from_secs(5))
+    }
+}
+
 /// The settings of a transactional producer.
 #[derive(Debug, Clone)]
 #[non_exhaustive]

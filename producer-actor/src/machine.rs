@@ -189,17 +189,23 @@ impl ProducerMachine {
     }
 
     /// Begins a transaction that takes parcels until [`end`](Self::end).
-    pub(crate) fn open(&mut self, id: CallId) {
+    pub(crate) fn open(&mut self, now: Instant, id: CallId) {
         match &mut self.transactions {
-            Some(transactions) => transactions.open(id),
+            Some(transactions) => transactions.open(now, id),
             None => self.transact(id, None),
         }
     }
 
-    pub(crate) fn end(&mut self, id: CallId, ending: Ending) {
+    pub(crate) fn end(&mut self, now: Instant, id: CallId, ending: Ending) {
         if let Some(transactions) = &mut self.transactions {
-            transactions.end(&mut self.writer, id, ending);
+            transactions.end(now, &mut self.writer, id, ending);
         }
+    }
+
+    pub(crate) fn is_transaction_active(&self) -> bool {
+        self.transactions
+            .as_ref()
+            .is_some_and(Transactions::is_active)
     }
 
     pub(crate) fn is_transaction_open(&self) -> bool {

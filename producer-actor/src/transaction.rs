@@ -117,11 +117,11 @@ impl InputOffset {
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum TransactionError {
-    /// The transaction did not commit. The producer is ready for the next one.
+    /// The transaction did not commit, and never will. The producer can begin the next one.
     #[error("the transaction was aborted: {0}")]
     Aborted(AbortCause),
-    /// EndTxn was sent, and the transaction has either committed or been aborted. An OffsetFetch with `require_stable` shows
-    /// which. The producer is ready for the next one.
+    /// EndTxn was sent, and the transaction either commits or is aborted as a whole. An OffsetFetch with `require_stable` shows
+    /// which. The producer can begin the next one.
     #[error(
         "EndTxn did not report whether the transaction committed; if it had input offsets, the group's committed offsets show the outcome, \
          and otherwise only a read_committed consumer of its records does"
@@ -212,6 +212,19 @@ pub enum TransientCause {
     /// An [isolating](crate::Producer::transact_isolating) transaction needs this partition, and possibly other unavailable ones.
     #[error("{0}; the abort comes before transaction.timeout.ms so that other records can commit")]
     Unavailable(Box<Unavailable>),
+    /// The application's call to begin or to commit it has waited for too long.
+    #[error(
+        "the call made no progress for {} ms (max.block.ms){}",
+        after.as_millis(),
+        suffix("; last error: ", last.as_ref())
+    )]
+    #[non_exhaustive]
+    Blocked {
+        /// The limit.
+        after: Duration,
+        /// What was being retried by then.
+        last: Option<Box<RetriedError>>,
+    },
 }
 
 /// Why transactions cannot continue.

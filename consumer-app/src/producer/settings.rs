@@ -24,6 +24,7 @@ pub(super) struct Settings {
     pub(super) mode: Mode,
     pub(super) partitioner: Partitioner,
     pub(super) api_timeout: Duration,
+    pub(super) max_transaction_block: Duration,
     pub(super) record_memory: usize,
 }
 
@@ -112,6 +113,7 @@ pub(super) fn read(config: &ConsumerConfig) -> Result<(Settings, ProducerConfig)
             .map_or(Mode::Plain, |_| Mode::Transactional),
         partitioner: keys::partitioner(config).unwrap_or_default(),
         api_timeout: config.default_api_timeout(),
+        max_transaction_block: producer.intake.max_transaction_block(),
         record_memory: producer.intake.memory,
     };
     reader.errors.into_result((settings, producer))

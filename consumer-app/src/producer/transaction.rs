@@ -1,9 +1,11 @@
 //! A transaction that the application fills, and then commits or aborts.
 
 use std::fmt;
+use std::pin::pin;
 
 use producer_actor::intake::OpenTransaction;
 use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout_at};
 
 use super::inputs::Inputs;
 use super::{
@@ -36,9 +38,12 @@ pub struct Transaction {
 
 impl Producer {
     /// Begins a [`Transaction`], after the previous one has ended. The first call acquires `transactional.id`, which fences any other
-    /// producer that has it. It retries while the coordinator is unavailable.
+    /// producer that has it.
     ///
     /// # Errors
+    /// [`Aborted`](TransactionError::Aborted) if the coordinator is unavailable for `max.block.ms`. Call `begin` again, and keep any
+    /// records that you have polled for this transaction: the consumer does not deliver them again.
+    ///
     /// [`Fatal`](TransactionError::Fatal), for example without `transactional.id`, or after another producer has taken it.
     pub async fn begin(&self) -> Result<Transaction, TransactionError> {
         Ok(Transaction {
@@ -90,12 +95,17 @@ impl Transaction {
     /// # Errors
     /// After [`Aborted`](TransactionError::Aborted) or [`Unknown`](TransactionError::Unknown), the consumer of the
     /// [inputs](Self::add_inputs) continues with the first uncommitted record. [`Fatal`](TransactionError::Fatal) needs an operator.
+    ///
+    /// After `max.block.ms` without progress, the result is `Unknown` if the commit may have been sent, and otherwise `Aborted`. The
+    /// producer then ends the transaction in the background, and the next `begin` waits for that and for the consumer's seek.
     pub async fn commit(self) -> Result<(), TransactionError> {
+        let max_block = self.producer.settings.max_transaction_block;
         let Self {
             mut inputs, open, ..
         } = self;
         let (reply, result) = oneshot::channel();
         open.begin_commit(|mut open| async move {
+            let deadline = Instant::now() + max_block;
             let result = match inputs.to_commit().await {
                 Ok(offsets) => {
                     open.commit(offsets);
@@ -107,9 +117,21 @@ impl Transaction {
                     Err(error)
                 }
             };
-            inputs.settle(&result).await;
-            if let Err(Err(error)) = reply.send(result) {
+            // Only an unknown outcome needs a broker to settle the inputs.
+            let mut settling = pin!(inputs.settle(&result));
+            let is_settled = match result {
+                Err(TransactionError::Unknown) => timeout_at(deadline, &mut settling).await.is_ok(),
+                _ => {
+                    (&mut settling).await;
+                    true
+                }
+            };
+            if let Err(Err(error)) = reply.send(result.clone()) {
                 tracing::warn!(%error, "a commit failed after its future was dropped");
+            }
+            if !is_settled {
+                open.end_turn();
+                settling.await;
             }
         });
         result
@@ -117,7 +139,7 @@ impl Transaction {
             .unwrap_or(Err(TransactionError::Fatal(FatalError::Closed)))
     }
 
-    /// Aborts, and waits until the coordinator has confirmed that.
+    /// Aborts, and waits up to `max.block.ms` for the coordinator's confirmation. Even without that, the transaction never commits.
     ///
     /// # Errors
     /// Only [`Fatal`](TransactionError::Fatal).

@@ -2,6 +2,7 @@
 
 mod aborts;
 mod admission;
+mod blocking;
 mod keys;
 mod reports;
 mod requests;

@@ -122,11 +122,8 @@ impl ProducerActor {
             .send_if_modified(|known| std::mem::replace(known, resolved) != resolved);
         feed.opening
             .take_if(|(id, _)| !self.transactions.contains_key(id));
-        if is_empty
-            && feed.close_at.is_some_and(|at| {
-                at <= now || self.transactions.is_empty() && feed.committing.is_empty()
-            })
-        {
+        let is_settled = !self.machine.is_transaction_active() && feed.committing.is_empty();
+        if is_empty && feed.close_at.is_some_and(|at| at <= now || is_settled) {
             self.vital.stopped();
             ctx.stop();
         }
@@ -147,14 +144,15 @@ impl Handler<Command> for ProducerActor {
                 feed.close_at = earlier(feed.close_at, Some(now() + timeout.min(LONGEST_CLOSE)));
                 let ids = self.transactions.keys();
                 for id in ids.filter(|id| !feed.committing.contains(id)) {
-                    self.machine.end(*id, Ending::Abort(AbortCause::Requested));
+                    self.machine
+                        .end(now(), *id, Ending::Abort(AbortCause::Requested));
                 }
             }
             Command::Begin(..) if feed.close_at.is_some() => {}
             Command::Begin(id, opened, reply) => {
                 feed.opening = Some((id, opened));
                 self.transactions.insert(id, reply);
-                self.machine.open(id);
+                self.machine.open(now(), id);
             }
             Command::End(id, ending) => {
                 if self.machine.config().transactions.is_some() {
@@ -163,7 +161,7 @@ impl Handler<Command> for ProducerActor {
                         intake.tally_failures(false);
                     });
                 }
-                self.machine.end(id, ending);
+                self.machine.end(now(), id, ending);
             }
             Command::Describe(reply) => {
                 let mut status = self.machine.status(now());

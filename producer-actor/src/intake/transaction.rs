@@ -15,7 +15,8 @@ use crate::{AbortCause, FatalError, InputOffset, Member, ProducerActor, Transact
 /// While it exists, the sender's records belong to it, and no other transaction begins. Dropping it aborts, unless a commit has begun.
 pub struct OpenTransaction {
     actor: Addr<ProducerActor>,
-    turn: OwnedMutexGuard<u64>,
+    id: CallId,
+    turn: Option<OwnedMutexGuard<u64>>,
     result: oneshot::Receiver<Result<(), TransactionError>>,
 }
 
@@ -29,7 +30,8 @@ impl Sender {
             .do_send(Command::Begin(CallId(*turn), opened, reply));
         let mut transaction = OpenTransaction {
             actor: self.core.actor.clone(),
-            turn,
+            id: CallId(*turn),
+            turn: Some(turn),
             result,
         };
         if has_opened.await.is_err() {
@@ -45,7 +47,7 @@ impl OpenTransaction {
         self,
         task: impl FnOnce(Self) -> F,
     ) {
-        let (actor, id) = (self.actor.clone(), CallId(*self.turn));
+        let (actor, id) = (self.actor.clone(), self.id);
         actor.do_send(Command::Commit(id, Box::pin(task(self))));
     }
 
@@ -65,8 +67,13 @@ impl OpenTransaction {
             .unwrap_or(Err(TransactionError::Fatal(FatalError::Closed)))
     }
 
+    /// Lets the next `begin` start its wait, after an unknown result. That transaction still opens only when this one is dropped.
+    pub fn end_turn(&mut self) {
+        self.turn = None;
+    }
+
     fn end(&self, ending: Ending) {
-        self.actor.do_send(Command::End(CallId(*self.turn), ending));
+        self.actor.do_send(Command::End(self.id, ending));
     }
 }
 

@@ -13,6 +13,7 @@
 //! replace `Abort`. These steps are retried indefinitely, unless there has been a fatal error.
 
 mod abort;
+mod blocking;
 mod failure;
 mod open;
 mod requests;
@@ -27,6 +28,7 @@ use kafka_protocol::messages::ApiKey;
 use kafka_types::{ErrorCode, Peer, TopicPartition};
 use kafka_wire::WireError;
 
+use self::blocking::Caller;
 pub(crate) use self::open::Ending;
 pub(crate) use self::requests::{Call, Request, Response};
 use super::writer::Writer;
@@ -74,7 +76,8 @@ impl Step {
 enum Job {
     Session,
     Whole(Transaction),
-    Open,
+    /// With the time of the call.
+    Open(Instant),
 }
 
 /// How a transaction gets its records.
@@ -92,6 +95,7 @@ enum Feed {
 #[derive(Debug)]
 struct Active {
     call: CallId,
+    caller: Caller,
     /// `None` without offsets.
     member: Option<Member>,
     feed: Feed,
@@ -112,6 +116,7 @@ impl Active {
     fn new(call: CallId, feed: Feed, now: Instant) -> Self {
         Self {
             call,
+            caller: Caller::WithoutDeadline,
             member: None,
             feed,
             offsets: Vec::new(),
@@ -158,6 +163,9 @@ pub(super) struct Transactions {
     /// The suspects of the isolating transactions among them.
     suspects: BTreeMap<CallId, Vec<Unavailable>>,
     active: Option<Active>,
+    /// An application's transaction whose outcome is unknown, until its handle is dropped. The handle's owner may still have to rewind
+    /// the inputs, and a transaction that began earlier could commit offsets beyond them.
+    unsettled: Option<CallId>,
     step: Step,
     session: Option<Session>,
     /// Whether the session needs a new epoch before the next transaction.
@@ -183,6 +191,7 @@ impl Transactions {
             calls: VecDeque::new(),
             suspects: BTreeMap::new(),
             active: None,
+            unsettled: None,
             step: Step::Idle,
             session: None,
             needs_init: true,
@@ -229,7 +238,8 @@ impl Transactions {
 
     pub(super) fn next_timeout(&self, writer: &Writer) -> Option<Instant> {
         let next = self.retry_at.into_iter().chain(self.deadline(writer)).min();
-        next.filter(|_| self.in_flight.is_none())
+        let next = next.filter(|_| self.in_flight.is_none());
+        actor_kit::earlier(next, self.blocked_until(writer))
     }
 
     pub(super) fn advance(&mut self, now: Instant, writer: &mut Writer) {
@@ -237,6 +247,7 @@ impl Transactions {
         loop {
             self.follow_parcels(now, writer);
             self.take_output_results(now, writer);
+            self.unblock(now, writer);
             if self.in_flight.is_some() {
                 return;
             }
@@ -251,7 +262,12 @@ impl Transactions {
         let Some(active) = &mut self.active else {
             return;
         };
-        active.evidence.opened |= std::mem::take(&mut writer.acknowledged);
+        if std::mem::take(&mut writer.acknowledged) {
+            active.evidence.opened = true;
+            if let Caller::BlockedSince(since) = &mut active.caller {
+                *since = now;
+            }
+        }
         active.evidence.lost_write |= std::mem::take(&mut writer.lost_response);
         active.evidence.lost_response |= active.evidence.lost_write;
         if std::mem::take(&mut writer.met_concurrent) {
@@ -393,7 +409,8 @@ impl Transactions {
         if self.needs_init && self.stopped_by.is_none() && !self.calls.is_empty() {
             return self.enter(Step::Init);
         }
-        let Some((call, transaction)) = self.calls.pop_front() else {
+        let Some((call, transaction)) = self.calls.pop_front_if(|_| self.unsettled.is_none())
+        else {
             return false;
         };
         if let Some(error) = self.stopped_by.clone() {
@@ -405,7 +422,7 @@ impl Transactions {
         }
         let result = match transaction {
             Job::Session => Ok(()),
-            Job::Open => return self.begin_open(now, writer, call),
+            Job::Open(_) => return self.begin_open(now, writer, call),
             // The group coordinator would accept these as the values of a consumer outside the group.
             Job::Whole(Transaction { member, .. })
                 if member.generation < 0 || member.member_id.is_empty() =>
@@ -454,18 +471,38 @@ impl Transactions {
         self.enter(Step::AddOffsets)
     }
 
-    /// Reports the current transaction's result.
+    /// Ends the current transaction.
     fn finish(&mut self, writer: &mut Writer) {
         writer.set_session(None);
-        if let Some(active) = self.active.take() {
+        if let Some(active) = &self.active {
             let report = writer.end_watch(active.started);
             (writer.effects).extend(report.map(|report| Effect::Report(active.call, report)));
-            let result = active.error.map_or(Ok(()), Err);
-            writer
-                .effects
-                .push(Effect::CompleteTransaction(active.call, result));
         }
+        self.report(writer, None);
+        self.active = None;
         self.enter(Step::Idle);
+    }
+
+    /// Returns the current transaction's first error, or else `doubt`, unless its caller has a result already.
+    fn report(&mut self, writer: &mut Writer, doubt: Option<TransactionError>) {
+        let Some(active) = &mut self.active else {
+            return;
+        };
+        if std::mem::replace(&mut active.caller, Caller::Returned) == Caller::Returned {
+            return;
+        }
+        let result = active.error.clone().or(doubt).map_or(Ok(()), Err);
+        if active.feed != Feed::List && matches!(result, Err(TransactionError::Unknown)) {
+            self.unsettled = Some(active.call);
+        }
+        writer
+            .effects
+            .push(Effect::CompleteTransaction(active.call, result));
+    }
+
+    /// Whether a transaction has begun, and is not known to have ended at its coordinator.
+    pub(super) const fn is_active(&self) -> bool {
+        self.active.is_some()
     }
 
     /// Sends `request` to its coordinator, or looks that coordinator up.

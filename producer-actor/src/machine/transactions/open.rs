@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use kafka_types::TopicPartition;
 
-use super::{Active, Feed, Job, Step, Transactions, requests};
+use super::{Active, Caller, Feed, Job, Step, Transactions, requests};
 use crate::intake::Status;
 use crate::machine::writer::{Scope, Writer};
 use crate::machine::{CallId, Effect, Protocol};
@@ -19,8 +19,8 @@ pub(crate) enum Ending {
 }
 
 impl Transactions {
-    pub(in crate::machine) fn open(&mut self, call: CallId) {
-        self.calls.push_back((call, Job::Open));
+    pub(in crate::machine) fn open(&mut self, now: Instant, call: CallId) {
+        self.calls.push_back((call, Job::Open(now)));
     }
 
     pub(super) fn begin_open(&mut self, now: Instant, writer: &mut Writer, call: CallId) -> bool {
@@ -63,7 +63,14 @@ impl Transactions {
     }
 
     /// Must follow an `advance` that has seen all parcels of the transaction. A commit that has been requested continues.
-    pub(in crate::machine) fn end(&mut self, writer: &mut Writer, call: CallId, ending: Ending) {
+    pub(in crate::machine) fn end(
+        &mut self,
+        now: Instant,
+        writer: &mut Writer,
+        call: CallId,
+        ending: Ending,
+    ) {
+        self.unsettled.take_if(|unsettled| *unsettled == call);
         if self.calls.iter().any(|(waiting, _)| *waiting == call) {
             self.cancel(call);
             return writer.effects.push(Effect::CompleteTransaction(
@@ -72,14 +79,14 @@ impl Transactions {
             ));
         }
         let is_open = self.takes_parcels();
-        let Some(active) = self
-            .active
-            .as_mut()
-            .filter(|active| is_open && active.call == call)
-        else {
+        let Some(active) = self.active.as_mut().filter(|active| active.call == call) else {
             return;
         };
+        if active.caller == Caller::WithoutDeadline {
+            active.caller = Caller::BlockedSince(now);
+        }
         match ending {
+            _ if !is_open => {}
             Ending::Abort(cause) => self.fail(writer, TransactionError::Aborted(cause)),
             Ending::Commit(inputs) => {
                 let (member, offsets) = inputs.unzip();

@@ -7,7 +7,7 @@ use std::time::Duration;
 use consumer_app::producer::{
     FlushError, Output, Producer, Receipt, SendError, Transaction, TransactionError, Written,
 };
-use consumer_app::{ConsumerBuilder, TopicPartition, testing};
+use consumer_app::{ConsumerBuilder, testing};
 use futures_util::future::join_all;
 use test_broker::{ApiKey, TestBroker};
 use tokio::task::spawn_local;
@@ -117,6 +117,16 @@ fn cluster(scenario: Scenario) -> TestBroker {
             },
     ));
     broker
+}
+
+/// Begins a transaction as the guide does; `None` after a fatal error.
+async fn begin(producer: &Producer) -> Option<Transaction> {
+    loop {
+        match producer.begin().await {
+            Err(TransactionError::Aborted(_)) => {}
+            result => return result.ok(),
+        }
+    }
 }
 
 impl Run {
@@ -306,9 +316,10 @@ impl Run {
             .set("max.poll.records", &PER_TRANSACTION.to_string());
         let mut consumer = builder.spawn_local().unwrap();
         consumer.subscribe(["in"]).await.unwrap();
-        while consumer.position(&TopicPartition::new("in", 0)) < Some(RECORDS as i64 / 2) {
+        let committed = || Some(self.broker.committed("g", "in", 0)?.offset);
+        while committed() < Some(RECORDS as i64 / 2) {
             let records = consumer.poll(5 * SECOND).await.unwrap();
-            let Ok(mut transaction) = producer.begin().await else {
+            let Some(mut transaction) = begin(producer).await else {
                 return;
             };
             transaction.add_inputs(&consumer, &records);
@@ -332,7 +343,7 @@ impl Run {
             Caller::PollLoop => self.copy(&producer).await,
             Caller::Transactions => {
                 for _ in 0..count / PER_TRANSACTION {
-                    let Ok(transaction) = producer.begin().await else {
+                    let Some(transaction) = begin(&producer).await else {
                         return;
                     };
                     self.transact(transaction, vec![None; PER_TRANSACTION])

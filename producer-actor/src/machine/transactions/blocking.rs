@@ -1,0 +1,55 @@
+//! Limits how long an application waits in `begin`, `commit` and `abort`, as Java does with `max.block.ms`.
+//!
+//! The call returns what is known by then. The machine continues to settle the transaction, and the next one waits for that.
+
+use std::time::Instant;
+
+use super::{Job, Step, Transactions};
+use crate::machine::Effect;
+use crate::machine::writer::Writer;
+use crate::{AbortCause, TransactionError, TransientCause};
+
+/// The state of the call that gets a transaction's result.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Caller {
+    /// It is a processor, or an application that has not ended the transaction yet.
+    WithoutDeadline,
+    /// The time is that of the call, or of the latest acknowledgement. A large commit on a slow link is not blocked.
+    BlockedSince(Instant),
+    /// It has its result.
+    Returned,
+}
+
+impl Transactions {
+    /// When the next call has waited for too long. An application makes one call at a time.
+    pub(super) fn blocked_until(&self, writer: &Writer) -> Option<Instant> {
+        let caller = self.active.as_ref().map(|active| active.caller);
+        match (caller, self.calls.front()) {
+            (Some(Caller::BlockedSince(since)), _) | (_, Some(&(_, Job::Open(since)))) => {
+                since.checked_add(writer.config.intake.max_transaction_block())
+            }
+            _ => None,
+        }
+    }
+
+    pub(super) fn unblock(&mut self, now: Instant, writer: &mut Writer) {
+        if self.blocked_until(writer).is_none_or(|until| now < until) {
+            return;
+        }
+        let error = TransactionError::Aborted(AbortCause::Transient(TransientCause::Blocked {
+            after: writer.config.intake.max_transaction_block(),
+            last: self.retried_error(writer).map(Box::new),
+        }));
+        if let Some(Caller::BlockedSince(_)) = self.active.as_ref().map(|active| active.caller) {
+            if self.step < Step::Commit {
+                self.fail(writer, error);
+            }
+            let is_undecided = self.step == Step::Commit;
+            self.report(writer, is_undecided.then_some(TransactionError::Unknown));
+        } else if let Some((call, _)) = self.calls.pop_front() {
+            writer
+                .effects
+                .push(Effect::CompleteTransaction(call, Err(error)));
+        }
+    }
+}
