@@ -25,8 +25,8 @@ use crate::machine::{Batches, Leaders, Metadata, Produced, ProducerId, Protocol}
 /// Version 4 introduced `allow_auto_topic_creation`.
 pub(crate) const METADATA_VERSIONS: VersionRange = versions(4, 13);
 
-/// The Produce version from which CORRUPT_MESSAGE means only damage in transit, which a retry cures (KIP-467).
-const INVALID_RECORD_SINCE: i16 = 8;
+/// The Produce version of Kafka 2.4. Earlier brokers give two error codes a wider meaning.
+const KAFKA_2_4: i16 = 8;
 
 const ACKS_ALL: i16 = -1;
 
@@ -210,7 +210,17 @@ fn produced(response: ProduceResponse, version: i16) -> Produced {
             let result = match ErrorCode(partition.error_code) {
                 ErrorCode::NONE => Ok(Some(partition.base_offset).filter(|offset| *offset >= 0)),
                 ErrorCode::DUPLICATE_SEQUENCE_NUMBER => Ok(None),
-                ErrorCode::CORRUPT_MESSAGE if version < INVALID_RECORD_SINCE => {
+                // The partition may have left the broker after the append. If the topic is missing, the next lookup shows that.
+                ErrorCode::UNKNOWN_TOPIC_OR_PARTITION if version < KAFKA_2_4 => {
+                    let reason = Some("this broker reports it as UNKNOWN_TOPIC_OR_PARTITION");
+                    Err(ProduceError::from_code(
+                        &name,
+                        ErrorCode::NOT_LEADER_OR_FOLLOWER,
+                        reason,
+                    ))
+                }
+                // Since KIP-467, this code means only damage in transit, which a retry cures.
+                ErrorCode::CORRUPT_MESSAGE if version < KAFKA_2_4 => {
                     let reason = Some("this broker reports it as CORRUPT_MESSAGE");
                     Err(ProduceError::from_code(
                         &name,
