@@ -112,11 +112,15 @@ impl ProducerActor {
                     machine.writer().metadata_received(now(), id, response);
                 });
             }
-            Effect::RequestProducerId(peer) => {
+            Effect::RequestProducerId(node, address) => {
+                let peer = Peer {
+                    node: Some(node.0),
+                    address,
+                };
                 let request =
                     async move |client: &ControlClient| codec::producer_id(client, timeout).await;
-                self.call(ctx, leaders, peer, request, |machine, response| {
-                    machine.writer().producer_id_received(now(), response);
+                self.call(ctx, leaders, peer, request, move |machine, response| {
+                    machine.writer().producer_id_received(now(), node, response);
                 });
             }
             Effect::Connect(node, address) => {

@@ -108,7 +108,7 @@ pub(crate) enum Effect {
     /// Ends with [`Writer::metadata_received`].
     RequestMetadata(RequestId, Peer, BTreeSet<Arc<str>>),
     /// InitProducerId without a transactional id. Ends with [`Writer::producer_id_received`].
-    RequestProducerId(Peer),
+    RequestProducerId(NodeId, Address),
     /// Ends with [`Writer::connected`]. A batch waits for its connection, so that the machine knows whether it was transmitted.
     Connect(NodeId, Address),
     /// Must be sent on the open connection, in the order of the effects. Ends with [`Writer::produced`].

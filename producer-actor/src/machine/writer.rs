@@ -2,6 +2,7 @@
 //!
 //! Each partition has a queue. A transient failure makes the queue back off and look its leader up again.
 
+mod idempotence;
 mod lookups;
 mod parcels;
 mod requests;
@@ -16,6 +17,7 @@ use std::time::{Duration, Instant};
 use actor_kit::Jitter;
 use kafka_types::{Address, ErrorCode, NodeId, TopicPartition};
 
+use self::idempotence::IdRequests;
 use self::lookups::Lookups;
 use self::unwritable::MissingTopics;
 use self::watch::Watch;
@@ -102,9 +104,7 @@ pub(crate) struct Writer {
     /// When each throttled broker accepts requests again (KIP-219).
     throttled: BTreeMap<NodeId, Instant>,
     lookups: Lookups,
-    producer_id_in_flight: bool,
-    /// How often InitProducerId has failed without a stated cause since its last success.
-    producer_id_failures: u32,
+    id_requests: IdRequests,
 }
 
 impl Writer {
@@ -137,8 +137,7 @@ impl Writer {
             requests: 0,
             throttled: BTreeMap::new(),
             lookups: Lookups::default(),
-            producer_id_in_flight: false,
-            producer_id_failures: 0,
+            id_requests: IdRequests::default(),
         }
     }
 
@@ -377,6 +376,7 @@ impl Writer {
             .chain(self.parcel_deadline())
             .chain(self.throttled.values().copied())
             .chain(self.lookups.next_timeout(self.now))
+            .chain(self.id_requests.awaited_until(self.now))
             .min()
     }
 

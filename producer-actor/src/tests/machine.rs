@@ -72,10 +72,10 @@ impl Harness {
             for effect in effects {
                 match effect {
                     Effect::RequestMetadata(..) => self.describe(12),
-                    Effect::RequestProducerId(_) => self
+                    Effect::RequestProducerId(node, _) => self
                         .machine
                         .writer()
-                        .producer_id_received(self.now, Ok(self.producer_id)),
+                        .producer_id_received(self.now, node, Ok(self.producer_id)),
                     Effect::Produce(.., batches) => return batches.partitions,
                     Effect::CompleteSend(CallId(call), result) => self.results.push((call, result)),
                     Effect::IdempotenceUnavailable(_) => self.warnings += 1,
@@ -227,10 +227,10 @@ fn only_failures_of_init_producer_id_count_towards_the_fallback() {
                     lookups += 1;
                     test.describe_leaders(vec![(lookups > 20).then_some(NODE)]);
                 }
-                Effect::RequestProducerId(_) => {
+                Effect::RequestProducerId(node, _) => {
                     rejections += 1;
                     let response = Ok(Err(ErrorCode::BROKER_NOT_AVAILABLE));
-                    (test.machine.writer()).producer_id_received(test.now, response);
+                    (test.machine.writer()).producer_id_received(test.now, node, response);
                 }
                 Effect::IdempotenceUnavailable(_) => test.warnings += 1,
                 _ => {}

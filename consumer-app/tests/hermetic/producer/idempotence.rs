@@ -18,3 +18,21 @@ fn before_kafka_2_4_an_unknown_partition_can_follow_the_append() {
         assert_eq!(numbers(&broker), [0, 1, 2]);
     });
 }
+
+#[test]
+fn another_broker_provides_the_producer_id_if_the_leader_does_not() {
+    let loading = Fault::error(ResponseError::CoordinatorLoadInProgress);
+    for (fault, partition) in [(loading, 0), (Fault::silence(), 1)] {
+        run(async {
+            let broker = three_brokers();
+            broker.inject(fault.on(ApiKey::InitProducerId).node(1));
+            let (producer, began) = (start(&broker, &[]), Instant::now());
+            enqueue(&producer, numbered(0));
+            producer
+                .send(numbered(1).partition(partition))
+                .await
+                .unwrap();
+            assert!(began.elapsed() < 2 * SECOND, "{:?}", began.elapsed());
+        });
+    }
+}

@@ -1,4 +1,4 @@
-//! What the writer needs before it can send a batch: the leader, a connection and a producer id.
+//! What the writer needs before it can send a batch: the leader and a connection.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,13 +12,10 @@ use crate::ProduceError;
 use crate::machine::brokers::Broker;
 use crate::machine::queue::{Route, State};
 use crate::machine::sequences::Mode;
-use crate::machine::{Effect, Metadata, ProducerId, RequestId};
+use crate::machine::{Effect, Metadata, RequestId};
 
 /// After this time without a Metadata response, another broker is tried too. It doubles each time, for the sake of slow links.
 const FAILOVER: Duration = Duration::from_secs(1);
-/// How often InitProducerId may fail without a stated cause before the producer writes without idempotence. Some
-/// Kafka-compatible services never succeed.
-const PRODUCER_ID_RETRIES: u32 = 10;
 
 #[derive(Debug, Default)]
 pub(super) struct Lookups {
@@ -42,6 +39,11 @@ impl Lookups {
     /// An upper bound on the network's round trip.
     pub(super) fn round_trip(&self) -> Duration {
         self.fastest.unwrap_or_default()
+    }
+
+    /// How long a lookup waits for one broker before it tries another too.
+    pub(super) fn failover_time(&self) -> Duration {
+        FAILOVER.max(2 * self.round_trip())
     }
 
     fn measure(&mut self, time: Duration) {
@@ -105,7 +107,7 @@ impl Writer {
             .chain(lookups.refreshing.iter().cloned())
             .collect();
         lookups.failovers = lookups.current.map_or(0, |_| lookups.failovers + 1);
-        let patience = FAILOVER.max(2 * lookups.round_trip()) * (1 << lookups.failovers.min(6));
+        let patience = lookups.failover_time() * (1 << lookups.failovers.min(6));
         lookups.current = Some((id, now + patience));
         lookups.in_flight.insert(id, (peer.address.clone(), now));
         self.effects.push(Effect::RequestMetadata(id, peer, topics));
@@ -155,10 +157,6 @@ impl Writer {
             self.cluster.forget_leader(&route);
             self.retry_or_fail(now, &route, ProduceError::from_wire(&route.topic, &source));
         }
-    }
-
-    pub(super) fn lacks_producer_id(&self, route: &Route) -> bool {
-        self.sequences.mode == Mode::Idempotent(None) && self.sequences.next(route).is_none()
     }
 
     pub(crate) fn metadata_received(
@@ -226,7 +224,7 @@ impl Writer {
         self.cluster.topics.contains_key(&route.topic) && !self.cluster.has(route)
     }
 
-    fn lookup_failed(&mut self, now: Instant, waiting: &[Route], source: &WireError) {
+    pub(super) fn lookup_failed(&mut self, now: Instant, waiting: &[Route], source: &WireError) {
         for route in waiting {
             let error = ProduceError::from_wire(&route.topic, source);
             let earlier = self.suspect(route).map_or(0, |suspect| suspect.failures);
@@ -295,64 +293,6 @@ impl Writer {
                 let error = ProduceError::UnknownPartition { topic, partition };
                 self.fail_records(run.call, run.indices.into_iter(), &error);
             }
-        }
-    }
-
-    pub(crate) fn producer_id_received(
-        &mut self,
-        now: Instant,
-        response: Result<Result<ProducerId, ErrorCode>, WireError>,
-    ) {
-        self.producer_id_in_flight = false;
-        if self.sequences.mode == Mode::Plain {
-            return;
-        }
-        let waiting = self.routes_where(|route, queue| {
-            queue.state == State::Ready && self.lacks_producer_id(route)
-        });
-        let is_transient = match response {
-            Ok(Err(code)) if code.is_unexplained() => {
-                self.producer_id_failures += 1;
-                self.producer_id_failures <= PRODUCER_ID_RETRIES
-            }
-            Ok(Err(code)) => code.is_retriable(),
-            _ => false,
-        };
-        match response {
-            Ok(Ok(producer)) => {
-                self.sequences.mode = Mode::Idempotent(Some(producer));
-                self.producer_id_failures = 0;
-            }
-            Ok(Err(code)) if is_transient => {
-                for route in waiting {
-                    let error =
-                        ProduceError::from_code(&route.topic, code, Some("InitProducerId failed"));
-                    self.back_off(now, &route, error);
-                }
-            }
-            Ok(Err(code)) if self.config.intake.needs_idempotence => {
-                for route in waiting {
-                    let reason = Some(
-                        "InitProducerId failed, and enable.idempotence is set; grant IdempotentWrite, or remove the key",
-                    );
-                    self.fail_queue(
-                        now,
-                        &route,
-                        &ProduceError::from_code(&route.topic, code, reason),
-                    );
-                }
-            }
-            Ok(Err(code)) => self.disable_idempotence(code),
-            Err(WireError::UnsupportedVersion { .. }) if !self.config.intake.needs_idempotence => {
-                self.disable_idempotence(ErrorCode::UNSUPPORTED_VERSION)
-            }
-            Err(error) => self.lookup_failed(now, &waiting, &error),
-        }
-    }
-
-    pub(super) fn disable_idempotence(&mut self, code: ErrorCode) {
-        if std::mem::replace(&mut self.sequences.mode, Mode::Plain) != Mode::Plain {
-            self.effects.push(Effect::IdempotenceUnavailable(code));
         }
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use kafka_types::{Address, NodeId, Peer};
+use kafka_types::{Address, NodeId};
 use record_batch::encode::HEADER_BYTES;
 
 use super::{MAX_REQUEST_BYTES, Writer};
@@ -171,13 +171,7 @@ impl Writer {
             (Mode::Plain | Mode::Idempotent(_), _) => None,
         };
         if routes.iter().any(|route| self.lacks_producer_id(route)) {
-            if !std::mem::replace(&mut self.producer_id_in_flight, true) {
-                self.effects.push(Effect::RequestProducerId(Peer {
-                    node: Some(node.0),
-                    address,
-                }));
-            }
-            return;
+            return self.request_producer_id(now, node);
         }
         while let Some(size) = self.request_size(now, node, &routes) {
             // Oldest first, so that a busy partition cannot fill every request.
