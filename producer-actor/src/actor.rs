@@ -197,11 +197,7 @@ impl ProducerActor {
             Effect::Aborting(error) => {
                 tracing::warn!(%error, "transaction request failed permanently; aborting the transaction");
             }
-            Effect::IdempotenceUnavailable(code) => tracing::warn!(
-                error = %code,
-                "producing without idempotence, so a retry may write a record twice; idempotence needs message format 2 \
-                 and, before Kafka 2.8, IdempotentWrite on the cluster"
-            ),
+            Effect::IdempotenceUnavailable(refusal) => tracing::warn!("{refusal}"),
         }
     }
 

@@ -26,7 +26,7 @@ pub struct ProducerConfig {
     pub max_idle: Option<Duration>,
     /// `allow.auto.create.topics`.
     pub auto_create_topics: bool,
-    /// `enable.idempotence`. If the cluster does not support or permit it, the producer logs one warning and writes without.
+    /// `enable.idempotence`. While the cluster does not support or permit it, the producer logs one warning and writes without.
     pub idempotence: bool,
     /// `compression.type`.
     pub compression: Compression,

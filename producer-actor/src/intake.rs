@@ -18,6 +18,7 @@ pub use self::sender::Sender;
 pub use self::transaction::OpenTransaction;
 use crate::ProduceError;
 use crate::machine::CallId;
+pub use crate::machine::Refusal;
 
 /// What the senders and the actor share.
 pub(crate) struct Shared {
@@ -80,6 +81,7 @@ pub struct Status {
     pub transaction_error: Option<(Duration, String)>,
     /// No further transaction can begin.
     pub fatal_error: Option<String>,
-    pub lacks_idempotence: bool,
+    /// Why records are written without idempotence.
+    pub refusal: Option<Refusal>,
     pub is_closing: bool,
 }

@@ -25,6 +25,7 @@ mod batch;
 mod brokers;
 mod cluster;
 mod queue;
+mod refusals;
 mod sequences;
 mod transactions;
 mod writer;
@@ -40,6 +41,7 @@ use kafka_wire::WireError;
 
 pub(crate) use self::cluster::Leaders;
 pub(crate) use self::queue::Route;
+pub use self::refusals::Refusal;
 pub(crate) use self::sequences::{ProducerId, Protocol, Session};
 use self::transactions::Transactions;
 pub(crate) use self::transactions::{Call, Ending, Request, Response};
@@ -128,7 +130,7 @@ pub(crate) enum Effect {
     /// A transaction's first fatal error, for the log. The call's result follows the abort.
     Aborting(FatalError),
     /// The producer continues without idempotence, for the log.
-    IdempotenceUnavailable(ErrorCode),
+    IdempotenceUnavailable(Refusal),
 }
 
 /// A Metadata response.

@@ -66,8 +66,11 @@ impl Health {
                 ),
             );
         }
-        if status.lacks_idempotence {
-            add(ProblemKind::WritesFailing, "the cluster does not permit idempotence, so a retry may write a record twice; grant IdempotentWrite, or set enable.idempotence=false".to_owned());
+        if let Some(refusal) = status.refusal {
+            add(
+                ProblemKind::WritesFailing,
+                format!("{refusal}, or set enable.idempotence=false"),
+            );
         }
         problems.extend(
             lasting(status.transaction_error)

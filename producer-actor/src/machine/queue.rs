@@ -238,6 +238,10 @@ impl Queue {
         proven.is_some_and(|proven| Some(proven) == Some(leader).zip(producer))
             && first_error.is_none()
             && *transmitted == self.sent.len()
+            && self
+                .sent
+                .iter()
+                .all(|batch| batch.header.sequence.is_some())
             && self.abandoned.is_none()
             && self.suspects == 0
             && !self.waiting.is_empty()

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::queue::Route;
+use super::refusals::Refusals;
 use crate::ProducerConfig;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -64,11 +65,12 @@ pub(super) enum Mode {
 #[derive(Debug)]
 pub(super) struct Sequences {
     pub(super) mode: Mode,
+    pub(super) refusals: Refusals,
     next: BTreeMap<Route, Sequence>,
 }
 
 impl Sequences {
-    pub(super) const fn new(config: &ProducerConfig) -> Self {
+    pub(super) fn new(config: &ProducerConfig) -> Self {
         let mode = match (&config.transactions, config.idempotence) {
             (Some(_), _) => Mode::Transactional(None),
             (None, true) => Mode::Idempotent(None),
@@ -76,16 +78,18 @@ impl Sequences {
         };
         Self {
             mode,
+            refusals: Refusals::default(),
             next: BTreeMap::new(),
         }
     }
 
-    /// The sequence after the partition's acknowledged batches; `None` without a producer id.
+    /// The sequence after the partition's acknowledged batches; `None` without a producer id, and after a refusal.
     pub(super) fn next(&self, route: &Route) -> Option<Sequence> {
         let known = self.next.get(route).copied();
         let start = |producer| Sequence { producer, first: 0 };
         match self.mode {
             Mode::Plain | Mode::Transactional(None) => None,
+            Mode::Idempotent(_) if self.refusals.are_valid_for(&route.topic) => None,
             Mode::Idempotent(producer) => known.or(producer.map(start)),
             // Sequences restart in each epoch.
             Mode::Transactional(Some(Session { producer, .. })) => known
@@ -94,8 +98,14 @@ impl Sequences {
         }
     }
 
+    /// Whether the topic is written without idempotence, by choice or after a refusal.
+    pub(super) fn is_plain(&self, topic: &str) -> bool {
+        self.mode == Mode::Plain || self.refusals.concern(topic)
+    }
+
     /// Advances past an acknowledged batch.
     pub(super) fn acknowledged(&mut self, route: &Route, batch: Sequence, records: usize) {
+        self.refusals.sequence_accepted(&route.topic);
         self.next.insert(route.clone(), batch.after(records));
     }
 
@@ -124,6 +134,7 @@ mod tests {
         let producer = ProducerId { id: 7, epoch };
         let sequences = Sequences {
             mode: Mode::Idempotent(Some(producer)),
+            refusals: Refusals::default(),
             next: BTreeMap::new(),
         };
         (

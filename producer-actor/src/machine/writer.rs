@@ -359,9 +359,10 @@ impl Writer {
 
     pub(super) fn next_timeout(&self) -> Option<Instant> {
         let queues = self.queues.values();
-        let deadlines = queues
-            .clone()
-            .filter_map(|queue| Some(self.deadline(queue)?.0));
+        let deadlines = self
+            .queues
+            .iter()
+            .filter_map(|(route, queue)| Some(self.deadline(route, queue)?.0));
         let backoffs = queues.filter_map(|queue| match queue.state {
             State::BackingOff(until) => Some(until),
             _ => self.linger(queue),
@@ -381,16 +382,17 @@ impl Writer {
     }
 
     /// When the oldest call in a queue fails, and its run.
-    fn deadline<'a>(&self, queue: &'a Queue) -> Option<(Instant, &'a Run)> {
+    fn deadline<'a>(&self, route: &Route, queue: &'a Queue) -> Option<(Instant, &'a Run)> {
         // A request in flight runs to its own timeout. If its records expired, the caller would send them again although the
         // broker may be about to acknowledge them.
         if queue.state == State::InFlight {
             return None;
         }
-        let not_before = match (self.policy_of(queue), self.sequences.mode) {
-            (Some(UnwritableTopic::Wait), _) => return None,
-            (None | Some(UnwritableTopic::Fail), Mode::Plain)
-                if self.calls.values().next()?.reporting == Reporting::PerCall =>
+        let not_before = match self.policy_of(queue) {
+            Some(UnwritableTopic::Wait) => return None,
+            None | Some(UnwritableTopic::Fail)
+                if self.sequences.is_plain(&route.topic)
+                    && self.calls.values().next()?.reporting == Reporting::PerCall =>
             {
                 None
             }
@@ -407,7 +409,7 @@ impl Writer {
         self.expire_parcels(now);
         let expired = |writer: &Self| {
             writer.queues.iter().find_map(|(route, queue)| {
-                let (_, run) = writer.deadline(queue).filter(|(at, _)| *at <= now)?;
+                let (_, run) = writer.deadline(route, queue).filter(|(at, _)| *at <= now)?;
                 let error = match queue.last_error.clone() {
                     Some(error) if !error.is_retriable() => error,
                     last => ProduceError::TimedOut {

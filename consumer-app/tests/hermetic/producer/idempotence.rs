@@ -36,3 +36,97 @@ fn another_broker_provides_the_producer_id_if_the_leader_does_not() {
         });
     }
 }
+
+fn refusal(code: ResponseError) -> Fault {
+    Fault::error(code).on(ApiKey::InitProducerId)
+}
+
+fn lose_next_response(broker: &TestBroker) {
+    broker.inject(next_write(Fault::close().after_applying()));
+}
+
+/// KAFKA-13668.
+#[test]
+fn the_first_write_after_a_late_acl_is_idempotent() {
+    run(async {
+        let broker = broker(1);
+        let producer = start(&broker, &[]);
+        broker.inject(refusal(ResponseError::ClusterAuthorizationFailed));
+        broker.inject(next_write(Fault::error(
+            ResponseError::TopicAuthorizationFailed,
+        )));
+        producer.send(numbered(0)).await.unwrap_err();
+        broker.clear_faults();
+        lose_next_response(&broker);
+        producer.send(numbered(1)).await.unwrap();
+        assert_eq!(numbers(&broker), [1]);
+        assert_eq!(producer.health().await.to_string(), "healthy");
+    });
+}
+
+#[test]
+fn no_record_is_written_twice_once_a_refusal_has_ended() {
+    // Directly after the refusal, the first attempt has no sequence number, so it cannot be repeated.
+    for (wait, expected) in [
+        (Duration::ZERO, Err(Outcome::Unknown)),
+        (10 * SECOND, Ok(())),
+    ] {
+        run(async {
+            let broker = broker(1);
+            let producer = start(&broker, &[]);
+            broker.inject(refusal(ResponseError::BrokerNotAvailable));
+            producer.send(numbered(0)).await.unwrap();
+            let health = producer.health().await.to_string();
+            broker.clear_faults();
+            sleep(wait).await;
+            lose_next_response(&broker);
+            let result = producer.send(numbered(1)).await;
+            assert_eq!(numbers(&broker), [0, 1]);
+            assert_eq!(result.map(drop).map_err(|error| error.outcome()), expected);
+            assert!(
+                health.contains("BROKER_NOT_AVAILABLE") && !health.contains("grant"),
+                "{health}"
+            );
+            assert_eq!(producer.health().await.to_string(), "healthy");
+        });
+    }
+}
+
+#[test]
+fn a_lasting_refusal_costs_few_requests_and_keeps_the_retries() {
+    run(async {
+        let broker = broker(1);
+        let producer = start(&broker, &[]);
+        broker.inject(refusal(ResponseError::ClusterAuthorizationFailed));
+        broker.inject(next_write(Fault::close()));
+        for number in 0..25 {
+            producer.send(numbered(number)).await.unwrap();
+            sleep(SECOND).await;
+        }
+        assert_eq!(numbers(&broker), Vec::from_iter(0..25));
+        assert!(broker.requests_of(ApiKey::InitProducerId).len() <= 4);
+    });
+}
+
+#[test]
+fn a_topics_refusal_concerns_only_that_topic_while_it_lasts() {
+    run(async {
+        let broker = broker(1);
+        broker.create_topic("old", 1).unwrap();
+        let producer = start(&broker, &[]);
+        broker.inject(next_write(Fault::error(
+            ResponseError::UnsupportedForMessageFormat,
+        )));
+        producer.send(Output::to("old")).await.unwrap();
+        lose_next_response(&broker);
+        producer.send(numbered(0)).await.unwrap();
+        assert_eq!(numbers(&broker), [0]);
+        assert!(producer.health().await.to_string().contains("topic old"));
+
+        sleep(10 * SECOND).await;
+        lose_next_response(&broker);
+        producer.send(Output::to("old")).await.unwrap();
+        assert_eq!(broker.records("old").unwrap().len(), 2);
+        assert_eq!(producer.health().await.to_string(), "healthy");
+    });
+}

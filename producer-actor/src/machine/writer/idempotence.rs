@@ -1,6 +1,7 @@
 //! Obtains a producer id, and writes without idempotence where the cluster refuses it.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Instant;
 
 use kafka_types::{ErrorCode, NodeId};
@@ -10,7 +11,7 @@ use super::Writer;
 use crate::ProduceError;
 use crate::machine::queue::{Route, State};
 use crate::machine::sequences::Mode;
-use crate::machine::{Effect, ProducerId};
+use crate::machine::{Effect, ProducerId, Refusal};
 
 /// How often InitProducerId may fail without a stated cause before the producer writes without idempotence. Some
 /// Kafka-compatible services never succeed.
@@ -22,6 +23,8 @@ pub(super) struct IdRequests {
     in_flight: BTreeSet<NodeId>,
     /// The broker of the latest request, and when another one is tried if it has not responded.
     latest: Option<(NodeId, Instant)>,
+    /// The broker that has denied the latest request. It gets the next one too, because it is known to respond.
+    denier: Option<NodeId>,
     /// The failures without a stated cause since the last success.
     unexplained: u32,
 }
@@ -36,7 +39,9 @@ impl IdRequests {
 
 impl Writer {
     pub(super) fn lacks_producer_id(&self, route: &Route) -> bool {
-        self.sequences.mode == Mode::Idempotent(None) && self.sequences.next(route).is_none()
+        self.sequences.mode == Mode::Idempotent(None)
+            && self.sequences.next(route).is_none()
+            && !self.sequences.refusals.are_valid_for(&route.topic)
     }
 
     /// The first request goes to `leader`, whose connection is open.
@@ -45,9 +50,10 @@ impl Writer {
         if requests.awaited_until(Some(now)).is_some() {
             return;
         }
-        let first = requests
+        let next = requests
             .latest
             .map_or(leader, |(node, _)| NodeId(node.0.wrapping_add(1)));
+        let first = requests.denier.take().unwrap_or(next);
         let mut turns = brokers.range(first..).chain(brokers.range(..first));
         if let Some((&node, address)) = turns.find(|(node, _)| !requests.in_flight.contains(node)) {
             requests.in_flight.insert(node);
@@ -82,6 +88,10 @@ impl Writer {
             Ok(Ok(producer)) => {
                 self.sequences.mode = Mode::Idempotent(Some(producer));
                 self.id_requests.unexplained = 0;
+                self.sequences.refusals.producer_id_assigned();
+                for route in self.routes_where(|_, queue| queue.state != State::InFlight) {
+                    self.withdraw_plain_retry(&route);
+                }
             }
             Ok(Err(code)) if is_transient => {
                 for route in waiting {
@@ -102,17 +112,38 @@ impl Writer {
                     );
                 }
             }
-            Ok(Err(code)) => self.disable_idempotence(code),
+            Ok(Err(code)) => self.id_refused(now, node, code),
             Err(WireError::UnsupportedVersion { .. }) if !self.config.intake.needs_idempotence => {
-                self.disable_idempotence(ErrorCode::UNSUPPORTED_VERSION)
+                self.id_refused(now, node, ErrorCode::UNSUPPORTED_VERSION)
             }
             Err(error) => self.lookup_failed(now, &waiting, &error),
         }
     }
 
-    pub(super) fn disable_idempotence(&mut self, code: ErrorCode) {
-        if std::mem::replace(&mut self.sequences.mode, Mode::Plain) != Mode::Plain {
-            self.effects.push(Effect::IdempotenceUnavailable(code));
+    fn id_refused(&mut self, now: Instant, node: NodeId, code: ErrorCode) {
+        self.id_requests.denier = (!code.is_unexplained()).then_some(node);
+        self.refused(now, None, code);
+    }
+
+    pub(super) fn refused(&mut self, now: Instant, topic: Option<Arc<str>>, code: ErrorCode) {
+        let refusal = Refusal { topic, code };
+        if self.sequences.refusals.insert(now, refusal.clone()) {
+            self.effects.push(Effect::IdempotenceUnavailable(refusal));
+        }
+    }
+
+    /// Dissolves a batch in doubt that has no sequence number, if its refusal has ended. The broker could not recognize its retry.
+    pub(super) fn withdraw_plain_retry(&mut self, route: &Route) {
+        if self.sequences.is_plain(&route.topic) {
+            return;
+        }
+        let queue = self.queue(route);
+        if let Some(error) = queue.last_error.clone()
+            && let Some(batch) = queue
+                .sent
+                .pop_front_if(|batch| batch.header.sequence.is_none())
+        {
+            self.rebatch(route, batch, &error);
         }
     }
 }

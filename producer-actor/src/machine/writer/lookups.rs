@@ -191,6 +191,10 @@ impl Writer {
             match leaders {
                 Ok(leaders) => {
                     self.missing_topics.remove(&topic);
+                    // The ACL that has made a topic visible may also permit a producer id.
+                    if !self.cluster.topics.contains_key(&topic) {
+                        self.sequences.refusals.invalidate(&topic);
+                    }
                     let random = self.jitter.next();
                     self.cluster
                         .set_leaders(now, &topic, leaders, self.config.batch_size, random);

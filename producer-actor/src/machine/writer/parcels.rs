@@ -208,7 +208,7 @@ impl Writer {
                 .map(|(time, error)| (time, error.clone())),
             silent: busy.max().filter(|_| self.has_calls()),
             throttle: self.throttle(),
-            lacks_idempotence: self.config.idempotence && self.sequences.mode == super::Mode::Plain,
+            refusal: self.sequences.refusals.first().cloned(),
             ..Status::default()
         }
     }

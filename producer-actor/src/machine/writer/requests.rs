@@ -61,6 +61,8 @@ impl Writer {
     /// Ends backoffs, abandons batches that no call waits for, and drops empty queues.
     fn tidy_queues(&mut self, now: Instant) {
         self.proofs.expire(now);
+        let is_in_use = |topic: &str| self.cluster.topics.contains_key(topic);
+        self.sequences.refusals.expire(now, is_in_use);
         self.queues.retain(|route, queue| {
             match queue.state {
                 State::InFlight => return true,
@@ -91,7 +93,7 @@ impl Writer {
 
     fn has_room(&self, node: NodeId) -> bool {
         let limit = match self.sequences.mode {
-            Mode::Plain => 1,
+            Mode::Plain | Mode::Idempotent(None) => 1,
             _ => self.config.max_in_flight.clamp(1, MAX_IN_FLIGHT),
         };
         !self.throttled.contains_key(&node)

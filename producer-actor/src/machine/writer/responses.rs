@@ -160,7 +160,11 @@ impl Writer {
             queue.state = State::Ready;
             if let Some(error) = queue.round.first_error.take() {
                 queue.round = Round::default();
+                if sequence.is_none() {
+                    self.sequences.refusals.invalidate(&route.topic);
+                }
                 self.round_failed(now, node, route, error);
+                self.withdraw_plain_retry(route);
             }
         }
         is_awaited
@@ -238,7 +242,7 @@ impl Writer {
                 code @ (ErrorCode::CLUSTER_AUTHORIZATION_FAILED
                 | ErrorCode::UNSUPPORTED_FOR_MESSAGE_FORMAT),
             ) if is_idempotent && !self.config.intake.needs_idempotence => {
-                self.disable_idempotence(code);
+                self.refused(now, Some(Arc::clone(&route.topic)), code);
                 self.rebatch(route, batch, &error);
             }
             Some(ErrorCode::CONCURRENT_TRANSACTIONS) if is_transactional => {

@@ -9,7 +9,6 @@ use kafka_types::{ErrorCode, TopicPartition};
 
 use super::Writer;
 use crate::machine::queue::{Queue, Route, Run, State};
-use crate::machine::sequences::Mode;
 use crate::{AbortCause, ProduceError, TransientCause, UnwritableTopic};
 
 /// The topics that have been missing for a whole delivery timeout, and when each is forgotten. Their records fail after one lookup.
@@ -92,7 +91,7 @@ impl Writer {
 
     /// Restarts the deadlines of the calls that wait for a topic. Without idempotence they would expire as soon as it appears.
     pub(super) fn extend_wait(&mut self, now: Instant, route: &Route, error: &ProduceError) {
-        if self.sequences.mode != Mode::Plain
+        if !self.sequences.is_plain(&route.topic)
             || self.policy_for(error) != Some(UnwritableTopic::Wait)
         {
             return;
