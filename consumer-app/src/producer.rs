@@ -91,6 +91,7 @@ impl Producer {
     /// ```
     /// # use consumer_app::producer::{Output, Producer};
     /// # async fn example(producer: Producer, lines: Vec<String>) -> Result<(), Box<dyn std::error::Error>> {
+    /// let producer = producer.clone(); // Each task flushes its own clone.
     /// for line in lines {
     ///     producer.enqueue(Output::to("events").value(line)).await?;
     /// }
@@ -138,7 +139,8 @@ impl Producer {
     /// ```
     ///
     /// # Errors
-    /// The failures that neither a receipt nor an earlier flush of this clone has returned.
+    /// The failures that neither a receipt has returned, nor a flush of this clone that ended before this call. Tasks that share
+    /// one handle can thus take each other's failures, so let each task enqueue and flush on its own clone.
     pub fn flush(&self) -> impl Future<Output = Result<(), FlushError>> + Send + 'static + use<> {
         let tally = self.sender.flush();
         async { FlushError::check(tally.await) }

@@ -3,6 +3,7 @@
 mod aborts;
 mod admission;
 mod blocking;
+mod flushes;
 mod idempotence;
 mod keys;
 mod reports;

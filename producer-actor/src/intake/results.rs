@@ -1,6 +1,7 @@
 //! Carries results to receipts, and counts the failures that a flush has yet to report.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
@@ -79,11 +80,11 @@ impl Unreported {
         }
     }
 
-    /// Returns the failures from `cursor` to `end`, and moves the cursor there.
-    pub(super) fn report(&mut self, cursor: &mut CallId, end: CallId) -> Tally {
-        let (mut tally, end) = (Tally::default(), end.max(*cursor));
+    /// Returns the failures in `range`, whose ends must be held, and moves the cursor past them.
+    pub(super) fn report(&mut self, cursor: &mut CallId, range: Range<CallId>) -> Tally {
+        let (mut tally, end) = (Tally::default(), range.end.max(*cursor));
         self.marks
-            .range(*cursor..end)
+            .range(range)
             .for_each(|(_, mark)| tally.add(&mark.tally));
         let former = [*cursor, self.frontier];
         (*cursor, self.frontier) = (self.hold(end), self.hold(end.max(self.frontier)));
@@ -137,7 +138,7 @@ pub(super) struct Results {
 #[derive(Default)]
 struct State {
     /// Ranges of records, ascending. A success has the place of its first record.
-    ranges: Vec<(std::ops::Range<usize>, Result<Written, Failure>)>,
+    ranges: Vec<(Range<usize>, Result<Written, Failure>)>,
     /// By record.
     wakers: Vec<Option<Waker>>,
 }

@@ -156,20 +156,20 @@ impl Sender {
     }
 
     fn report_after(&self, point: Option<CallId>) -> impl Future<Output = Tally> + Send + use<> {
-        let (end, reported) = (
-            self.core.with(Intake::begin_flush),
-            Arc::clone(&self.reported),
-        );
-        let (mark, resolved) = (
-            Cursor {
-                at: Mutex::new(end),
-                unreported: Arc::clone(&reported.unreported),
-            },
-            self.resolved(point.unwrap_or(end)),
-        );
+        // The start is fixed now, so that another flush of this handle that ends first does not take the failures.
+        let reported = Arc::clone(&self.reported);
+        let start = lock(&reported.unreported).hold(*lock(&reported.at));
+        let end = self.core.with(Intake::begin_flush);
+        let marks = [start, end].map(|at| Cursor {
+            at: Mutex::new(at),
+            unreported: Arc::clone(&reported.unreported),
+        });
+        let resolved = self.resolved(point.unwrap_or(end));
         async move {
             resolved.await;
-            lock(&mark.unreported).report(&mut lock(&reported.at), end)
+            let tally = lock(&reported.unreported).report(&mut lock(&reported.at), start..end);
+            drop(marks);
+            tally
         }
     }
 
