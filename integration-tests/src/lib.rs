@@ -21,7 +21,7 @@ pub mod pipeline;
 
 pub use key_order::{Call, KeyOrder};
 pub use lab::rss;
-pub use line::Line;
+pub use line::{Line, Writes};
 #[cfg(feature = "real-kafka")]
 pub use member::{Client, Member};
 #[cfg(feature = "lab")]

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::Duration;
 
+use test_broker::ApiKey;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
@@ -20,7 +21,7 @@ use tokio::time::Instant;
 pub struct Line {
     address: SocketAddr,
     state: watch::Sender<State>,
-    connections: Arc<AtomicUsize>,
+    counters: Arc<Counters>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -30,6 +31,28 @@ struct State {
     delay: Duration,
     /// The number of resets. A connection is closed when this changes.
     resets: u64,
+    /// `None` if the line does not read the requests, which may be encrypted.
+    writes: Option<Writes>,
+    /// The held Produce requests continue when this changes.
+    releases: u64,
+}
+
+/// What a line does with each Produce request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Writes {
+    /// It reaches the broker at once.
+    Forwarded,
+    /// It reaches the broker at [`Line::release_writes`], even if the client has closed its connection by then.
+    Held,
+    /// The line drops it, and resets its connection.
+    Lost,
+}
+
+#[derive(Debug, Default)]
+struct Counters {
+    connections: AtomicUsize,
+    disturbed_writes: AtomicUsize,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,9 +77,11 @@ impl Line {
             condition: Condition::Forwarding,
             delay: Duration::ZERO,
             resets: 0,
+            writes: None,
+            releases: 0,
         });
-        let connections = Arc::default();
-        let listening = listen(listener, watched, Arc::clone(&connections));
+        let counters = Arc::default();
+        let listening = listen(listener, watched, Arc::clone(&counters));
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_io()
             .build()?;
@@ -66,7 +91,7 @@ impl Line {
         Ok(Self {
             address,
             state,
-            connections,
+            counters,
         })
     }
 
@@ -82,7 +107,7 @@ impl Line {
 
     /// The number of connections forwarded so far.
     pub fn connections(&self) -> usize {
-        self.connections.load(Ordering::Relaxed)
+        self.counters.connections.load(Ordering::Relaxed)
     }
 
     /// The listening address.
@@ -123,6 +148,22 @@ impl Line {
         self.set(Condition::Forwarding);
     }
 
+    /// Decides about the Produce requests from now on. Only connections that are opened after the first call are
+    /// affected, and they must be unencrypted.
+    pub fn set_writes(&self, writes: Writes) {
+        self.state.send_modify(|state| state.writes = Some(writes));
+    }
+
+    /// Forwards the Produce requests that were [held](Writes::Held) so far.
+    pub fn release_writes(&self) {
+        self.state.send_modify(|state| state.releases += 1);
+    }
+
+    /// The number of Produce requests that were held or lost so far.
+    pub fn disturbed_writes(&self) -> usize {
+        self.counters.disturbed_writes.load(Ordering::Relaxed)
+    }
+
     fn set(&self, condition: Condition) {
         self.state.send_modify(|state| state.condition = condition);
     }
@@ -136,7 +177,7 @@ enum Direction {
 
 type Watched = watch::Receiver<State>;
 
-async fn listen(listener: std::net::TcpListener, watched: Watched, connections: Arc<AtomicUsize>) {
+async fn listen(listener: std::net::TcpListener, watched: Watched, counters: Arc<Counters>) {
     let Ok(listener) = TcpListener::from_std(listener) else {
         return;
     };
@@ -148,7 +189,7 @@ async fn listen(listener: std::net::TcpListener, watched: Watched, connections: 
             _ = &mut dropped => return,
             accepted = listener.accept() => {
                 if let Ok((client, _)) = accepted {
-                    tokio::spawn(serve(client, watched.clone(), Arc::clone(&connections)));
+                    tokio::spawn(serve(client, watched.clone(), Arc::clone(&counters)));
                 }
             }
         }
@@ -156,12 +197,12 @@ async fn listen(listener: std::net::TcpListener, watched: Watched, connections: 
 }
 
 /// Relays one connection until it closes. Errors are not returned, because both peers observe the close.
-async fn serve(mut client: TcpStream, mut watched: Watched, connections: Arc<AtomicUsize>) {
+async fn serve(mut client: TcpStream, mut watched: Watched, counters: Arc<Counters>) {
     let begin = *watched.borrow();
     let mut reset = watched.clone();
     let passed = tokio::select! {
         _ = reset.wait_for(|now| now.resets != begin.resets) => None,
-        passed = connect_and_pass(&mut client, begin, &mut watched, &connections) => passed.ok(),
+        passed = connect_and_pass(&mut client, begin, &mut watched, &counters) => passed.ok(),
     };
     if passed.is_none() {
         // Zero linger makes the close a reset instead of a graceful shutdown.
@@ -173,7 +214,7 @@ async fn connect_and_pass(
     client: &mut TcpStream,
     begin: State,
     watched: &mut Watched,
-    connections: &AtomicUsize,
+    counters: &Counters,
 ) -> io::Result<()> {
     let refused = || io::Error::from(io::ErrorKind::ConnectionRefused);
     if begin.condition == Condition::Refusing {
@@ -185,11 +226,17 @@ async fn connect_and_pass(
     for stream in [&*client, &server] {
         stream.set_nodelay(true)?;
     }
-    connections.fetch_add(1, Ordering::Relaxed);
+    counters.connections.fetch_add(1, Ordering::Relaxed);
     let (from_client, to_client) = client.split();
     let (from_server, to_server) = server.split();
+    let requests = async {
+        match begin.writes {
+            Some(_) => pass_requests(from_client, to_server, watched.clone(), counters).await,
+            None => pass(from_client, to_server, Direction::Requests, watched.clone()).await,
+        }
+    };
     tokio::try_join!(
-        pass(from_client, to_server, Direction::Requests, watched.clone()),
+        requests,
         pass(
             from_server,
             to_client,
@@ -219,6 +266,36 @@ async fn pass(
             _ => return to.shutdown().await,
         }
     }
+}
+
+/// Forwards one request at a time, and applies [`Writes`] to it.
+async fn pass_requests(
+    mut from: ReadHalf<'_>,
+    mut to: WriteHalf<'_>,
+    mut watched: Watched,
+    counters: &Counters,
+) -> io::Result<()> {
+    while let Ok(length) = from.read_u32().await {
+        let mut frame = length.to_be_bytes().to_vec();
+        (&mut from)
+            .take(length.into())
+            .read_to_end(&mut frame)
+            .await?;
+        let State {
+            writes, releases, ..
+        } = *watched.borrow();
+        let is_write = frame[4..].starts_with(&(ApiKey::Produce as i16).to_be_bytes());
+        if is_write && writes != Some(Writes::Forwarded) {
+            counters.disturbed_writes.fetch_add(1, Ordering::Relaxed);
+            let released = watched.wait_for(|now| now.releases != releases);
+            if writes == Some(Writes::Lost) || released.await.is_err() {
+                return Err(io::ErrorKind::ConnectionAborted.into());
+            }
+        }
+        forwarding(&mut watched, Direction::Requests).await?;
+        to.write_all(&frame).await?;
+    }
+    to.shutdown().await
 }
 
 /// Reads ahead of its writes, so that delayed data does not block further reads.

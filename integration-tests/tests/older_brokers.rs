@@ -14,18 +14,18 @@ mod dead_letters;
 mod pipeline;
 #[path = "security/publishing.rs"]
 mod publishing;
+#[path = "older_brokers/transactions.rs"]
+mod transactions;
 
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use consumer_app::share::{AcknowledgeError, AcknowledgeType};
 use consumer_app::{Consumer, ShareConsumer};
 use integration_tests::kafka::{
     Cluster, Codec, OlderRelease, Outcome, Partitioning, ProduceSpec, Transactions,
 };
 use integration_tests::{Tally, read_to};
-
-use pipeline::{FREEZE, PROMPT_ABORTS, Pipeline};
 
 const LIMIT: Duration = Duration::from_secs(60);
 const LOGIN: &str = r#"org.apache.kafka.common.security.plain.PlainLoginModule required username="a" password="b" user_a="b";"#;
@@ -75,6 +75,11 @@ async fn kafka_3_9() -> Result<()> {
 }
 
 #[tokio::test]
+async fn kafka_3_5() -> Result<()> {
+    resumes(&check(OlderRelease::V3_5).await?, STATIC_MEMBER).await
+}
+
+#[tokio::test]
 async fn kafka_2_8() -> Result<()> {
     resumes(&check(OlderRelease::V2_8).await?, STATIC_MEMBER).await
 }
@@ -95,52 +100,6 @@ async fn kafka_2_1() -> Result<()> {
     let advice = "requires Kafka 2.3 or later, remove the setting";
     assert!(error.to_string().contains(advice), "{error}");
     Ok(())
-}
-
-#[test]
-fn pipeline_is_exactly_once_on_kafka_3_9() -> Result<()> {
-    pipeline_is_exactly_once(OlderRelease::V3_9)
-}
-
-#[test]
-fn pipeline_is_exactly_once_on_kafka_2_8() -> Result<()> {
-    pipeline_is_exactly_once(OlderRelease::V2_8)
-}
-
-/// These brokers report a timed-out transaction like a takeover of its id, so the frozen member must not stop as fenced.
-#[expect(
-    clippy::disallowed_methods,
-    reason = "a freeze lasts by the wall clock"
-)]
-fn pipeline_is_exactly_once(release: OlderRelease) -> Result<()> {
-    let kafka = Cluster::builder()
-        .older(release)
-        .property(PROMPT_ABORTS.0, PROMPT_ABORTS.1)
-        .start()?;
-    let folder = tempfile::tempdir()?;
-    let pipeline = Pipeline {
-        kafka: &kafka,
-        bootstrap_servers: kafka.bootstrap_servers(),
-        replicas: 1,
-        protocol: "classic",
-        folder: folder.path(),
-    };
-    let outcome = pipeline.run(|members| {
-        // The open transaction can only be that of the first member, whose partitions the second then takes over.
-        members.start(1)?;
-        members.await_commit(&[1])?;
-        members.freeze_in_transaction(1)?;
-        members.start(2)?;
-        std::thread::sleep(FREEZE);
-        members.await_commit(&[2])?;
-        members.thaw(1)?;
-        for slot in [1, 2, 1, 1] {
-            members.await_commit(&[slot])?;
-            members.start(slot)?;
-        }
-        members.await_commit(&[1]).map(drop)
-    });
-    outcome.with_context(|| format!("logs in {}", folder.keep().display()))
 }
 
 /// Starts a broker and checks what holds for every release before 4.0.

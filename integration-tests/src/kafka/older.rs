@@ -13,8 +13,12 @@ use super::process::Process;
 pub enum OlderRelease {
     /// 2.1.1, with ZooKeeper.
     V2_1,
+    /// 2.5.1, with ZooKeeper. It is the oldest release on which this client runs transactions.
+    V2_5,
     /// 2.8.2, with ZooKeeper.
     V2_8,
+    /// 3.5.2, with ZooKeeper. It is the last release whose leaders do not verify a transaction's partitions.
+    V3_5,
     /// 3.9.1, with KRaft.
     V3_9,
     /// 4.1.1, with its preview of share groups enabled.
@@ -25,14 +29,16 @@ impl OlderRelease {
     pub(crate) fn jars(self) -> Result<Jars> {
         match self {
             Self::V2_1 => Jars::fetch_broker("2.1.1", "2.12"),
+            Self::V2_5 => Jars::fetch_broker("2.5.1", "2.12"),
             Self::V2_8 => Jars::fetch_broker("2.8.2", "2.12"),
+            Self::V3_5 => Jars::fetch_broker("3.5.2", "2.13"),
             Self::V3_9 => Jars::fetch_broker("3.9.1", "2.12"),
             Self::V4_1 => Jars::fetch_broker("4.1.1", "2.13"),
         }
     }
 
     pub(crate) fn needs_zookeeper(self) -> bool {
-        matches!(self, Self::V2_1 | Self::V2_8)
+        matches!(self, Self::V2_1 | Self::V2_5 | Self::V2_8 | Self::V3_5)
     }
 }
 
