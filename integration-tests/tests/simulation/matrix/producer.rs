@@ -40,6 +40,12 @@ fn a_key_keeps_its_order_when_its_partition_disappears() {
 }
 
 #[test]
+fn aborts_hold_on_a_slow_leader_that_does_not_verify_partitions() {
+    let scenario = "caller=Transactions,placement=Explicit,cluster=Old,link=Zone,first=SlowRequest,length=BeyondShortDeadline,seed=1";
+    check_all(&[scenario.parse().unwrap()]);
+}
+
+#[test]
 #[ignore = "long; .ci/full producer runs it"]
 fn all_triples_keep_the_guarantees() {
     check_all(&Scenario::all(space().triples(0..AXES.len())));

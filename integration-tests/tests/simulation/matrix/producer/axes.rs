@@ -13,6 +13,8 @@ macro_rules! with_faults {
                 TryEnqueue,
                 /// It drops some futures of `enqueue` while they wait, and every receipt.
                 Forgetful,
+                /// It drops every receipt, and two tasks flush its handle at the same time.
+                SharedHandle,
                 /// Every third transaction is aborted or dropped.
                 Transactions,
                 /// A poll loop copies a topic in transactions.
@@ -34,8 +36,15 @@ macro_rules! with_faults {
             cluster: Cluster {
                 Current,
                 OldTransactions,
-                /// The API versions of Kafka 2.7, which has no topic ids.
+                /// Kafka 2.7, which has no topic ids, and whose leaders do not verify a transaction's partitions.
                 Old,
+            }
+            refusal: Refusal {
+                None,
+                /// The producer starts before the ACL that lets it write and obtain a producer id.
+                LateAcl,
+                /// At the start, the first broker has no producer ids.
+                NoProducerIds,
             }
             link: Link { Region, Zone, }
             first: Fault { $($(#[$doc])* $fault,)+ }
@@ -47,7 +56,14 @@ macro_rules! with_faults {
                 BeyondShortDeadline,
                 Stall,
             }
-            ending: Ending { Flush, Close, Drop, CloseDuringFaults, }
+            ending: Ending {
+                Flush,
+                Close,
+                Drop,
+                CloseDuringFaults,
+                /// The close begins at a random point of a commit, often directly after its first poll.
+                CloseDuringCommit,
+            }
         }
 
         const FAULTS: &[Fault] = &[$(Fault::$fault,)+];
@@ -62,6 +78,8 @@ with_faults! {
     Silence,
     /// The broker applies a request after its timeout.
     LateRequest,
+    /// The broker applies a request within its timeout, but after later requests on other connections.
+    SlowRequest,
     Throttle,
     Freeze,
     Kill,
@@ -81,6 +99,9 @@ pub(super) fn rules() -> Vec<Rule> {
         Rule::meaningless(not(transactions), of([Cluster::OldTransactions])),
         Rule::meaningless(not(transactions), of([Fault::Coordinator, Fault::Fencing])),
         Rule::meaningless(not(transactions), of([SecondFault::Coordinator, SecondFault::Fencing])),
+        Rule::meaningless(not(transactions), of([Ending::CloseDuringCommit])),
+        // A transactional producer obtains its id only from its coordinator.
+        Rule::meaningless(of(transactions), not([Refusal::None])),
         // A deletion takes a part of a transaction with it.
         Rule::meaningless(of(transactions), of([Fault::Recreation])),
         Rule::meaningless(of(transactions), of([SecondFault::Recreation])),
@@ -88,6 +109,12 @@ pub(super) fn rules() -> Vec<Rule> {
         Rule::meaningless(of([Caller::PollLoop]), of([Sizes::Mixed])),
         Rule::meaningless(of([Caller::PollLoop]), of([Tasks::Sixteen])),
     ]
+}
+
+impl Caller {
+    pub(super) const fn drops_receipts(self) -> bool {
+        matches!(self, Self::Forgetful | Self::SharedHandle)
+    }
 }
 
 impl Scenario {
@@ -107,6 +134,13 @@ impl Scenario {
         Duration::from_secs(match self.deadline {
             Deadline::Long => 90,
             Deadline::Short => 5,
+        })
+    }
+
+    pub(super) const fn round_trip(&self) -> Duration {
+        Duration::from_millis(match self.link {
+            Link::Region => 100,
+            Link::Zone => 2,
         })
     }
 

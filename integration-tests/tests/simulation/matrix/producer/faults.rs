@@ -3,7 +3,7 @@
 use test_broker::{ApiKey, Fault as Injected, ResponseError};
 use tokio::time::sleep;
 
-use super::axes::{Fault, Length, Stage};
+use super::axes::{Fault, Length, Refusal, Stage};
 use super::run::{ID, MAIN, REQUEST_TIMEOUT, Run, create_main};
 use crate::matrix::world::{SECOND, TROUBLED_NODE, millis, one_of};
 
@@ -55,6 +55,7 @@ pub(super) async fn inflict(run: &Run, fault: Fault) {
         Fault::Disconnect => on_writes(staged(Injected::close())).await,
         Fault::Silence => on_writes(staged(Injected::silence())).await,
         Fault::LateRequest => on_writes(late).await,
+        Fault::SlowRequest => on_writes(Injected::delay(millis(100..400))).await,
         Fault::Throttle => on_writes(Injected::throttle(SECOND)).await,
         Fault::Freeze => {
             drop(broker.freeze_node(TROUBLED_NODE));
@@ -100,5 +101,29 @@ pub(super) async fn inflict(run: &Run, fault: Fault) {
         }
         Fault::MorePartitions => drop(broker.add_partitions(MAIN, 4)),
         Fault::Fencing => drop(run.start_producer().begin().await),
+    }
+}
+
+/// Refuses producer ids from the start, for the length of the faults.
+pub(super) async fn refuse_ids(run: &Run) {
+    use ResponseError::{
+        BrokerNotAvailable, ClusterAuthorizationFailed, CoordinatorLoadInProgress,
+    };
+    let refuse = async |fault: Injected| {
+        let fault = run.broker.inject(fault.on(ApiKey::InitProducerId));
+        sleep(run.scenario.fault_time()).await;
+        run.broker.remove_fault(fault);
+    };
+    match run.scenario.refusal {
+        Refusal::None => {}
+        Refusal::LateAcl => {
+            run.broker.deny_topic(MAIN);
+            refuse(Injected::error(ClusterAuthorizationFailed)).await;
+            run.broker.allow_topic(MAIN);
+        }
+        Refusal::NoProducerIds => {
+            refuse(Injected::error(one_of([CoordinatorLoadInProgress, BrokerNotAvailable])).node(1))
+                .await
+        }
     }
 }

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use consumer_app::producer::{Outcome, SendErrorKind, TransactionError};
+use consumer_app::producer::{AbortCause, Outcome, SendErrorKind, TransactionError};
 
-use super::axes::{Caller, Fault, Memory};
+use super::axes::{Caller, Ending, Fault, Memory, Refusal};
 use super::run::{CALM, CLOSE_TIMEOUT, History, Logged, RECORDS, Send, TOPIC_LIMIT};
 use crate::matrix::world::SECOND;
 
@@ -53,7 +53,7 @@ impl History {
     /// From its admission to its result, for a record whose receipt was awaited.
     fn wait(&self, send: &Send) -> Option<std::ops::Range<Duration>> {
         let is_awaited = send.transaction.is_none()
-            && (self.scenario.caller != Caller::Forgetful || send.topic == CALM);
+            && (!self.scenario.caller.drops_receipts() || send.topic == CALM);
         Some(
             send.admitted.filter(|_| is_awaited)?.0
                 ..send.result.as_ref().map_or(Duration::MAX, |(at, _)| *at),
@@ -161,10 +161,11 @@ fn bounds_memory(history: &History) -> Option<String> {
 
 fn isolates(history: &History) -> Option<String> {
     let scenario = history.scenario;
-    let is_undisturbed = scenario
-        .faults()
-        .iter()
-        .all(|fault| matches!(fault, Fault::None | Fault::MorePartitions));
+    let is_undisturbed = scenario.refusal != Refusal::LateAcl
+        && scenario
+            .faults()
+            .iter()
+            .all(|fault| matches!(fault, Fault::None | Fault::MorePartitions));
     history.first(|_, send| match send.failure() {
         Some((SendErrorKind::Closed, _)) if history.closed.is_some() => false,
         Some((SendErrorKind::Full, _)) => scenario.memory == Memory::Ample || send.topic == CALM,
@@ -185,6 +186,9 @@ fn isolates(history: &History) -> Option<String> {
 }
 
 fn is_atomic(history: &History) -> Option<String> {
+    if history.has_open_transaction {
+        return Some("a transaction hangs".to_owned());
+    }
     for (number, result) in history.transactions.iter().enumerate() {
         let own = (0..)
             .zip(&history.sends)
@@ -192,6 +196,12 @@ fn is_atomic(history: &History) -> Option<String> {
         let copies = BTreeSet::from_iter(own.map(|(index, _)| history.copies(index).count()));
         let is_wrong = match result {
             Some(Ok(())) => copies.contains(&0),
+            // A close must complete a commit that has begun.
+            Some(Err(TransactionError::Aborted(AbortCause::Requested)))
+                if history.scenario.ending == Ending::CloseDuringCommit =>
+            {
+                true
+            }
             None | Some(Err(TransactionError::Aborted(_))) => copies.contains(&1),
             Some(Err(_)) => copies.len() > 1,
         };

@@ -13,9 +13,7 @@ use test_broker::{ApiKey, TestBroker};
 use tokio::task::spawn_local;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::axes::{
-    Caller, Cluster, Ending, InFlight, Linger, Link, Placement, Scenario, Sizes, Tasks,
-};
+use super::axes::{Caller, Cluster, Ending, InFlight, Linger, Placement, Scenario, Sizes, Tasks};
 use super::faults;
 use crate::matrix::world::{SECOND, millis};
 
@@ -62,6 +60,8 @@ pub(super) struct History {
     /// One for each topic, including deleted ones.
     pub(super) logs: Vec<Vec<Logged>>,
     pub(super) committed_input: i64,
+    /// Whether a transaction still holds back readers, long after its timeout.
+    pub(super) has_open_transaction: bool,
     /// When the last request that a fault can have hit has ended.
     pub(super) calm_since: Duration,
     pub(super) closed: Option<Duration>,
@@ -99,6 +99,7 @@ fn cluster(scenario: Scenario) -> TestBroker {
         .transaction_version(1 + i16::from(scenario.cluster == Cluster::Current));
     if scenario.cluster == Cluster::Old {
         builder = builder
+            .transaction_partition_verification(false)
             .api_versions(ApiKey::Produce, 3..=8)
             .api_versions(ApiKey::Metadata, 0..=9)
             .api_versions(ApiKey::Fetch, 4..=12);
@@ -108,14 +109,7 @@ fn cluster(scenario: Scenario) -> TestBroker {
     broker.produce("in", 0, ["input"; RECORDS / 2]).unwrap();
     broker.move_transaction_coordinator(ID, 1).unwrap();
     broker.move_coordinator("g", 1).unwrap();
-    broker.set_link(test_broker::Link::default().round_trip(
-        SECOND
-            / if scenario.link == Link::Region {
-                10
-            } else {
-                500
-            },
-    ));
+    broker.set_link(test_broker::Link::default().round_trip(scenario.round_trip()));
     broker
 }
 
@@ -196,6 +190,8 @@ impl Run {
                 self.broker.partition_records(topic, partition).ok()?,
             ))
         }) {
+            let offsets = self.broker.offsets(topic, partition).unwrap();
+            history.has_open_transaction |= offsets.last_stable_offset < offsets.log_end_offset;
             for record in records {
                 let send =
                     crate::matrix::traffic::id_of(record.headers().iter().next().unwrap().value());
@@ -277,14 +273,19 @@ impl Run {
         let run = Rc::clone(self);
         let result = async move { run.resolved(index, receipt.await) };
         match caller {
-            Caller::Forgetful => {}
+            _ if caller.drops_receipts() => {}
             Caller::Send => result.await,
             _ => drop(spawn_local(result)),
         }
     }
 
     /// Returns whether the producer can continue.
-    async fn transact(&self, transaction: Transaction, inputs: Vec<Option<i64>>) -> bool {
+    async fn transact(
+        &self,
+        producer: &Producer,
+        transaction: Transaction,
+        inputs: Vec<Option<i64>>,
+    ) -> bool {
         let number = self.history.borrow().transactions.len();
         self.history.borrow_mut().transactions.push(None);
         for input in inputs {
@@ -300,12 +301,27 @@ impl Run {
             2 => transaction.abort().await,
             5 => Ok(()),
             _ => {
-                let result = transaction.commit().await;
+                let close = async {
+                    if self.scenario.ending == Ending::CloseDuringCommit && number == 3 {
+                        self.close_during_commit(producer).await;
+                    }
+                };
+                let (result, ()) = tokio::join!(biased; transaction.commit(), close);
                 self.history.borrow_mut().transactions[number] = Some(result.clone());
                 result
             }
         };
         !matches!(result, Err(TransactionError::Fatal(_)))
+    }
+
+    async fn close_during_commit(&self, producer: &Producer) {
+        if fastrand::bool() {
+            // A commit takes up to five round trips.
+            sleep(self.scenario.round_trip().mul_f64(5.0 * fastrand::f64())).await;
+        }
+        self.history.borrow_mut().closed = Some(self.now());
+        let result = producer.close(200 * SECOND).await;
+        self.history.borrow_mut().flushed = Some((self.now(), result));
     }
 
     async fn copy(&self, producer: &Producer) {
@@ -325,6 +341,7 @@ impl Run {
             transaction.add_inputs(&consumer, &records);
             if !self
                 .transact(
+                    producer,
                     transaction,
                     records.iter().map(|record| Some(record.offset())).collect(),
                 )
@@ -337,22 +354,22 @@ impl Run {
     }
 
     /// Most records meet the start of the faults in quick succession, and the others are spread over their length.
-    async fn task(self: &Rc<Self>, producer: Producer, tasks: usize) {
+    async fn task(self: &Rc<Self>, producer: &Producer, tasks: usize) {
         let (scenario, count) = (self.scenario, RECORDS / tasks);
         match scenario.caller {
-            Caller::PollLoop => self.copy(&producer).await,
+            Caller::PollLoop => self.copy(producer).await,
             Caller::Transactions => {
                 for _ in 0..count / PER_TRANSACTION {
-                    let Some(transaction) = begin(&producer).await else {
+                    let Some(transaction) = begin(producer).await else {
                         return;
                     };
-                    self.transact(transaction, vec![None; PER_TRANSACTION])
+                    self.transact(producer, transaction, vec![None; PER_TRANSACTION])
                         .await;
                 }
             }
             caller => {
                 for sent in 0..count {
-                    self.send(&producer, MAIN, caller).await;
+                    self.send(producer, MAIN, caller).await;
                     sleep(match 3 * sent < 2 * count {
                         true => millis(0..70) * tasks as u32,
                         false => scenario.fault_time() * 3 / count as u32,
@@ -380,7 +397,8 @@ impl Run {
         let tasks = if scenario.tasks == Tasks::One { 1 } else { 16 };
         let report = |result| self.history.borrow_mut().flushed = Some((self.now(), result));
         let faults = async {
-            join_all(scenario.faults().map(|fault| faults::inflict(self, fault))).await;
+            let inflicted = join_all(scenario.faults().map(|fault| faults::inflict(self, fault)));
+            tokio::join!(biased; faults::refuse_ids(self), inflicted);
             self.history.borrow_mut().calm_since = self.now() + REQUEST_TIMEOUT;
         };
         let application = async move {
@@ -393,11 +411,15 @@ impl Run {
             };
             let work = async {
                 tokio::join!(
-                    join_all((0..tasks).map(|_| self.task(producer.clone(), tasks))),
+                    join_all((0..tasks).map(|_| self.task(&producer, tasks))),
                     early_close
                 );
             };
             tokio::select! { biased; () = work => {} () = self.observe(&producer) => {} }
+            if scenario.caller == Caller::SharedHandle {
+                // This flush ends first, and must not take the failures from the final one.
+                spawn_local(producer.flush());
+            }
             match scenario.ending {
                 Ending::Flush => {
                     report(producer.flush().await);
@@ -407,7 +429,7 @@ impl Run {
                         metrics.buffer_total_bytes - metrics.buffer_available_bytes;
                 }
                 Ending::Close => report(producer.close(200 * SECOND).await),
-                Ending::Drop | Ending::CloseDuringFaults => {}
+                Ending::Drop | Ending::CloseDuringFaults | Ending::CloseDuringCommit => {}
             }
         };
         timeout(900 * SECOND, async {
@@ -436,6 +458,7 @@ pub(super) fn run(scenario: Scenario) -> History {
             transactions: Vec::new(),
             logs: Vec::new(),
             committed_input: 0,
+            has_open_transaction: false,
             calm_since: Duration::ZERO,
             closed: None,
             flushed: None,
