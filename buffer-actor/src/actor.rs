@@ -28,7 +28,7 @@ use crate::ids::{PartitionId, TakeId, TicketId};
 use crate::machine::{BufferMachine, NotAssigned};
 use crate::memory::{Claims, Memory};
 use crate::messages::{
-    Abandoned, Assign, AssignmentChanged, Block, Granted, LookUp, LookUpCommitted, MemoryDecision,
+    Abandoned, AssignmentChanged, Block, Granted, LookUp, LookUpCommitted, MemoryDecision,
     MemoryReleased, MetadataStale, Pause, ReadFrom, ReaderGone, Reserve, Take, Withdraw,
 };
 use crate::model::{BufferConfig, Effect, Item, TakeRequest};
@@ -549,16 +549,6 @@ where
 
     fn handle(&mut self, command: Command<M>, ctx: &mut Context<Self>) {
         command.handle_by(self, ctx);
-    }
-}
-
-impl Handler<Assign> for BufferActor {
-    type Result = ();
-
-    fn handle(&mut self, message: Assign, ctx: &mut Context<Self>) {
-        Self::handle(self, ctx, |machine, now, effects| {
-            machine.assign(now, message.0, effects);
-        });
     }
 }
 

@@ -194,7 +194,7 @@ pub struct ReaderGone;
 
 /// Handle, Coordinator -> Buffer, *call*: replaces the assignment, and completes when the new one is in effect. For a
 /// manual assignment, the handle first waits until the coordinator has ended any subscription and released the group's
-/// partitions ([`Commands`](crate::Commands)).
+/// partitions ([`Commands`](crate::Commands)). For a partition that is already assigned, [`Start::Offset`] is a [`Seek`].
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct Assign(pub Vec<(TopicPartition, Start)>);

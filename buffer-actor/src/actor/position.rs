@@ -1,4 +1,4 @@
-//! The buffer's handlers for seeks, and for calls that wait until a partition's position is known.
+//! The buffer's handlers for assignments, seeks, and calls that wait until a partition's position is known.
 
 use std::future::ready;
 
@@ -8,8 +8,8 @@ use tokio::sync::oneshot;
 use super::BufferActor;
 use crate::ids::{FetchEpoch, PartitionId};
 use crate::machine::NotAssigned;
-use crate::messages::{AwaitPosition, NoPosition, Seek, SeekInEpoch, SeekTo};
-use crate::model::CommittedOffset;
+use crate::messages::{Assign, AwaitPosition, NoPosition, Seek, SeekInEpoch, SeekTo};
+use crate::model::{CommittedOffset, Start};
 
 impl BufferActor {
     pub(super) fn position(
@@ -64,6 +64,28 @@ impl Handler<AwaitPosition> for BufferActor {
                 Err(_) => Err(NoPosition::TimedOut(name)),
             }
         })
+    }
+}
+
+impl Handler<Assign> for BufferActor {
+    type Result = ();
+
+    fn handle(&mut self, Assign(wanted): Assign, ctx: &mut Context<Self>) {
+        let seeks = wanted.iter().filter_map(|(name, start)| match *start {
+            Start::Offset(offset) if self.shared.get(name).is_some() => Some(Seek {
+                partition: name.clone(),
+                to: SeekTo::Offset(offset),
+            }),
+            Start::Offset(_) | Start::Committed | Start::Reset => None,
+        });
+        let seeks = Vec::from_iter(seeks);
+        Self::handle(self, ctx, |machine, now, effects| {
+            machine.assign(now, wanted, effects);
+        });
+        for seek in seeks {
+            let sought = Handler::<Seek>::handle(self, seek, ctx);
+            debug_assert!(sought.is_ok(), "a retained partition is assigned");
+        }
     }
 }
 

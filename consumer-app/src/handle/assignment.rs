@@ -38,7 +38,8 @@ impl ConsumerHandle {
         self.assign_from(partitions.map(|partition| (partition, start)).collect())
     }
 
-    /// Like [`assign`](Self::assign), with a start offset for each new partition, which saves the offset lookup.
+    /// Like [`assign`](Self::assign), with a start offset for each partition, which saves the offset lookup. A
+    /// partition that is already assigned moves to its offset as by [`seek`](Self::seek), and keeps its pause state.
     ///
     /// ```
     /// # use consumer_app::TopicPartition;

@@ -55,7 +55,10 @@ impl Fixture {
     async fn assign(&self, partitions: &[i32]) {
         let wanted = partitions
             .iter()
-            .map(|&index| (tp(index), Start::Offset(0)));
+            .map(|&index| match self.shared.get(&tp(index)) {
+                Some(_) => (tp(index), Start::Reset),
+                None => (tp(index), Start::Offset(0)),
+            });
         self.buffer.send(Assign(wanted.collect())).await.unwrap();
     }
 
@@ -172,7 +175,7 @@ fn b151_a_poll_waits_for_the_buffer_before_confirming_a_revocation() {
         let (coordinator, port) = crate::group::GroupPort::new();
         test.reader.join(port.rebalances(consumer.handle()));
         test.reader.seen_changes = test.shared.changes();
-        test.buffer.do_send(Assign(vec![(tp(1), Start::Offset(0))]));
+        test.buffer.do_send(Assign(vec![(tp(1), Start::Reset)]));
         let revoked = Rebalance {
             id: EventId(1),
             event: RebalanceEvent::Checkpoint,

@@ -336,3 +336,36 @@ fn f029_f060_f068_1000_random_calls_match_a_simple_model(sweep: &Sweep) {
         });
     }
 }
+
+#[test]
+fn assign_at_applies_the_offset_of_a_partition_that_is_already_assigned() {
+    run(async {
+        let broker = broker_with(&[500]);
+        let mut consumer = reader_of(&broker, 1, &[("max.poll.records", "10")]).await;
+        for offset in [200, 4, 4, 14, 300, 490, 0] {
+            // The call applies to the next poll even if its future is dropped.
+            drop(consumer.assign_at([(tp(0), offset)]));
+            assert_eq!(
+                read(&mut consumer, 10).await,
+                Vec::from_iter(offset..offset + 10)
+            );
+        }
+        consumer.assign([tp(0)]).await.unwrap();
+        assert_eq!(consumer.position(&tp(0)), Some(10));
+    });
+}
+
+#[test]
+fn assign_at_rewinds_the_next_commit_and_keeps_a_pause() {
+    run(async {
+        let broker = broker_with(&[10, 0]);
+        let mut consumer = reader_of(&broker, 1, &[("group.id", "g")]).await;
+        read(&mut consumer, 10).await;
+        consumer.commit().await.unwrap();
+        consumer.pause([&tp(0)]).await.unwrap();
+        consumer.assign_at([(tp(0), 4), (tp(1), 0)]).await.unwrap();
+        assert_eq!(consumer.paused(), [tp(0)]);
+        consumer.close(Duration::from_secs(5)).await.unwrap();
+        assert_eq!(broker.committed("g", "t", 0).unwrap().offset, 4);
+    });
+}
