@@ -68,7 +68,7 @@ use metadata_actor::messages::WatchTopics;
 
 use self::auto_commit::AutoCommit;
 use self::classic::Classic;
-use self::commits::{Commits, Requester};
+use self::commits::Commits;
 use self::consumer::Consumer;
 use self::context::{Context, Verdict};
 use self::finder::Finder;
@@ -228,7 +228,7 @@ impl CoordinatorMachine {
         effects: &mut Vec<Effect>,
         event: impl FnOnce(&mut Parts<'_>, &mut Context<'_>) -> R,
     ) -> R {
-        if self.member.is_rejoining() && self.commits.called().next().is_some() {
+        if self.member.is_rejoining() && self.commits.has_manual() {
             self.note_alive(now);
         }
         let mut verdict = Verdict::default();
@@ -397,7 +397,7 @@ impl CoordinatorMachine {
     pub(crate) fn timeout(&mut self, now: Instant, effects: &mut Vec<Effect>) {
         if let Some(auto_commit) = &mut self.auto_commit
             && self.closing.is_none()
-            && auto_commit.is_due(now, self.commits.has(Requester::Interval))
+            && auto_commit.is_due(now, self.commits.has_periodic())
         {
             effects.push(Effect::Collect(None));
         }

@@ -101,7 +101,9 @@ impl CoordinatorActor {
     ) {
         let prepared = match partitions {
             Some(partitions) => self.holdings.handed_over(partitions, now),
-            None => self.holdings.processed(&self.machine.called(), now),
+            None => self
+                .holdings
+                .processed(|name| self.machine.has_manual_commit(name), now),
         };
         if partitions.is_none() {
             self.automatic = prepared.settlement;

@@ -4,7 +4,6 @@
 //! only until its [renewal](crate::renewal) is due. It omits none if another client may commit for the consumer: under a manual
 //! assignment, or once the application has the group metadata.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -75,16 +74,17 @@ impl Holdings {
         Ok(self.prepare_changes(changes, |_, _| true, now))
     }
 
-    /// Prepares an automatic commit of all assigned partitions. `called` are those that a call of the application has pending.
+    /// Prepares an automatic commit of all assigned partitions. `has_manual_commit` selects those that a call of the
+    /// application has pending.
     pub(crate) fn processed(
         &mut self,
-        called: &BTreeSet<&TopicPartition>,
+        has_manual_commit: impl Fn(&TopicPartition) -> bool,
         now: Instant,
     ) -> Prepared {
         let mut changes = Changes::processed(&self.shared, now);
         // The machine drops the offsets of these partitions, so only the call's result may settle them.
         for reading in [&mut changes.unsettled, &mut changes.probe] {
-            (reading.stamps).retain(|stamp| !called.contains(stamp.state().name()));
+            (reading.stamps).retain(|stamp| !has_manual_commit(stamp.state().name()));
         }
         let stores_manually = self.stores_manually;
         // The processed offset may be below the position, which a call would send.

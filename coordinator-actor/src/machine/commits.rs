@@ -13,6 +13,7 @@ mod codes;
 mod response;
 mod size;
 mod topics;
+mod waiters;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
@@ -24,7 +25,10 @@ pub(super) use self::response::is_between_generations;
 use self::size::{SizeLimit, Split};
 use self::topics::MissingPartitions;
 pub(super) use self::topics::is_replaced;
+use self::waiters::Waiters;
 use super::context::{Context, Retry};
+#[cfg(test)]
+use super::tests::commit_cost::count_visit;
 use crate::commit::{BoundOffset, BoundOffsets, CommitOutcome};
 use crate::error::GroupError;
 use crate::model::{CallId, Connection, Effect, Identity, Note, Request, RequestId};
@@ -56,7 +60,21 @@ struct InFlight {
 #[derive(Debug, Default)]
 struct Batch {
     offsets: BoundOffsets,
-    waiters: Vec<Waiter>,
+    waiters: Waiters,
+    /// The partitions whose offsets have not been compared with the current metadata yet. `None` stands for all.
+    unchecked: Option<Vec<TopicPartition>>,
+}
+
+impl Batch {
+    /// Removes the offsets of those `partitions` that belong to no pending commit, for example because their commit has
+    /// timed out, so that they are not sent.
+    fn drop_unawaited<'a>(&mut self, partitions: impl IntoIterator<Item = &'a TopicPartition>) {
+        for name in partitions {
+            if self.waiters.waiting_for(name).next().is_none() {
+                self.offsets.remove(name);
+            }
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -120,74 +138,64 @@ impl Commits {
         !self.is_idle()
     }
 
-    /// Whether a commit of this origin, such as the periodic automatic commit, is queued or in flight.
-    pub(super) fn has(&self, requester: Requester) -> bool {
-        let in_flight = self.in_flight.iter().flat_map(|sent| &sent.batch.waiters);
-        let mut waiters = in_flight.chain(&self.queued.waiters);
-        waiters.any(|waiter| waiter.requester == requester)
+    /// The commits in flight, and the queued ones.
+    fn batches(&self) -> impl Iterator<Item = &Batch> {
+        let in_flight = self.in_flight.iter().map(|sent| &sent.batch);
+        in_flight.chain([&self.queued])
+    }
+
+    /// Whether the periodic automatic commit is queued or in flight.
+    pub(super) fn has_periodic(&self) -> bool {
+        self.batches().any(|batch| batch.waiters.has_periodic())
     }
 
     /// Whether an offset of this partition is queued or in flight.
     pub(super) fn is_pending(&self, name: &TopicPartition) -> bool {
-        let sent = self.in_flight.as_ref().map(|sent| &sent.batch.offsets);
-        self.queued.offsets.contains_key(name) || sent.is_some_and(|sent| sent.contains_key(name))
+        self.batches().any(|batch| batch.offsets.contains_key(name))
     }
 
-    /// Whether a manual commit that is queued or in flight includes one of these partitions.
-    pub(super) fn concerns(&self, partitions: &[TopicPartition]) -> bool {
-        let partitions: BTreeSet<_> = partitions.iter().collect();
-        self.called().any(|name| partitions.contains(name))
+    /// Whether a manual commit that is queued or in flight includes any partition.
+    pub(super) fn has_manual(&self) -> bool {
+        self.batches().any(|batch| batch.waiters.has_manual())
     }
 
-    /// The partitions whose offsets are pending in manual commits, whether queued or in flight.
-    pub(super) fn called(&self) -> impl Iterator<Item = &TopicPartition> {
-        let in_flight = self.in_flight.iter().flat_map(|sent| &sent.batch.waiters);
-        let waiters = in_flight.chain(&self.queued.waiters);
-        waiters
-            .filter(|waiter| waiter.requester.is_call())
-            .flat_map(|waiter| &waiter.partitions)
+    /// Whether a manual commit that is queued or in flight includes this partition.
+    pub(super) fn has_manual_for(&self, name: &TopicPartition) -> bool {
+        self.batches()
+            .any(|batch| batch.waiters.has_manual_for(name))
     }
 
     /// Queues a commit, which times out at `deadline`.
-    pub(super) fn insert(
+    ///
+    /// The commit also waits for earlier, unfinished commits of the `revoked` partitions. It can no longer include
+    /// those, but the application takes its success to mean that all delivered records are committed.
+    pub(super) fn insert<'a>(
         &mut self,
         requester: Requester,
         mut offsets: BoundOffsets,
+        revoked: impl IntoIterator<Item = &'a TopicPartition>,
         deadline: Instant,
     ) {
-        if requester == Requester::Interval {
+        if requester == Requester::Interval && self.has_manual() {
             // A periodic automatic commit skips partitions that have a pending manual commit, because merging the two
             // would replace the offset and metadata that the application chose.
-            for name in self.called() {
-                offsets.remove(name);
-            }
+            offsets.retain(|name, _| !self.has_manual_for(name));
         }
+        let revoked = revoked.into_iter().filter(|name| self.is_pending(name));
+        let partitions = offsets.keys().cloned().chain(revoked.cloned()).collect();
         self.queued.waiters.push(Waiter {
             requester,
-            partitions: offsets.keys().cloned().collect(),
+            partitions,
             deadline,
             outcome: CommitOutcome::default(),
         });
+        if let Some(unchecked) = &mut self.queued.unchecked {
+            unchecked.extend(offsets.keys().cloned());
+        }
         if self.queued.offsets.is_empty() {
             self.queued.offsets = offsets;
         } else {
             self.queued.offsets.extend(offsets);
-        }
-    }
-
-    /// Makes the newest commit also wait for earlier, unfinished commits of these revoked partitions. The newest commit
-    /// can no longer include those partitions, but the application takes its success to mean that all delivered records
-    /// are committed.
-    pub(super) fn also_await<'a>(&mut self, partitions: impl Iterator<Item = &'a TopicPartition>) {
-        let Batch { offsets, waiters } = &mut self.queued;
-        let sent = self.in_flight.as_ref().map(|sent| &sent.batch.offsets);
-        let is_pending = |name: &&_| {
-            offsets.contains_key(*name) || sent.is_some_and(|sent| sent.contains_key(*name))
-        };
-        if let Some(newest) = waiters.last_mut() {
-            newest
-                .partitions
-                .extend(partitions.filter(is_pending).cloned());
         }
     }
 
@@ -204,14 +212,16 @@ impl Commits {
         if self.in_flight.is_some() || self.queued.waiters.is_empty() {
             return;
         }
+        let unchecked = self.queued.unchecked.replace(Vec::new());
         self.fail_queued(
+            unchecked,
             |name, offset| topics::obsolete(name, offset.topic_id, context),
             ended,
         );
         if self.queued.offsets.is_empty() {
             // No offsets are left to send, so the queued commits, which are all empty, finish without an OffsetCommit
             // request.
-            ended.extend(self.queued.waiters.drain(..).map(Waiter::end));
+            ended.extend(self.queued.waiters.drain().map(Waiter::end));
             return;
         }
         let identity = match identity {
@@ -247,7 +257,7 @@ impl Commits {
 
     /// Fails all queued commits.
     pub(super) fn fail_all(&mut self, error: &GroupError, ended: &mut Vec<Ended>) {
-        let waiters = std::mem::take(&mut self.queued).waiters.into_iter();
+        let waiters = std::mem::take(&mut self.queued).waiters.drain();
         ended.extend(waiters.map(|waiter| waiter.abort(error.clone())));
     }
 
@@ -274,15 +284,15 @@ impl Commits {
         };
         let partitions: BTreeSet<_> = partitions.iter().collect();
         self.cancel_in_flight(|name, _| partitions.contains(name).then(|| error.clone()));
-        let is_affected = |waiter: &mut Waiter| {
-            waiter
-                .partitions
-                .iter()
-                .any(|name| partitions.contains(name))
-        };
-        let affected = self.queued.waiters.extract_if(.., is_affected);
-        ended.extend(affected.map(|waiter| waiter.abort(error.clone())));
-        self.drop_unawaited_offsets();
+        let affected = partitions
+            .iter()
+            .flat_map(|name| self.queued.waiters.waiting_for(name));
+        for key in BTreeSet::from_iter(affected) {
+            if let Some(waiter) = self.queued.waiters.remove(key) {
+                self.queued.drop_unawaited(&waiter.partitions);
+                ended.push(waiter.abort(error.clone()));
+            }
+        }
     }
 
     /// Fails the pending offsets that have no topic id and whose topic was deleted or recreated between the metadata
@@ -298,7 +308,8 @@ impl Commits {
             None => topics::deleted_since(name, before, context),
         };
         self.cancel_in_flight(error);
-        self.fail_queued(error, ended);
+        self.fail_queued(None, error, ended);
+        self.queued.unchecked = None;
     }
 
     /// Fails the queued offsets of partitions that were lost with their deleted topic. A position that was kept under
@@ -309,18 +320,14 @@ impl Commits {
         ended: &mut Vec<Ended>,
         context: &Context<'_>,
     ) {
-        if partitions.is_empty() {
-            return;
-        }
         let error = |name: &TopicPartition, _: &BoundOffset| {
-            partitions
-                .contains(name)
-                .then(|| GroupError::TopicRecreated {
-                    group: context.group(),
-                    partition: name.clone(),
-                })
+            Some(GroupError::TopicRecreated {
+                group: context.group(),
+                partition: name.clone(),
+            })
         };
-        self.fail_queued(error, ended);
+        let partitions = partitions.iter().copied().cloned().collect();
+        self.fail_queued(Some(partitions), error, ended);
     }
 
     /// Marks offsets of the OffsetCommit request in flight so that they are not retried if the request fails. The
@@ -337,33 +344,49 @@ impl Commits {
         }
     }
 
-    /// Fails each queued offset for which the function `error` returns an error. The commits that contain those offsets
-    /// continue with their other partitions.
+    /// Fails each queued offset for which the function `error` returns an error, `among` some partitions or else all.
+    /// The commits that contain those offsets continue with their other partitions.
     fn fail_queued(
         &mut self,
+        among: Option<Vec<TopicPartition>>,
         error: impl Fn(&TopicPartition, &BoundOffset) -> Option<GroupError>,
         ended: &mut Vec<Ended>,
     ) {
-        let offsets = self.queued.offsets.iter();
-        let errors: BTreeMap<_, _> = offsets
-            .filter_map(|(name, offset)| Some((name.clone(), error(name, offset)?)))
-            .collect();
-        if errors.is_empty() {
-            return;
+        let Batch {
+            offsets, waiters, ..
+        } = &mut self.queued;
+        let failure = |(name, offset): (&TopicPartition, &BoundOffset)| {
+            count_visit();
+            error(name, offset).map(|error| (name.clone(), error))
+        };
+        let errors: BTreeMap<_, _> = match among {
+            Some(names) => names
+                .iter()
+                .filter_map(|name| failure(offsets.get_key_value(name)?))
+                .collect(),
+            None => offsets.iter().filter_map(failure).collect(),
+        };
+        let mut affected = BTreeSet::new();
+        for name in errors.keys() {
+            offsets.remove(name);
+            affected.extend(waiters.waiting_for(name));
         }
-        self.queued
-            .offsets
-            .retain(|name, _| !errors.contains_key(name));
-        let is_over = |waiter: &mut Waiter| {
+        for key in affected {
+            let Some(mut waiter) = waiters.remove(key) else {
+                continue;
+            };
             let failed = waiter
                 .partitions
                 .iter()
                 .filter_map(|name| Some((name.clone(), errors.get(name)?.clone())));
             waiter.outcome.failed.extend(failed);
             waiter.partitions.retain(|name| !errors.contains_key(name));
-            waiter.partitions.is_empty() && !waiter.outcome.failed.is_empty()
-        };
-        ended.extend(self.queued.waiters.extract_if(.., is_over).map(Waiter::end));
+            if waiter.partitions.is_empty() {
+                ended.push(waiter.end());
+            } else {
+                waiters.insert(key, waiter);
+            }
+        }
     }
 
     /// Fails the commits whose deadline has passed with `TimedOut`. `last` is the latest request failure, which the
@@ -374,24 +397,26 @@ impl Commits {
         ended: &mut Vec<Ended>,
         context: &Context<'_>,
     ) {
-        let queued = self.queued.waiters.len();
-        let in_flight = self.in_flight.as_mut().map(|sent| &mut sent.batch.waiters);
-        for waiters in in_flight.into_iter().chain([&mut self.queued.waiters]) {
-            for waiter in waiters.extract_if(.., |waiter| waiter.deadline <= context.now) {
-                let group = context.group();
-                let last = last.cloned();
-                ended.push(waiter.abort(GroupError::TimedOut { group, last }));
-            }
+        let error = || GroupError::TimedOut {
+            group: context.group(),
+            last: last.cloned(),
+        };
+        while let Some(sent) = &mut self.in_flight
+            && let Some(waiter) = sent.batch.waiters.pop_expired(context.now)
+        {
+            ended.push(waiter.abort(error()));
         }
-        if self.queued.waiters.len() < queued {
-            self.drop_unawaited_offsets();
+        while let Some(waiter) = self.queued.waiters.pop_expired(context.now) {
+            self.queued.drop_unawaited(&waiter.partitions);
+            ended.push(waiter.abort(error()));
         }
     }
 
     pub(super) fn due(&self, now: Instant) -> Option<Instant> {
-        let in_flight = self.in_flight.iter().flat_map(|sent| &sent.batch.waiters);
-        let waiters = in_flight.chain(&self.queued.waiters);
-        let deadline = waiters.map(|waiter| waiter.deadline).min()?;
+        let deadlines = self
+            .batches()
+            .filter_map(|batch| batch.waiters.next_deadline());
+        let deadline = deadlines.min()?;
         let waits = self.in_flight.is_none() && !self.queued.waiters.is_empty();
         let retry = waits.then(|| self.retry.at(now)).flatten();
         Some(retry.map_or(deadline, |at| at.min(deadline)))
@@ -405,14 +430,6 @@ impl Commits {
     pub(super) fn awaits(&self, id: RequestId) -> bool {
         self.in_flight.as_ref().is_some_and(|sent| sent.id == id)
     }
-
-    /// Removes from the queue the offsets that belong to no pending commit, for example because their commit has timed
-    /// out, so that they are not sent.
-    fn drop_unawaited_offsets(&mut self) {
-        let waiters = self.queued.waiters.iter();
-        let wanted: BTreeSet<_> = waiters.flat_map(|waiter| &waiter.partitions).collect();
-        self.queued.offsets.retain(|name, _| wanted.contains(name));
-    }
 }
 
 /// Returns a finished manual commit's outcome to the application. For an automatic commit, which has no caller, it only
@@ -424,3 +441,7 @@ pub(super) fn report_outcome(Ended { requester, outcome }: Ended, context: &mut 
         context.log(Note::AutoCommitFailed(error));
     }
 }
+
+/// Tests count the visits of pending commits and offsets, to check that a commit costs the same however many wait.
+#[cfg(not(test))]
+const fn count_visit() {}

@@ -1,6 +1,5 @@
 //! The machine's inputs that commit, renew and fetch offsets.
 
-use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use buffer_actor::{FetchEpoch, PartitionId};
@@ -32,9 +31,9 @@ impl CoordinatorMachine {
                 .unwrap_or(Duration::MAX)
                 .min(self.config.api_timeout);
         self.write_back.cancel(offsets.keys());
+        let revoked = self.member.ownership().draining();
         self.commits
-            .insert(Requester::Call(call), offsets, deadline);
-        self.commits.also_await(self.member.ownership().draining());
+            .insert(Requester::Call(call), offsets, revoked, deadline);
         self.handle(now, effects, |_, _| ());
     }
 
@@ -54,25 +53,27 @@ impl CoordinatorMachine {
                 let until = self.member.ownership().deadline().unwrap_or(now);
                 let deadline = closing.map_or(until, |closing| closing.until.min(until));
                 self.write_back.hurry(now, deadline);
-                self.commits.insert(Requester::Handover, offsets, deadline);
+                self.commits
+                    .insert(Requester::Handover, offsets, [], deadline);
             }
             (None, Some(closing)) => {
                 closing.collects = false;
                 self.write_back.hurry(now, closing.until);
                 self.commits
-                    .insert(Requester::Close, offsets, closing.until);
+                    .insert(Requester::Close, offsets, [], closing.until);
             }
             (None, None) => {
                 let deadline = now + self.config.api_timeout;
-                self.commits.insert(Requester::Interval, offsets, deadline);
+                self.commits
+                    .insert(Requester::Interval, offsets, [], deadline);
             }
         }
         self.handle(now, effects, |_, _| ());
     }
 
-    /// The partitions that a periodic automatic commit skips, because a commit of the application has them pending.
-    pub(crate) fn called(&self) -> BTreeSet<&TopicPartition> {
-        self.commits.called().collect()
+    /// Whether a commit of the application has this partition pending, so that a periodic automatic commit skips it.
+    pub(crate) fn has_manual_commit(&self, name: &TopicPartition) -> bool {
+        self.commits.has_manual_for(name)
     }
 
     /// Queues the renewals that need a lookup. The `commit` of this `call`, or else `collected`, must follow.

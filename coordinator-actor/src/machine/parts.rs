@@ -196,7 +196,11 @@ impl Parts<'_> {
     /// Completes the pending revocations that were waiting only for commits that have now ended. Returns whether any
     /// revocation was completed.
     fn release(&mut self, context: &mut Context<'_>) -> bool {
-        let is_committing = |partitions: &_| self.commits.concerns(partitions);
+        let is_committing = |partitions: &[_]| {
+            partitions
+                .iter()
+                .any(|name| self.commits.has_manual_for(name))
+        };
         self.member.ownership_mut().release(is_committing, context)
     }
 

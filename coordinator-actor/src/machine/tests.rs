@@ -2,6 +2,7 @@
 
 mod classic;
 mod close;
+pub(super) mod commit_cost;
 mod commit_isolation;
 mod commits;
 mod committed;

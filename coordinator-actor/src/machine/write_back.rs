@@ -31,7 +31,7 @@ pub(super) struct WriteBack {
     /// The end of the attempt in progress, if any.
     deadline: Option<Instant>,
     /// The calls that wait for the attempt, because the process may end as soon as they return.
-    callers: Vec<CallId>,
+    callers: BTreeSet<CallId>,
     held: Vec<Ended>,
     is_failing: bool,
 }

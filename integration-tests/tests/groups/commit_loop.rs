@@ -1,14 +1,15 @@
-//! A loop with manual commits (poll, process, commit; no listener) while a second member joins and leaves.
+//! Loops with manual commits: after each poll while a second member joins and leaves, and after each record.
 
 use std::cell::{Cell, RefCell};
 use std::collections::HashSet;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use consumer_app::{ConsumerConfig, TopicPartition};
 use integration_tests::kafka::{Partitioning, ProduceSpec};
 use tokio::time::{sleep, timeout};
 
-use super::member::{LIMIT, builder};
+use super::member::{CommitOnRevoke, LIMIT, builder};
 use super::shared::{COOPERATIVE, KAFKA, RANGE, Settings, classic, consumer, rng};
 
 const TOPIC: &str = "commit-loop";
@@ -76,4 +77,37 @@ async fn join_and_leave(group: &str, settings: Settings<'_>) -> Result<()> {
         .with_context(|| format!("{group}: only {count} of {RECORDS} records were delivered"))??;
     println!("{group}: {JOINS} joins and leaves, {count} records, each once");
     Ok(())
+}
+
+#[tokio::test]
+async fn a_member_that_commits_each_record_of_a_backlog_stays_in_its_group() -> Result<()> {
+    const NAME: &str = "commit-each";
+    const COUNT: i64 = 100_000;
+    KAFKA.create_topic(NAME, 1, 1, &[])?;
+    KAFKA.produce(ProduceSpec::new(NAME, COUNT as u64))?;
+    let listener = CommitOnRevoke::default();
+    let mut consumer = builder(&KAFKA, NAME, &[("session.timeout.ms", "6000")])
+        .config(&ConsumerConfig::librdkafka())
+        .rebalance_listener(listener.clone())
+        .build()
+        .await?;
+    consumer.subscribe([NAME]).await?;
+    let read = async {
+        let (mut next, mut last) = (0, None);
+        while next < COUNT {
+            for record in &consumer.poll(WORK).await? {
+                ensure!(record.offset() == next, "{record:?} is not offset {next}");
+                next += 1;
+                last = Some(consumer.commit_record(&record));
+            }
+        }
+        Ok(last.context("no record was delivered")?.await?)
+    };
+    timeout(2 * LIMIT, read).await??;
+    ensure!(consumer.poll(WORK).await?.is_empty());
+    let partition = TopicPartition::new(NAME, 0);
+    let committed = consumer.committed([&partition]).await?;
+    ensure!(committed[&partition].as_ref().map(|next| next.offset) == Some(COUNT));
+    consumer.close(LIMIT).await?;
+    listener.check()
 }

@@ -170,7 +170,7 @@ impl Commits {
         } else {
             self.retry.succeeded();
         }
-        for mut waiter in sent.batch.waiters {
+        for mut waiter in sent.batch.waiters.drain() {
             waiter.apply(&fates);
             if waiter.partitions.is_empty() {
                 ended.push(waiter.end());
@@ -178,7 +178,7 @@ impl Commits {
                 self.queued.waiters.push(waiter);
             }
         }
-        self.drop_unawaited_offsets();
+        self.queued.drop_unawaited(fates.keys());
         // A commit from outside the group shows nothing about a join that has begun since.
         if (epoch_moved || !is_member) && is_about_the_member(worst) {
             ErrorCode::NONE

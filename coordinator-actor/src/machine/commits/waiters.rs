@@ -1,0 +1,109 @@
+//! The commits that wait for a result. An application that commits each record can have thousands, so they are indexed
+//! by deadline and by partition, and no input visits those that it leaves unchanged.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Instant;
+
+use kafka_types::TopicPartition;
+
+use super::{Requester, Waiter, count_visit};
+
+/// Identifies a commit within one [`Waiters`]. Later commits have greater keys.
+pub(super) type Key = u64;
+
+type ByPartition = BTreeSet<(TopicPartition, Key)>;
+
+#[derive(Debug, Default)]
+pub(super) struct Waiters {
+    all: BTreeMap<Key, Waiter>,
+    deadlines: BTreeSet<(Instant, Key)>,
+    manual: ByPartition,
+    automatic: ByPartition,
+    /// The number of periodic automatic commits.
+    periodic: usize,
+}
+
+impl Waiters {
+    pub(super) fn is_empty(&self) -> bool {
+        self.all.is_empty()
+    }
+
+    pub(super) const fn has_periodic(&self) -> bool {
+        self.periodic > 0
+    }
+
+    /// Whether a manual commit waits for any partition.
+    pub(super) fn has_manual(&self) -> bool {
+        !self.manual.is_empty()
+    }
+
+    /// Whether a manual commit waits for this partition.
+    pub(super) fn has_manual_for(&self, name: &TopicPartition) -> bool {
+        keys_of(&self.manual, name).next().is_some()
+    }
+
+    /// The commits that wait for this partition.
+    pub(super) fn waiting_for(&self, name: &TopicPartition) -> impl Iterator<Item = Key> {
+        keys_of(&self.manual, name).chain(keys_of(&self.automatic, name))
+    }
+
+    pub(super) fn next_deadline(&self) -> Option<Instant> {
+        self.deadlines.first().map(|&(at, _)| at)
+    }
+
+    pub(super) fn push(&mut self, waiter: Waiter) {
+        let key = self.all.last_key_value().map_or(0, |(last, _)| last + 1);
+        self.insert(key, waiter);
+    }
+
+    /// Adds a commit under a key that is not in use, such as the one that it had before its removal.
+    pub(super) fn insert(&mut self, key: Key, waiter: Waiter) {
+        count_visit();
+        let entries = waiter.partitions.iter().map(|name| (name.clone(), key));
+        match self.index_of(waiter.requester) {
+            // The partitions are sorted, so building a set of them takes only linear time.
+            index if index.is_empty() => *index = entries.collect(),
+            index => index.extend(entries),
+        }
+        self.deadlines.insert((waiter.deadline, key));
+        self.periodic += usize::from(waiter.requester == Requester::Interval);
+        self.all.insert(key, waiter);
+    }
+
+    pub(super) fn remove(&mut self, key: Key) -> Option<Waiter> {
+        count_visit();
+        let waiter = self.all.remove(&key)?;
+        for name in &waiter.partitions {
+            self.index_of(waiter.requester).remove(&(name.clone(), key));
+        }
+        self.deadlines.remove(&(waiter.deadline, key));
+        self.periodic -= usize::from(waiter.requester == Requester::Interval);
+        Some(waiter)
+    }
+
+    pub(super) fn pop_expired(&mut self, now: Instant) -> Option<Waiter> {
+        let &(_, key) = self.deadlines.first().filter(|(at, _)| *at <= now)?;
+        self.remove(key)
+    }
+
+    /// Removes all commits, the oldest first.
+    pub(super) fn drain(&mut self) -> impl Iterator<Item = Waiter> + use<> {
+        std::mem::take(self)
+            .all
+            .into_values()
+            .inspect(|_| count_visit())
+    }
+
+    const fn index_of(&mut self, requester: Requester) -> &mut ByPartition {
+        if requester.is_call() {
+            &mut self.manual
+        } else {
+            &mut self.automatic
+        }
+    }
+}
+
+fn keys_of(index: &ByPartition, name: &TopicPartition) -> impl Iterator<Item = Key> {
+    let entries = index.range((name.clone(), Key::MIN)..=(name.clone(), Key::MAX));
+    entries.map(|&(_, key)| key).inspect(|_| count_visit())
+}
