@@ -193,6 +193,11 @@ impl Holdings {
             .insert(call, self.released.values().cloned().collect());
     }
 
+    /// Forgets a commit whose result no caller awaits.
+    pub(crate) fn forget_commit(&mut self, call: CallId) {
+        self.accounts.remove(&call);
+    }
+
     /// Records the end of a commit. Returns the result for the application, and the revoked partitions whose delivered
     /// records are still uncommitted. That list is computed only now, because an earlier commit that was in flight when
     /// this one began may have committed those records.

@@ -16,7 +16,7 @@
 //!
 //! An [`Effect`] is a request to send, a message for another actor, a rebalance event, a query of the application's
 //! progress, the result of a call, or a failure to report. Each `commit` and `fetch_committed` gets one result, within
-//! `default.api.timeout.ms`.
+//! `default.api.timeout.ms`, unless `prune_commits` has returned the call.
 //!
 //! # The caller must
 //!

@@ -74,6 +74,15 @@ impl CoordinatorActor {
             Ok(commit) => commit,
             Err(error) => return reply.send(CommitOutcome::default().abort([], error)),
         };
+        let is_abandoned = |call| {
+            self.commits
+                .get(&call)
+                .is_some_and(|call| !call.reply.is_awaited())
+        };
+        for call in self.machine.prune_commits(is_abandoned) {
+            self.commits.remove(&call);
+            self.holdings.forget_commit(call);
+        }
         let call = self.next_call();
         self.commits.insert(
             call,

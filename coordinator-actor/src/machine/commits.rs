@@ -6,8 +6,8 @@
 //! not fit within the request size limit go into the following requests.
 //!
 //! The inputs are `insert`, `handle_response`, `cancel_partitions` and `drop_deleted`. The effects are OffsetCommit
-//! requests, acknowledged offsets, metadata refreshes, and one [`Ended`] per commit. The caller must call `expire` and
-//! `act` after each input and at the time that `due` returns.
+//! requests, acknowledged offsets, metadata refreshes, and one [`Ended`] per commit that `prune` has not removed. The
+//! caller must call `expire` and `act` after each input and at the time that `due` returns.
 
 mod codes;
 mod response;
@@ -197,6 +197,11 @@ impl Commits {
         } else {
             self.queued.offsets.extend(offsets);
         }
+    }
+
+    /// See [`Waiters::prune`]. Only the queued commits can grow in number.
+    pub(super) fn prune(&mut self, is_abandoned: impl Fn(CallId) -> bool) -> Vec<CallId> {
+        self.queued.waiters.prune(is_abandoned)
     }
 
     /// Sends the queued offsets in an OffsetCommit request, unless a request is in flight or a backoff is running.

@@ -37,6 +37,12 @@ impl CoordinatorMachine {
         self.handle(now, effects, |_, _| ());
     }
 
+    /// Forgets commits that no caller awaits and that a later one supersedes, so that they do not fill the memory while the
+    /// coordinator is unavailable. The returned calls get no [`Effect::Committed`].
+    pub(crate) fn prune_commits(&mut self, is_abandoned: impl Fn(CallId) -> bool) -> Vec<CallId> {
+        self.commits.prune(is_abandoned)
+    }
+
     /// Queues an automatic commit of `offsets`, which the shell has read in response to an [`Effect::Collect`].
     /// `partitions` lists the partitions being revoked if the commit precedes a revocation, and is `None` for the
     /// periodic commit and the commit on close.

@@ -7,6 +7,10 @@ use std::time::Instant;
 use kafka_types::TopicPartition;
 
 use super::{Requester, Waiter, count_visit};
+use crate::model::CallId;
+
+/// Fewer commits than this are not worth a search for superseded ones.
+const MIN_PRUNED: usize = 64;
 
 /// Identifies a commit within one [`Waiters`]. Later commits have greater keys.
 pub(super) type Key = u64;
@@ -21,6 +25,8 @@ pub(super) struct Waiters {
     automatic: ByPartition,
     /// The number of periodic automatic commits.
     periodic: usize,
+    /// The number of commits that the last [`prune`](Self::prune) has kept.
+    kept: usize,
 }
 
 impl Waiters {
@@ -84,6 +90,31 @@ impl Waiters {
     pub(super) fn pop_expired(&mut self, now: Instant) -> Option<Waiter> {
         let &(_, key) = self.deadlines.first().filter(|(at, _)| *at <= now)?;
         self.remove(key)
+    }
+
+    /// Removes and returns the abandoned calls that are superseded: another call retries the same partitions for at
+    /// least as long. The search runs only when the commits have doubled, so its cost per commit is constant.
+    pub(super) fn prune(&mut self, is_abandoned: impl Fn(CallId) -> bool) -> Vec<CallId> {
+        if self.all.len() < MIN_PRUNED.max(2 * self.kept) {
+            return Vec::new();
+        }
+        let (mut retried, mut keys, mut calls) = (BTreeSet::new(), Vec::new(), Vec::new());
+        for &(_, key) in self.deadlines.iter().rev() {
+            count_visit();
+            if let Some(waiter) = self.all.get(&key)
+                && let Requester::Call(call) = waiter.requester
+                && !retried.insert(&waiter.partitions)
+                && is_abandoned(call)
+            {
+                keys.push(key);
+                calls.push(call);
+            }
+        }
+        for key in keys {
+            self.remove(key);
+        }
+        self.kept = self.all.len();
+        calls
     }
 
     /// Removes all commits, the oldest first.
