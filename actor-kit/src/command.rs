@@ -56,6 +56,8 @@ struct Inner {
     /// The number of commands submitted; `done` is the number completed.
     begun: AtomicU64,
     done: AtomicU64,
+    /// The number of calls of [`Commands::allow_bypass`].
+    bypasses: AtomicU64,
     queue: Mutex<Queue>,
     ended: Notify,
 }
@@ -94,6 +96,13 @@ impl Commands {
     /// Whether every submitted command has completed.
     pub fn is_idle(&self) -> bool {
         self.0.done.load(Ordering::Acquire) >= self.0.begun.load(Ordering::Acquire)
+    }
+
+    /// Counts a message that needs no ordering, and returns whether it may go straight to its actor's mailbox. One in
+    /// 1,024 must be a command, so that a sender that waits for [`done`](Self::done) cannot fill that mailbox without limit.
+    #[doc(hidden)]
+    pub fn allow_bypass(&self) -> bool {
+        self.0.bypasses.fetch_add(1, Ordering::Relaxed) % BURST != BURST - 1
     }
 
     /// Waits until all commands submitted before this call have been handled. The wait depends only on the actors'

@@ -237,7 +237,7 @@ impl ConsumerHandle {
     }
 
     /// Sends a commit that takes effect after all earlier calls. If none is pending, the offsets are already known, so
-    /// the commit is not a [`Command`](buffer_actor::Command) and no poll waits for it.
+    /// the commit is usually not a [`Command`](buffer_actor::Command), and no poll waits for it.
     pub(crate) fn send_commit(
         &self,
         offsets: Option<BoundOffsets>,
@@ -253,7 +253,7 @@ impl ConsumerHandle {
         };
         let commit = CommitBound::new(offsets, timeout, reply);
         let sent = self.coordinator().map(|coordinator| {
-            if is_idle {
+            if is_idle && shared.commands().allow_bypass() {
                 coordinator.do_send(commit);
             } else {
                 drop(self.command(coordinator, commit));

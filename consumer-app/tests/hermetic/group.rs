@@ -25,4 +25,5 @@ mod static_restarts;
 mod store;
 mod subscription;
 pub(crate) mod support;
+mod unawaited_commits;
 mod unchanged;
