@@ -158,10 +158,11 @@ impl CoordinatorActor {
         self.holdings.reset_safely();
     }
 
-    /// Makes commits carry only offsets that were consumed or stored.
+    /// Makes commits carry only offsets that were consumed or stored, and fail promptly for an unknown topic.
     #[doc(hidden)]
     pub fn commit_like_librdkafka(&mut self) {
         self.shared.commit_like_librdkafka();
+        self.machine.commit_like_librdkafka();
         self.holdings.commit_like_librdkafka();
     }
 

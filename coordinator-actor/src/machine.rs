@@ -206,6 +206,10 @@ impl CoordinatorMachine {
         self.config.has_listener = true;
     }
 
+    pub(crate) const fn commit_like_librdkafka(&mut self) {
+        self.commits.is_like_librdkafka = true;
+    }
+
     pub(crate) fn reset_safely(&mut self) {
         self.committed.safe_reset = Some(safe_reset::SafeReset::default());
     }

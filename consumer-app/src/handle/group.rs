@@ -210,7 +210,8 @@ impl ConsumerHandle {
     ///
     /// # Errors
     /// As [`commit`](Self::commit); [`Error::NegativeOffset`]; [`GroupError::NotAssigned`] for a released partition;
-    /// [`GroupError::TopicRecreated`] for an offset of a deleted topic.
+    /// [`GroupError::TopicRecreated`] for an offset of a deleted topic; [`GroupError::OffsetRefused`] for a partition that
+    /// does not exist.
     pub fn commit_offsets<I, O>(
         &self,
         offsets: I,

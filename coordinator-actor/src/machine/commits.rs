@@ -40,6 +40,8 @@ pub(super) struct Commits {
     retry: Retry,
     size: SizeLimit,
     missing: MissingPartitions,
+    /// Whether the commit of a topic that the consumer has never seen fails as promptly as that of a deleted topic.
+    pub(super) is_like_librdkafka: bool,
 }
 
 #[derive(Debug)]
@@ -83,6 +85,8 @@ struct Waiter {
     /// The partitions of this commit that have no final result yet: their offsets are queued, in flight or waiting for
     /// a retry.
     partitions: Vec<TopicPartition>,
+    /// The pending partitions that the last response rejected as unknown, each with its error.
+    unknown: BTreeMap<TopicPartition, GroupError>,
     deadline: Instant,
     outcome: CommitOutcome,
 }
@@ -93,6 +97,21 @@ impl Waiter {
             requester: self.requester,
             outcome: self.outcome,
         }
+    }
+
+    /// Ends the commit at its deadline. If it waits only for unknown partitions, the coordinator is not the cause, so
+    /// those partitions fail with their own errors instead of `timeout`.
+    fn expire(mut self, timeout: GroupError) -> Ended {
+        if self.unknown.is_empty()
+            || self
+                .partitions
+                .iter()
+                .any(|name| !self.unknown.contains_key(name))
+        {
+            return self.abort(timeout);
+        }
+        self.outcome.failed.append(&mut self.unknown);
+        self.end()
     }
 
     fn abort(self, error: GroupError) -> Ended {
@@ -186,6 +205,7 @@ impl Commits {
         self.queued.waiters.push(Waiter {
             requester,
             partitions,
+            unknown: BTreeMap::new(),
             deadline,
             outcome: CommitOutcome::default(),
         });
@@ -394,8 +414,8 @@ impl Commits {
         }
     }
 
-    /// Fails the commits whose deadline has passed with `TimedOut`. `last` is the latest request failure, which the
-    /// error names as its cause.
+    /// Fails the commits whose deadline has passed. `last` is the latest request failure, which a `TimedOut` error
+    /// names as its cause.
     pub(super) fn expire(
         &mut self,
         last: Option<&WireError>,
@@ -409,11 +429,11 @@ impl Commits {
         while let Some(sent) = &mut self.in_flight
             && let Some(waiter) = sent.batch.waiters.pop_expired(context.now)
         {
-            ended.push(waiter.abort(error()));
+            ended.push(waiter.expire(error()));
         }
         while let Some(waiter) = self.queued.waiters.pop_expired(context.now) {
             self.queued.drop_unawaited(&waiter.partitions);
-            ended.push(waiter.abort(error()));
+            ended.push(waiter.expire(error()));
         }
     }
 

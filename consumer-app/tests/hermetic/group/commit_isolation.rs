@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use consumer_app::{Consumer, GroupError, OffsetAndMetadata};
+use consumer_app::{Consumer, ConsumerConfig, ErrorCode, GroupError, OffsetAndMetadata};
 use test_broker::{ApiKey, Fault, GroupState, ProducerRecord, ResponseError, TestBroker};
 use tokio::time::{Instant, timeout};
 
@@ -10,7 +10,7 @@ use super::support::{
     Listener, Protocol, committed, each, group_error, joined, manual, member_id, owns,
     request_count,
 };
-use crate::support::{broker, partitions, produce, read, run};
+use crate::support::{broker, partitions, produce, read, run, tp};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -86,6 +86,39 @@ fn a_loop_that_awaits_its_commits_continues_after_a_topic_is_deleted() {
                 assert_eq!(committed(&broker, 0), Some(offset));
             }
             assert!(began.elapsed() < SECOND * 15, "{:?}", began.elapsed());
+        });
+    }
+}
+
+/// Java retries until its timeout, and librdkafka fails promptly.
+#[test]
+fn a_commit_for_a_topic_that_never_existed_names_the_partition() {
+    for (config, seconds) in [
+        (ConsumerConfig::default(), 60..61),
+        (ConsumerConfig::librdkafka(), 0..5),
+    ] {
+        run(async {
+            let builder = TestBroker::builder().auto_create_topics(false);
+            let broker = builder.topic("t", 1).start_in_memory().unwrap();
+            let consumer = manual(&broker, Protocol::Eager)
+                .config(&config)
+                .spawn_local()
+                .unwrap();
+            let (absent, began) = (
+                consumer_app::TopicPartition::new("absent", 0),
+                Instant::now(),
+            );
+            let error = group_error(
+                consumer
+                    .commit_offsets([(tp(0), 3), (absent.clone(), 5)])
+                    .await,
+            );
+            assert!(
+                matches!(&error, GroupError::OffsetRefused { partition, error: ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, .. } if *partition == absent),
+                "{error}"
+            );
+            assert!(seconds.contains(&began.elapsed().as_secs()));
+            assert_eq!(committed(&broker, 0), Some(3));
         });
     }
 }

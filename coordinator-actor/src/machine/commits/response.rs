@@ -112,6 +112,7 @@ impl Commits {
                         // commit is retried until the topic exists or the commit times out.
                         _ if is_missing(code)
                             && !is_member
+                            && !self.is_like_librdkafka
                             && !topics::has_existed(&name, offset.topic_id, context.cluster) =>
                         {
                             Fate::RetriedByCalls(error)
@@ -192,11 +193,17 @@ impl Waiter {
     /// Applies an OffsetCommit response to this commit: records the partitions that failed, and keeps as pending only
     /// the partitions whose offsets will be sent again.
     fn apply(&mut self, fates: &BTreeMap<TopicPartition, Fate>) {
+        self.unknown.clear();
         self.partitions.retain(|name| match fates.get(name) {
             None => false,
             Some(Fate::Deferred) => true,
             Some(Fate::Retried(_)) if self.requester != Requester::Interval => true,
-            Some(Fate::RetriedByCalls(_)) if self.requester.is_call() => true,
+            Some(Fate::RetriedByCalls(error)) if self.requester.is_call() => {
+                if matches!(error, GroupError::OffsetRefused { error, .. } if is_missing(*error)) {
+                    self.unknown.insert(name.clone(), error.clone());
+                }
+                true
+            }
             Some(Fate::Retried(error) | Fate::RetriedByCalls(error) | Fate::Failed(error)) => {
                 self.outcome.failed.insert(name.clone(), error.clone());
                 false
