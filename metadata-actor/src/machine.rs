@@ -151,6 +151,8 @@ pub(super) struct MetadataMachine {
     /// be assigned. There is one timer per kind of request: by name, by id or for all topics.
     subscription_stalls: BTreeMap<Kind, Streak<(Arc<str>, ErrorCode)>>,
     requests: RequestQueue,
+    /// The sorted topics of the latest request by name.
+    requested_names: Vec<Arc<str>>,
     refresh: Refresh,
     lookups: Lookups,
     queries: Queries,
@@ -187,6 +189,7 @@ impl MetadataMachine {
             topic_ids: TopicIds::default(),
             watch: Watch::default(),
             requests: RequestQueue::default(),
+            requested_names: Vec::new(),
             refreshed: None,
             silent_since: None,
             last_error: None,
@@ -232,9 +235,13 @@ impl MetadataMachine {
         let begun = added.iter().map(|(_, name)| name.topic());
         for topic in begun.collect::<BTreeSet<_>>() {
             if !self.is_assigned(topic) {
+                self.request_if_new(topic);
                 match self.topic_ids.assign(now, topic, !self.watch.is_empty()) {
                     Assigned::Ready => {}
-                    Assigned::Unconfirmed => self.requests.want(Kind::Names),
+                    Assigned::Unconfirmed => {
+                        self.requests.want(Kind::Names);
+                        self.requests.hurry();
+                    }
                     Assigned::Changed => changed.push(Arc::from(topic)),
                 }
             }
@@ -262,7 +269,9 @@ impl MetadataMachine {
             (topics.all && !former.all, former.all && !topics.all);
         // Named topics go first, because a request that also has the topics of a pattern must not create any.
         let may_request_names = !starts_listing || !self.watch.named.is_empty();
-        if may_request_names && !topics.names.is_subset(&former.names) {
+        let has_new_names = !topics.names.is_subset(&former.names);
+        let grows = starts_listing || has_new_names || !topics.ids.is_subset(&former.ids);
+        if may_request_names && has_new_names {
             self.requests.want(Kind::Names);
         }
         if starts_listing {
@@ -282,7 +291,23 @@ impl MetadataMachine {
         } else {
             self.request_unknown_ids();
         }
+        if grows {
+            self.requests.hurry();
+        }
         self.send_requests(now, effects);
+    }
+
+    /// Requests a topic's metadata without a backoff, unless it is cached or the latest request included it.
+    fn request_if_new(&mut self, topic: &str) {
+        if !self.snapshot.topics.contains_key(topic)
+            && self
+                .requested_names
+                .binary_search_by(|name| (**name).cmp(topic))
+                .is_err()
+        {
+            self.requests.want(Kind::Names);
+            self.requests.hurry();
+        }
     }
 
     /// Records which topics of the next subscription the application has named.
@@ -331,6 +356,7 @@ impl MetadataMachine {
             self.forget(&[Arc::clone(&topic)], effects);
         }
         let until = now + self.config.api_timeout;
+        self.request_if_new(&topic);
         self.partition_counts.begin(id, topic, until);
         self.requests.want(Kind::Names);
         self.send_requests(now, effects);
@@ -490,6 +516,9 @@ impl MetadataMachine {
         }
         let bootstrap = self.bootstrap();
         self.refresh.want(!self.requests.is_empty());
+        if self.requests.is_urgent() {
+            self.refresh.skip_retry_backoff();
+        }
         let trigger = self.config.rebootstrap.unwrap_or_default();
         let attempt = self.refresh.next(now, &self.snapshot, &bootstrap, trigger);
         if let Some(attempt) = attempt {
@@ -517,7 +546,10 @@ impl MetadataMachine {
     /// Marks the next queued Metadata request as in flight, and returns the topics to request.
     fn next_topics(&mut self) -> Topics {
         match self.requests.begin() {
-            Kind::Names => Topics::Names(self.names()),
+            Kind::Names => {
+                self.requested_names = self.names();
+                Topics::Names(self.requested_names.clone())
+            }
             Kind::Ids => Topics::Ids(self.watch.topics().ids.iter().copied().collect()),
             Kind::All => {
                 self.listings.request_sent();

@@ -88,6 +88,13 @@ impl Refresh {
         self.wanted = wanted;
     }
 
+    /// Ends the backoff that follows a response. The backoff after a round without any response stays.
+    pub(super) const fn skip_retry_backoff(&mut self) {
+        if self.failed_rounds == 0 {
+            self.not_before = None;
+        }
+    }
+
     /// Marks an address as possibly down. It is tried last until any broker responds.
     pub(super) fn suspect(&mut self, address: Address) {
         self.suspects.insert(address);

@@ -33,6 +33,8 @@ pub(crate) enum Topics {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct RequestQueue {
     due: VecDeque<Kind>,
+    /// How many requests at the front of `due` skip the backoff that follows a response.
+    urgent: usize,
     in_flight: Option<Kind>,
 }
 
@@ -45,9 +47,20 @@ impl RequestQueue {
         }
     }
 
+    /// Lets the queued requests skip the backoff that follows a response. One of them has a new topic, and is therefore
+    /// no retry. Java's `Metadata.requestUpdateForNewTopics` does the same.
+    pub(super) fn hurry(&mut self) {
+        self.urgent = self.due.len();
+    }
+
+    pub(super) const fn is_urgent(&self) -> bool {
+        self.urgent > 0
+    }
+
     /// Removes a queued request that is no longer needed.
     pub(super) fn drop(&mut self, kind: Kind) {
         self.due.retain(|due| *due != kind);
+        self.urgent = self.urgent.min(self.due.len());
     }
 
     /// Whether no Metadata request is waiting to be sent.
@@ -58,6 +71,7 @@ impl RequestQueue {
     /// Marks the next request as in flight and returns its kind.
     pub(super) fn begin(&mut self) -> Kind {
         let kind = self.due.pop_front().unwrap_or(Kind::Names);
+        self.urgent = self.urgent.saturating_sub(1);
         self.in_flight = Some(kind);
         kind
     }

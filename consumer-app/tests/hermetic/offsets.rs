@@ -280,3 +280,38 @@ fn partitions_for_an_unassigned_topic_uses_fresh_metadata() {
         assert_eq!(consumer.partitions_for("t").await.unwrap().len(), 8);
     });
 }
+
+#[test]
+fn the_first_use_of_a_topic_waits_for_no_backoff_even_beside_a_missing_topic() {
+    for has_missing in [false, true] {
+        run(async {
+            let broker = TestBroker::builder()
+                .auto_create_topics(false)
+                .start_in_memory()
+                .unwrap();
+            let mut consumer = configured(&broker, &[("group.id", "g")]);
+            if has_missing {
+                consumer.subscribe(["absent"]).await.unwrap();
+                consumer.poll(Duration::from_secs(10)).await.unwrap();
+            }
+            let began = Instant::now();
+            for index in 0..30 {
+                let name = TopicPartition::new(format!("new-{index}"), 0);
+                broker.create_topic(name.topic(), 2).unwrap();
+                match index % 3 {
+                    0 => drop(consumer.partitions_for(name.topic()).await.unwrap()),
+                    1 if !has_missing => {
+                        consumer.assign([name.clone()]).await.unwrap();
+                        consumer.await_position(&name).await.unwrap();
+                    }
+                    _ => drop(consumer.end_offsets([&name]).await.unwrap()),
+                }
+            }
+            assert!(
+                began.elapsed() < Duration::from_millis(500),
+                "{:?}",
+                began.elapsed()
+            );
+        });
+    }
+}

@@ -53,6 +53,7 @@ impl MetadataMachine {
         let until = now + self.config.api_timeout;
         self.queries.begin(id, until, wanted.keys().cloned());
         for (name, spec) in wanted {
+            self.request_if_new(name.topic());
             self.lookups.insert(
                 now,
                 PartitionLookup {

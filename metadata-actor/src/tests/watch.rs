@@ -113,9 +113,7 @@ fn metadata_of_subscribed_topics_is_requested_on_subscription_and_with_every_lat
     assert_eq!(world.next_request(MAX_AGE), named(["u"]));
     world.respond(response([("u", Ok(8))]));
     // A refresh requests both the assigned topics and the topics that the group subscribes to.
-    world.assign(1);
-    world.stale();
-    assert_eq!(world.next_request(SOON), named(["t", "u"]));
+    assert_eq!(requested_topics(&world.assign(1)), Some(named(["t", "u"])));
     world.respond(response([("t", Ok(7)), ("u", Ok(8))]));
     // A topic that the group no longer subscribes to is not requested.
     world.watch(WatchTopics::default());
@@ -236,9 +234,12 @@ fn missing_topics_known_by_name_and_those_known_by_id_are_requested_in_alternati
         ..names(["t"])
     };
     assert_eq!(requested_topics(&world.watch(both)), Some(named(["t"])));
-    world.respond(response([("t", Err(UNKNOWN))]));
+    // The first request by id is no retry, so it waits for no backoff.
+    let effects = world.respond(response([("t", Err(UNKNOWN))]));
+    assert_eq!(requested_topics(&effects), Some(with_id(8)));
+    world.respond(response([]));
     let mut requested = Vec::new();
-    for _ in 0..4 {
+    for _ in 0..3 {
         let request = world.next_request(SOON);
         world.respond(match request {
             Topics::Names(_) => response([("t", Err(UNKNOWN))]),
@@ -246,7 +247,7 @@ fn missing_topics_known_by_name_and_those_known_by_id_are_requested_in_alternati
         });
         requested.push(request);
     }
-    let turns = [with_id(8), named(["t"]), with_id(8), named(["t"])];
+    let turns = [named(["t"]), with_id(8), named(["t"])];
     assert_eq!(requested, turns);
     // A failed request by id is retried at once, before the queued request by name.
     assert_eq!(world.next_request(SOON), with_id(8));
@@ -273,8 +274,7 @@ fn f012_snapshot_replaces_the_old_topic_id_when_a_subscribed_topic_is_recreated(
     // machine learns of the change from a Metadata request by topic id.
     assert_eq!(world.next_request(SOON), with_id(7));
     world.respond(response([]));
-    world.watch(watch(9));
-    assert_eq!(world.next_request(SOON), with_id(9));
+    assert_eq!(requested_topics(&world.watch(watch(9))), Some(with_id(9)));
     let snapshot = world.after(response([("t", Ok(9))]));
     assert_eq!(snapshot.topics["t"].topic.id, Uuid::from_u128(9));
     assert!(snapshot.topic_with_id(Uuid::from_u128(8)).is_none());
@@ -290,8 +290,10 @@ fn f012_snapshot_replaces_the_old_topic_id_when_a_subscribed_topic_is_recreated(
 fn b153_pattern_subscription_requests_all_topics_immediately_and_every_metadata_max_age_ms() {
     let mut world = World::assigned(1);
     world.respond(response([("t", Ok(7))]));
-    world.watch(everything());
-    assert_eq!(world.next_request(SOON), Topics::All);
+    assert_eq!(
+        requested_topics(&world.watch(everything())),
+        Some(Topics::All)
+    );
     let snapshot = world.after(response([("t", Ok(7)), ("u", Ok(8)), ("v", Ok(9))]));
     assert_eq!(topics(&snapshot), ["t", "u", "v"]);
     let begin = world.now;
@@ -345,8 +347,10 @@ fn after_a_pattern_subscription_ends_a_late_metadata_response_caches_only_subscr
 fn b120_assigned_topic_missing_from_the_list_of_all_topics_stays_cached_and_is_requested_by_name() {
     let mut world = World::assigned(1);
     world.respond(response([("t", Ok(7))]));
-    world.watch(everything());
-    world.next_request(SOON);
+    assert_eq!(
+        requested_topics(&world.watch(everything())),
+        Some(Topics::All)
+    );
     let snapshot = world.after(response([]));
     assert_eq!(topics(&snapshot), ["t"]);
     assert_eq!(world.next_request(SOON), named(["t"]));
@@ -365,8 +369,8 @@ fn b153_deleted_topic_matched_by_a_pattern_is_removed_from_the_snapshot_without_
     ] {
         let mut world = World::assigned(1);
         world.respond(response([("t", Ok(7))]));
-        world.watch(watched.clone());
-        let mut effects = world.stale();
+        let mut effects = world.watch(watched.clone());
+        effects.extend(world.stale());
         let mut reported = 0;
         for _ in 0..50 {
             for effect in std::mem::take(&mut effects) {
