@@ -378,6 +378,7 @@ impl MetadataMachine {
 
     /// Starts the application's `list_topics` call.
     pub(super) fn list_topics(&mut self, now: Instant, id: QueryId, effects: &mut Vec<Effect>) {
+        self.refresh.forget_equal_responses();
         self.listings.begin(id, now + self.config.api_timeout);
         self.requests.want(Kind::All);
         self.send_requests(now, effects);
@@ -400,8 +401,10 @@ impl MetadataMachine {
         match result {
             Ok(view) => {
                 self.reachable(effects);
+                let before = Arc::clone(&self.snapshot);
                 let complete = self.merge(now, view, effects);
-                self.refresh.succeeded(now, complete);
+                let is_equal = Arc::ptr_eq(&before, &self.snapshot);
+                self.refresh.succeeded(now, complete, is_equal);
             }
             Err(error) => {
                 self.requests.failed();
@@ -471,6 +474,7 @@ impl MetadataMachine {
             .is_some_and(|at| at + self.config.max_age <= now)
         {
             self.refreshed = Some(now);
+            self.refresh.forget_equal_responses();
             self.requests.want(if self.watch.topics().all {
                 Kind::All
             } else {

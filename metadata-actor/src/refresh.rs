@@ -39,6 +39,9 @@ pub(super) struct Refresh {
     waiting_since: Option<Instant>,
     /// The number of consecutive responses that lacked a needed topic or leader. It sets the retry backoff.
     incomplete_responses: u32,
+    /// The number of consecutive responses that changed nothing. It raises the retry backoff too, because a broker can
+    /// keep rejecting requests while complete metadata names it as the leader (KIP-580).
+    equal_responses: u32,
     /// The index of the broker that the next refresh tries first. It rotates from a random start, so that clients
     /// spread their Metadata requests over the brokers.
     turn: usize,
@@ -77,6 +80,7 @@ impl Refresh {
             failed_rounds: 0,
             waiting_since: None,
             incomplete_responses: 0,
+            equal_responses: 0,
             turn: seed as usize,
             last_sent: None,
             latency: Duration::ZERO,
@@ -90,6 +94,7 @@ impl Refresh {
 
     /// Ends the backoff that follows a response. The backoff after a round without any response stays.
     pub(super) const fn skip_retry_backoff(&mut self) {
+        self.forget_equal_responses();
         if self.failed_rounds == 0 {
             self.not_before = None;
         }
@@ -172,9 +177,14 @@ impl Refresh {
         self.last_sent.as_ref().map(|(peer, _)| peer)
     }
 
-    /// Records a Metadata response. `is_complete` means that it had every needed topic and leader; the backoff before
-    /// the next request then returns to its minimum.
-    pub(super) fn succeeded(&mut self, now: Instant, is_complete: bool) {
+    /// Notes that the next request is no retry, so that an unchanged response does not raise the backoff.
+    pub(super) const fn forget_equal_responses(&mut self) {
+        self.equal_responses = 0;
+    }
+
+    /// Records a Metadata response. `is_complete` means that it had every needed topic and leader, and `is_equal` that
+    /// it left the snapshot unchanged. After a complete response with a change, the backoff returns to its minimum.
+    pub(super) fn succeeded(&mut self, now: Instant, is_complete: bool, is_equal: bool) {
         self.in_flight = false;
         if let Some((_, sent)) = self.last_sent {
             self.latency = (now - sent).max(self.latency * 3 / 4);
@@ -185,12 +195,19 @@ impl Refresh {
         self.suspects.clear();
         self.prefers_bootstrap = false;
         self.turn = self.turn.wrapping_add(1);
-        self.incomplete_responses = if is_complete {
-            0
-        } else {
-            self.incomplete_responses.saturating_add(1)
+        let streak = |count: u32, continues| {
+            if continues {
+                count.saturating_add(1)
+            } else {
+                0
+            }
         };
-        let attempt = self.incomplete_responses.saturating_sub(1);
+        self.incomplete_responses = streak(self.incomplete_responses, !is_complete);
+        self.equal_responses = streak(self.equal_responses, is_equal);
+        let attempt = self
+            .incomplete_responses
+            .max(self.equal_responses)
+            .saturating_sub(1);
         self.not_before = Some(now + self.retry.delay(attempt, self.jitter.next()));
     }
 

@@ -40,19 +40,19 @@ fn f043_metadata_refresh_avoids_a_broker_that_a_fetch_connection_suspects_is_dow
     for suspect in [1, 2] {
         let mut world = World::assigned(1);
         world.respond(view(&[(1, 5)]));
-        for _ in 0..3 {
+        for epoch in 6..9 {
             world.run(|machine, now, effects| machine.stale_at(now, NodeId(suspect), effects));
             let other = if suspect == 1 { 2 } else { 1 };
             assert_eq!(
                 metadata_requests(&world.wait(Duration::from_millis(120))),
                 [other]
             );
-            world.respond(view(&[(1, 5)]));
+            world.respond(view(&[(1, epoch)]));
         }
         // No lane reports the broker as possibly down now, so Metadata requests alternate between both brokers again.
         world.stale();
         let next = metadata_requests(&world.wait(Duration::from_millis(120)));
-        world.respond(view(&[(1, 5)]));
+        world.respond(view(&[(1, 9)]));
         world.stale();
         assert_ne!(
             metadata_requests(&world.wait(Duration::from_millis(120))),
@@ -105,4 +105,27 @@ fn metadata_is_refreshed_after_metadata_max_age_ms() {
         1
     );
     assert_eq!(world.now - begin, Duration::from_secs(300));
+}
+
+#[test]
+fn the_backoff_grows_while_responses_are_equal_and_ends_with_a_change() {
+    let mut world = World::assigned(1);
+    for (epoch, millis) in [
+        (5, 100),
+        (5, 100),
+        (5, 200),
+        (5, 400),
+        (5, 800),
+        (5, 1000),
+        (6, 100),
+    ] {
+        world.respond(view(&[(1, epoch)]));
+        assert!(metadata_requests(&world.stale()).is_empty());
+        let backoff = world.machine.poll_timeout().unwrap() - world.now;
+        assert!(
+            backoff.as_millis().abs_diff(millis) <= millis / 5,
+            "{backoff:?}"
+        );
+        assert_eq!(metadata_requests(&world.wait(backoff)).len(), 1);
+    }
 }
