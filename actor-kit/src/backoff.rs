@@ -1,6 +1,9 @@
 //! Exponential backoff with jitter (KIP-580), as a pure function of the attempt and a random number.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
+
+/// The jitter factor is between 80 % and 120 %, in this many steps of 0.1 %.
+const JITTER_STEPS: u64 = 400;
 
 /// The backoff between `retry.backoff.ms` and `retry.backoff.max.ms`, or their `reconnect.` counterparts. The delay
 /// doubles with each attempt, with a jitter of ±20 %.
@@ -21,8 +24,7 @@ impl Backoff {
             .unwrap_or(u64::MAX)
             .max(base);
         let grown = base.saturating_mul(1 << attempt.min(20)).min(max);
-        // The jitter factor is between 80 % and 120 %, in steps of 0.1 %.
-        let permille = 800 + random % 401;
+        let permille = 800 + random % (JITTER_STEPS + 1);
         Duration::from_micros(
             u64::try_from(u128::from(grown) * u128::from(permille) / 1000).unwrap_or(u64::MAX),
         )
@@ -36,6 +38,22 @@ impl Backoff {
         };
         longest.delay(0, random)
     }
+}
+
+/// Returns the end of a backoff that begins `now`. It is the time of another retry if the jitter allows that, so that
+/// partitions that fail together are retried in one request. Jitter must spread the requests of different clients only.
+///
+/// `delay` maps a random number to a [`Backoff::delay`]. `next_retry` returns the first retry at or after a time.
+#[doc(hidden)]
+pub fn shared_retry_time(
+    now: Instant,
+    delay: impl Fn(u64) -> Duration,
+    random: u64,
+    next_retry: impl FnOnce(Instant) -> Option<Instant>,
+) -> Instant {
+    next_retry(now + delay(0))
+        .filter(|at| *at <= now + delay(JITTER_STEPS))
+        .unwrap_or_else(|| now + delay(random))
 }
 
 /// A pseudo-random generator for jitter. It reads neither entropy nor a clock, so a state machine that holds one stays

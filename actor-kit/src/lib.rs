@@ -18,7 +18,7 @@ mod vital;
 pub use alarm::Alarm;
 #[doc(hidden)]
 pub use alarm::earlier;
-pub use backoff::{Backoff, Jitter};
+pub use backoff::{Backoff, Jitter, shared_retry_time};
 pub use command::{Command, Commands};
 pub use cursor::Cursor;
 pub use derived::Derived;

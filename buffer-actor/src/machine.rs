@@ -99,7 +99,7 @@ pub use report::{FetchFailures, FetchReport};
 pub use truncated::TruncatedBatch;
 pub use unasked::Unasked;
 
-use actor_kit::{Derived, Jitter, Spare, earlier};
+use actor_kit::{Derived, Jitter, Spare, earlier, shared_retry_time};
 use kafka_types::NodeId;
 
 use self::budget::Budget;
@@ -453,10 +453,14 @@ impl<D> BufferMachine<D> {
         let Some(partition) = self.partitions.get_mut(id) else {
             return;
         };
-        let delay = match kind {
+        let delay = |random| match kind {
             BackoffKind::Exponential => self.config.retry.delay(partition.failures, random),
             BackoffKind::Maximum => self.config.retry.longest(random),
         };
+        let until = shared_retry_time(now, delay, random, |from| {
+            let mut retries = self.backoffs.range((from, PartitionId::new(0, 0))..);
+            retries.next().map(|&(at, _)| at)
+        });
         partition.failures = partition.failures.saturating_add(1);
         partition.is_recovering = true;
         partition.eager = false;
@@ -464,7 +468,7 @@ impl<D> BufferMachine<D> {
             Position::Missing => MIN_BACKOFF,
             _ => Duration::ZERO,
         };
-        let until = now + delay.max(shortest);
+        let until = until.max(now + shortest);
         partition.backoff_until = Some(until);
         self.backoffs.insert((until, id));
     }

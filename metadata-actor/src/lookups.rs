@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use actor_kit::Streak;
-use actor_kit::{Backoff, Jitter};
+use actor_kit::{Backoff, Jitter, shared_retry_time};
 use buffer_actor::{FetchEpoch, Lookup, PartitionId, ResetTo, Sought};
 use kafka_protocol::messages::ApiKey;
 use kafka_types::{ClusterSnapshot, NodeId, Peer, TopicPartition};
@@ -342,10 +342,14 @@ impl Lookups {
             return false;
         }
         if let Some(mut pending) = self.remove(&key) {
-            let delay = self.retry.delay(pending.failures, random);
+            let delay = |random| self.retry.delay(pending.failures, random);
+            let until = shared_retry_time(now, delay, random, |from| {
+                let first = (from, Key::Position(PartitionId::new(0, 0)));
+                self.backoffs.range(first..).next().map(|(at, _)| *at)
+            });
             pending.failures = pending.failures.saturating_add(1);
             pending.last_failure = Some(failure);
-            pending.phase = Phase::BackingOff(now + delay);
+            pending.phase = Phase::BackingOff(until);
             self.add(pending);
         }
         true

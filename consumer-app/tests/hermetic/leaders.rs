@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use actor_kit::{Sweep, sweep};
 use kafka_protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
@@ -419,6 +420,40 @@ fn leader_epochs_are_ignored_below_metadata_v9() {
             assert_eq!(read(&mut consumer, 1).await, [0]);
             let (_, fetch) = fetches(&broker).remove(0);
             assert_eq!(fetch.partitions[0].current_leader_epoch, epoch);
+        });
+    }
+}
+
+sweep!(requests_back_off_however_many_partitions_fail);
+fn requests_back_off_however_many_partitions_fail(sweep: &Sweep) {
+    let count = sweep.size(60, 300);
+    for (api, stagger) in [
+        (ApiKey::Fetch, 0),
+        (ApiKey::Fetch, 17),
+        (ApiKey::ListOffsets, 0),
+    ] {
+        run(async {
+            let builder = TestBroker::builder().nodes(3).request_log(200_000);
+            let broker = builder.topic("t", count).start_in_memory().unwrap();
+            let consumer = reader_of(&broker, count, &[]).await;
+            tokio::time::sleep(Duration::from_secs(2)).await;
+            broker.inject(
+                Fault::error(ResponseError::NotLeaderOrFollower)
+                    .on(api)
+                    .topic("t"),
+            );
+            // A seek restarts a partition's backoff, so the partitions begin to fail at different times.
+            for partition in partitions(count) {
+                drop(consumer.seek_to_end(&partition));
+                tokio::time::sleep(Duration::from_millis(stagger)).await;
+            }
+            tokio::time::sleep(Duration::from_secs(10)).await;
+            broker.clear_requests();
+            tokio::time::sleep(Duration::from_secs(60)).await;
+            let [metadata, retries] =
+                [ApiKey::Metadata, api].map(|api| broker.requests_of(api).len());
+            println!("{metadata} Metadata and {retries} {api:?} requests in a minute");
+            assert!(metadata <= 90 && (150..=600).contains(&retries));
         });
     }
 }
