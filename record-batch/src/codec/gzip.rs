@@ -45,17 +45,19 @@ impl Gzip {
         }
         let mut rest = input;
         output.clear();
-        while !rest.is_empty() {
-            skip_header(&mut rest)?;
+        if rest.is_empty() {
+            return Ok(());
+        }
+        skip_header(&mut rest)?;
+        loop {
             let start = output.len();
             self.inflate.reset(false);
             while !self.step(&mut rest, cap, output)? {}
             check_trailer(&mut rest, output.get(start..).unwrap_or_default())?;
-            if !rest.starts_with(&MEMBER_START) {
-                break;
+            if !rest.starts_with(&MEMBER_START) || skip_header(&mut rest).is_err() {
+                return Ok(());
             }
         }
-        Ok(())
     }
 
     /// Inflates as much of a member as fits into `output`. Returns whether the member is complete.

@@ -370,6 +370,8 @@ fn padding_after_the_last_gzip_member_or_lz4_frame_is_ignored() {
         &[0; 4],
         &[0; 512],
         b"\x1f\x8b",
+        b"\x1f\x8b\x08\0",
+        b"\x1f\x8b\x08\x08\0\0\0\0\0\0a name without an end",
         b"neither gzip nor lz4",
     ] {
         let gzip = |plain| [&gzip(plain), padding].concat();
