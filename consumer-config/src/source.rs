@@ -199,10 +199,13 @@ impl ConsumerConfig {
             return Ok(());
         };
         let invalid = |detail| ConfigError::invalid(key, text, detail);
+        let decimal = || dialect::values::decimal(self.source.dialect, text);
         let value = match key.slot {
             Slot::Translated { convert, .. } => {
-                convert(text.parse().map_err(|_| invalid(None))?).to_string()
+                convert(decimal().parse().map_err(|_| invalid(None))?).to_string()
             }
+            // These numbers stay text until a producer starts.
+            _ if matches!(*target, "max.request.size" | "transaction.timeout.ms") => decimal(),
             _ if *target == "bootstrap.servers"
                 && (self.source.dialect.is_librdkafka()
                     || dialect::is_librdkafka_only(key.name)) =>
@@ -318,7 +321,8 @@ impl ConsumerConfig {
             .providers
             .expand(template.expose())
             .map_err(|reason| ConfigError::Unusable { key, reason })?;
-        Ok(Some((key, trim(&value).to_owned())))
+        let value = dialect::values::decimal(self.source.dialect, trim(&value));
+        Ok(Some((key, value)))
     }
 
     /// The names and expanded values under one of the registry's prefix keys.

@@ -1,5 +1,6 @@
 //! The values that librdkafka accepts and Java rejects.
 
+use super::Dialect;
 use crate::ConsumerConfig;
 use crate::key::Field;
 use crate::kind::{Kind, Text};
@@ -24,6 +25,12 @@ pub(crate) fn parse_leniently(
         _ => integer(text).map(|number| number.to_string()),
     };
     rewritten.is_some_and(|text| (field.set)(config, &text).is_ok())
+}
+
+/// Rewrites a number in one of the dialect's other formats as a decimal integer, and leaves any other text unchanged.
+pub(crate) fn decimal(dialect: Dialect, text: &str) -> String {
+    let number = integer(text).filter(|_| dialect == Dialect::Librdkafka);
+    number.map_or_else(|| text.to_owned(), |number| number.to_string())
 }
 
 /// librdkafka reads numbers with `strtol`, which also ignores any text after the digits. That stays an error here unless it leaves

@@ -290,3 +290,28 @@ fn only_the_chosen_dialect_accepts_the_values_of_librdkafka() {
     lenient("group.remote.assignor=uniform");
     assert!(load(ConsumerConfig::librdkafka(), "max.poll.interval.ms=30s").is_none());
 }
+
+#[test]
+fn librdkafkas_number_formats_apply_to_converted_keys_and_to_the_producers() {
+    let load = |key, value| {
+        ConsumerConfig::librdkafka()
+            .with_pairs([(key, value)])
+            .unwrap()
+    };
+    for number in ["0x4000", "16384.0"] {
+        let key = "queued.max.messages.kbytes";
+        assert_eq!(load(key, number).buffer_memory(), 16 << 20);
+        assert!(
+            ConsumerConfig::default()
+                .with_pairs([(key, number)])
+                .is_err()
+        );
+        assert_eq!(
+            load("transaction.timeout.ms", number).transaction_timeout_ms(),
+            Some("16384")
+        );
+        let size =
+            load("batch.size", number).producer_value(crate::producer::ProducerKey::BatchSize);
+        assert_eq!(size.unwrap().unwrap().1, "16384");
+    }
+}
