@@ -212,9 +212,9 @@ pub enum TransientCause {
     /// An [isolating](crate::Producer::transact_isolating) transaction needs this partition, and possibly other unavailable ones.
     #[error("{0}; the abort comes before transaction.timeout.ms so that other records can commit")]
     Unavailable(Box<Unavailable>),
-    /// The application's call to begin or to commit it has waited for too long.
+    /// The application's call to commit it has waited for too long.
     #[error(
-        "the call made no progress for {} ms (max.block.ms){}",
+        "the commit made no progress for {} ms (max.block.ms){}",
         after.as_millis(),
         suffix("; last error: ", last.as_ref())
     )]
@@ -276,6 +276,19 @@ pub enum FatalError {
     Other {
         /// The cause.
         source: WireError,
+    },
+    /// The brokers were unavailable for too long. No transaction has begun, and the application may call `begin` again.
+    #[error(
+        "no transaction could begin within {} ms (max.block.ms){}",
+        after.as_millis(),
+        suffix("; last error: ", last.as_ref())
+    )]
+    #[non_exhaustive]
+    BeginTimedOut {
+        /// The limit.
+        after: Duration,
+        /// What was being retried by then.
+        last: Option<Box<RetriedError>>,
     },
 }
 

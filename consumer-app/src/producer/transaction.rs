@@ -41,10 +41,10 @@ impl Producer {
     /// producer that has it.
     ///
     /// # Errors
-    /// [`Aborted`](TransactionError::Aborted) if the coordinator is unavailable for `max.block.ms`. Call `begin` again, and keep any
-    /// records that you have polled for this transaction: the consumer does not deliver them again.
+    /// Only [`Fatal`](TransactionError::Fatal), for example without `transactional.id`, or after another producer has taken it.
     ///
-    /// [`Fatal`](TransactionError::Fatal), for example without `transactional.id`, or after another producer has taken it.
+    /// If the brokers are unavailable for `max.block.ms`, the cause is [`BeginTimedOut`](FatalError::BeginTimedOut), and you can call
+    /// `begin` again. Keep the records that you have polled for this transaction, because the consumer does not deliver them again.
     pub async fn begin(&self) -> Result<Transaction, TransactionError> {
         Ok(Transaction {
             open: self.sender.begin().await?,

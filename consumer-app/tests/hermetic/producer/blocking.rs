@@ -1,6 +1,6 @@
 //! `max.block.ms` limits the calls of a transaction (KAFKA-6446, KAFKA-7763).
 
-use consumer_app::producer::TransactionError::{Aborted, Unknown};
+use consumer_app::producer::TransactionError::{Aborted, Fatal, Unknown};
 
 use super::transactions::{reader, visible, with_record, with_transactions};
 use super::*;
@@ -21,7 +21,11 @@ fn each_call_returns_during_an_outage_and_the_producer_recovers() {
             broker.inject(fault.clone());
             let error = blocked(producer.begin()).await.unwrap_err().to_string();
             assert!(error.contains("(max.block.ms); last error"), "{error}");
+            sleep(20 * SECOND).await;
+            assert!(!producer.health().await.is_ready());
             broker.clear_faults();
+            sleep(20 * SECOND).await;
+            assert!(producer.health().await.is_ready());
 
             let transaction = with_record(&producer, 0).await;
             broker.inject(fault.clone());
@@ -29,7 +33,7 @@ fn each_call_returns_during_an_outage_and_the_producer_recovers() {
                 blocked(transaction.commit()).await,
                 Err(Aborted(_))
             ));
-            assert!(matches!(blocked(producer.begin()).await, Err(Aborted(_))));
+            assert!(matches!(blocked(producer.begin()).await, Err(Fatal(_))));
             broker.clear_faults();
 
             let transaction = with_record(&producer, 1).await;

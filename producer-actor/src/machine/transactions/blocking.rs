@@ -5,9 +5,12 @@
 use std::time::Instant;
 
 use super::{Job, Step, Transactions};
-use crate::machine::Effect;
 use crate::machine::writer::Writer;
-use crate::{AbortCause, TransactionError, TransientCause};
+use crate::machine::{CallId, Effect};
+use crate::{AbortCause, FatalError, TransactionError, TransientCause};
+
+/// An application's transactions are numbered from 1.
+const NO_CALL: CallId = CallId(0);
 
 /// The state of the call that gets a transaction's result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -24,7 +27,7 @@ impl Transactions {
     /// When the next call has waited for too long. An application makes one call at a time.
     pub(super) fn blocked_until(&self, writer: &Writer) -> Option<Instant> {
         let caller = self.active.as_ref().map(|active| active.caller);
-        match (caller, self.calls.front()) {
+        match (caller, self.calls.back()) {
             (Some(Caller::BlockedSince(since)), _) | (_, Some(&(_, Job::Open(since)))) => {
                 since.checked_add(writer.config.intake.max_transaction_block())
             }
@@ -36,17 +39,22 @@ impl Transactions {
         if self.blocked_until(writer).is_none_or(|until| now < until) {
             return;
         }
-        let error = TransactionError::Aborted(AbortCause::Transient(TransientCause::Blocked {
-            after: writer.config.intake.max_transaction_block(),
-            last: self.retried_error(writer).map(Box::new),
-        }));
+        let after = writer.config.intake.max_transaction_block();
+        let last = self.retried_error(writer).map(Box::new);
         if let Some(Caller::BlockedSince(_)) = self.active.as_ref().map(|active| active.caller) {
             if self.step < Step::Commit {
-                self.fail(writer, error);
+                let cause = AbortCause::Transient(TransientCause::Blocked { after, last });
+                self.fail(writer, TransactionError::Aborted(cause));
             }
             let is_undecided = self.step == Step::Commit;
             self.report(writer, is_undecided.then_some(TransactionError::Unknown));
-        } else if let Some((call, _)) = self.calls.pop_front() {
+        } else if let Some((call, _)) = self.calls.pop_back() {
+            // The acquisition of the id continues, so that the health reports its failure for as long as that lasts.
+            if self.calls.is_empty() {
+                self.calls.push_back((NO_CALL, Job::Session));
+            }
+            // After `Aborted`, a caller would expect its consumer to deliver the polled records again.
+            let error = TransactionError::Fatal(FatalError::BeginTimedOut { after, last });
             writer
                 .effects
                 .push(Effect::CompleteTransaction(call, Err(error)));

@@ -5,7 +5,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use consumer_app::producer::{
-    FlushError, Output, Producer, Receipt, SendError, Transaction, TransactionError, Written,
+    FatalError, FlushError, Output, Producer, Receipt, SendError, Transaction, TransactionError,
+    Written,
 };
 use consumer_app::{ConsumerBuilder, testing};
 use futures_util::future::join_all;
@@ -117,7 +118,7 @@ fn cluster(scenario: Scenario) -> TestBroker {
 async fn begin(producer: &Producer) -> Option<Transaction> {
     loop {
         match producer.begin().await {
-            Err(TransactionError::Aborted(_)) => {}
+            Err(TransactionError::Fatal(FatalError::BeginTimedOut { .. })) => {}
             result => return result.ok(),
         }
     }
