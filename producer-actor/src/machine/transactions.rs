@@ -264,9 +264,7 @@ impl Transactions {
         };
         if std::mem::take(&mut writer.acknowledged) {
             active.evidence.opened = true;
-            if let Caller::BlockedSince(since) = &mut active.caller {
-                *since = now;
-            }
+            active.caller.note_progress(now);
         }
         active.evidence.lost_write |= std::mem::take(&mut writer.lost_response);
         active.evidence.lost_response |= active.evidence.lost_write;

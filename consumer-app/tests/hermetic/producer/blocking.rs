@@ -78,11 +78,7 @@ fn a_commit_that_makes_progress_succeeds_even_if_enqueue_may_not_block() {
                 .round_trip(SECOND / 10)
                 .bytes_per_second(10_000),
         );
-        let keys = [
-            ("transactional.id", "id"),
-            ("max.block.ms", "0"),
-            ("batch.size", "10000"),
-        ];
+        let keys = [("transactional.id", "id"), ("max.block.ms", "0")];
         let transaction = start(&broker, &keys).begin().await.unwrap();
         for number in 0..20 {
             transaction.enqueue(sized(number, 9_000)).await.unwrap();

@@ -17,10 +17,18 @@ const NO_CALL: CallId = CallId(0);
 pub(super) enum Caller {
     /// It is a processor, or an application that has not ended the transaction yet.
     WithoutDeadline,
-    /// The time is that of the call, or of the latest acknowledgement. A large commit on a slow link is not blocked.
+    /// The time is that of the call, or of the latest acknowledgement of records or offsets.
     BlockedSince(Instant),
     /// It has its result.
     Returned,
+}
+
+impl Caller {
+    pub(super) const fn note_progress(&mut self, now: Instant) {
+        if let Self::BlockedSince(since) = self {
+            *since = now;
+        }
+    }
 }
 
 impl Transactions {
@@ -28,6 +36,14 @@ impl Transactions {
     pub(super) fn blocked_until(&self, writer: &Writer) -> Option<Instant> {
         let caller = self.active.as_ref().map(|active| active.caller);
         match (caller, self.calls.back()) {
+            // A slow link or a quota is no failure. The transaction's own timeout limits those writes.
+            (Some(Caller::BlockedSince(_)), _)
+                if writer.has_calls()
+                    && writer.last_error().is_none()
+                    && self.last_error.is_none() =>
+            {
+                None
+            }
             (Some(Caller::BlockedSince(since)), _) | (_, Some(&(_, Job::Open(since)))) => {
                 since.checked_add(writer.config.intake.max_transaction_block())
             }

@@ -163,7 +163,10 @@ impl Transactions {
         let Some(active) = &mut self.active else {
             return;
         };
-        active.evidence.opened |= self.step.is_running();
+        if self.step.is_running() {
+            active.evidence.opened = true;
+            active.caller.note_progress(now);
+        }
         if matches!(
             request,
             Request::AddPartitions(..) | Request::AddOffsets(..)
