@@ -93,7 +93,9 @@ impl Inputs {
             let mut is_stale = read.position() < Some(read.next);
             match self.reads.remove(state.name()) {
                 Some(earlier) if Arc::ptr_eq(&earlier.state, state) => {
-                    read.first = read.first.min(earlier.first)
+                    // The rewind came between two polls, so their records overlap.
+                    is_stale |= read.first < earlier.first;
+                    read.first = read.first.min(earlier.first);
                 }
                 Some(_) => is_stale = true,
                 None => {}

@@ -73,7 +73,8 @@ impl Transaction {
     /// Commits the offsets after `records` with the transaction. If that is aborted, the consumer delivers them again. A revocation of
     /// one of their partitions aborts it.
     ///
-    /// The consumer needs `enable.auto.commit=false`. Pass each poll's result, also an empty one, before you process it.
+    /// The consumer needs `enable.auto.commit=false`. Pass each poll's result, also an empty one, before you process it. Begin a
+    /// transaction with the inputs of all polls since the previous one.
     pub fn add_inputs(&mut self, consumer: &ConsumerHandle, records: &Records) {
         self.inputs.add_records(consumer, records);
     }

@@ -214,3 +214,29 @@ fn a_close_completes_a_commit_whose_future_was_dropped() {
         assert_eq!(broker.committed("g", "in", 0).unwrap().offset, 3);
     });
 }
+
+#[test]
+fn inputs_from_before_and_after_a_rewind_do_not_commit_together() {
+    with_transactions(async |broker, producer| {
+        let mut consumer = reader(&broker).await;
+        let (records, mut aborted) = (poll(&mut consumer).await, with_record(&producer, 0).await);
+        aborted.add_inputs(&consumer, &records);
+        broker.produce("in", 0, ["input"]).unwrap();
+        let before = poll(&mut consumer).await;
+        aborted.abort().await.unwrap();
+        let after = poll(&mut consumer).await;
+        assert_eq!(
+            (offsets(&before), offsets(&after)),
+            (vec![3], vec![0, 1, 2, 3])
+        );
+
+        let mut transaction = with_record(&producer, 1).await;
+        transaction.add_inputs(&consumer, &before);
+        transaction.add_inputs(&consumer, &after);
+        assert!(matches!(
+            transaction.commit().await,
+            Err(TransactionError::Aborted(AbortCause::Revoked))
+        ));
+        assert_eq!(offsets(&poll(&mut consumer).await), [0, 1, 2, 3]);
+    });
+}
