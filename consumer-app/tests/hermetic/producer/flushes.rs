@@ -18,7 +18,7 @@ fn each_flush_that_waits_for_a_failing_record_reports_it() {
     });
 }
 
-/// The guide's function, with a wait before its flush.
+/// Flushes a clone of its own, as the guide advises.
 async fn publish(producer: &Producer, topic: &str, wait: Duration) -> Result<(), FlushError> {
     let producer = producer.clone();
     enqueue(&producer, Output::to(topic));
@@ -27,7 +27,7 @@ async fn publish(producer: &Producer, topic: &str, wait: Duration) -> Result<(),
 }
 
 #[test]
-fn the_guides_function_reports_its_lost_record_although_another_task_flushes_first() {
+fn a_clone_reports_its_lost_record_although_another_task_flushes_first() {
     run(async {
         let broker = broker(1);
         broker.create_topic("payments", 1).unwrap();
