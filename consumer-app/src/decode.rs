@@ -4,6 +4,7 @@ use std::error::Error as StdError;
 use std::fmt;
 
 use kafka_types::TopicPartition;
+use ref_cast::RefCast;
 
 use crate::records::Record;
 
@@ -28,8 +29,9 @@ impl fmt::Display for Field {
 /// A key or value could not be decoded. The position is already past the record, and [`Record::key`] and [`Record::value`] still
 /// return its bytes, for example for a dead-letter topic. (Java's `poll` instead throws `RecordDeserializationException` until
 /// the application seeks.)
-#[derive(Debug, thiserror::Error)]
-#[error("{partition} at offset {offset}: cannot decode the {field}: {source}")]
+///
+/// A processor treats this error as [`Permanent`](crate::processor::Permanent), unless the handler or the decoder marks it otherwise.
+#[derive(Debug)]
 #[doc(alias("RecordDeserializationException", "DeserializationError"))]
 pub struct NotDecodable {
     /// The record's partition.
@@ -41,6 +43,29 @@ pub struct NotDecodable {
     /// The decoder's error.
     pub source: Box<dyn StdError + Send + Sync>,
 }
+
+impl fmt::Display for NotDecodable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "{} at offset {}: cannot decode the {}: {}",
+            self.partition, self.offset, self.field, self.source
+        )
+    }
+}
+
+impl StdError for NotDecodable {
+    fn source(&self) -> Option<&(dyn StdError + 'static)> {
+        Some(DecoderError::ref_cast(&self.source))
+    }
+}
+
+/// Identifies a [`NotDecodable`] in a chain of sources. A boxed `anyhow::Error`, an `Arc` and `#[error(transparent)]` hide the type of
+/// the error that they wrap, but not that of its source. This is a view, so that the public field keeps the decoder's own type.
+#[derive(Debug, thiserror::Error, RefCast)]
+#[error("{0}")]
+#[repr(transparent)]
+pub(crate) struct DecoderError(#[source] Box<dyn StdError + Send + Sync>);
 
 impl<'a> Record<'a> {
     /// The key as text; `None` is null.

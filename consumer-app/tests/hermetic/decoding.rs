@@ -33,6 +33,7 @@ fn b083_b084_a_decode_error_names_the_record_and_keeps_its_bytes() {
         assert_eq!(values[0].as_ref().unwrap(), &Some("1"));
         let error = values[1].as_ref().unwrap_err();
         assert_eq!(place(error), (1, Field::Value));
+        assert!(error.source.is::<std::str::Utf8Error>());
         assert!(
             error
                 .to_string()

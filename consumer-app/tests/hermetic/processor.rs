@@ -44,6 +44,7 @@ mod sink_order;
 mod stuck_keys;
 mod task_budget;
 mod transform;
+mod undecodable;
 mod unwritable_topics;
 mod waiting_work;
 mod write_failures;

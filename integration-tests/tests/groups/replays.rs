@@ -7,7 +7,7 @@ use anyhow::Result;
 use consumer_app::ConsumerBuilder;
 use consumer_app::processor::{Delivery, Permanent, Route};
 use integration_tests::kafka::{
-    ConsumeSpec, Isolation, Outcome, Partitioning, ProduceSpec, Transactions,
+    Codec, ConsumeSpec, ExplicitRecord, Isolation, Outcome, Partitioning, ProduceSpec, Transactions,
 };
 use tokio::time::{sleep, timeout};
 
@@ -27,6 +27,34 @@ async fn until_end_and_redrive_pass_markers_with_the_classic_protocol() -> Resul
 #[tokio::test]
 async fn until_end_and_redrive_pass_markers_with_the_consumer_protocol() -> Result<()> {
     replay("consumer").await
+}
+
+#[tokio::test]
+async fn a_job_with_a_breaker_passes_undecodable_records_without_keys() -> Result<()> {
+    let (topic, letters) = ("undecodable", "undecodable.dlq");
+    KAFKA.create_topic(topic, 1, 1, &[])?;
+    KAFKA.create_topic(letters, 1, 1, &[])?;
+    let records = (0..23).map(|offset| ExplicitRecord {
+        value: Some(vec![if (10..13).contains(&offset) {
+            0xff
+        } else {
+            b'1'
+        }]),
+        ..ExplicitRecord::default()
+    });
+    KAFKA.produce_records(topic, Codec::Lz4, &Vec::from_iter(records))?;
+    let job = builder(&KAFKA, topic, &[])
+        .processor([topic])
+        .circuit_breaker()
+        .dead_letter_topic(letters)
+        .until_end();
+    timeout(
+        LIMIT,
+        job.run(async |record: Delivery| record.value_str().map(drop)),
+    )
+    .await??;
+    assert_eq!(KAFKA.java_records(letters)?.len(), 3);
+    assert_committed_to_end(topic, &[topic])
 }
 
 async fn replay(protocol: &str) -> Result<()> {

@@ -47,7 +47,7 @@ impl<S: Future> Processor<S> {
     ///
     /// async fn charge(record: Delivery) -> Result<(), BoxError> {
     ///     // A retry cannot repair a malformed record, so these errors are permanent.
-    ///     let text = record.value_str().map_err(Permanent::new)?.unwrap_or_default();
+    ///     let text = record.value_str()?.unwrap_or_default();
     ///     let cents = text.parse().map_err(Permanent::new)?;
     ///     book(cents).await
     /// }

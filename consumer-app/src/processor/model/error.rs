@@ -9,6 +9,7 @@ use std::time::Duration;
 use processor_machine::{Mark, Strain};
 
 use super::settings::FOREVER;
+use crate::decode::DecoderError;
 use crate::{Error, TopicPartition};
 
 /// A server that keeps sending `Retry-After: 0` must not cause a busy loop.
@@ -125,14 +126,18 @@ impl Failure {
         Self::Panicked(text.unwrap_or("no message").to_owned())
     }
 
-    /// Whether the error or one of its sources is [`Permanent`].
+    /// Whether the error or one of its sources is [`Permanent`], or a [`NotDecodable`](crate::NotDecodable) without another mark.
     pub fn is_permanent(&self) -> bool {
         self.mark() == Some(Mark::Permanent)
     }
 
-    /// The outermost mark.
+    /// The outermost mark. A decoding error that the handler has not marked is permanent, because a retry decodes the same bytes.
     pub(crate) fn mark(&self) -> Option<Mark> {
-        Some(self.find::<Marked>()?.mark)
+        match self.find::<Marked>() {
+            Some(marked) => Some(marked.mark),
+            None if self.find::<Delayed>().is_some() => None,
+            None => self.find::<DecoderError>().map(|_| Mark::Permanent),
+        }
     }
 
     /// Whether the failure suggests that too many calls are running.
@@ -182,14 +187,15 @@ impl fmt::Display for Failure {
 }
 
 /// Marks an error that a retry cannot resolve, which makes this attempt the record's last. It is also recognised as the source of
-/// another error, and inside `anyhow::Error`.
+/// another error, and inside `anyhow::Error`. A [`NotDecodable`](crate::NotDecodable) is permanent without it.
 ///
 /// ```
 /// use consumer_app::processor::{BoxError, Delivery, Permanent};
 ///
 /// async fn handle(record: Delivery) -> Result<(), BoxError> {
-///     let text = record.value_str().map_err(Permanent::new)?;
-///     println!("{text:?}");
+///     let text = record.value_str()?.unwrap_or_default();
+///     let cents: u64 = text.parse().map_err(Permanent::new)?;
+///     println!("{cents}");
 ///     Ok(())
 /// }
 /// ```

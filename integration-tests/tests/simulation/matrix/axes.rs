@@ -246,6 +246,11 @@ axes! {
         /// `FullMetadata::Wait`, with the broker's limit as `max_commit_metadata`.
         Wait,
     }
+    records: Records {
+        Decodable,
+        /// The handler fails on the poison records with a bare `NotDecodable`.
+        Undecodable,
+    }
 }
 
 pub(super) const TROUBLES: [&str; 4] = ["handler", "topic", "broker", "member"];
@@ -292,6 +297,7 @@ pub(super) fn rules() -> Vec<Rule> {
         Rule::meaningless(plain, of([Slots::Adaptive])),
         Rule::meaningless(plain, of([Timing::Delayed])),
         Rule::meaningless(plain, of([Metadata::Wait])),
+        Rule::meaningless(plain, of([Records::Undecodable])),
         Rule::meaningless(plain, letters),
         Rule::meaningless(plain, of([Handler::RetryAfter])),
         Rule::meaningless(plain, of([Remedy::Skip, Remedy::DeadLetter])),
@@ -322,6 +328,7 @@ pub(super) fn rules() -> Vec<Rule> {
         // A job would give up all its records, and end before it has met another trouble.
         Rule::meaningless(jobs, of([Handler::Unmarked])),
         Rule::meaningless(not([Load::Backlog, Load::Flood]), of([Handler::CacheHits, Handler::Quota])),
+        Rule::meaningless(not([Handler::PoisonRun]), of([Records::Undecodable])),
         // A mirror copies neither a share group's state nor open transactions, and a job would lose the end that it waits for.
         Rule::meaningless(share, of([Topic::Mirrored])),
         Rule::meaningless(jobs, of([Topic::Mirrored])),

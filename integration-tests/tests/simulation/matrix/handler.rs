@@ -7,11 +7,12 @@ use consumer_app::processor::{
     BadRecords, BoxError, DeadLetter, DeadLetterSink, Outage, Output, Overloaded, Permanent,
     RetryAfter,
 };
+use consumer_app::{Field, NotDecodable, TopicPartition};
 use tokio::time::sleep;
 
-use super::axes::{Client, Controls, Handler, Load, Scenario, Slots, Topic};
+use super::axes::{Client, Controls, Handler, Load, Records, Scenario, Slots, Topic};
 use super::director::TROUBLE;
-use super::history::{Call, Effect, Finish, History, Input, Record, RecordId};
+use super::history::{Call, Effect, Finish, History, Input, MAIN, Record, RecordId};
 use super::members::Process;
 use super::traffic::id_of;
 use super::world::{MAX_OUTPUT_BYTES, OUTPUTS, SECOND, TROUBLED_OUTPUTS};
@@ -53,6 +54,7 @@ enum Verdict {
     Slow,
     Error,
     Permanent,
+    Undecodable,
     Outage,
     Overloaded,
     RetryAfter(Duration),
@@ -64,6 +66,12 @@ impl Verdict {
             Self::Ok | Self::Takes(_) | Self::Hang | Self::Slow => None,
             Self::Error => Some("rejected".into()),
             Self::Permanent => Some(Permanent::new("malformed").into()),
+            Self::Undecodable => Some(Box::new(NotDecodable {
+                partition: TopicPartition::new(MAIN, 0),
+                offset: 0,
+                field: Field::Value,
+                source: "not UTF-8".into(),
+            })),
             Self::Outage => Some(Outage::new("unavailable").into()),
             Self::Overloaded => Some(Overloaded::new("too many requests").into()),
             Self::RetryAfter(delay) => Some(RetryAfter::new("locked", delay).into()),
@@ -132,7 +140,10 @@ fn verdict(history: &mut History, victims: &mut Victims, id: RecordId, now: Dura
     let verdict = match scenario.handler {
         _ if !trouble.is_active() => Verdict::Ok,
         Handler::Poison if is_victim(1) => Verdict::Error,
-        Handler::PoisonRun if is_victim(30) => Verdict::Error,
+        Handler::PoisonRun if is_victim(30) => match scenario.records {
+            Records::Decodable => Verdict::Error,
+            Records::Undecodable => Verdict::Undecodable,
+        },
         Handler::Flaky if is_troubled && record.offset % 5 == 1 && record.failures == 0 => {
             Verdict::Error
         }

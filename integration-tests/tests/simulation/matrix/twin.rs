@@ -6,8 +6,8 @@ use std::ops::Range;
 use std::time::Duration;
 
 use super::axes::{
-    Api, Broker, Controls, Handler, Life, Load, Member, Metadata, Order, Scenario, Start, Timing,
-    Topic,
+    Api, Broker, Controls, Handler, Life, Load, Member, Metadata, Order, Records, Scenario, Start,
+    Timing, Topic,
 };
 use super::director::Stage;
 use super::handler::FAN_OUT_BYTES;
@@ -34,6 +34,7 @@ pub(super) fn of(scenario: Scenario) -> Option<Scenario> {
             scenario.load
         },
         handler: Handler::None,
+        records: Records::Decodable,
         topic: Topic::None,
         broker: if is_lasting {
             scenario.broker

@@ -1,13 +1,13 @@
 //! The promises would be easy to keep by ignoring the settings, so this checks that each process obeys its own.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use consumer_app::processor::ProcessorError;
 
 use super::recovery::is_chosen_stop;
 use super::{Breach, Findings};
 use crate::matrix::axes::{
-    Broker, Controls, Handler, LastResort, Life, Member, Timing, Topic, Unwritable,
+    Broker, Controls, Handler, LastResort, Life, Member, Records, Timing, Topic, Unwritable,
 };
 use crate::matrix::history::{Call, End, Finish, History, Input, Pause};
 use crate::matrix::world::{CONCURRENCY, DELAY, RATE, RETRY_FOR, SECOND};
@@ -133,7 +133,16 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
             ));
         }
     }
-    if scenario.controls.has_deadline() && scenario.handler.is_poison() {
+    if scenario.records == Records::Undecodable {
+        let mut failed = BTreeSet::new();
+        for call in &history.calls {
+            if let ([id], [_]) = (&call.records[..], &call.failed[..])
+                && !failed.insert(id)
+            {
+                broken(&format_args!("{} is decoded again", history.records[*id]));
+            }
+        }
+    } else if scenario.controls.has_deadline() && scenario.handler.is_poison() {
         for record in history.records.iter().filter(|record| record.failures > 0) {
             let first = history
                 .calls
