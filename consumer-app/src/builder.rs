@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use actix_rt::ArbiterHandle;
 use buffer_actor::Policy;
-use consumer_config::internal::{ConfigExt, add_validation_errors, secured};
+use consumer_config::internal::{ConfigExt, add_validation_errors, is_set, secured};
 use coordinator_actor::assign::Assignor;
 use kafka_wire::connect::{Connect, TcpConnect, TcpOptions};
 use kafka_wire::sasl::TokenSource;
@@ -392,7 +392,8 @@ impl ConsumerBuilder {
         self.membership.listener.is_some()
     }
 
-    /// Leaves the commits and half of `buffer.memory` to a processor, whose listener wraps the application's.
+    /// Leaves the commits and half of `buffer.memory` to a processor, whose listener wraps the application's. A processor has no
+    /// counterpart in Java to imitate, so it uses the safe reset unless the application has chosen a reset.
     pub(crate) fn for_processor(
         mut self,
         listener: impl FnOnce(Option<Arc<dyn Callbacks>>) -> Arc<dyn Callbacks>,
@@ -400,7 +401,12 @@ impl ConsumerBuilder {
         self.config.commit_manually();
         self.config.halve_buffer_memory();
         self.membership.listener = Some(listener(self.membership.listener.take()));
-        self
+        if is_set(&self.config, "auto.offset.reset")
+            || is_set(&self.config, "auto.offset.reset.safe")
+        {
+            return self;
+        }
+        self.set_flag("auto.offset.reset.safe", true)
     }
 
     pub(crate) fn check(mut self) -> Result<Plan> {

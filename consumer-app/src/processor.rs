@@ -67,7 +67,8 @@ pub use crate::metrics::handlers::{
 
 impl ConsumerBuilder {
     /// Continues with a [`Processor`] for these topics, which requires `group.id`. The processor makes all commits, whatever
-    /// `enable.auto.commit` and `enable.auto.offset.store` say.
+    /// `enable.auto.commit` and `enable.auto.offset.store` say. Unless `auto.offset.reset` is set, `auto.offset.reset.safe` defaults
+    /// to `true`.
     ///
     /// ```
     /// # use consumer_app::Consumer;

@@ -40,7 +40,7 @@ section! {
     "auto.offset.reset" => pub auto_offset_reset: OffsetReset = Reset, OffsetReset::Latest;
 
     /// Whether `latest` and `by_duration` apply only to a topic for which the group has no offsets. Any other partition without a
-    /// valid position starts at the log start.
+    /// valid position starts at the log start. A processor defaults to `true` unless `auto.offset.reset` is set.
     "auto.offset.reset.safe" => pub auto_offset_reset_safe: bool = LibrdkafkaFlag, false;
 
     /// `read_committed` hides records of open and aborted transactions. It is the default for a librdkafka configuration.

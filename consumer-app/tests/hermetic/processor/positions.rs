@@ -1,7 +1,9 @@
 //! Commits follow the consumer's position through resets and seeks.
 
 use consumer_app::testing::{ApiKey, Fault};
-use consumer_app::{OffsetReset, RebalanceContext, RebalanceListener, TopicPartition};
+use consumer_app::{
+    ConsumerConfig, OffsetReset, RebalanceContext, RebalanceListener, TopicPartition,
+};
 
 use super::*;
 use crate::support::run;
@@ -186,5 +188,33 @@ fn no_call_starts_before_the_position_of_a_reset_is_committed() {
                 assert_eq!(service.stop().await.offsets(0), [10]);
             });
         }
+    }
+}
+
+#[test]
+fn an_added_partition_is_read_from_its_start_unless_a_reset_is_chosen() {
+    let chosen = |key, value| ConsumerConfig::from_pairs([(key, value)]).unwrap();
+    for (config, first) in [
+        (ConsumerConfig::default(), 0),
+        (ConsumerConfig::librdkafka(), 0),
+        (chosen("auto.offset.reset", "latest"), 5),
+        (chosen("auto.offset.reset.safe", "false"), 5),
+    ] {
+        run(async {
+            let broker = keyed(1, 5, 5);
+            let builder = unconfigured(&broker)
+                .config(&config)
+                .set("metadata.max.age.ms", "5000");
+            let service = Service::start(builder.group_id("g").processor(["t"]), succeed);
+            sleep(SECOND * 12).await;
+            broker.add_partitions("t", 2).unwrap();
+            append(&broker, 1, [0; 5], 1);
+            until(|| committed(&broker, 1) == 5).await;
+            let journal = service.stop().await;
+            assert_eq!(
+                [journal.offsets(0), journal.offsets(1)],
+                [Vec::new(), Vec::from_iter(first..5)]
+            );
+        });
     }
 }

@@ -71,14 +71,16 @@ fn builder(process: &Arc<Process>) -> ConsumerBuilder {
             .sasl_plain(USER, PASSWORD)
             .set("security.protocol", "SASL_PLAINTEXT");
     }
-    if scenario.start.is_safe() {
-        builder = builder.set("auto.offset.reset.safe", "true");
-    }
-    if scenario.start != Start::NewGroup {
-        builder = builder.auto_offset_reset(OffsetReset::Latest);
-    } else if !scenario.api.is_share() {
-        builder = builder.auto_offset_reset(OffsetReset::Earliest);
-    }
+    let is_safe_by_default = scenario.api.is_processor() && !scenario.api.is_share();
+    builder = match scenario.start {
+        Start::NewGroup if scenario.api.is_share() => builder,
+        Start::NewGroup => builder.auto_offset_reset(OffsetReset::Earliest),
+        Start::Resumed | Start::AtEnd => builder.auto_offset_reset(OffsetReset::Latest),
+        Start::ResumedSafely | Start::AtEndSafely if is_safe_by_default => builder,
+        Start::ResumedSafely | Start::AtEndSafely => builder
+            .auto_offset_reset(OffsetReset::Latest)
+            .set("auto.offset.reset.safe", "true"),
+    };
     if scenario.api.is_share() {
         return builder;
     }

@@ -53,7 +53,7 @@ axes! {
         NewGroup,
         /// The group has committed offsets, and `auto.offset.reset` is `latest`, which turns a lost offset into lost records.
         Resumed,
-        /// The same with `auto.offset.reset.safe`.
+        /// The same with `auto.offset.reset.safe`. A processor sets neither key, because this is its default.
         ResumedSafely,
         /// A new group with `latest`, whose members start together on topics that have a history.
         AtEnd,
