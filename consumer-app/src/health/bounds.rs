@@ -11,7 +11,7 @@ pub(super) fn problems(handlers: &HandlerReport) -> impl Iterator<Item = Problem
     let given_up = handlers.given_up.as_ref().map(|(route, GivenUp { records, finished })| { let of = if route.is_empty() { "" } else { " of the route " };
         let message = format!(
             "{records} of the last {finished} records{of}{route} were skipped or became dead letters; if a dependency is down, pause the \
-             processor, and return Outage or add circuit_breaker()"
+             processor, and set retry_for to outlast the outage"
         );
         Problem::new(ProblemKind::RecordsGivenUp, Degraded, message)
     });

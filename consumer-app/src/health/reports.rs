@@ -51,7 +51,7 @@ pub(crate) struct HandlerReport {
     pub(crate) is_stopping: bool,
     /// Since when calls have met an outage, and no record has succeeded.
     pub(crate) outage_since: Option<Instant>,
-    /// The name of a route that gives most records up.
+    /// The name of a route that gives too many records up.
     pub(crate) given_up: Option<(String, GivenUp)>,
     /// `None` without a processor. It holds the handlers' errors, which must not reach a problem's message.
     pub(crate) metrics: Option<ProcessorMetrics>,

@@ -105,7 +105,7 @@ pub enum ProblemKind {
     ConcurrencyAtMinimum,
     /// The processor's handler has reported an outage for 30 s, and no record has succeeded meanwhile.
     HandlerOutage,
-    /// Most of the processor's recent records were skipped or became dead letters.
+    /// At least a twentieth of the processor's recent records were skipped or became dead letters.
     RecordsGivenUp,
     /// A partition's commit metadata cannot list all finished records. A restart repeats them; under exactly-once, their outputs wait.
     CommitMetadataFull,

@@ -158,12 +158,12 @@ impl StuckWatch {
     }
 
     /// Each route is judged alone, so that a busy one does not hide another's outage.
-    fn mostly_given_up(&self) -> Option<(String, GivenUp)> {
+    fn excess_given_up(&self) -> Option<(String, GivenUp)> {
         self.shared
             .routes()
             .zip(self.given_up())
             .find_map(|(route, now)| {
-                let recent = lock(&self.outcomes)[route.index()].mostly_given_up(now)?;
+                let recent = lock(&self.outcomes)[route.index()].excess(now)?;
                 Some((self.shared.settings.name_of(route), recent))
             })
     }
@@ -211,7 +211,7 @@ oldest_for: Duration::ZERO,
             is_saturated: self.shared.with(|state| state.scheduler.is_saturated()),
             is_stopping: self.shared.stopping.initialized(),
             outage_since: self.follow_outage(&metrics),
-            given_up: self.mostly_given_up(),
+            given_up: self.excess_given_up(),
             metrics: Some(metrics),
             transaction_wait: self.shared.transactions.wait(),
             retried_error: self.shared.retried_error(),

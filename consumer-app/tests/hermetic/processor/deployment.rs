@@ -60,23 +60,27 @@ fn the_readme_example_charges_earlier_orders_and_outlasts_an_outage() {
 }
 
 #[test]
-fn the_health_reports_while_most_records_are_given_up() {
-    run(async {
-        let broker = with_dead_letters(broker(1));
-        let processor = processor(&broker).max_attempts(1).dead_letter_topic("dead");
-        let service = Service::start(processor, |record| fail_if(record.key() == Some(b"0")));
-        for (keys, is_reported) in [([0, 1, 1], false), ([0, 0, 1], true), ([1, 1, 1], false)] {
-            for _ in 0..11 {
-                append(&broker, 0, keys, 1);
+fn the_health_reports_while_a_twentieth_of_the_records_is_given_up() {
+    for (one_in, is_reported) in [(2, true), (10, true), (20, true), (40, false)] {
+        run(async {
+            let broker = with_dead_letters(broker(1));
+            let processor = processor(&broker)
+                .circuit_breaker()
+                .dead_letter_topic("dead");
+            let service = Service::start(processor, move |record| {
+                fail_if(record.offset() < 800 && record.offset() % one_in == 0)
+            });
+            for second in 0..70 {
+                append(&broker, 0, second * 20..(second + 1) * 20, 1);
                 sleep(SECOND).await;
+                if (20..40).contains(&second) {
+                    let has_problem = has(&service, ProblemKind::RecordsGivenUp).await;
+                    assert_eq!(has_problem, is_reported, "1 in {one_in}, {second} s");
+                }
             }
-            assert_eq!(
-                has(&service, ProblemKind::RecordsGivenUp).await,
-                is_reported,
-                "{keys:?}"
-            );
-        }
-    });
+            assert!(!has(&service, ProblemKind::RecordsGivenUp).await);
+        });
+    }
 }
 
 #[test]
