@@ -351,6 +351,7 @@ impl<T> Scheduler<T> {
         route.running += 1;
         route.first_attempts += usize::from(purpose != Purpose::Retry);
         route.last_call = self.calls;
+        route.last_start = Some(now);
         route.adapt(|adaptive| adaptive.started(self.calls, now));
         let wants_workers = route.running > route.busiest;
         route.busiest <<= u32::from(wants_workers);

@@ -9,8 +9,8 @@ use coordinator_actor::{GroupReport, RebalanceWait};
 use super::HealthStatus::{Degraded, Down, NotReady};
 use super::reports::{Reports, STALL, lasting};
 use super::{Health, MemorySnapshot, PartitionSnapshot, PartitionStatus, Problem, ProblemKind};
-use crate::Error;
 use crate::status::Mode;
+use crate::{Error, TopicPartition};
 
 /// A handover, and a few commit intervals of another member, take less.
 const LASTING_JOB_WAIT: Duration = Duration::from_secs(20);
@@ -151,14 +151,18 @@ fn stalls<'a>(
 ) -> impl Iterator<Item = Problem> + use<'a> {
     let works = |status: PartitionStatus| !status.is_stalled() && status != PartitionStatus::Paused;
     // A stuck record stops the commits of its partition, but not necessarily the other keys.
-    let mut unfinished = reports.handlers.unfinished.values();
+    let mut unfinished = reports.handlers.unfinished.iter();
+    let with_slots = reports.handlers.with_slots.as_ref();
+    let has_slots = |name: &TopicPartition| with_slots.is_none_or(|names| names.contains(name));
     // A stream may only be slow with a large item, which must not fail readiness.
     let may_be_slow =
         |status| reports.has_partition_streams && status == PartitionStatus::HandlerStuck;
     let any_works = partitions
         .iter()
-        .any(|partition| works(partition.status) || may_be_slow(partition.status))
-        || unfinished.any(|record| record.is_stuck && record.is_overtaken);
+        .filter(|partition| works(partition.status) || may_be_slow(partition.status))
+        .any(|partition| has_slots(&TopicPartition::new(&*partition.topic, partition.partition)))
+        || unfinished
+            .any(|(name, record)| record.is_stuck && record.is_overtaken && has_slots(name));
     let severity = if any_works { Degraded } else { NotReady };
     let stalled = PartitionStatus::ALL
         .iter()

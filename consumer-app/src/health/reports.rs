@@ -46,6 +46,9 @@ pub(crate) struct HandlerReport {
     pub(crate) unfinished: BTreeMap<TopicPartition, Unfinished>,
     /// The partitions whose next record is not due, each with the time until it is.
     pub(crate) delayed: BTreeMap<TopicPartition, Duration>,
+    /// If the calls in all slots of a route have been running for [`STALL`], the partitions of the other routes. The affected ones
+    /// cannot be listed, because a share group's processor knows only the partitions from which it has received records.
+    pub(crate) with_slots: Option<BTreeSet<TopicPartition>>,
     /// Whether the processor has no room for more records.
     pub(crate) is_saturated: bool,
     pub(crate) is_stopping: bool,

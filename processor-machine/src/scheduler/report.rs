@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use kafka_types::TopicPartition;
 
 use super::wait::Wait;
-use super::{Floor, Scheduler, Work};
+use super::{Floor, RouteId, Scheduler, Work};
 use crate::handler_time::HandlerTime;
 use crate::tracker::Tracker;
 
@@ -100,6 +100,13 @@ impl<T> Scheduler<T> {
                 oldest.is_some_and(|(oldest, _)| oldest < offset) && (!is_stopped || at >= since)
             })
         })
+    }
+
+    /// Whether calls that have been running since that time hold all slots of the route.
+    #[doc(hidden)]
+    pub fn do_all_slots_hang(&self, route: RouteId, since: Instant) -> bool {
+        let route = &self.routes[route.0];
+        route.running >= route.concurrency() && route.last_start.is_some_and(|at| at <= since)
     }
 
     /// Whether staged or unread records of the partition wait for room in its commit metadata, and not just for a slot.

@@ -170,6 +170,7 @@ pub(super) struct Route {
     pub(super) hold: Option<Hold>,
     /// The longest of its recent calls. Each shorter call lowers it by an eighth.
     recent_call_nanos: u64,
+    pub(super) last_start: Option<Instant>,
     last_return: Option<Instant>,
     /// The partitions that claim a slot, in order.
     pub(super) turns: Turns,
@@ -212,6 +213,7 @@ impl Route {
             pauses: (false, false),
             hold: None,
             recent_call_nanos: 0,
+            last_start: None,
             last_return: None,
             turns: Turns::default(),
             slot_time: Duration::ZERO,

@@ -3,7 +3,7 @@
 //! A record's age includes its time in the queue, so a slow but advancing partition has old records too. What counts is how long
 //! one record remains the lowest unfinished one. Sampling measures that without a cost per record.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -151,6 +151,18 @@ impl StuckWatch {
         })
     }
 
+    fn with_slots(&self, now: Instant) -> Option<BTreeSet<TopicPartition>> {
+        let since = now.checked_sub(SAMPLE_INTERVAL * STUCK_INTERVALS)?;
+        self.shared.with_quietly(|state| {
+            let hangs = |route| state.scheduler.do_all_slots_hang(route, since);
+            let others = state.assignments.values().filter(|own| !hangs(own.route));
+            self.shared
+                .routes()
+                .any(hangs)
+                .then(|| others.map(|own| own.partition.clone()).collect())
+        })
+    }
+
     fn given_up(&self) -> impl Iterator<Item = GivenUp> + use<> {
         self.shared
             .with_quietly(|state| state.given_up.clone())
@@ -208,6 +220,7 @@ oldest_for: Duration::ZERO,
                 let delayed = state.scheduler.delayed(now);
                 delayed.map(|(name, rest)| (name.clone(), rest)).collect()
             }),
+            with_slots: self.with_slots(now),
             is_saturated: self.shared.with(|state| state.scheduler.is_saturated()),
             is_stopping: self.shared.stopping.initialized(),
             outage_since: self.follow_outage(&metrics),

@@ -126,3 +126,33 @@ fn the_health_reports_a_key_that_fills_the_memory_but_not_a_backlog() {
         });
     }
 }
+
+/// Later records have overtaken the hanging ones, and another partition has caught up. Neither shows that work is possible.
+#[test]
+fn a_member_is_not_ready_while_all_its_slots_hang() {
+    for member in [processor, share_group::worker] {
+        for (partitions, slots, is_ready) in [(1, 4, false), (2, 4, false), (2, 5, true)] {
+            run(async {
+                let broker = broker(partitions);
+                append(&broker, 0, 0..40, 1);
+                let service = Service::start(
+                    member(&broker).concurrency(slots),
+                    async |record: Delivery| {
+                        sleep(SECOND * 50 * u32::from(record.offset() % 10 == 5)).await;
+                        Ok(())
+                    },
+                );
+                let consumer = service.handle.consumer().await.unwrap();
+                for expected in [true, is_ready, true] {
+                    sleep(SECOND * 20).await;
+                    let health = consumer.health().await;
+                    assert_eq!(
+                        (health.is_live(), health.is_ready()),
+                        (true, expected),
+                        "{partitions} partitions, {slots} slots: {health}"
+                    );
+                }
+            });
+        }
+    }
+}
