@@ -4,6 +4,7 @@ mod adaptive;
 mod breaker;
 mod commit_metadata;
 mod growth;
+mod pipeline;
 mod scheduler;
 mod sink;
 mod stuck_keys;

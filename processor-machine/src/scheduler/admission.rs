@@ -87,6 +87,14 @@ pub enum Oversized {
     Wait,
 }
 
+/// The bytes that a partition may add, from its share and from the pool.
+struct Room {
+    /// The size of the largest record that fits.
+    total: u64,
+    /// The part of it that one round may take, which leaves some of the pool to the round's other partitions.
+    round: u64,
+}
+
 /// The one record beyond the budget. It is its partition's only job.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Overdraft {
@@ -138,17 +146,29 @@ impl<T> Partition<T> {
 }
 
 impl<T> Scheduler<T> {
-    /// The bytes that the partition may add from its share, and from the pool. Reading ahead is no reason to use the pool, and
-    /// a stopped route would only keep it from the others.
-    fn room(&self, id: usize) -> (u64, u64) {
+    /// Reading ahead is no reason to use the pool, and a stopped route would only keep it from the others.
+    fn room(&self, id: usize) -> Room {
         let (partition, route, budget) = (&self.partitions[id], self.route_of(id), &self.budget);
-        let pool = match partition.is_running_low(&self.routes) && !route.is_stopped() {
-            true => budget.pool_free().saturating_sub(self.pool_left_by(id)),
-            false => 0,
-        };
         let promised = self.staging.promised_bytes(partition, route, budget);
-        let held = partition.bytes.saturating_add(promised);
-        (budget.reserved(held), pool)
+        let reserved = budget.reserved(partition.bytes.saturating_add(promised));
+        let left = match partition.is_running_low(&self.routes) && !route.is_stopped() {
+            true => self.pool_left_by(id),
+            false => budget.pool(),
+        };
+        // A partition with few records may use the whole pool, but thousands of those would fill it with records that only wait. Outputs
+        // would then find no room, and each transaction would commit a few records and reopen the gates of all partitions.
+        let may_crowd_pool = left == 0
+            && (route.fresh >= route.low_water(&self.limits)
+                || route.has_outputs && partition.detached == 0);
+        let left_by_round = if may_crowd_pool {
+            budget.pool() / 2
+        } else {
+            left
+        };
+        Room {
+            total: reserved + budget.pool_free().saturating_sub(left),
+            round: reserved + budget.pool_free().saturating_sub(left_by_round) / 2,
+        }
     }
 
     /// The part of the pool that the partition must leave to work that can run.
@@ -179,8 +199,7 @@ impl<T> Scheduler<T> {
     }
 
     pub(super) fn fits(&self, id: usize, bytes: u64) -> bool {
-        let (reserved, pool) = self.room(id);
-        bytes <= reserved + pool
+        bytes <= self.room(id).total
     }
 
     pub(super) fn holds_overdraft(&self, id: usize) -> bool {
@@ -279,20 +298,12 @@ impl<T> Scheduler<T> {
             return None;
         }
         self.partitions[id].assigned.needed = None;
-        let (reserved, mut pool) = self.room(id);
-        let (route, limits, budget) = (self.route_of(id), &self.limits, &self.budget);
-        // Thousands of partitions would otherwise fill the pool with records that only wait. Outputs would then find no room, and each
-        // transaction would commit a few records and reopen the gates of all partitions.
-        if route.fresh >= route.low_water(limits)
-            || route.has_outputs && self.partitions[id].detached == 0
-        {
-            pool = pool.min(budget.pool_free().saturating_sub(budget.pool() / 2));
-        }
+        let (route, limits) = (self.route_of(id), &self.limits);
         let max_records = self.partitions[id].metadata_room(&self.limits);
         Some(Quota {
             max_records,
             records: limits.poll_records.max(route.batch_size).min(max_records),
-            bytes: reserved + pool / 2,
+            bytes: self.room(id).round,
             due,
         })
     }
