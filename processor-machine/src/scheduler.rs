@@ -475,17 +475,27 @@ impl<T> Scheduler<T> {
     fn end_part(&mut self, id: usize, records: usize, call: &Call, now: Instant) {
         self.revision += 1;
         self.running_records -= records;
-        if let Some(detached) = call.detached {
-            detached.end(&mut self.partitions[id], &mut self.routes[call.route.0]);
+        match call.detached {
+            Some(detached) => {
+                detached.end(&mut self.partitions[id], &mut self.routes[call.route.0])
+            }
+            None => self.charge_slot(id, call, now),
         }
         // Another partition may be waiting for the overdraft.
         self.is_intake_due |= self.holds_overdraft(id);
+        self.partitions[id].end_call(now.saturating_duration_since(call.started));
+    }
+
+    /// Adds a call to its partition's slot time when it returns the slot. If that waited for the acknowledgement of its outputs, the
+    /// partition would keep its turn for a whole round trip.
+    #[inline]
+    fn charge_slot(&mut self, id: usize, call: &Call, now: Instant) {
         let route = &self.routes[call.route.0];
         let spacing =
             |limiter: &Option<Limiter>| limiter.as_ref().map_or(Duration::ZERO, Limiter::spacing);
         let spacing = spacing(&route.limiter).max(spacing(&self.limiter));
         let duration = now.saturating_duration_since(call.started);
-        self.partitions[id].end_call(duration, spacing, route.turns.is_crowded());
+        self.partitions[id].charge_slot(duration, spacing, route.turns.is_crowded());
     }
 
     fn remove(&mut self, id: usize, job: &mut Job<T>) {

@@ -239,14 +239,18 @@ impl<T> Partition<T> {
 
     /// A call counts for at least `spacing`, the time for which it uses up a rate limit. Otherwise a partition with short calls would
     /// get the whole limit.
-    pub(super) fn end_call(&mut self, duration: Duration, spacing: Duration, is_crowded: bool) {
-        let share = match self.running {
-            1 => duration,
+    pub(super) fn charge_slot(&mut self, duration: Duration, spacing: Duration, is_crowded: bool) {
+        let share = match self.running - self.detached {
+            0 | 1 => duration,
             calls => duration / u32::try_from(calls).unwrap_or(u32::MAX),
         };
         let share = share.max(spacing).max(SHORTEST_CALL);
         let may_continue = is_crowded && self.queue.len() > 0;
         self.slot_time += self.stint.add(share, may_continue);
+    }
+
+    /// `duration` includes the write of the call's outputs, because that also limits how fast the partition takes records.
+    pub(super) fn end_call(&mut self, duration: Duration) {
         let mean = self.call_time.unwrap_or(duration);
         let (mean, latest) = (mean.as_nanos() as u64, duration.as_nanos() as u64);
         self.call_time = Some(Duration::from_nanos(mean - mean / 8 + latest / 8));

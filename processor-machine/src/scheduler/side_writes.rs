@@ -61,6 +61,9 @@ impl<T> Scheduler<T> {
     pub fn detach(&mut self, work: &mut Work<T>, now: Instant) -> bool {
         self.returned(work, now);
         let id = work.owner.partition;
+        if work.call.detached.is_none() {
+            self.charge_slot(id, &work.call, now);
+        }
         let partition = &mut self.partitions[id];
         let route = &mut self.routes[work.call.route.0];
         if work.call.stage == Stage::Returned {

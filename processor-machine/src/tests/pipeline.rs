@@ -89,6 +89,16 @@ impl Pipeline {
         );
         Some(partition)
     }
+
+    fn acknowledge_all(&mut self) {
+        self.now += WRITE;
+        for ticket in Vec::from_iter(self.outbox.tickets()) {
+            self.outbox.acknowledged(ticket, self.now);
+        }
+        while let Some((work, how)) = self.outbox.pop_finished() {
+            self.scheduler.settle(work, how.outcome(), self.now);
+        }
+    }
 }
 
 #[test]
@@ -109,4 +119,18 @@ fn rounds_admit_many_records_until_unacknowledged_outputs_fill_the_memory() {
             "{partitions} partitions: {records} records in {rounds} rounds"
         );
     }
+}
+
+#[test]
+fn partitions_take_turns_regardless_of_their_writes() {
+    let mut pipeline = Pipeline::new(3);
+    pipeline.round();
+    // Only the first partition has had a slow write.
+    pipeline.call();
+    pipeline.acknowledge_all();
+    let mut calls = [0; 3];
+    for _ in 0..300 {
+        calls[pipeline.call().unwrap()] += 1;
+    }
+    assert_eq!(calls, [100; 3]);
 }
