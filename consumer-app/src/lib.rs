@@ -3,6 +3,7 @@
 //! The [`processor`] calls a handler for each record, in order for each key. It retries and commits for you:
 //!
 //! ```no_run
+//! use std::time::Duration;
 //! use consumer_app::processor::{BoxError, Delivery};
 //! use consumer_app::{Consumer, OffsetReset};
 //!
@@ -14,7 +15,8 @@
 //!         .auto_offset_reset(OffsetReset::Earliest) // A new group begins with the existing orders.
 //!         .processor(["orders"])
 //!         .concurrency(64)
-//!         .circuit_breaker() // In an outage, orders wait instead of becoming dead letters.
+//!         .handler_timeout(Duration::from_secs(10)) // A call that hangs is cancelled and retried.
+//!         .retry_for(Duration::from_secs(3600)) // Orders outlast an outage of up to an hour.
 //!         .dead_letter_topic("orders.dlq")
 //!         .shutdown_on_signals()
 //!         .run(charge)
@@ -23,7 +25,7 @@
 //! }
 //!
 //! async fn charge(order: Delivery) -> Result<(), BoxError> {
-//!     println!("charging {:?}", order.value_str()?);
+//!     println!("charging {:?}", order.value_str()?); // An undecodable order becomes a dead letter at once.
 //!     Ok(())
 //! }
 //! ```

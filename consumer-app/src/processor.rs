@@ -165,12 +165,13 @@ impl<S> Processor<S> {
         self
     }
 
-    /// Cancels a handler call after `timeout`, as a failed attempt. There is no timeout by default.
+    /// Cancels a handler call after `timeout`, as a failed attempt. There is no timeout by default. Keep it below the
+    /// [`drain_timeout`](Self::drain_timeout), so that a call that hangs does not use up a drain.
     ///
     /// ```
     /// # use std::time::Duration;
     /// # fn example(builder: consumer_app::ConsumerBuilder) {
-    /// let processor = builder.processor(["orders"]).handler_timeout(Duration::from_secs(30));
+    /// let processor = builder.processor(["orders"]).handler_timeout(Duration::from_secs(10));
     /// # }
     /// ```
     pub fn handler_timeout(mut self, timeout: Duration) -> Self {
@@ -199,7 +200,8 @@ impl<S> Processor<S> {
     ///
     /// ```
     /// # fn example(builder: consumer_app::ConsumerBuilder) {
-    /// let processor = builder.processor(["orders"]).circuit_breaker().dead_letter_topic("orders.dlq");
+    /// let hour = std::time::Duration::from_secs(3600);
+    /// let processor = builder.processor(["orders"]).retry_for(hour).dead_letter_topic("orders.dlq");
     /// # }
     /// ```
     pub fn dead_letter_topic(mut self, topic: &str) -> Self {
@@ -222,7 +224,8 @@ impl<S> Processor<S> {
     /// }
     ///
     /// # fn example(builder: consumer_app::ConsumerBuilder) {
-    /// let processor = builder.processor(["orders"]).circuit_breaker().dead_letter_sink(FailureTable);
+    /// let hour = std::time::Duration::from_secs(3600);
+    /// let processor = builder.processor(["orders"]).retry_for(hour).dead_letter_sink(FailureTable);
     /// # }
     /// ```
     pub fn dead_letter_sink(self, sink: impl DeadLetterSink) -> Self {

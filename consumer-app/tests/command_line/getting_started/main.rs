@@ -1,3 +1,4 @@
+use std::time::Duration;
 use consumer_app::processor::{BoxError, Delivery, Permanent};
 use consumer_app::testing::TestBroker;
 use consumer_app::{Consumer, OffsetReset};
@@ -12,7 +13,8 @@ async fn main() -> Result<(), BoxError> {
         .group_id("billing")
         .auto_offset_reset(OffsetReset::Earliest)
         .processor(["orders"])
-        .circuit_breaker()
+        .handler_timeout(Duration::from_secs(10))
+        .retry_for(Duration::from_secs(3600))
         .dead_letter_topic("orders.dlq")
         .until_end()
         .run(charge)

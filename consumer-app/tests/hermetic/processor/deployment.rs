@@ -1,62 +1,17 @@
-//! The README's processor at its first start and in an outage, and what the health reports when a processor reaches a limit.
+//! What the health reports when a processor reaches a limit.
 
+mod readme;
 mod reports;
 
+use consumer_app::OffsetReset;
 use consumer_app::health::ProblemKind;
-use consumer_app::testing::Pipe;
-use consumer_app::{Consumer, OffsetReset};
 
 use super::*;
 use crate::support::run;
 
-/// Applies the calls to the builder, after checking that the README's first example has exactly these.
-macro_rules! as_in_readme {
-    ($builder:expr, $($calls:tt)+) => {{
-        let lines = include_str!("../../../../README.md").lines();
-        let code = String::from_iter(lines.flat_map(|line| line.split("//").take(1)).flat_map(str::split_whitespace));
-        let calls = String::from_iter(stringify!($($calls)+).split_whitespace());
-        assert!(code.contains(&format!("9092\"){calls}.shutdown_on_signals().run(")), "the README's example has changed");
-        $builder$($calls)+
-    }};
-}
-
 async fn has(service: &Service, kind: ProblemKind) -> bool {
     let health = service.handle.consumer().await.unwrap().health().await;
     health.problems.iter().any(|problem| problem.kind == kind)
-}
-
-#[test]
-fn the_readme_example_charges_earlier_orders_and_outlasts_an_outage() {
-    run(async {
-        let cluster = TestBroker::builder()
-            .topic("orders", 1)
-            .topic("orders.dlq", 1);
-        let broker = cluster.start_in_memory().unwrap();
-        append_to(&broker, "orders", 0, 0..20, 1);
-        let builder = Consumer::builder().bootstrap_servers(&broker.bootstrap_servers());
-        let processor = as_in_readme!(
-            builder.connector(Arc::new(Pipe::new(&broker))),
-            .group_id("billing")
-            .auto_offset_reset(OffsetReset::Earliest)
-            .processor(["orders"])
-            .concurrency(64)
-            .circuit_breaker()
-            .dead_letter_topic("orders.dlq")
-        );
-        let outage = Instant::now() + SECOND * 5..Instant::now() + SECOND * 305;
-        let service = Service::start(processor, move |_| {
-            fail_if(outage.contains(&Instant::now()))
-        });
-        sleep(SECOND * 6).await;
-        assert_eq!(service.journal.len(), 20);
-        for first in (20..120).step_by(10) {
-            append_to(&broker, "orders", 0, first..first + 10, 1);
-            sleep(SECOND * 29).await;
-            assert!(has(&service, ProblemKind::BreakerOpen).await);
-        }
-        until(|| service.journal.len() == 120).await;
-        assert_eq!(broker.records("orders.dlq").unwrap().len(), 0);
-    });
 }
 
 #[test]
