@@ -4,10 +4,10 @@ use std::net::SocketAddr;
 use std::time::Duration;
 use std::{env, io};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use axum::{Json, Router, extract::State, http::StatusCode, routing::post};
 use consumer_app::inspector::Inspector;
-use consumer_app::processor::{Delivery, Outage, Output, Permanent, with_state};
+use consumer_app::processor::{Delivery, Output, Permanent, with_state};
 use consumer_app::{Consumer, ConsumerConfig, OffsetReset, Producer};
 use deadpool_postgres::{Manager, ManagerConfig, Pool, RecyclingMethod, tokio_postgres::NoTls};
 use serde::{Deserialize, Serialize};
@@ -65,6 +65,8 @@ async fn main() -> Result<()> {
         .config(&kafka)
         .processor(["orders"])
         .concurrency(CONCURRENCY)
+        .handler_timeout(Duration::from_secs(10))
+        .retry_for(Duration::from_secs(3600))
         .dead_letter_topic("orders.dlq")
         .shutdown_on_signals();
 
@@ -109,16 +111,14 @@ async fn publish(
     (StatusCode::ACCEPTED, String::new())
 }
 
-/// A `Permanent` error makes the record a dead letter. An `Outage` is retried for as long as it lasts.
+/// A `Permanent` error makes the record a dead letter at once. Any other error is retried until `retry_for` ends.
 async fn invoice(pool: Pool, record: Delivery) -> Result<[Output; 1]> {
     let order = Order::decode(&record).map_err(Permanent::new)?;
-    // The processor's `handler_timeout` would use up the order's attempts while the database hangs.
-    match timeout(Duration::from_secs(5), store(&pool, &order)).await {
-        Ok(Ok(true)) => {}
-        Ok(Ok(false)) => bail!(Permanent::new("a different order already has this id")),
-        Ok(Err(error)) => bail!(Outage::new(format!("cannot store the order: {error:#}"))),
-        Err(_) => bail!(Outage::new("PostgreSQL did not respond within 5 s")),
-    }
+    let stored = store(&pool, &order).await;
+    ensure!(
+        stored.context("cannot store the order")?,
+        Permanent::new("a different order already has this id")
+    );
     // A repeated order gets its invoice again, because a crash may have followed the insert.
     let invoice = json!({ "order": order.id, "customer": order.customer, "cents": order.cents });
     let output = Output::to("invoices").key(order.id);

@@ -76,7 +76,7 @@ async fn bad_record_becomes_a_dead_letter(service: &Service, broker: &TestBroker
 async fn order_outlasts_a_database_outage(service: &Service, broker: &TestBroker) {
     pg_ctl("stop");
     assert_eq!(service.post(&order("b", 1)).0, 202);
-    // A plain error is retried only four times.
+    // Without `retry_for`, an error is retried only four times.
     until("five retries", || service.retries() >= 5).await;
     assert_eq!(service.get("/health/live").0, 200);
     assert_eq!(count(broker, "invoices"), 2);
