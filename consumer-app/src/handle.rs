@@ -7,7 +7,7 @@ mod group;
 mod offsets;
 mod positions;
 mod store;
-pub(crate) mod topics;
+mod topics;
 
 use std::sync::Arc;
 use std::time::Duration;

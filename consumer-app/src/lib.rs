@@ -160,8 +160,10 @@ mod streams;
 // The path of the records.
 mod decode;
 mod facade;
+mod output;
 mod reader;
 mod records;
+mod topic_name;
 
 // The lifecycle.
 mod group;

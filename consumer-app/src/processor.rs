@@ -54,16 +54,16 @@ pub use self::model::error::{
     BoxError, Failure, Outage, Overloaded, Permanent, ProcessorError, RetryAfter,
 };
 pub use self::model::metadata::FullMetadata;
-pub(crate) use self::model::output::InvalidOutput;
-pub use self::model::output::{IntoTopic, Output, UnwritableTopic};
 pub use self::model::settings::Order;
 pub(crate) use self::model::settings::Stopper;
 use self::model::settings::{FOREVER, GroupKind, LastResort};
 use self::model::topics::Topics;
+pub use self::model::unwritable_topic::UnwritableTopic;
 use crate::ConsumerBuilder;
 pub use crate::metrics::handlers::{
     HandlerTime, ProcessorMetrics, RouteMetrics, TransactionMetrics, UnfinishedRecord,
 };
+pub use crate::output::{IntoTopic, Output};
 
 impl ConsumerBuilder {
     /// Continues with a [`Processor`] for these topics, which requires `group.id`. The processor makes all commits, whatever

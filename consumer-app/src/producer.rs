@@ -42,8 +42,8 @@ use self::settings::{Mode, Settings};
 pub use self::status::ProducerMetrics;
 pub use self::transaction::Transaction;
 use crate::Error;
-use crate::handle::topics::check_subscribed_name;
-pub use crate::processor::Output;
+pub use crate::output::Output;
+use crate::topic_name::check_subscribed_name;
 
 /// Writes records to Kafka. Clones share the connections and `buffer.memory`, and work on any thread and executor.
 ///

@@ -25,9 +25,9 @@ use tokio::sync::oneshot;
 use super::ConsumerHandle;
 use crate::config::GroupProtocol;
 use crate::error::{Error, Result};
-use crate::handle::topics::check_subscribed_name;
 use crate::start::choice;
 use crate::status::{Inputs, Mode};
+use crate::topic_name::check_subscribed_name;
 
 impl ConsumerHandle {
     /// Subscribes to these topics as a group member, replacing any earlier subscription; an empty list unsubscribes. The

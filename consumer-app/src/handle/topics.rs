@@ -1,4 +1,4 @@
-//! Lists the cluster's topics, and validates topic names.
+//! Lists the cluster's topics.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -11,26 +11,6 @@ use metadata_actor::{
 
 use super::ConsumerHandle;
 use crate::error::{Error, Result};
-
-const MAX_NAME_BYTES: usize = 249;
-
-/// Kafka's rule, from `Topic.validate`.
-pub(crate) fn is_topic_name(name: &str) -> bool {
-    let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
-    name.len() <= MAX_NAME_BYTES && !matches!(name, "" | "." | "..") && name.bytes().all(is_legal)
-}
-
-/// Checks a name in a subscription. A broker would reject it only later, and with ACLs only as unauthorized.
-pub(crate) fn check_subscribed_name(name: &str) -> Result<()> {
-    if name.trim().is_empty() {
-        Err(Error::BlankTopic)
-    } else if is_topic_name(name) {
-        Ok(())
-    } else {
-        let topic = name[..name.floor_char_boundary(MAX_NAME_BYTES + 1)].into();
-        Err(Error::InvalidTopicName { topic })
-    }
-}
 
 impl ConsumerHandle {
     /// Returns the partitions of any topic. Retries a few times for an unknown topic, which may be new. With

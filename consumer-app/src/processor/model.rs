@@ -7,9 +7,9 @@ pub(crate) mod delivery;
 pub(crate) mod delivery_builder;
 pub(crate) mod error;
 pub(crate) mod metadata;
-pub(crate) mod output;
 pub(crate) mod settings;
 pub(crate) mod topics;
+pub(crate) mod unwritable_topic;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

@@ -9,7 +9,7 @@ use producer_actor::intake::Tally;
 use producer_actor::{Cause, Failure, ProduceError};
 
 use super::{Outcome, Output};
-use crate::processor::InvalidOutput;
+use crate::output::InvalidOutput;
 
 /// A record was not admitted, or not acknowledged. Its [`outcome`](Self::outcome) says whether it can be in the log.
 #[derive(Debug, Clone)]

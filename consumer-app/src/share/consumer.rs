@@ -19,9 +19,9 @@ use super::{
 };
 use crate::config::{ShareAcknowledgementMode, ShareAcquireMode};
 use crate::facade::reader_options;
-use crate::handle::topics::check_subscribed_name;
 use crate::reader::HeldToken;
 use crate::status::Inputs;
+use crate::topic_name::check_subscribed_name;
 use crate::{Consumer, ConsumerHandle, Error, Result, TopicPartition};
 
 /// Keeps a deadline from overflowing.

@@ -15,7 +15,7 @@ use super::Attempt;
 use crate::ErrorCode;
 use crate::processor::model::dead_letter::{DeadLetter, Destination};
 use crate::processor::model::error::Failure;
-use crate::processor::model::output::UnwritableTopic;
+use crate::processor::model::unwritable_topic::UnwritableTopic;
 use crate::processor::shared::Shared;
 use crate::processor::shared::completion::Outputs;
 

@@ -11,10 +11,10 @@ use producer_actor::Message;
 use tokio::task::{JoinError, JoinSet};
 
 use super::start::Processor;
+use crate::output::Output;
 use crate::processor::attempt::Attempt;
 use crate::processor::model::delivery::Delivery;
 use crate::processor::model::error::{BoxError, Permanent, ProcessorError};
-use crate::processor::model::output::Output;
 use crate::processor::model::settings::HandlerKind;
 use crate::processor::shared::Shared;
 use crate::processor::shared::time_slice::TimeSlice;

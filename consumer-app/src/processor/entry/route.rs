@@ -4,12 +4,12 @@ use std::fmt;
 use std::time::Duration;
 
 use crate::ConsumerBuilder;
+use crate::output::Output;
 use crate::processor::driver::start::Processor;
 use crate::processor::driver::workers::Worker;
 use crate::processor::model::dead_letter::DeadLetterSink;
 use crate::processor::model::delivery::Delivery;
 use crate::processor::model::error::{BoxError, ProcessorError};
-use crate::processor::model::output::Output;
 use crate::processor::model::settings::{
     EntryPoint, FOREVER, HandlerKind, LastResort, Order, RouteSettings, rate,
 };

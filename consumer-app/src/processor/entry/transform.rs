@@ -1,10 +1,10 @@
 //! The entry point whose handler returns records to write, at least once or exactly once.
 
+use crate::output::Output;
 use crate::processor::driver::start::Processor;
 use crate::processor::driver::workers::Worker;
 use crate::processor::model::delivery::Delivery;
 use crate::processor::model::error::{BoxError, ProcessorError};
-use crate::processor::model::output::Output;
 use crate::processor::model::settings::Guarantee;
 
 impl<S> Processor<S> {

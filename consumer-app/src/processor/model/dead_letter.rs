@@ -12,11 +12,11 @@ use record_batch::Record;
 
 use super::delivery::Delivery;
 use super::error::{BoxError, Failure};
-use super::output::UnwritableTopic;
 use super::settings::{LastResort, Settings};
+use super::unwritable_topic::UnwritableTopic;
 use crate::TopicPartition;
-use crate::handle::topics::is_topic_name;
 use crate::producer::TopicPolicy;
+use crate::topic_name::is_topic_name;
 
 /// The prefix that brokers use for the dead letters of share groups (KIP-1191).
 const HEADER_PREFIX: &str = "__dlq.errors.";

@@ -12,10 +12,10 @@ use tracing::error;
 
 use super::dead_letter::Destination;
 use super::metadata::{FullMetadata, MetadataSettings};
-use super::output::UnwritableTopic;
 use super::topics::Topics;
-use crate::handle::topics::is_topic_name;
+use super::unwritable_topic::UnwritableTopic;
 use crate::producer::Writes;
+use crate::topic_name::is_topic_name;
 use crate::wall_clock;
 
 /// Longer durations are shortened to this, so that deadlines cannot overflow.

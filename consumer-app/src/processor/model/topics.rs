@@ -7,7 +7,7 @@ use regex::Regex;
 
 use super::settings::{NAMES_SHOWN, RouteSettings};
 use crate::error::abridged;
-use crate::handle::topics::is_topic_name;
+use crate::topic_name::is_topic_name;
 use crate::{ConsumerHandle, Result};
 
 #[derive(Debug)]
