@@ -38,7 +38,6 @@ use self::batches::Failures;
 pub use self::batches::{Batches, DecodeFailed, PartitionBatches};
 pub(crate) use self::eof::Polled;
 pub(crate) use self::error_backoff::ErrorBackoff;
-pub(crate) use self::held::HeldToken;
 use self::held::HeldWatch;
 use self::kept::KeptWatch;
 pub(crate) use self::limited::{Demand, Sink};

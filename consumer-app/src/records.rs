@@ -1,5 +1,7 @@
 //! The records that a poll returns, as borrowed views.
 
+mod held;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -12,7 +14,7 @@ use record_batch::{
 };
 use smallvec::SmallVec;
 
-use crate::reader::{HeldToken, Polled};
+pub(crate) use self::held::HeldToken;
 
 /// A record that borrows from its batch. It is `Copy` and does not allocate.
 #[derive(Clone, Copy)]
@@ -157,7 +159,7 @@ pub struct Records {
     len: usize,
     bytes: usize,
     next_offsets: SmallVec<[(Arc<PartitionState>, CommittedOffset); 1]>,
-    eofs: Vec<PartitionEof>,
+    pub(crate) eofs: Vec<PartitionEof>,
     pub(crate) held: Option<HeldToken>,
 }
 
@@ -306,12 +308,6 @@ impl Records {
             }
         }
         partitions.into_iter()
-    }
-}
-
-impl Polled for Records {
-    fn set_partition_eofs(&mut self, eofs: Vec<PartitionEof>) {
-        self.eofs = eofs;
     }
 }
 

@@ -8,10 +8,10 @@ use buffer_actor::{Memory, PartitionEof, SharedState};
 use kafka_types::TopicPartition;
 use record_batch::{DecodeOptions, Decoder};
 
+use super::Polled;
 use super::part::{Allowance, Part, Undecoded};
-use super::{HeldToken, Polled};
 use crate::error::Error;
-use crate::records::{PartitionRecords, Records};
+use crate::records::{HeldToken, PartitionRecords, Records};
 
 /// The result of [`poll_batches`](crate::Consumer::poll_batches): whole batches as stored by the broker, not decompressed.
 #[derive(Debug, Default)]

@@ -4,10 +4,17 @@ use buffer_actor::{EndWatch, PartitionEof};
 
 use super::Reader;
 use crate::error::Result;
+use crate::records::Records;
 
 /// The result of a poll, to which end-of-partition signals can be added.
 pub(crate) trait Polled {
     fn set_partition_eofs(&mut self, eofs: Vec<PartitionEof>);
+}
+
+impl Polled for Records {
+    fn set_partition_eofs(&mut self, eofs: Vec<PartitionEof>) {
+        self.eofs = eofs;
+    }
 }
 
 impl Reader {

@@ -5,16 +5,7 @@ use std::sync::Arc;
 use buffer_actor::PartitionState;
 use tracing::warn;
 
-/// A token that lives as long as any of the records of a poll.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct HeldToken(Arc<()>);
-
-impl HeldToken {
-    /// Whether any records with a clone of this token are alive.
-    pub(crate) fn is_held(&self) -> bool {
-        Arc::strong_count(&self.0) > 1
-    }
-}
+use crate::records::HeldToken;
 
 /// Checks the token at each poll. It is inactive by default, and after its one warning.
 #[derive(Debug, Default)]

@@ -19,7 +19,7 @@ use super::{
 };
 use crate::config::{ShareAcknowledgementMode, ShareAcquireMode};
 use crate::facade::reader_options;
-use crate::reader::HeldToken;
+use crate::records::HeldToken;
 use crate::status::Inputs;
 use crate::topic_name::check_subscribed_name;
 use crate::{Consumer, ConsumerHandle, Error, Result, TopicPartition};
