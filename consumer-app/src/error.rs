@@ -1,5 +1,7 @@
 //! The errors of the consumer's calls.
 
+mod unconfirmed;
+
 use std::sync::Arc;
 
 use buffer_actor::PartitionError;
@@ -11,8 +13,8 @@ use kafka_wire::WireError;
 use record_batch::BatchError;
 use share_actor::ShareError;
 
+pub use self::unconfirmed::Unconfirmed;
 use crate::config::ConfigErrors;
-use crate::share::Unconfirmed;
 
 /// An error returned by the consumer.
 #[derive(Debug, Clone, thiserror::Error)]

@@ -16,6 +16,7 @@ use actix::dev::ToEnvelope;
 use actix::{Actor, Addr, Handler, Message};
 use actor_kit::Command;
 use coordinator_actor::LeaveOption;
+use share_actor::messages::ShareCommand;
 use tokio::sync::watch;
 use tokio::task::coop::unconstrained;
 
@@ -126,6 +127,13 @@ impl ConsumerHandle {
         if self.ports.status.close() {
             // As a command, the close takes effect after all earlier calls.
             drop(self.command(&self.ports.facade, Close { timeout, option }));
+        }
+    }
+
+    /// Does nothing outside a share group.
+    pub(crate) fn send_to_share(&self, command: ShareCommand) {
+        if let Some(share) = &self.ports.share {
+            share.do_send(command);
         }
     }
 }

@@ -30,42 +30,10 @@ mod reader;
 mod records;
 mod results;
 
-use actor_kit::Inspect;
-use futures_util::future::OptionFuture;
 pub use kafka_wire::share::AcknowledgeType;
-use share_actor::ShareReport;
-use share_actor::messages::ShareCommand;
 pub use share_actor::{AcknowledgeError, Acknowledged, ShareError, ShareMetrics};
 
 pub use self::consumer::ShareConsumer;
 pub use self::records::{Receipt, ShareRecord, ShareRecords, ShareRecordsIter};
-pub use self::results::{CommitResults, Unconfirmed};
-use crate::facade::Ports;
-use crate::{ConsumerHandle, Result};
-
-impl ConsumerHandle {
-    /// Does nothing outside a share group.
-    pub(crate) fn send_to_share(&self, command: ShareCommand) {
-        if let Some(share) = &self.ports.share {
-            share.do_send(command);
-        }
-    }
-}
-
-impl Ports {
-    pub(crate) fn share_report(
-        &self,
-    ) -> impl Future<Output = Result<Option<ShareReport>>> + Send + 'static + use<> {
-        let status = self.status.clone();
-        let report = self
-            .share
-            .as_ref()
-            .map(|share| share.send(Inspect::default()));
-        async move {
-            OptionFuture::from(report)
-                .await
-                .transpose()
-                .map_err(|_| status.gone())
-        }
-    }
-}
+pub use self::results::CommitResults;
+pub use crate::error::Unconfirmed;

@@ -1,12 +1,15 @@
-//! Starts the actor of a share consumer.
+//! Starts the actor of a share consumer, and requests its report.
 
 use actix::Context;
+use actor_kit::Inspect;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
-use share_actor::{Event, ShareActor, ShareConfig};
+use futures_util::future::OptionFuture;
+use share_actor::{Event, ShareActor, ShareConfig, ShareReport};
 use tokio::sync::mpsc::UnboundedSender;
 
-use super::settings;
 use super::wiring::{Direct, Wiring};
+use super::{Ports, settings};
+use crate::error::Result;
 
 impl Wiring<Direct> {
     pub(super) fn start_share(&self, context: Context<ShareActor>, events: UnboundedSender<Event>) {
@@ -36,5 +39,23 @@ impl Wiring<Direct> {
             fastrand::u64(..),
         );
         context.run(actor.watched(self.vital("share")));
+    }
+}
+
+impl Ports {
+    pub(crate) fn share_report(
+        &self,
+    ) -> impl Future<Output = Result<Option<ShareReport>>> + Send + 'static + use<> {
+        let status = self.status.clone();
+        let report = self
+            .share
+            .as_ref()
+            .map(|share| share.send(Inspect::default()));
+        async move {
+            OptionFuture::from(report)
+                .await
+                .transpose()
+                .map_err(|_| status.gone())
+        }
     }
 }

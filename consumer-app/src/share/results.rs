@@ -5,6 +5,7 @@ use std::ops::Deref;
 
 use super::{AcknowledgeError, Acknowledged};
 use crate::TopicPartition;
+use crate::error::Unconfirmed;
 
 /// For each partition with acknowledgements since the previous commit, `Ok` or the first failure. It dereferences to that map.
 #[derive(Debug, Clone, Default)]
@@ -41,26 +42,5 @@ impl Deref for CommitResults {
 
     fn deref(&self) -> &Self::Target {
         &self.0
-    }
-}
-
-/// An acknowledgement failed, so its records may be delivered again.
-#[derive(Debug, Clone, thiserror::Error)]
-#[error("{partition}: acknowledgement failed, so records may be redelivered: {cause}")]
-#[non_exhaustive]
-pub struct Unconfirmed {
-    /// The partition.
-    pub partition: TopicPartition,
-    /// The first failure.
-    pub cause: AcknowledgeError,
-}
-
-impl Unconfirmed {
-    pub(crate) fn of(acknowledged: &Acknowledged) -> Option<Self> {
-        let cause = acknowledged.result.clone().err()?;
-        Some(Self {
-            partition: acknowledged.partition.clone(),
-            cause,
-        })
     }
 }
