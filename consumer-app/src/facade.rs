@@ -26,7 +26,7 @@ use share_actor::ShareActor;
 use tokio::sync::oneshot;
 
 pub(crate) use self::cluster::{GetBroker, GroupOffsets, ListGroupOffsets};
-pub(crate) use self::producer::GetProducer;
+pub(crate) use self::producer::{GetProducer, TopicPolicy};
 pub(crate) use self::settings::{
     bootstrap, producer as producer_config, read_limit, reader as reader_options, reconnect, retry,
 };

@@ -161,6 +161,7 @@ mod streams;
 mod decode;
 mod facade;
 mod output;
+mod producer_keys;
 mod reader;
 mod records;
 mod topic_name;

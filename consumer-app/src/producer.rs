@@ -17,7 +17,6 @@
 mod builder;
 mod error;
 mod inputs;
-pub(crate) mod keys;
 mod of_processor;
 mod settings;
 mod status;
@@ -37,7 +36,6 @@ pub use self::builder::ProducerBuilder;
 use self::error::Reason;
 pub use self::error::{FlushError, SendError, SendErrorKind};
 pub(crate) use self::inputs::member_of;
-pub(crate) use self::of_processor::{TopicPolicy, Writes};
 use self::settings::{Mode, Settings};
 pub use self::status::ProducerMetrics;
 pub use self::transaction::Transaction;

@@ -12,7 +12,7 @@ use kafka_wire::control::ControlClient;
 
 use super::probe::Prober;
 use super::{Finding, Step, Subject};
-use crate::producer::{Writes, keys};
+use crate::producer_keys::{self, Writes};
 
 /// The versions of Kafka 2.5, which added epoch bumps (KIP-360) and member fencing (KIP-447).
 const FENCING_SINCE: i16 = 3;
@@ -23,7 +23,9 @@ pub(super) async fn check(prober: &Prober, client: &ControlClient) -> Vec<Findin
         .group_id()
         .is_none()
         .then_some("exactly-once needs group.id");
-    if let Some(rule) = missing_group.or_else(|| keys::violation(config, Writes::Transactions)) {
+    if let Some(rule) =
+        missing_group.or_else(|| producer_keys::violation(config, Writes::Transactions))
+    {
         return vec![subject.failed(Step::Config, rule)];
     }
     let versions = [
@@ -39,7 +41,7 @@ pub(super) async fn check(prober: &Prober, client: &ControlClient) -> Vec<Findin
             "transactions need Kafka 2.5 or later; upgrade the brokers",
         )];
     }
-    let id = keys::transactional_id(config);
+    let id = producer_keys::transactional_id(config);
     let request = EndTxnRequest::default()
         .with_transactional_id(TransactionalId(StrBytes::from(id.clone())))
         .with_producer_id((-1).into())

@@ -4,10 +4,18 @@ use std::sync::Arc;
 
 use actix::{Context, Handler, MessageResult};
 use metadata_actor::messages::SnapshotChanged;
-use producer_actor::Producer;
+use producer_actor::{Producer, UnwritableTopic};
 
 use super::FacadeActor;
-use crate::producer::{TopicPolicy, Writes};
+use crate::producer_keys::Writes;
+
+/// What the producer does with the records for a missing or denied topic.
+#[derive(Debug)]
+pub(crate) struct TopicPolicy {
+    pub(crate) unwritable: UnwritableTopic,
+    /// The records for these topics wait instead.
+    pub(crate) awaited: Vec<Arc<str>>,
+}
 
 /// Handle -> Facade: return the consumer's producer.
 #[derive(Debug, actix::Message)]

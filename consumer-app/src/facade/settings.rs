@@ -13,7 +13,7 @@ use session_actor::machine::SessionConfig;
 use crate::config::{
     ConsumerConfig, IsolationLevel, MetadataRecoveryStrategy, OffsetReset, unmapped,
 };
-use crate::producer::{Writes, keys};
+use crate::producer_keys::{self, Writes};
 use crate::reader::ReaderOptions;
 
 pub(crate) fn reader(config: &ConsumerConfig) -> ReaderOptions {
@@ -95,7 +95,7 @@ pub(crate) fn producer(config: &ConsumerConfig, writes: Writes) -> ProducerConfi
     producer.max_idle = config.connections_max_idle();
     producer.auto_create_topics = config.allow_auto_create_topics();
     // The caller validates the keys.
-    let _ = keys::apply(config, writes, &mut producer);
+    let _ = producer_keys::apply(config, writes, &mut producer);
     producer
 }
 

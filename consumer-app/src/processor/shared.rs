@@ -38,9 +38,8 @@ use crate::processor::model::delivery::Received;
 use crate::processor::model::error::ProcessorError;
 use crate::processor::model::lock;
 use crate::processor::model::settings::{Settings, Stopper};
-use crate::producer::keys;
 use crate::share::AcknowledgeType;
-use crate::{ConsumerHandle, Error, TopicPartition};
+use crate::{ConsumerHandle, Error, TopicPartition, producer_keys};
 
 /// A sink has one slot, and can name many bad records in one write.
 const MIN_LETTER_WRITES: usize = 16;
@@ -168,7 +167,7 @@ impl Shared {
         Self {
             completion,
             // The start has rejected an invalid value.
-            partitioner: keys::partitioner(consumer.config()).unwrap_or_default(),
+            partitioner: producer_keys::partitioner(consumer.config()).unwrap_or_default(),
             state: Mutex::new(state),
             letter_writes: Semaphore::new(settings.slots().max(MIN_LETTER_WRITES)),
             work_ready: settings.routes.iter().map(|_| Notify::new()).collect(),

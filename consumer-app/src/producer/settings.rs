@@ -1,4 +1,4 @@
-//! Reads the keys of an application's producer. Those that a processor's outputs use too are in [`keys`].
+//! Reads the keys of an application's producer. Those that a processor's outputs use too are in [`producer_keys`].
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -6,8 +6,8 @@ use std::time::Duration;
 use consumer_config::internal::{ProducerKey, is_librdkafka, is_set, skips};
 use producer_actor::{Partitioner, ProducerConfig, TransactionConfig};
 
-use super::{Writes, keys};
 use crate::config::{ConfigError, ConfigErrors};
+use crate::producer_keys::{self, Writes};
 use crate::{ConsumerConfig, facade};
 
 const MAX_INT: u64 = i32::MAX as u64;
@@ -42,7 +42,7 @@ impl Reader<'_> {
         }]);
     }
 
-    /// A rule of [`keys`] begins with its key.
+    /// A rule of [`producer_keys`] begins with its key.
     fn checked<T>(&mut self, result: Result<T, &'static str>) -> Option<T> {
         result
             .map_err(|rule| {
@@ -101,7 +101,7 @@ pub(super) fn read(config: &ConsumerConfig) -> Result<(Settings, ProducerConfig)
         errors: ConfigErrors::default(),
     };
     let mut producer = facade::producer_config(config, Writes::Outputs);
-    reader.checked(keys::violation(config, Writes::Outputs).map_or(Ok(()), Err));
+    reader.checked(producer_keys::violation(config, Writes::Outputs).map_or(Ok(()), Err));
     producer.auto_create_topics |= !is_set(config, "allow.auto.create.topics");
     read_sizes(&mut reader, &mut producer);
     read_times(&mut reader, &mut producer);
@@ -111,7 +111,7 @@ pub(super) fn read(config: &ConsumerConfig) -> Result<(Settings, ProducerConfig)
             .transactions
             .as_ref()
             .map_or(Mode::Plain, |_| Mode::Transactional),
-        partitioner: keys::partitioner(config).unwrap_or_default(),
+        partitioner: producer_keys::partitioner(config).unwrap_or_default(),
         api_timeout: config.default_api_timeout(),
         max_transaction_block: producer.intake.max_transaction_block(),
         record_memory: producer.intake.memory,
@@ -120,7 +120,7 @@ pub(super) fn read(config: &ConsumerConfig) -> Result<(Settings, ProducerConfig)
 }
 
 fn read_sizes(reader: &mut Reader<'_>, producer: &mut ProducerConfig) {
-    // A processor skips an invalid value, so `keys` has not checked it.
+    // A processor skips an invalid value, so `producer_keys` has not checked it.
     reader.size(ProducerKey::MessageMaxBytes, 1);
     producer.batch_size = reader
         .size(ProducerKey::BatchSize, 0)
@@ -190,7 +190,7 @@ fn read_guarantees(reader: &mut Reader<'_>, producer: &mut ProducerConfig) {
     ] {
         reader.parsed(setting, rule, |text| flag(text).filter(|is_on| !is_on));
     }
-    for key in keys::JAVA_PARTITIONERS
+    for key in producer_keys::JAVA_PARTITIONERS
         .into_iter()
         .filter(|key| skips(config, key))
     {
@@ -213,7 +213,7 @@ fn read_guarantees(reader: &mut Reader<'_>, producer: &mut ProducerConfig) {
     }
     let timeout = config
         .transaction_timeout_ms()
-        .and_then(|_| reader.checked(keys::transaction_timeout(config)));
+        .and_then(|_| reader.checked(producer_keys::transaction_timeout(config)));
     producer.transactions = Some(TransactionConfig::new(
         id.into(),
         timeout.unwrap_or(Duration::from_secs(60)),

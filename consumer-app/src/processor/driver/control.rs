@@ -18,7 +18,7 @@ use crate::processor::model::settings::{
 };
 use crate::processor::shared::Shared;
 use crate::processor::shared::completion::Outputs;
-use crate::producer::keys::transaction_timeout;
+use crate::producer_keys::transaction_timeout;
 
 const WITHDRAWAL_TIMEOUT: Duration = Duration::from_secs(10);
 

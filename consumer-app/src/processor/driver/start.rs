@@ -26,7 +26,7 @@ use crate::processor::model::settings::{GroupKind, Guarantee, Settings};
 use crate::processor::model::topics::{self, Topics};
 use crate::processor::shared::completion::Completion;
 use crate::processor::shared::{Shared, log};
-use crate::producer::{Writes, keys};
+use crate::producer_keys::{self, Writes};
 use crate::start::HeldStarts;
 use crate::{Error, ShareConsumer};
 
@@ -100,7 +100,7 @@ impl<S> Processor<S> {
             ));
         }
         if self.settings.writes() != Writes::DeadLetters {
-            keys::warn_of_java_partitioners(self.builder.settings());
+            producer_keys::warn_of_java_partitioners(self.builder.settings());
         }
         let runtime = Handle::try_current().map_err(cannot_start)?;
         let processor = self.handle();
@@ -118,7 +118,7 @@ impl<S> Processor<S> {
             (consumer, Host::Actors(thread))
         };
         let handle = consumer.handle();
-        if let Some(rule) = keys::violation(handle.config(), self.settings.writes()) {
+        if let Some(rule) = producer_keys::violation(handle.config(), self.settings.writes()) {
             return Err(ProcessorError::InvalidSetting(rule));
         }
         let member = match share_events {

@@ -15,7 +15,7 @@ use super::error::{BoxError, Failure};
 use super::settings::{LastResort, Settings};
 use super::unwritable_topic::UnwritableTopic;
 use crate::TopicPartition;
-use crate::producer::TopicPolicy;
+use crate::facade::TopicPolicy;
 use crate::topic_name::is_topic_name;
 
 /// The prefix that brokers use for the dead letters of share groups (KIP-1191).

@@ -14,7 +14,7 @@ use super::dead_letter::Destination;
 use super::metadata::{FullMetadata, MetadataSettings};
 use super::topics::Topics;
 use super::unwritable_topic::UnwritableTopic;
-use crate::producer::Writes;
+use crate::producer_keys::Writes;
 use crate::topic_name::is_topic_name;
 use crate::wall_clock;
 

@@ -8,12 +8,21 @@ use consumer_config::internal::{ProducerKey, is_librdkafka, skips};
 use producer_actor::{Compression, Partitioner, ProducerConfig, TransactionConfig};
 use tracing::warn;
 
-use super::Writes;
 use crate::config::ConsumerConfig;
 
-pub(super) const JAVA_PARTITIONERS: [&str; 2] = ["partitioner.class", "partitioner.ignore.keys"];
+pub(crate) const JAVA_PARTITIONERS: [&str; 2] = ["partitioner.class", "partitioner.ignore.keys"];
 const LIBRDKAFKA_REQUEST_SIZE: u32 = 1_000_000;
 const DEFAULT_TRANSACTION_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// What a producer writes, which decides the keys that apply to it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Writes {
+    DeadLetters,
+    /// Outputs too.
+    Outputs,
+    /// Both, in transactions.
+    Transactions,
+}
 
 /// Dead letters alone use only a valid request size, so that a value meant for another producer cannot stop such a processor.
 ///
