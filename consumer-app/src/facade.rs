@@ -33,14 +33,15 @@ pub(crate) use self::settings::{
 pub(crate) use self::shutdown::{Close, FacadeActor, WakeAt};
 use self::wiring::{Direct, Wiring};
 use crate::config::ConsumerConfig;
+use crate::counters::application::ApplicationStats;
+use crate::counters::network::{Metered, NetworkStats};
+use crate::counters::telemetry::Telemetry;
 use crate::group::{GroupPort, Membership, group_config};
 use crate::health::Registry;
-use crate::metrics::application::ApplicationStats;
-use crate::metrics::network::{Metered, NetworkStats};
 use crate::reader::{BufferPort, Reader};
 use crate::status::Status;
 use crate::streams::Signals;
-use crate::telemetry::{Reporter, Telemetry};
+use crate::telemetry::Reporter;
 
 /// The validated configuration and the connector, from which the actors are started.
 pub(crate) struct Plan {

@@ -173,6 +173,7 @@ mod start;
 
 // Monitoring.
 mod backlog;
+mod counters;
 mod metrics;
 mod status;
 mod telemetry;
@@ -188,6 +189,8 @@ pub use coordinator_actor::{
     GroupCounts, GroupError, GroupMetadata, LeaveOption, OffsetAndMetadata, Offsets, Subscription,
     Timing, assign,
 };
+pub use counters::application::{ListenerMetrics, PollMetrics};
+pub use counters::network::NetworkMetrics;
 pub use decode::{Field, NotDecodable};
 pub use error::{Error, Result};
 pub use group::{RebalanceContext, RebalanceListener};
@@ -197,9 +200,8 @@ pub use metadata_actor::{ListedOffset, OffsetSpec, PartitionInfo, TopicInfo};
 #[cfg(feature = "metrics")]
 pub use metrics::MetricsExporter;
 pub use metrics::{
-    ListenerMetrics, MetricDefinition, MetricKind, MetricScope, MetricValue, Metrics,
-    NetworkMetrics, PartitionMetrics, PollMetrics, definitions as metric_definitions,
-    node_definitions as node_metric_definitions,
+    MetricDefinition, MetricKind, MetricScope, MetricValue, Metrics, PartitionMetrics,
+    definitions as metric_definitions, node_definitions as node_metric_definitions,
 };
 pub use producer::Producer;
 pub use reader::{Batches, DecodeFailed, PartitionBatches};

@@ -1,10 +1,8 @@
 //! The consumer's metrics: snapshots, definitions and export.
 
-pub(crate) mod application;
 #[cfg(feature = "metrics")]
 mod export;
 pub(crate) mod handlers;
-pub(crate) mod network;
 #[cfg(any(feature = "inspector", feature = "metrics"))]
 pub(crate) mod processor;
 mod snapshot;
@@ -12,10 +10,8 @@ mod table;
 #[cfg(test)]
 mod tests;
 
-pub use self::application::{ListenerMetrics, PollMetrics};
 #[cfg(feature = "metrics")]
 pub use self::export::MetricsExporter;
-pub use self::network::NetworkMetrics;
 pub use self::snapshot::{Metrics, PartitionMetrics};
 #[cfg(any(test, feature = "metrics"))]
 use self::table::all_definitions;

@@ -44,9 +44,9 @@ pub(crate) use self::limited::{Demand, Sink};
 use self::parked::Parked;
 use self::part::Part;
 pub(crate) use self::split::Outlets;
+use crate::counters::application::{ApplicationStats, InPoll};
 use crate::error::{Error, Result};
 use crate::group::Rebalances;
-use crate::metrics::application::{ApplicationStats, InPoll};
 use crate::records::Records;
 use crate::status::{Mode, Status};
 

@@ -15,8 +15,8 @@ use tokio::sync::mpsc;
 
 use super::preparation::Preparation;
 use super::{Callback, Callbacks, RebalanceContext};
+use crate::counters::application::Callback as Called;
 use crate::handle::ConsumerHandle;
-use crate::metrics::application::Callback as Called;
 use crate::status::Mode;
 
 /// The reader's connection to the coordinator.

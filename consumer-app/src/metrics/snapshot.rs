@@ -13,9 +13,9 @@ use kafka_types::TopicPartition;
 use session_actor::{FetchSamples, FetchStats};
 use share_actor::{ShareMetrics, ShareReport};
 
-use super::application::{ApplicationStats, ListenerMetrics, PollMetrics};
-use super::network::{NetworkMetrics, NetworkStats};
 use crate::config::ConsumerConfig;
+use crate::counters::application::{ApplicationStats, ListenerMetrics, PollMetrics};
+use crate::counters::network::{NetworkMetrics, NetworkStats};
 use crate::error::Result;
 use crate::facade::{Ports, read_limit};
 use crate::health::{Ages, Registry};

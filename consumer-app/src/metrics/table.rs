@@ -9,8 +9,8 @@ use buffer_actor::ConsumedCounts;
 use coordinator_actor::GroupCounts;
 use kafka_types::TopicPartition;
 
-use super::network::NetworkMetrics;
 use super::snapshot::{Metrics, PartitionMetrics};
+use crate::counters::network::NetworkMetrics;
 
 /// A metric's name, type, unit and description.
 #[derive(Debug, Clone, Copy)]

@@ -10,7 +10,7 @@ use kafka_wire::connect::{Connect, ConnectFuture, Meter, SetupHistory};
 use kafka_wire::sasl::{Credentials, Provider};
 use kafka_wire::{ApiVersionsMap, Peer};
 
-use crate::telemetry::Receivers;
+use super::telemetry::Receivers;
 
 /// The connections and the traffic to one broker, or to all of them. It covers every kind of request. Sizes are those of
 /// Kafka's frames, without the overhead of TLS.
@@ -39,8 +39,8 @@ pub struct NetworkMetrics {
     pub response_size: Sampled,
     /// The milliseconds from recent requests to the start of their responses, including any wait at the broker.
     pub latency: Sampled,
-    pub(super) recently_opened: Sampled,
-    pub(super) recently_closed: Sampled,
+    pub(crate) recently_opened: Sampled,
+    pub(crate) recently_closed: Sampled,
 }
 
 impl NetworkMetrics {
@@ -133,7 +133,7 @@ pub(crate) struct NetworkStats(Mutex<BTreeMap<Option<i32>, Arc<Mutex<Node>>>>);
 
 impl NetworkStats {
     /// The metrics of all connections, and those of each node.
-    pub(super) fn read(&self, now: Instant) -> (NetworkMetrics, BTreeMap<i32, NetworkMetrics>) {
+    pub(crate) fn read(&self, now: Instant) -> (NetworkMetrics, BTreeMap<i32, NetworkMetrics>) {
         let (mut total, mut nodes) = (NetworkMetrics::default(), BTreeMap::new());
         for (id, node) in &*lock(&self.0) {
             let metrics = lock(node).read(now);
