@@ -21,10 +21,8 @@ pub(crate) use self::age::Ages;
 pub use self::partition::{PartitionSnapshot, PartitionStatus};
 pub(crate) use self::processor::ErrorText;
 pub use self::processor::{BlockingRecord, ProcessorSnapshot, RouteSnapshot};
+pub(crate) use self::reports::Registry;
 use self::reports::Reports;
-pub(crate) use self::reports::{
-    Bounds, GivenUp, HandlerReport, Handlers, Registry, STALL, TransactionWait, Unfinished,
-};
 pub use self::snapshot::{
     BrokerSnapshot, FetchSessionSnapshot, GroupSnapshot, MemorySnapshot, Rebalance, RebalanceKind,
     Snapshot,

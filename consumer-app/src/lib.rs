@@ -175,6 +175,7 @@ mod start;
 mod backlog;
 mod counters;
 mod metrics;
+mod reports;
 mod status;
 mod telemetry;
 mod wall_clock;

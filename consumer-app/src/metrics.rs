@@ -2,7 +2,6 @@
 
 #[cfg(feature = "metrics")]
 mod export;
-pub(crate) mod handlers;
 #[cfg(any(feature = "inspector", feature = "metrics"))]
 pub(crate) mod processor;
 mod snapshot;

@@ -60,10 +60,10 @@ use self::model::settings::{FOREVER, GroupKind, LastResort};
 use self::model::topics::Topics;
 pub use self::model::unwritable_topic::UnwritableTopic;
 use crate::ConsumerBuilder;
-pub use crate::metrics::handlers::{
+pub use crate::output::{IntoTopic, Output};
+pub use crate::reports::{
     HandlerTime, ProcessorMetrics, RouteMetrics, TransactionMetrics, UnfinishedRecord,
 };
-pub use crate::output::{IntoTopic, Output};
 
 impl ConsumerBuilder {
     /// Continues with a [`Processor`] for these topics, which requires `group.id`. The processor makes all commits, whatever

@@ -23,7 +23,6 @@ use kafka_types::TopicPartition;
 use self::driver::Driver;
 pub(crate) use self::signals::Signals;
 use self::slot::Slot;
-pub(crate) use self::stuck::Stuck;
 use crate::{Consumer, ConsumerHandle, Records, Result};
 
 impl Consumer {

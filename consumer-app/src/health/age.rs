@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use buffer_actor::{PartitionState, ReadLimit};
 
-use super::{Handlers, Registry};
+use super::Registry;
+use crate::reports::Handlers;
 use crate::wall_clock;
 
 /// Measures the age of each partition's next unprocessed record at one time.

@@ -7,8 +7,9 @@ use std::time::Duration;
 use coordinator_actor::{GroupReport, RebalanceWait};
 
 use super::HealthStatus::{Degraded, Down, NotReady};
-use super::reports::{Reports, STALL, lasting};
+use super::reports::{Reports, lasting};
 use super::{Health, MemorySnapshot, PartitionSnapshot, PartitionStatus, Problem, ProblemKind};
+use crate::reports::STALL;
 use crate::status::Mode;
 use crate::{Error, TopicPartition};
 

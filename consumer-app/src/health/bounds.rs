@@ -1,9 +1,10 @@
 //! Reports the limits of a processor at which one of its promises ends. No clock, no I/O.
 
 use super::HealthStatus::Degraded;
-use super::reports::{GRACE, GivenUp, HandlerReport, STALL, Unfinished};
+use super::reports::GRACE;
 use super::{Problem, ProblemKind};
 use crate::error::abridged;
+use crate::reports::{GivenUp, HandlerReport, STALL, Unfinished};
 
 const PARTITIONS_SHOWN: usize = 3;
 

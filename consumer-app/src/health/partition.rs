@@ -10,7 +10,8 @@ use kafka_types::ErrorCode;
 use kafka_wire::WireError;
 use serde::{Serialize, Serializer};
 
-use super::reports::{GRACE, Reports, STALL, Unfinished, lasting};
+use super::reports::{GRACE, Reports, lasting};
+use crate::reports::{STALL, Unfinished};
 
 /// A partition whose latest failed fetch is older is no longer being retried, or its broker is reported as silent.
 const RECENT: Duration = Duration::from_secs(10);

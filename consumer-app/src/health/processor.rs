@@ -8,11 +8,11 @@ use producer_actor::RetriedError;
 use serde::Serialize;
 
 use super::HealthStatus::{Degraded, NotReady};
-use super::reports::{GRACE, HandlerReport, Reports, STALL, TransactionWait};
+use super::reports::{GRACE, Reports};
 use super::snapshot::millis;
 use super::{Problem, ProblemKind};
 use crate::error::abridged;
-use crate::metrics::handlers::{RouteMetrics, TransactionMetrics};
+use crate::reports::{HandlerReport, RouteMetrics, STALL, TransactionMetrics, TransactionWait};
 
 /// The number of routes that one problem names.
 const ROUTES_SHOWN: usize = 10;

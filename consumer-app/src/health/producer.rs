@@ -7,7 +7,8 @@ use producer_actor::intake::Status;
 
 use super::HealthStatus::{Degraded, NotReady};
 use super::reports::GRACE;
-use super::{Health, Problem, ProblemKind, STALL};
+use super::{Health, Problem, ProblemKind};
+use crate::reports::STALL;
 
 fn lasting<T>(condition: Option<(Duration, T)>) -> Option<(u64, T)> {
     condition

@@ -9,8 +9,9 @@ use std::time::{Duration, Instant};
 use kafka_types::TopicPartition;
 use processor_machine::Intent;
 
-use super::reports::{GRACE, Reports, STALL};
+use super::reports::{GRACE, Reports};
 use super::share;
+use crate::reports::STALL;
 
 /// A partition that has queued for its turn gets this many times the mean call time to advance.
 const CALLS_OF_PATIENCE: f64 = 4.0;

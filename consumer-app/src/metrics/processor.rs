@@ -1,7 +1,7 @@
 //! The processor's series, as both the inspector and the `metrics` crate receive them.
 
 use super::MetricKind::{self, Counter, Gauge};
-use crate::metrics::handlers::ProcessorMetrics;
+use crate::reports::ProcessorMetrics;
 
 pub(crate) const GROUP: &str = "processor-metrics";
 

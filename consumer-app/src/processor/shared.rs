@@ -31,13 +31,12 @@ use self::outage_log::OutageLog;
 use self::spent::Spent;
 use self::time_slice::{Signal, TimeSlice};
 use self::transaction_state::Transactions;
-use crate::health::GivenUp;
-use crate::metrics::handlers::ProcessorMetrics;
 use crate::processor::model::assignment::Assignment;
 use crate::processor::model::delivery::Received;
 use crate::processor::model::error::ProcessorError;
 use crate::processor::model::lock;
 use crate::processor::model::settings::{Settings, Stopper};
+use crate::reports::{GivenUp, ProcessorMetrics};
 use crate::share::AcknowledgeType;
 use crate::{ConsumerHandle, Error, TopicPartition, producer_keys};
 

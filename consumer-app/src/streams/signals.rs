@@ -7,7 +7,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use kafka_types::TopicPartition;
 use tokio::sync::Notify;
 
-use super::Stuck;
+use crate::reports::Stuck;
 
 #[derive(Debug, Default)]
 pub(crate) struct Signals {

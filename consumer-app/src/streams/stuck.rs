@@ -1,9 +1,8 @@
 //! Decides when a partition's stream is stuck, from the samples of the driver's reviews. No clock, no I/O.
 
-use std::fmt;
 use std::time::Instant;
 
-use crate::health::STALL;
+use crate::reports::{STALL, Stuck};
 
 /// What a review sees of a stream. Each offset is `None` if no record is known to lie at or after it.
 #[derive(Debug, Clone, Copy)]
@@ -30,14 +29,6 @@ struct Drops {
     /// The start of the work that ended with the first drop.
     since: Instant,
     latest: Instant,
-}
-
-/// A stream that has made no progress for [`STALL`] although its partition has records.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Stuck {
-    pub(crate) offset: i64,
-    seconds: u64,
-    drops: u32,
 }
 
 impl Watch {
@@ -78,20 +69,5 @@ impl Watch {
             seconds: (now - since).as_secs(),
             drops,
         })
-    }
-}
-
-impl fmt::Display for Stuck {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (offset, seconds) = (self.offset, self.seconds);
-        write!(
-            f,
-            "its stream has not passed offset {offset} for {seconds} s"
-        )?;
-        match self.drops {
-            0 => f.write_str("; check the task that reads it"),
-            1 => f.write_str(", and has been dropped there"),
-            drops => write!(f, ", and has been dropped there {drops} times"),
-        }
     }
 }

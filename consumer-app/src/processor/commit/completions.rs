@@ -6,11 +6,11 @@ use std::time::Instant;
 use processor_machine::{Finish, Work};
 use producer_actor::Message;
 
-use crate::metrics::handlers::TransactionMetrics;
 use crate::processor::model::delivery::Received;
 use crate::processor::shared::completion::{Completion, Outputs};
 use crate::processor::shared::spent::Spent;
 use crate::processor::shared::{Shared, State};
+use crate::reports::TransactionMetrics;
 use crate::share::AcknowledgeType;
 
 /// The completion of an at-least-once processor.

@@ -26,13 +26,13 @@ use uuid::Uuid;
 
 use self::settlement::{count, has_committed, report, settle};
 use crate::config::GroupProtocol;
-use crate::health::TransactionWait;
 use crate::processor::model::delivery::Received;
 use crate::processor::model::error::ProcessorError;
 use crate::processor::model::settings::Guarantee;
 use crate::processor::shared::position::{synchronise, take_uncommitted};
 use crate::processor::shared::{Shared, renewal, standing};
 use crate::producer::member_of;
+use crate::reports::TransactionWait;
 use crate::{OffsetAndMetadata, TopicPartition};
 
 const JOIN_CHECK_INTERVAL: Duration = Duration::from_millis(50);

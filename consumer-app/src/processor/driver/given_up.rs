@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use crate::health::GivenUp;
+use crate::reports::GivenUp;
 
 /// The window has this many samples, so that the report ends within one default maximum backoff.
 const SAMPLES: usize = 5;

@@ -6,8 +6,8 @@ use tokio::sync::watch;
 
 use super::control::EarlyControls;
 use crate::ConsumerHandle;
-use crate::metrics::handlers::ProcessorMetrics;
 use crate::processor::shared::Shared;
+use crate::reports::ProcessorMetrics;
 
 /// Observes and controls a processor; see [`Processor::handle`](crate::processor::Processor::handle). Cheap to clone.
 #[derive(Clone)]

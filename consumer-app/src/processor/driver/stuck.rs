@@ -14,11 +14,10 @@ use tracing::{info, warn};
 
 use super::given_up::Outcomes;
 use crate::TopicPartition;
-use crate::health::{Bounds, GivenUp, HandlerReport, Handlers, Unfinished};
-use crate::metrics::handlers::ProcessorMetrics;
 use crate::processor::model::lock;
 use crate::processor::model::settings::Order;
 use crate::processor::shared::Shared;
+use crate::reports::{Bounds, GivenUp, HandlerReport, Handlers, ProcessorMetrics, Unfinished};
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
 

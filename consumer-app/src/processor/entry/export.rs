@@ -6,9 +6,9 @@ use std::time::Duration;
 use ::metrics::{Gauge, Key, Label, Level, Metadata, with_recorder};
 
 use crate::MetricKind;
-use crate::metrics::handlers::ProcessorMetrics;
 use crate::metrics::processor::{self, GROUP, HANDLER_TIME, HANDLER_TIME_MEANING};
 use crate::processor::driver::handle::ProcessorHandle;
+use crate::reports::ProcessorMetrics;
 
 const METADATA: Metadata<'static> =
     Metadata::new(module_path!(), Level::INFO, Some(module_path!()));

@@ -4,7 +4,7 @@ use tokio::sync::{Mutex, Notify, watch};
 
 use super::awaited::AwaitedRecords;
 use crate::TopicPartition;
-use crate::health::TransactionWait;
+use crate::reports::TransactionWait;
 
 #[derive(Debug, Default)]
 pub(crate) struct Transactions {

@@ -7,11 +7,11 @@ use processor_machine::Finished;
 use tokio::time::{Instant, sleep_until};
 
 use super::renewals;
-use crate::health::TransactionWait;
 use crate::processor::commit::{Restored, Stored, read_stored};
 use crate::processor::model::error::ProcessorError;
 use crate::processor::shared::transaction_state::Rounds;
 use crate::processor::shared::{Shared, State, standing};
+use crate::reports::TransactionWait;
 use crate::{ErrorCode, GroupError, OffsetAndMetadata, TopicPartition};
 
 /// Reads the commits once the producer has started, and has settled any transaction that may hold offsets of an earlier assignment.
