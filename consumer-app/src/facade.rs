@@ -40,7 +40,7 @@ use crate::group::{GroupPort, Membership, group_config};
 use crate::health::Registry;
 use crate::reader::{BufferPort, Reader};
 use crate::status::Status;
-use crate::streams::Signals;
+use crate::stream_signals::Signals;
 use crate::telemetry::Reporter;
 
 /// The validated configuration and the connector, from which the actors are started.

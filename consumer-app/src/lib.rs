@@ -155,6 +155,7 @@ mod builder;
 mod consumer;
 mod error;
 mod handle;
+mod stream_signals;
 mod streams;
 
 // The path of the records.

@@ -8,7 +8,6 @@
 
 mod driver;
 mod handover;
-mod signals;
 mod slot;
 mod stuck;
 
@@ -21,7 +20,6 @@ use futures_util::stream::{self, FusedStream, Stream, StreamExt};
 use kafka_types::TopicPartition;
 
 use self::driver::Driver;
-pub(crate) use self::signals::Signals;
 use self::slot::Slot;
 use crate::{Consumer, ConsumerHandle, Records, Result};
 

@@ -11,12 +11,12 @@ use buffer_actor::{
 use kafka_types::TopicPartition;
 use tokio::sync::SetOnce;
 
-use super::Signals;
 use super::stuck::{Sample, Watch};
 use crate::ConsumerConfig;
 use crate::reader::Polled;
 use crate::records::Records;
 use crate::reports::Stuck;
+use crate::stream_signals::Signals;
 
 /// The slots of the assigned partitions, and of revoked ones until their handover.
 #[derive(Clone, Default)]

@@ -1,4 +1,5 @@
-//! The state through which the handles and the streams reach the driver, and the driver the health. It is unused without partition streams.
+//! The state through which the handles and the partition streams reach the driver of the streams, and that driver the
+//! health. It is unused without partition streams.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,7 +13,7 @@ use crate::reports::Stuck;
 #[derive(Debug, Default)]
 pub(crate) struct Signals {
     /// Interrupts the driver's poll.
-    pub(super) wake: Notify,
+    pub(crate) wake: Notify,
     is_in_use: AtomicBool,
     is_reassigned: AtomicBool,
     active: Mutex<Vec<TopicPartition>>,
@@ -22,7 +23,7 @@ pub(crate) struct Signals {
 
 impl Signals {
     /// Reports that the consumer has been converted into partition streams.
-    pub(super) fn start(&self) {
+    pub(crate) fn start(&self) {
         self.is_in_use.store(true, Ordering::Relaxed);
         self.reassigned();
     }
@@ -37,12 +38,12 @@ impl Signals {
         self.wake.notify_one();
     }
 
-    pub(super) fn take_reassigned(&self) -> bool {
+    pub(crate) fn take_reassigned(&self) -> bool {
         self.is_reassigned.swap(false, Ordering::AcqRel)
     }
 
     /// The partitions whose streams the next review must visit.
-    pub(super) fn active(&self) -> MutexGuard<'_, Vec<TopicPartition>> {
+    pub(crate) fn active(&self) -> MutexGuard<'_, Vec<TopicPartition>> {
         self.active.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
