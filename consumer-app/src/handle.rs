@@ -6,6 +6,7 @@ mod cluster;
 mod group;
 mod offsets;
 mod positions;
+pub(crate) mod start;
 mod store;
 mod topics;
 

@@ -170,7 +170,6 @@ mod topic_name;
 // The lifecycle.
 mod group;
 mod signal;
-mod start;
 
 // Monitoring.
 mod backlog;

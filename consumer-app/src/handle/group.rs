@@ -23,9 +23,9 @@ use share_actor::messages::ShareCommand;
 use tokio::sync::oneshot;
 
 use super::ConsumerHandle;
+use super::start::choice;
 use crate::config::GroupProtocol;
 use crate::error::{Error, Result};
-use crate::start::choice;
 use crate::status::{Inputs, Mode};
 use crate::topic_name::check_subscribed_name;
 

@@ -1,4 +1,4 @@
-//! Commits the [start positions](crate::start) in the processor's own way. Under exactly-once that is a transaction, because a
+//! Commits the [start positions](crate::handle::start) in the processor's own way. Under exactly-once that is a transaction, because a
 //! delayed OffsetCommit could undo a later one.
 
 use std::convert::Infallible;
@@ -6,10 +6,10 @@ use std::convert::Infallible;
 use buffer_actor::HeldStart;
 
 use super::takeover::Start;
+use crate::handle::start::HeldStarts;
 use crate::processor::commit;
 use crate::processor::shared::position::follow_jump;
 use crate::processor::shared::{Shared, State};
-use crate::start::HeldStarts;
 
 pub(crate) struct FirstCommits {
     pub(super) held: Option<HeldStarts>,

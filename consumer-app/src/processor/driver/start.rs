@@ -20,6 +20,7 @@ use super::workers::Worker;
 use super::{Member, drive};
 use crate::ConsumerBuilder;
 use crate::builder::ActorThread;
+use crate::handle::start::HeldStarts;
 use crate::processor::commit::completions::{Acknowledgements, Offsets, Transactional};
 use crate::processor::model::error::ProcessorError;
 use crate::processor::model::settings::{GroupKind, Guarantee, Settings};
@@ -27,7 +28,6 @@ use crate::processor::model::topics::{self, Topics};
 use crate::processor::shared::completion::Completion;
 use crate::processor::shared::{Shared, log};
 use crate::producer_keys::{self, Writes};
-use crate::start::HeldStarts;
 use crate::{Error, ShareConsumer};
 
 /// Configures and runs concurrent handlers; see the [module](crate::processor). `S` is the shutdown signal.

@@ -4,7 +4,7 @@
 //! `auto.offset.reset.safe`. The buffer holds a partition after such a reset, until its position is committed here. With that key,
 //! a member also [chooses](choice) the positions of a new topic before it joins.
 
-pub(crate) mod choice;
+pub(super) mod choice;
 
 use std::time::Duration;
 
