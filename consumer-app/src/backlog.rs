@@ -2,10 +2,7 @@
 //!
 //! An assignment proves nothing about the partitions outside it: they may be between two owners, belong to a member that has crashed,
 //! or be in a topic without metadata. Such a partition is therefore finished only when the group's commit has reached its end, or
-//! when its records no longer exist. [`survey`] makes the requests.
-
-pub(crate) mod gap;
-pub(crate) mod survey;
+//! when its records no longer exist. A [survey](crate::handle::survey) makes the requests.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -37,11 +34,11 @@ pub(crate) fn open_transaction(state: &PartitionState, limit: ReadLimit) -> Opti
 /// What Metadata has returned for a topic.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Outline {
-    id: Uuid,
-    partitions: usize,
+    pub(crate) id: Uuid,
+    pub(crate) partitions: usize,
 }
 
-type Outlines = BTreeMap<Arc<str>, Result<Outline, ErrorCode>>;
+pub(crate) type Outlines = BTreeMap<Arc<str>, Result<Outline, ErrorCode>>;
 
 #[derive(Debug, Default)]
 struct Topic {
@@ -52,7 +49,7 @@ struct Topic {
 }
 
 #[derive(Debug, Default)]
-struct Partition {
+pub(crate) struct Partition {
     /// The first end that a lookup has found, unless the log has shrunk since.
     end: Option<i64>,
     /// The end at the latest lookup.
@@ -61,8 +58,12 @@ struct Partition {
 }
 
 impl Partition {
+    pub(crate) const fn has_end(&self) -> bool {
+        self.end.is_some()
+    }
+
     /// A commit beyond the log is out of range, so its owner may still return to the log start.
-    fn is_commit_in_doubt(&self) -> bool {
+    pub(crate) fn is_commit_in_doubt(&self) -> bool {
         self.committed > Some(self.log_end)
     }
 
@@ -102,6 +103,10 @@ impl Backlog {
                 ..Self::default()
             };
         }
+    }
+
+    pub(crate) fn follows(&self, inputs: &Arc<Inputs>) -> bool {
+        self.inputs.as_ref() == Some(inputs)
     }
 
     /// Whether no end remains to be looked up. An end that any member looks up from now on is then at least as high as this one's.
@@ -173,14 +178,14 @@ impl Backlog {
     }
 
     /// Whether only a request for all topics can supply the missing partitions.
-    fn needs_listing(&self) -> bool {
+    pub(crate) fn needs_listing(&self) -> bool {
         self.topics.as_ref().is_none_or(|topics| {
             (topics.iter()).any(|(name, topic)| topic.id.is_none() && !self.is_named(name))
         })
     }
 
     /// Applies the metadata of subscribed topics. The first call must include every topic that matches the pattern.
-    fn described(&mut self, outlines: &Outlines, now: Instant) {
+    pub(crate) fn described(&mut self, outlines: &Outlines, now: Instant) {
         let topics = self.topics.get_or_insert_with(|| {
             let named = self.inputs.iter().flat_map(|inputs| &inputs.named);
             let names = named.chain(outlines.keys()).cloned();
@@ -215,7 +220,7 @@ impl Backlog {
 
     /// Forgets the pattern's topics that a listing omits. A listing also omits a denied topic, so one with known partitions must be
     /// among those for which ListOffsets has returned `UNKNOWN_TOPIC_OR_PARTITION`.
-    fn forget_deleted(&mut self, listed: &Outlines, unknown: &[TopicPartition]) {
+    pub(crate) fn forget_deleted(&mut self, listed: &Outlines, unknown: &[TopicPartition]) {
         let (Some(topics), Some(inputs)) = (&mut self.topics, &self.inputs) else {
             return;
         };
@@ -228,7 +233,10 @@ impl Backlog {
         (self.remaining).retain(|name, _| topics.contains_key(name.topic()));
     }
 
-    fn select(&self, holds: impl Fn(&TopicPartition, &Partition) -> bool) -> Vec<TopicPartition> {
+    pub(crate) fn select(
+        &self,
+        holds: impl Fn(&TopicPartition, &Partition) -> bool,
+    ) -> Vec<TopicPartition> {
         let selected = self
             .remaining
             .iter()
@@ -237,7 +245,7 @@ impl Backlog {
     }
 
     /// Applies a lookup of the end. After a truncation, the commit might never reach the first one.
-    fn found_end(&mut self, name: &TopicPartition, end: i64, now: Instant) {
+    pub(crate) fn found_end(&mut self, name: &TopicPartition, end: i64, now: Instant) {
         if (self.remaining.get(name)).is_some_and(|state| state.end.is_none()) {
             self.end_found_at = Some(now);
         }
@@ -247,14 +255,14 @@ impl Backlog {
         });
     }
 
-    fn found_log_start(&mut self, name: &TopicPartition, start: i64) {
+    pub(crate) fn found_log_start(&mut self, name: &TopicPartition, start: i64) {
         let end = self.remaining.get(name).and_then(|state| state.end);
         if end.is_some_and(|end| start >= end) {
             self.remaining.remove(name);
         }
     }
 
-    fn found_commit(&mut self, name: &TopicPartition, committed: Option<i64>) {
+    pub(crate) fn found_commit(&mut self, name: &TopicPartition, committed: Option<i64>) {
         self.update(name, |state| state.committed = committed);
     }
 

@@ -8,6 +8,7 @@ mod offsets;
 mod positions;
 pub(crate) mod start;
 mod store;
+pub(crate) mod survey;
 mod topics;
 
 use std::sync::Arc;

@@ -174,6 +174,7 @@ mod signal;
 // Monitoring.
 mod backlog;
 mod counters;
+mod gap;
 mod metrics;
 mod reports;
 mod status;
@@ -216,9 +217,9 @@ pub use signal::ShutdownSignal;
 pub use streams::PartitionStream;
 
 #[doc(hidden)]
-pub use backlog::gap::GapCheck;
-#[doc(hidden)]
 pub use buffer_actor::Policy;
+#[doc(hidden)]
+pub use gap::GapCheck;
 
 /// The examples of the README and the guide, as doctests.
 #[cfg(doctest)]

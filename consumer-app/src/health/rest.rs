@@ -12,8 +12,8 @@ use super::catch_up::Progress;
 use super::reports::Reports;
 use crate::ConsumerHandle;
 use crate::backlog::SharedBacklog;
-use crate::backlog::survey::Survey;
 use crate::facade::FacadeActor;
+use crate::handle::survey::Survey;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 

@@ -13,8 +13,8 @@ use processor_machine::{Cut, Lookup};
 use tokio::time::sleep;
 use tracing::warn;
 
-use crate::backlog::gap::GapCheck;
 use crate::facade::read_limit;
+use crate::gap::GapCheck;
 use crate::processor::shared::Shared;
 
 /// A probe discards the response in flight. This interval is twice the time for which responses are sized.

@@ -14,9 +14,9 @@ use processor_machine::{Cut, Laggards, Progress, Stop};
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
-use crate::backlog::survey::Survey;
 use crate::backlog::{END, END_SPEC, SharedBacklog, open_transaction};
 use crate::facade::read_limit;
+use crate::handle::survey::Survey;
 use crate::processor::commit;
 use crate::processor::shared::Shared;
 use crate::processor::shared::position::synchronise;

@@ -1,4 +1,4 @@
-//! Makes the requests that keep a [`Backlog`](super::Backlog) current.
+//! Makes the requests that keep a [`Backlog`](crate::backlog::Backlog) current.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -13,7 +13,7 @@ use metadata_actor::{MetadataReport, OffsetSpec};
 use regex::Regex;
 use tokio::time::{Instant, sleep};
 
-use super::{END_SPEC, Outline, Outlines, SharedBacklog};
+use crate::backlog::{END_SPEC, Outline, Outlines, SharedBacklog};
 use crate::status::Inputs;
 use crate::{ConsumerHandle, Error, Result};
 
@@ -62,7 +62,7 @@ impl<'a> Survey<'a> {
     async fn round(&mut self, inputs: &Arc<Inputs>, is_waiting: bool) -> Result<()> {
         let needs_listing = self.backlog.lock().needs_listing();
         self.describe(inputs, needs_listing.then_some(&[])).await?;
-        let unknown = self.backlog.lock().select(|_, state| state.end.is_none());
+        let unknown = self.backlog.lock().select(|_, state| !state.has_end());
         self.look_up(unknown, END_SPEC).await?;
         if !is_waiting {
             return Ok(());
@@ -128,7 +128,7 @@ impl<'a> Survey<'a> {
         }
         let mut backlog = self.backlog.lock();
         // A reader may have followed a newer subscription meanwhile.
-        if backlog.inputs.as_ref() == Some(inputs) {
+        if backlog.follows(inputs) {
             backlog.described(&outlines, actor_kit::now());
             if let Some((listed, unknown)) = listed.zip(unknown) {
                 backlog.forget_deleted(&listed, unknown);
