@@ -70,6 +70,7 @@ impl Consumer {
         let handle = ConsumerHandle {
             ports,
             config: Arc::new(config),
+            history: Arc::default(),
             end,
         };
         handle.keep_starts();

@@ -25,6 +25,7 @@ use tokio::task::coop::unconstrained;
 use crate::config::ConsumerConfig;
 use crate::error::Result;
 use crate::facade::{Close, Ports};
+use crate::health::History;
 use crate::metrics::Metrics;
 
 /// A cheaply cloned handle for everything except polling, from any task or thread.
@@ -35,6 +36,7 @@ use crate::metrics::Metrics;
 pub struct ConsumerHandle {
     pub(crate) ports: Ports,
     pub(crate) config: Arc<ConsumerConfig>,
+    pub(crate) history: Arc<History>,
     pub(crate) end: watch::Receiver<()>,
 }
 

@@ -7,6 +7,7 @@ mod age;
 mod assess;
 mod bounds;
 mod catch_up;
+mod history;
 mod partition;
 mod processor;
 mod producer;
@@ -18,10 +19,10 @@ mod standstill;
 mod verdict;
 
 pub(crate) use self::age::Ages;
+pub(crate) use self::history::History;
 pub use self::partition::{PartitionSnapshot, PartitionStatus};
 pub(crate) use self::processor::ErrorText;
 pub use self::processor::{BlockingRecord, ProcessorSnapshot, RouteSnapshot};
-pub(crate) use self::reports::Registry;
 use self::reports::Reports;
 pub use self::snapshot::{
     BrokerSnapshot, FetchSessionSnapshot, GroupSnapshot, MemorySnapshot, Rebalance, RebalanceKind,

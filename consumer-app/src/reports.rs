@@ -3,6 +3,7 @@
 
 mod handlers;
 mod processor_metrics;
+mod registry;
 mod streams;
 
 use std::time::Duration;
@@ -13,6 +14,7 @@ pub(crate) use self::handlers::{
 pub use self::processor_metrics::{
     HandlerTime, ProcessorMetrics, RouteMetrics, TransactionMetrics, UnfinishedRecord,
 };
+pub(crate) use self::registry::{Registry, TransactionTimes};
 pub(crate) use self::streams::Stuck;
 
 /// Work that has made no progress for this long has stalled, however often the cause has changed.

@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use buffer_actor::{PartitionState, ReadLimit};
 
-use super::Registry;
-use crate::reports::Handlers;
+use crate::reports::{Handlers, Registry};
 use crate::wall_clock;
 
 /// Measures the age of each partition's next unprocessed record at one time.

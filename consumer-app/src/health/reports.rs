@@ -1,10 +1,9 @@
 //! Collects the state of the actors, the application and the processor.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
-use actix::{Addr, WeakAddr};
+use actix::WeakAddr;
 use actor_kit::Inspect;
 use buffer_actor::{BufferReport, Lane, ReadLimit};
 use coordinator_actor::GroupReport;
@@ -12,108 +11,18 @@ use futures_util::future::{OptionFuture, join_all, join4};
 use kafka_types::{NodeId, TopicPartition};
 use kafka_wire::WireError;
 use metadata_actor::MetadataReport;
-use session_actor::{LaneReport, SessionActor};
+use session_actor::LaneReport;
 use share_actor::ShareReport;
 
 use super::Problem;
-use super::catch_up::{CatchUp, Progress};
-use super::standstill::Standstills;
-use crate::backlog::SharedBacklog;
+use super::catch_up::Progress;
 use crate::facade::read_limit;
-use crate::reports::{HandlerReport, Handlers, Stuck};
+use crate::reports::{HandlerReport, Stuck, TransactionTimes};
 use crate::status::Mode;
 use crate::{ConsumerHandle, Result};
 
 /// Shorter failures, such as a reconnect or a coordinator move, are normal operation.
 pub(super) const GRACE: Duration = Duration::from_secs(5);
-
-/// What an exactly-once processor's transactions have achieved lately.
-#[derive(Debug, Clone, Copy, Default)]
-pub(super) struct TransactionTimes {
-    /// When it began its first transaction since its last commit.
-    pub(super) uncommitted_since: Option<Instant>,
-    /// How long that commit may have preceded its confirmation.
-    pub(super) confirmation: Duration,
-}
-
-/// The parts of a consumer that start after it, none of which the registry keeps alive, and what its health checks remember.
-#[derive(Default)]
-pub(crate) struct Registry {
-    lanes: Mutex<Vec<WeakAddr<SessionActor>>>,
-    handlers: OnceLock<Weak<dyn Handlers>>,
-    catch_up: Mutex<CatchUp>,
-    /// For `ready.when.caught.up`; set by the first subscription.
-    pub(super) backlog: OnceLock<SharedBacklog>,
-    /// What keeps a job from ending, and since when.
-    job_wait: Mutex<Option<(String, Instant)>>,
-    transactions: Mutex<TransactionTimes>,
-    standstills: Mutex<Standstills>,
-}
-
-impl Registry {
-    pub(crate) fn add_lane(&self, lane: &Addr<SessionActor>) {
-        let mut lanes = self.lanes();
-        lanes.retain(|lane| lane.upgrade().is_some());
-        lanes.push(lane.downgrade());
-    }
-
-    pub(super) fn handlers(&self) -> Option<Arc<dyn Handlers>> {
-        self.handlers.get()?.upgrade()
-    }
-
-    pub(crate) fn set_handlers(&self, handlers: &Arc<impl Handlers + 'static>) {
-        let handlers = Arc::downgrade(handlers);
-        self.handlers.get_or_init(|| handlers);
-    }
-
-    /// Records what keeps a job from ending. Returns for how long that has been unchanged.
-    pub(crate) fn set_job_wait(&self, reason: Option<String>) -> Duration {
-        let (mut wait, now) = (self.job_wait(), actor_kit::now());
-        if wait.as_ref().map(|(known, _)| known) != reason.as_ref() {
-            *wait = reason.map(|reason| (reason, now));
-        }
-        (wait.as_ref()).map_or(Duration::ZERO, |(_, since)| {
-            now.saturating_duration_since(*since)
-        })
-    }
-
-    /// Records that a transaction begins. The time of an earlier one remains, if that did not commit.
-    pub(crate) fn begin_transaction(&self) {
-        (self.transactions().uncommitted_since).get_or_insert_with(actor_kit::now);
-    }
-
-    /// Records that a transaction has committed within the past `confirmation`, or that nothing is left to commit.
-    pub(crate) fn settle_transactions(&self, confirmation: Duration) {
-        *self.transactions() = TransactionTimes {
-            uncommitted_since: None,
-            confirmation,
-        };
-    }
-
-    fn transactions(&self) -> MutexGuard<'_, TransactionTimes> {
-        self.transactions
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn standstills(&self) -> MutexGuard<'_, Standstills> {
-        self.standstills
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn job_wait(&self) -> MutexGuard<'_, Option<(String, Instant)>> {
-        self.job_wait.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(super) fn catch_up(&self) -> MutexGuard<'_, CatchUp> {
-        self.catch_up.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn lanes(&self) -> MutexGuard<'_, Vec<WeakAddr<SessionActor>>> {
-        self.lanes.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
 
 /// The state from which a diagnosis is derived.
 pub(super) struct Reports {
@@ -173,9 +82,8 @@ impl Reports {
         let buffer = buffer.map_err(|_| status.gone())?;
         let read_limit = read_limit(&handle.config);
         // This precedes the processor's report, or a record that arrives between the two would count as handled.
-        let progress = (handle.config.ready_when_caught_up()
-            && !ports.registry.catch_up().is_done())
-        .then(|| Progress::of_all(&buffer, read_limit));
+        let progress = (handle.config.ready_when_caught_up() && !handle.history.has_caught_up())
+            .then(|| Progress::of_all(&buffer, read_limit));
         let mut reports = Self {
             now,
             mode: status.mode(),
@@ -201,10 +109,10 @@ impl Reports {
             transactions: *ports.registry.transactions(),
             standing_still: BTreeSet::new(),
         };
-        ports.registry.standstills().check(&mut reports);
+        handle.history.standstills().check(&mut reports);
         reports.catching_up = progress.and_then(|progress| {
             let rest = super::rest::obstacle(handle, &reports, &progress);
-            ports.registry.catch_up().check(&reports, &progress, rest)
+            handle.history.catch_up().check(&reports, &progress, rest)
         });
         Ok(reports)
     }

@@ -29,7 +29,7 @@ pub(super) fn obstacle(
 ) -> Option<String> {
     let (ports, config) = (&consumer.ports, consumer.config());
     let inputs = ports.status.inputs()?;
-    let mut backlog = ports.registry.backlog.get()?.lock();
+    let mut backlog = consumer.history.backlog.get()?.lock();
     backlog.follow(Some(inputs));
     let commits_all = reports.handlers.metrics.is_some()
         || (config.enable_auto_commit()
@@ -47,7 +47,7 @@ pub(super) fn obstacle(
 impl ConsumerHandle {
     /// Starts the survey of the backlog, if readiness needs it and it is not running.
     pub(crate) fn survey_for_readiness(&self) {
-        let backlog = &self.ports.registry.backlog;
+        let backlog = &self.history.backlog;
         if self.config.ready_when_caught_up() && backlog.set(SharedBacklog::default()).is_ok() {
             self.ports.facade.do_send(SurveyBacklog(self.clone()));
         }
@@ -64,13 +64,13 @@ impl Handler<SurveyBacklog> for FacadeActor {
 
     fn handle(&mut self, SurveyBacklog(consumer): SurveyBacklog, ctx: &mut Context<Self>) {
         ctx.spawn(wrap_future(async move {
-            let (registry, status) = (&consumer.ports.registry, &consumer.ports.status);
-            let Some(backlog) = registry.backlog.get() else {
+            let (history, status) = (&consumer.history, &consumer.ports.status);
+            let Some(backlog) = history.backlog.get() else {
                 return;
             };
             let failed = |error| debug!(%error, "cannot look up the backlog; retrying");
             let needless = async {
-                while !registry.catch_up().is_done() && !status.is_closed() {
+                while !history.has_caught_up() && !status.is_closed() {
                     sleep(CHECK_INTERVAL).await;
                 }
             };

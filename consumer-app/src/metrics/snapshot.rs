@@ -18,7 +18,8 @@ use crate::counters::application::{ApplicationStats, ListenerMetrics, PollMetric
 use crate::counters::network::{NetworkMetrics, NetworkStats};
 use crate::error::Result;
 use crate::facade::{Ports, read_limit};
-use crate::health::{Ages, Registry};
+use crate::health::Ages;
+use crate::reports::Registry;
 
 /// A snapshot of a consumer's metrics; [`iter`](Self::iter) yields them under the Java client's names. Totals cover the
 /// consumer's lifetime, and *recent* values the last 30 to 60 s, as in Java.
