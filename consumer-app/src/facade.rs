@@ -31,6 +31,7 @@ pub(crate) use self::settings::{
     bootstrap, producer as producer_config, read_limit, reader as reader_options, reconnect, retry,
 };
 pub(crate) use self::shutdown::{Close, FacadeActor, WakeAt};
+pub(crate) use self::topic_status::GetTopicStatus;
 use self::wiring::{Direct, Wiring};
 use crate::config::ConsumerConfig;
 use crate::counters::application::ApplicationStats;

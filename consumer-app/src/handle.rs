@@ -1,11 +1,15 @@
-//! The handle, through which any task controls the consumer. Each submodule adds the methods of one subject; [`health`](crate::health)
-//! and the metrics exporter add their own.
+//! The handle, through which any task controls the consumer. Each submodule adds the methods of one subject, or does
+//! the background work that they start.
 
 mod assignment;
 mod cluster;
+#[cfg(feature = "metrics")]
+mod export;
 mod group;
+mod monitoring;
 mod offsets;
 mod positions;
+mod readiness;
 pub(crate) mod start;
 mod store;
 pub(crate) mod survey;
@@ -26,7 +30,6 @@ use crate::config::ConsumerConfig;
 use crate::error::Result;
 use crate::facade::{Close, Ports};
 use crate::health::History;
-use crate::metrics::Metrics;
 
 /// A cheaply cloned handle for everything except polling, from any task or thread.
 ///
@@ -74,24 +77,6 @@ impl ConsumerHandle {
         let status = self.ports.status.clone();
         // Within tokio's budget, a task that joins many calls would poll all of them again for every 128 responses.
         async move { unconstrained(response).await.map_err(|_| status.gone()) }
-    }
-
-    /// Returns a snapshot of the metrics. Its only cost is at most one message per actor.
-    ///
-    /// ```
-    /// # async fn example(consumer: &consumer_app::Consumer) -> consumer_app::Result<()> {
-    /// let metrics = consumer.metrics().await?;
-    /// println!("{} records consumed", metrics.records_consumed());
-    /// for (partition, progress) in &metrics.partitions {
-    ///     println!("{partition}: lag {:?}", progress.lag);
-    /// }
-    /// # Ok(()) }
-    /// ```
-    ///
-    /// # Errors
-    /// [`Error::Closed`](crate::Error::Closed).
-    pub fn metrics(&self) -> impl Future<Output = Result<Metrics>> + Send + 'static + use<> {
-        self.ports.metrics(&self.config)
     }
 
     /// Like [`Consumer::close`](crate::Consumer::close), from any task, but does not mark the last poll's records as processed: they

@@ -11,25 +11,16 @@ use kafka_types::{ErrorCode, Peer};
 use kafka_wire::control::Link;
 
 use super::FacadeActor;
-use crate::handle::ConsumerHandle;
 
 /// Older versions always create a missing topic.
 const METADATA: VersionRange = VersionRange { min: 4, max: 13 };
 
-impl ConsumerHandle {
-    /// The topic's error code in one Metadata response; `None` if no broker is known yet, or the request failed. Successive
-    /// attempts go to different brokers.
-    pub(crate) async fn topic_status(&self, topic: Arc<str>, attempt: u32) -> Option<ErrorCode> {
-        let query = GetTopicStatus { topic, attempt };
-        self.ports.facade.send(query).await.ok()?
-    }
-}
-
+/// Handle -> Facade: return the topic's error code in one Metadata response.
 #[derive(Debug, actix::Message)]
 #[rtype(result = "Option<ErrorCode>")]
-struct GetTopicStatus {
-    topic: Arc<str>,
-    attempt: u32,
+pub(crate) struct GetTopicStatus {
+    pub(crate) topic: Arc<str>,
+    pub(crate) attempt: u32,
 }
 
 impl Handler<GetTopicStatus> for FacadeActor {

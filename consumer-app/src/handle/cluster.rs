@@ -1,10 +1,12 @@
 //! Queries about the whole cluster, which the facade serves.
 
-use kafka_types::TopicPartition;
+use std::sync::Arc;
+
+use kafka_types::{ErrorCode, TopicPartition};
 
 use super::ConsumerHandle;
 use crate::error::Error;
-use crate::facade::{GetBroker, GroupOffsets, ListGroupOffsets};
+use crate::facade::{GetBroker, GetTopicStatus, GroupOffsets, ListGroupOffsets};
 
 impl ConsumerHandle {
     /// The id of the broker that serves an assigned partition: its read replica (KIP-392), or else its leader in the cached
@@ -56,5 +58,12 @@ impl ConsumerHandle {
             let listed = handle.ports.facade.send(ListGroupOffsets).await;
             listed.map_err(|_| handle.ports.status.gone())?
         }
+    }
+
+    /// The topic's error code in one Metadata response; `None` if no broker is known yet, or the request failed. Successive
+    /// attempts go to different brokers.
+    pub(crate) async fn topic_status(&self, topic: Arc<str>, attempt: u32) -> Option<ErrorCode> {
+        let query = GetTopicStatus { topic, attempt };
+        self.ports.facade.send(query).await.ok()?
     }
 }

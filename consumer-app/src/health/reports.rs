@@ -14,12 +14,13 @@ use metadata_actor::MetadataReport;
 use session_actor::LaneReport;
 use share_actor::ShareReport;
 
-use super::Problem;
 use super::catch_up::Progress;
-use crate::facade::read_limit;
+use super::{History, Problem};
+use crate::Result;
+use crate::config::ConsumerConfig;
+use crate::facade::{Ports, read_limit};
 use crate::reports::{HandlerReport, Stuck, TransactionTimes};
 use crate::status::Mode;
-use crate::{ConsumerHandle, Result};
 
 /// Shorter failures, such as a reconnect or a coordinator move, are normal operation.
 pub(super) const GRACE: Duration = Duration::from_secs(5);
@@ -51,8 +52,12 @@ pub(super) struct Reports {
 }
 
 impl Reports {
-    pub(super) async fn collect(handle: &ConsumerHandle) -> Result<Self> {
-        let (ports, status) = (&handle.ports, &handle.ports.status);
+    pub(super) async fn collect(
+        ports: &Ports,
+        config: &ConsumerConfig,
+        history: &History,
+    ) -> Result<Self> {
+        let status = &ports.status;
         if status.is_closed() || status.has_failed() {
             return Err(status.gone());
         }
@@ -80,9 +85,9 @@ impl Reports {
             .active_since()
             .map_or(Duration::ZERO, |since| now.saturating_duration_since(since));
         let buffer = buffer.map_err(|_| status.gone())?;
-        let read_limit = read_limit(&handle.config);
+        let read_limit = read_limit(config);
         // This precedes the processor's report, or a record that arrives between the two would count as handled.
-        let progress = (handle.config.ready_when_caught_up() && !handle.history.has_caught_up())
+        let progress = (config.ready_when_caught_up() && !history.has_caught_up())
             .then(|| Progress::of_all(&buffer, read_limit));
         let mut reports = Self {
             now,
@@ -109,10 +114,10 @@ impl Reports {
             transactions: *ports.registry.transactions(),
             standing_still: BTreeSet::new(),
         };
-        handle.history.standstills().check(&mut reports);
+        history.standstills().check(&mut reports);
         reports.catching_up = progress.and_then(|progress| {
-            let rest = super::rest::obstacle(handle, &reports, &progress);
-            handle.history.catch_up().check(&reports, &progress, rest)
+            let rest = super::rest::obstacle(ports, config, history, &reports, &progress);
+            history.catch_up().check(&reports, &progress, rest)
         });
         Ok(reports)
     }

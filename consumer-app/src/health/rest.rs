@@ -3,19 +3,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use actix::fut::wrap_future;
-use actix::{AsyncContext, Context, Handler};
-use tokio::time::sleep;
-use tracing::debug;
-
+use super::History;
 use super::catch_up::Progress;
 use super::reports::Reports;
-use crate::ConsumerHandle;
-use crate::backlog::SharedBacklog;
-use crate::facade::FacadeActor;
-use crate::handle::survey::Survey;
-
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+use crate::config::ConsumerConfig;
+use crate::facade::Ports;
 
 /// An application that chooses its own commits may make none, so it waits for them only this long. A crashed member's partitions are
 /// reassigned by then: this is the default `group.consumer.max.session.timeout.ms`, and the time for a handover.
@@ -23,13 +15,14 @@ const MANUAL_COMMIT_WAIT: Duration = Duration::from_secs(75);
 
 /// Why the member is not ready even if its assigned partitions have caught up.
 pub(super) fn obstacle(
-    consumer: &ConsumerHandle,
+    ports: &Ports,
+    config: &ConsumerConfig,
+    history: &History,
     reports: &Reports,
     assigned: &[Progress],
 ) -> Option<String> {
-    let (ports, config) = (&consumer.ports, consumer.config());
     let inputs = ports.status.inputs()?;
-    let mut backlog = consumer.history.backlog.get()?.lock();
+    let mut backlog = history.backlog.get()?.lock();
     backlog.follow(Some(inputs));
     let commits_all = reports.handlers.metrics.is_some()
         || (config.enable_auto_commit()
@@ -42,43 +35,4 @@ pub(super) fn obstacle(
     }
     let own: BTreeSet<_> = assigned.iter().map(Progress::partition).collect();
     backlog.obstacle(|name| own.contains(name))
-}
-
-impl ConsumerHandle {
-    /// Starts the survey of the backlog, if readiness needs it and it is not running.
-    pub(crate) fn survey_for_readiness(&self) {
-        let backlog = &self.history.backlog;
-        if self.config.ready_when_caught_up() && backlog.set(SharedBacklog::default()).is_ok() {
-            self.ports.facade.do_send(SurveyBacklog(self.clone()));
-        }
-    }
-}
-
-/// Handle -> Facade: runs the survey until the consumer has caught up or is closed.
-#[derive(Debug, actix::Message)]
-#[rtype(result = "()")]
-struct SurveyBacklog(ConsumerHandle);
-
-impl Handler<SurveyBacklog> for FacadeActor {
-    type Result = ();
-
-    fn handle(&mut self, SurveyBacklog(consumer): SurveyBacklog, ctx: &mut Context<Self>) {
-        ctx.spawn(wrap_future(async move {
-            let (history, status) = (&consumer.history, &consumer.ports.status);
-            let Some(backlog) = history.backlog.get() else {
-                return;
-            };
-            let failed = |error| debug!(%error, "cannot look up the backlog; retrying");
-            let needless = async {
-                while !history.has_caught_up() && !status.is_closed() {
-                    sleep(CHECK_INTERVAL).await;
-                }
-            };
-            tokio::select! {
-                biased;
-                () = needless => {}
-                never = Survey::new(&consumer, backlog).run(|| true, failed) => match never {},
-            }
-        }));
-    }
 }

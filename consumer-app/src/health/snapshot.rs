@@ -9,8 +9,9 @@ use serde::{Serialize, Serializer};
 
 use super::assess::assess;
 use super::reports::Reports;
-use super::{ErrorText, Health, PartitionSnapshot, ProcessorSnapshot, share};
-use crate::ConsumerHandle;
+use super::{ErrorText, Health, History, PartitionSnapshot, ProcessorSnapshot, share};
+use crate::config::ConsumerConfig;
+use crate::facade::Ports;
 
 /// The state of a consumer at one moment. It contains no credentials and no record contents. Durations are serialised in
 /// milliseconds, under the field's name plus `_ms`.
@@ -140,8 +141,19 @@ pub enum RebalanceKind {
 }
 
 impl Snapshot {
-    pub(super) fn new(handle: &ConsumerHandle, reports: &Reports, errors: ErrorText) -> Self {
-        let (ports, config, now) = (&handle.ports, &handle.config, reports.now);
+    /// Collects the reports of a consumer, and derives its state from them.
+    pub(crate) async fn collect(
+        ports: &Ports,
+        config: &ConsumerConfig,
+        history: &History,
+        errors: ErrorText,
+    ) -> crate::Result<Self> {
+        let reports = Reports::collect(ports, config, history).await?;
+        Ok(Self::new(ports, config, &reports, errors))
+    }
+
+    fn new(ports: &Ports, config: &ConsumerConfig, reports: &Reports, errors: ErrorText) -> Self {
+        let now = reports.now;
         let assigned = reports.buffer.partitions.iter();
         let mut partitions: Vec<_> = assigned
             .map(|(state, fetch)| PartitionSnapshot::new(reports, state, fetch))

@@ -1,12 +1,10 @@
 //! Exports the metrics through the `metrics` crate, to any of its exporters.
 
 use std::collections::HashMap;
-use std::time::Duration;
 
 use ::metrics::{Gauge, Key, KeyName, Label, Level, Metadata, Unit, with_recorder};
 
 use super::{MetricDefinition, MetricKind, MetricValue, Metrics, all_definitions};
-use crate::handle::ConsumerHandle;
 
 const METADATA: Metadata<'static> =
     Metadata::new(module_path!(), Level::INFO, Some(module_path!()));
@@ -24,7 +22,7 @@ const METADATA: Metadata<'static> =
 /// Counters increase by the difference between snapshots, so a replacement consumer continues them. Use one exporter for the
 /// lifetime of each consumer.
 ///
-/// [`ConsumerHandle::export_metrics`] exports periodically.
+/// [`ConsumerHandle::export_metrics`](crate::ConsumerHandle::export_metrics) exports periodically.
 #[derive(Default)]
 pub struct MetricsExporter {
     /// The gauges that had a value in the previous snapshot.
@@ -97,38 +95,6 @@ impl Drop for MetricsExporter {
     fn drop(&mut self) {
         for gauge in self.gauges.values() {
             gauge.set(f64::NAN);
-        }
-    }
-}
-
-impl ConsumerHandle {
-    /// Exports a snapshot now and at the interval `every`, until the consumer closes. Spawn it on a tokio runtime with timers
-    /// enabled. See [`MetricsExporter`].
-    ///
-    /// Requires the feature `metrics`.
-    ///
-    /// ```
-    /// # use std::time::Duration;
-    /// # async fn example(consumer: &consumer_app::Consumer) -> consumer_app::Result<()> {
-    /// // Install a recorder first, such as that of `metrics-exporter-prometheus`.
-    /// tokio::spawn(consumer.export_metrics(Duration::from_secs(5)));
-    /// # Ok(()) }
-    /// ```
-    pub fn export_metrics(
-        &self,
-        every: Duration,
-    ) -> impl Future<Output = ()> + Send + 'static + use<> {
-        let handle = self.clone();
-        async move {
-            MetricsExporter::describe();
-            let mut exporter = MetricsExporter::default();
-            while let Ok(metrics) = handle.metrics().await {
-                exporter.record(&metrics);
-                tokio::select! {
-                    () = tokio::time::sleep(every) => {}
-                    () = handle.ended() => break,
-                }
-            }
         }
     }
 }
