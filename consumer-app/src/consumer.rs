@@ -62,7 +62,7 @@ impl Consumer {
 
     pub(crate) fn new(started: Started, config: ConsumerConfig, end: watch::Receiver<()>) -> Self {
         let Started { ports, group } = started;
-        let mut reader = ports.reader(&config);
+        let mut reader = Reader::new(&ports, &config);
         if config.enable_auto_commit() && config.enable_auto_offset_store() {
             reader.watch_held_records();
         }

@@ -28,7 +28,7 @@ use tokio::sync::oneshot;
 pub(crate) use self::cluster::{GetBroker, GroupOffsets, ListGroupOffsets};
 pub(crate) use self::producer::{GetProducer, TopicPolicy};
 pub(crate) use self::settings::{
-    bootstrap, producer as producer_config, read_limit, reader as reader_options, reconnect, retry,
+    bootstrap, producer as producer_config, read_limit, reconnect, retry,
 };
 pub(crate) use self::shutdown::{Close, FacadeActor, WakeAt};
 pub(crate) use self::topic_status::GetTopicStatus;
@@ -38,7 +38,6 @@ use crate::counters::application::ApplicationStats;
 use crate::counters::network::{Metered, NetworkStats};
 use crate::counters::telemetry::Telemetry;
 use crate::group::{GroupPort, Membership, group_config};
-use crate::reader::{BufferPort, Reader};
 use crate::reports::Registry;
 use crate::status::Status;
 use crate::stream_signals::Signals;
@@ -85,27 +84,7 @@ pub(crate) struct Ports {
     pub(crate) application: ApplicationStats,
     pub(crate) registry: Arc<Registry>,
     /// Collects end-of-partition signals; `None` without `enable.partition.eof`.
-    ends: Option<EndWatch>,
-}
-
-impl Ports {
-    /// Creates the reader. A consumer has exactly one.
-    pub(crate) fn reader(&self, config: &ConsumerConfig) -> Reader {
-        let port = BufferPort {
-            take: self.buffer.clone().recipient(),
-            block: self.buffer.clone().recipient(),
-            gone: self.buffer.clone().recipient(),
-        };
-        Reader::new(
-            settings::reader(config),
-            port,
-            self.shared.clone(),
-            self.status.clone(),
-            self.memory.clone(),
-            self.application.clone(),
-        )
-        .reporting_ends(self.ends.clone())
-    }
+    pub(crate) ends: Option<EndWatch>,
 }
 
 /// The addresses of a consumer's running actors, and the reader's connection to the group.

@@ -12,6 +12,7 @@ mod gather;
 mod held;
 mod kept;
 mod limited;
+mod options;
 mod parked;
 mod part;
 mod split;
@@ -24,14 +25,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use actix::Recipient;
-use actor_kit::Backoff;
 use buffer_actor::messages::{Block, ReaderGone, Take};
 use buffer_actor::{
     EndWatch, LeasedError, LeasedItem, Memory, PartitionState, SharedState, TakeId, TakeRequest,
 };
 use coordinator_actor::Polling;
-use kafka_wire::fetch::IsolationLevel;
-use record_batch::{DecodeOptions, Decoder};
+use record_batch::Decoder;
 use tokio::sync::oneshot;
 
 use self::batches::Failures;
@@ -41,34 +40,24 @@ pub(crate) use self::error_backoff::ErrorBackoff;
 use self::held::HeldWatch;
 use self::kept::KeptWatch;
 pub(crate) use self::limited::{Demand, Sink};
+pub(crate) use self::options::ReaderOptions;
 use self::parked::Parked;
 use self::part::Part;
 pub(crate) use self::split::Outlets;
+use crate::config::ConsumerConfig;
 use crate::counters::application::{ApplicationStats, InPoll};
 use crate::error::{Error, Result};
+use crate::facade::Ports;
 use crate::group::Rebalances;
 use crate::records::Records;
 use crate::status::{Mode, Status};
 
-/// The settings of the reader.
-#[derive(Debug, Clone)]
-pub(crate) struct ReaderOptions {
-    /// `max.poll.records`.
-    pub(crate) max_poll_records: usize,
-    /// `isolation.level`.
-    pub(crate) isolation_level: IsolationLevel,
-    /// `check.crcs` and the limit on the size of a decompressed batch.
-    pub(crate) decode: DecodeOptions,
-    /// `retry.backoff.ms` and `retry.backoff.max.ms`, which set how often polls repeat the error of a corrupt batch.
-    pub(crate) retry: Backoff,
-}
-
 /// The buffer actor's addresses for the reader's messages.
 #[derive(Debug, Clone)]
-pub(crate) struct BufferPort {
-    pub(crate) take: Recipient<Take>,
-    pub(crate) block: Recipient<Block>,
-    pub(crate) gone: Recipient<ReaderGone>,
+struct BufferPort {
+    take: Recipient<Take>,
+    block: Recipient<Block>,
+    gone: Recipient<ReaderGone>,
 }
 
 /// Implements a consumer's polls. A consumer has exactly one reader.
@@ -143,22 +132,20 @@ enum Leased {
 }
 
 impl Reader {
-    pub(crate) fn new(
-        options: ReaderOptions,
-        buffer: BufferPort,
-        shared: SharedState,
-        status: Status,
-        memory: Memory,
-        application: ApplicationStats,
-    ) -> Self {
+    pub(crate) fn new(ports: &Ports, config: &ConsumerConfig) -> Self {
+        let options = ReaderOptions::new(config);
         Self {
             decoder: Decoder::new(options.decode),
             options,
-            buffer,
-            shared,
-            status,
-            memory,
-            application,
+            buffer: BufferPort {
+                take: ports.buffer.clone().recipient(),
+                block: ports.buffer.clone().recipient(),
+                gone: ports.buffer.clone().recipient(),
+            },
+            shared: ports.shared.clone(),
+            status: ports.status.clone(),
+            memory: ports.memory.clone(),
+            application: ports.application.clone(),
             pending: VecDeque::new(),
             received: 0,
             parts: VecDeque::new(),
@@ -172,7 +159,7 @@ impl Reader {
             held: HeldWatch::default(),
             delivered: Vec::new(),
             rebalances: None,
-            ends: None,
+            ends: ports.ends.clone(),
         }
     }
 

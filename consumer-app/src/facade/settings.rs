@@ -7,26 +7,12 @@ use buffer_actor::{BufferConfig, Policy, ReadLimit, ResetPolicy};
 use kafka_types::Address;
 use metadata_actor::MetadataConfig;
 use producer_actor::ProducerConfig;
-use record_batch::DecodeOptions;
 use session_actor::machine::SessionConfig;
 
 use crate::config::{
     ConsumerConfig, IsolationLevel, MetadataRecoveryStrategy, OffsetReset, unmapped,
 };
 use crate::producer_keys::{self, Writes};
-use crate::reader::ReaderOptions;
-
-pub(crate) fn reader(config: &ConsumerConfig) -> ReaderOptions {
-    ReaderOptions {
-        max_poll_records: size(config.max_poll_records()),
-        isolation_level: config.isolation_level(),
-        decode: DecodeOptions {
-            check_crcs: config.check_crcs(),
-            max_decompressed_bytes: size(config.max_decompressed_batch_bytes()),
-        },
-        retry: retry(config),
-    }
-}
 
 pub(crate) fn read_limit(config: &ConsumerConfig) -> ReadLimit {
     match config.isolation_level() {
@@ -121,8 +107,4 @@ pub(crate) fn reconnect(config: &ConsumerConfig) -> Backoff {
 /// Converts a setting that validation has shown to be non-negative.
 fn unsigned(value: i32) -> u32 {
     u32::try_from(value).unwrap_or(0)
-}
-
-fn size(value: i32) -> usize {
-    usize::try_from(value).unwrap_or(0)
 }

@@ -1,6 +1,6 @@
 //! Adds end-of-partition signals to the result of a poll (`enable.partition.eof`).
 
-use buffer_actor::{EndWatch, PartitionEof};
+use buffer_actor::PartitionEof;
 
 use super::Reader;
 use crate::error::Result;
@@ -18,11 +18,6 @@ impl Polled for Records {
 }
 
 impl Reader {
-    pub(crate) fn reporting_ends(mut self, ends: Option<EndWatch>) -> Self {
-        self.ends = ends;
-        self
-    }
-
     /// Adds the ends that have been reached to `polled`, which ends the poll. After an error they stay queued for the next poll.
     pub(super) fn add_eofs(&self, gathered: &mut Option<Result<()>>, polled: &mut impl Polled) {
         let Some(ends) = &self.ends else {

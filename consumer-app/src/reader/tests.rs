@@ -42,7 +42,7 @@ impl Fixture {
             .set("auto.offset.reset", "latest");
         let wiring = Harness::buffer(builder).wiring;
         let mut test = Self {
-            reader: wiring.ports.reader(&wiring.plan.config),
+            reader: Reader::new(&wiring.ports, &wiring.plan.config),
             buffer: wiring.ports.buffer,
             shared: wiring.ports.shared,
         };

@@ -18,7 +18,7 @@ use super::{
     Unconfirmed,
 };
 use crate::config::{ShareAcknowledgementMode, ShareAcquireMode};
-use crate::facade::reader_options;
+use crate::reader::ReaderOptions;
 use crate::records::HeldToken;
 use crate::status::Inputs;
 use crate::topic_name::check_subscribed_name;
@@ -57,7 +57,7 @@ impl ShareConsumer {
             base.config().share_acknowledgement_mode() == ShareAcknowledgementMode::Implicit;
         Self {
             reader: ShareReader::new(
-                reader_options(base.config()).decode,
+                ReaderOptions::new(base.config()).decode,
                 base.ports.memory.clone(),
             ),
             base,
