@@ -1,5 +1,6 @@
 //! The builder, which turns a configuration into a running consumer.
 
+mod launch;
 mod sasl;
 mod share;
 mod thread;
@@ -18,12 +19,13 @@ use kafka_wire::sasl::TokenSource;
 use tokio::sync::{oneshot, watch};
 use tracing::warn;
 
+use self::launch::Launch;
 pub(crate) use self::thread::ActorThread;
 use crate::config::{ConfigErrors, ConfigWarning, ConsumerConfig, OffsetReset};
 use crate::consumer::Consumer;
 use crate::error::{Error, Result};
-use crate::facade::{self, Plan};
-use crate::group::{Callbacks, Membership, RebalanceListener};
+use crate::facade::{Membership, Plan};
+use crate::group::{Callbacks, RebalanceListener};
 
 /// Configures and starts a [`Consumer`]. The method that starts it reports all configuration errors together.
 #[derive(Default)]
@@ -34,6 +36,7 @@ pub struct ConsumerBuilder {
     tokens: Option<Arc<dyn TokenSource>>,
     policy: Policy,
     membership: Membership,
+    listener: Option<Arc<dyn Callbacks>>,
     /// Whether it comes from the module `testing`.
     #[cfg(feature = "test-util")]
     pub(crate) is_for_test: bool,
@@ -268,7 +271,7 @@ impl ConsumerBuilder {
     /// ```
     #[must_use]
     pub fn rebalance_listener(mut self, listener: impl RebalanceListener) -> Self {
-        self.membership.listener = Some(Arc::new(listener));
+        self.listener = Some(Arc::new(listener));
         self
     }
 
@@ -336,11 +339,11 @@ impl ConsumerBuilder {
     /// # Errors
     /// As [`build`](Self::build); [`Error::Start`] if the arbiter has stopped.
     pub async fn spawn_in(self, arbiter: &ArbiterHandle) -> Result<Consumer> {
-        let plan = self.check()?;
+        let launch = Launch::new(self)?;
         let (started_sender, started) = oneshot::channel();
         let (end, ending) = watch::channel(());
         let running = arbiter.spawn(async move {
-            plan.run(started_sender, ending).await;
+            launch.run(started_sender, ending).await;
             drop(end);
         });
         if !running {
@@ -372,7 +375,7 @@ impl ConsumerBuilder {
     /// # Errors
     /// [`Error::Config`]; [`Error::Start`] outside a `LocalSet`.
     pub fn spawn_local(self) -> Result<Consumer> {
-        let plan = self.check()?;
+        let launch = Launch::new(self)?;
         let (end, ending) = watch::channel(());
         let (ended, all_ended) = oneshot::channel();
         let waiting = async move {
@@ -385,11 +388,11 @@ impl ConsumerBuilder {
                 "spawn_local requires a tokio LocalSet; enter one, or call build".to_owned(),
             )
         })?;
-        plan.start(ended, ending)
+        launch.start(ended, ending)
     }
 
     pub(crate) const fn has_listener(&self) -> bool {
-        self.membership.listener.is_some()
+        self.listener.is_some()
     }
 
     /// Leaves the commits and half of `buffer.memory` to a processor, whose listener wraps the application's. A processor has no
@@ -400,7 +403,7 @@ impl ConsumerBuilder {
     ) -> Self {
         self.config.commit_manually();
         self.config.halve_buffer_memory();
-        self.membership.listener = Some(listener(self.membership.listener.take()));
+        self.listener = Some(listener(self.listener.take()));
         if is_set(&self.config, "auto.offset.reset")
             || is_set(&self.config, "auto.offset.reset.safe")
         {
@@ -450,6 +453,7 @@ impl ConsumerBuilder {
             policy: self.policy,
             connector,
             membership: self.membership,
+            has_listener: self.listener.is_some(),
         })
     }
 }
@@ -459,27 +463,6 @@ impl std::fmt::Debug for ConsumerBuilder {
         f.debug_struct("ConsumerBuilder")
             .field("config", &self.config)
             .finish_non_exhaustive()
-    }
-}
-
-impl Plan {
-    /// Starts the consumer, sends it to the caller, and waits until its actors have stopped.
-    async fn run(
-        self,
-        started_sender: oneshot::Sender<Result<Consumer>>,
-        ending: watch::Receiver<()>,
-    ) {
-        let (ended, all_ended) = oneshot::channel();
-        // If the caller has dropped the future, the consumer is dropped here, which closes it.
-        drop(started_sender.send(self.start(ended, ending)));
-        let _ = all_ended.await;
-    }
-
-    /// Starts the actors. `ended` is dropped when the last one has stopped; the caller must then drop the sender of
-    /// `ending`.
-    fn start(self, ended: oneshot::Sender<()>, ending: watch::Receiver<()>) -> Result<Consumer> {
-        let config = self.config.clone();
-        Ok(Consumer::new(facade::start(self, ended)?, config, ending))
     }
 }
 

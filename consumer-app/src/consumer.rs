@@ -13,7 +13,7 @@ use crate::builder::ConsumerBuilder;
 use crate::config::ConsumerConfig;
 use crate::error::{Error, Result};
 use crate::facade::Started;
-use crate::group::Callbacks;
+use crate::group::{Callbacks, Rebalances};
 use crate::handle::ConsumerHandle;
 use crate::reader::{Batches, ErrorBackoff, Outlets, Reader, Sink};
 use crate::records::Records;
@@ -60,7 +60,12 @@ impl Consumer {
         ConsumerBuilder::default()
     }
 
-    pub(crate) fn new(started: Started, config: ConsumerConfig, end: watch::Receiver<()>) -> Self {
+    pub(crate) fn new(
+        started: Started,
+        listener: Option<Arc<dyn Callbacks>>,
+        config: ConsumerConfig,
+        end: watch::Receiver<()>,
+    ) -> Self {
         let Started { ports, group } = started;
         let mut reader = Reader::new(&ports, &config);
         if config.enable_auto_commit() && config.enable_auto_offset_store() {
@@ -75,7 +80,7 @@ impl Consumer {
         };
         handle.keep_starts();
         if let Some(group) = group {
-            reader.join(group.rebalances(handle.clone()));
+            reader.join(Rebalances::new(group, listener, handle.clone()));
         }
         Self {
             handle,

@@ -1,6 +1,7 @@
 //! Starts and connects the actors of one consumer.
 
 mod cluster;
+mod group;
 mod log_ends;
 mod producer;
 mod settings;
@@ -26,10 +27,11 @@ use share_actor::ShareActor;
 use tokio::sync::oneshot;
 
 pub(crate) use self::cluster::{GetBroker, GroupOffsets, ListGroupOffsets};
+pub(crate) use self::group::{GroupPort, Membership, group_config};
 pub(crate) use self::producer::{GetProducer, TopicPolicy};
-pub(crate) use self::settings::{
-    bootstrap, producer as producer_config, read_limit, reconnect, retry,
-};
+#[cfg(feature = "test-util")]
+pub(crate) use self::settings::bootstrap;
+pub(crate) use self::settings::{producer as producer_config, read_limit, retry};
 pub(crate) use self::shutdown::{Close, FacadeActor, WakeAt};
 pub(crate) use self::topic_status::GetTopicStatus;
 use self::wiring::{Direct, Wiring};
@@ -37,7 +39,6 @@ use crate::config::ConsumerConfig;
 use crate::counters::application::ApplicationStats;
 use crate::counters::network::{Metered, NetworkStats};
 use crate::counters::telemetry::Telemetry;
-use crate::group::{GroupPort, Membership, group_config};
 use crate::reports::Registry;
 use crate::status::Status;
 use crate::stream_signals::Signals;
@@ -49,6 +50,8 @@ pub(crate) struct Plan {
     pub(crate) policy: Policy,
     pub(crate) connector: Arc<dyn Connect>,
     pub(crate) membership: Membership,
+    /// Whether the reader calls a rebalance listener.
+    pub(crate) has_listener: bool,
 }
 
 impl Plan {
@@ -147,15 +150,13 @@ pub(crate) fn prepare<R>(mut plan: Plan, route: R) -> (Wiring<R>, Contexts) {
 }
 
 /// Starts the actors in the current `LocalSet` or arbiter. `ended` is dropped when the last one has stopped.
-pub(crate) fn start(mut plan: Plan, ended: oneshot::Sender<()>) -> Result<Started, AssignError> {
-    let group = group_config(&plan.config, &plan.membership);
-    let listener = plan.membership.listener.take();
+pub(crate) fn start(plan: Plan, ended: oneshot::Sender<()>) -> Result<Started, AssignError> {
+    let group = group_config(&plan);
     let (wiring, contexts) = prepare(plan, Direct);
     let (ports, wiring) = (wiring.ports.clone(), Rc::new(wiring));
     // Only the coordinator can fail to start. It goes first, so that a failure leaves nothing running.
     let group = group.map(|group| wiring.start_coordinator(contexts.coordinator, group));
     let group = group.transpose()?;
-    let group = group.map(|port| GroupPort { listener, ..port });
     if let Some(events) = &wiring.plan.membership.share {
         wiring.start_share(contexts.share, events.clone());
     }

@@ -91,12 +91,7 @@ impl ConsumerBuilder {
         }
         self.errors.extend(self.config.errors_in_share_group());
         let mut ignored = self.config.ignored_in_share_group();
-        ignored.extend(
-            self.membership
-                .listener
-                .is_some()
-                .then_some("rebalance_listener"),
-        );
+        ignored.extend(self.listener.is_some().then_some("rebalance_listener"));
         ignored.extend(self.membership.assignors.first().map(|_| "assignors"));
         if !ignored.is_empty() {
             warn!(

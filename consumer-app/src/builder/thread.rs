@@ -8,6 +8,7 @@ use futures_util::future::LocalBoxFuture;
 use tokio::sync::{oneshot, watch};
 
 use super::ConsumerBuilder;
+use super::launch::Launch;
 use crate::consumer::Consumer;
 use crate::error::{Error, Result};
 
@@ -30,7 +31,7 @@ impl ActorThread {
 
 impl ConsumerBuilder {
     pub(crate) async fn build_with_thread(self) -> Result<(Consumer, ActorThread)> {
-        let plan = self.check()?;
+        let launch = Launch::new(self)?;
         let (started_sender, started) = oneshot::channel();
         let (task_sender, task) = oneshot::channel::<Task>();
         std::thread::Builder::new()
@@ -49,7 +50,7 @@ impl ConsumerBuilder {
                 let mut end = Some(end);
                 let task_end = System::with_tokio_rt(|| Arc::clone(&runtime)).block_on(async {
                     let task = actix_rt::spawn(async { Some(task.await.ok()?().await) });
-                    plan.run(started_sender, ending).await;
+                    launch.run(started_sender, ending).await;
                     if !task.is_finished() {
                         // The task may be waiting for the consumer's end.
                         end = None;

@@ -15,9 +15,7 @@ use metadata_actor::MetadataActor;
 use producer_actor::{Producer, ProducerActor};
 use session_actor::{LaneNeighbours, LaneOptions, SessionActor};
 
-use super::{Plan, TopicPolicy};
-use super::{Ports, settings};
-use crate::group::GroupPort;
+use super::{GroupPort, Plan, Ports, TopicPolicy, settings};
 use crate::producer_keys::Writes;
 
 /// Selects the recipient of messages addressed to an actor. Test harnesses substitute a probe.

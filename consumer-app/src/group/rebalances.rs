@@ -10,25 +10,18 @@ use std::task::{Context, Poll, ready};
 use std::time::Instant;
 
 use coordinator_actor::messages::Rebalance;
-use coordinator_actor::{EventId, GroupError, LastingFailure, PollClock, Polling, RebalanceEvent};
-use tokio::sync::mpsc;
+use coordinator_actor::{EventId, GroupError, PollClock, Polling, RebalanceEvent};
 
 use super::preparation::Preparation;
 use super::{Callback, Callbacks, RebalanceContext};
 use crate::counters::application::Callback as Called;
+use crate::facade::GroupPort;
 use crate::handle::ConsumerHandle;
 use crate::status::Mode;
 
-/// The reader's connection to the coordinator.
-pub(crate) struct GroupPort {
-    pub(crate) events: mpsc::UnboundedReceiver<Rebalance>,
-    pub(crate) poll_clock: PollClock,
-    pub(crate) failure: LastingFailure,
-    pub(crate) listener: Option<Arc<dyn Callbacks>>,
-}
-
 pub(crate) struct Rebalances {
     port: GroupPort,
+    listener: Option<Arc<dyn Callbacks>>,
     handle: ConsumerHandle,
     /// Events that have been received and not handled yet.
     received: VecDeque<Rebalance>,
@@ -85,35 +78,27 @@ impl Drop for Running {
     }
 }
 
-impl GroupPort {
-    pub(crate) fn new() -> (mpsc::UnboundedSender<Rebalance>, Self) {
-        let (sender, events) = mpsc::unbounded_channel();
-        let port = Self {
-            events,
-            poll_clock: PollClock::new(actor_kit::now()),
-            failure: LastingFailure::default(),
-            listener: None,
-        };
-        (sender, port)
-    }
-
-    pub(crate) fn rebalances(self, handle: ConsumerHandle) -> Rebalances {
-        Rebalances {
-            port: self,
+impl Rebalances {
+    pub(crate) const fn new(
+        port: GroupPort,
+        listener: Option<Arc<dyn Callbacks>>,
+        handle: ConsumerHandle,
+    ) -> Self {
+        Self {
+            port,
+            listener,
             handle,
             received: VecDeque::new(),
             running: None,
         }
     }
-}
 
-impl Rebalances {
     /// Replaces the listener with one that wraps it.
     pub(crate) fn wrap_listener(
         &mut self,
         wrap: impl FnOnce(Option<Arc<dyn Callbacks>>) -> Arc<dyn Callbacks>,
     ) {
-        self.port.listener = Some(wrap(self.port.listener.take()));
+        self.listener = Some(wrap(self.listener.take()));
     }
 
     /// Records the start of a poll that may last until `deadline`.
@@ -196,7 +181,7 @@ impl Rebalances {
     }
 
     fn begin(&mut self, Rebalance { id, event, going }: Rebalance) {
-        match (&self.port.listener, Called::of(&event)) {
+        match (&self.listener, Called::of(&event)) {
             (Some(listener), Some(kind)) => {
                 let began = actor_kit::now();
                 self.port.poll_clock.calls(began);

@@ -172,8 +172,9 @@ fn b151_a_poll_waits_for_the_buffer_before_confirming_a_revocation() {
     run(async {
         let mut test = Fixture::new().await;
         let mut consumer = builder(&broker("t", 2)).spawn_local().unwrap();
-        let (coordinator, port) = crate::group::GroupPort::new();
-        test.reader.join(port.rebalances(consumer.handle()));
+        let (coordinator, port) = crate::facade::GroupPort::new();
+        test.reader
+            .join(Rebalances::new(port, None, consumer.handle()));
         test.reader.seen_changes = test.shared.changes();
         test.buffer.do_send(Assign(vec![(tp(1), Start::Reset)]));
         let revoked = Rebalance {

@@ -19,10 +19,8 @@ use super::messages::*;
 use super::{Probe, oneshot};
 use crate::Producer;
 use crate::builder::ConsumerBuilder;
-use crate::facade::Plan;
 use crate::facade::wiring::{Route, Wiring};
-use crate::facade::{bootstrap, prepare};
-use crate::group::group_config;
+use crate::facade::{Plan, bootstrap, group_config, prepare};
 
 /// The first node of a test broker.
 const NODE: NodeId = NodeId(1);
@@ -252,7 +250,7 @@ impl Harness<CoordinatorActor> {
     /// Starts the coordinator actor, which requires `group.id`. [`Rebalance`] events arrive in [`sent`](Self::sent) too.
     pub fn coordinator(builder: ConsumerBuilder) -> Self {
         let plan = plan(builder);
-        let group = group_config(&plan.config, &plan.membership).expect("group.id is required");
+        let group = group_config(&plan).expect("group.id is required");
         let (wiring, contexts) = prepare(plan, Probes::default());
         let actor = actix::AsyncContext::address(&contexts.coordinator);
         let port = wiring.start_coordinator(contexts.coordinator, group);

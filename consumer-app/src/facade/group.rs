@@ -1,33 +1,51 @@
-//! Builds the coordinator's configuration from the group keys and the builder's settings.
+//! What the coordinator starts with: its configuration, from the group keys and the builder's settings, and its connection to
+//! the reader.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use consumer_config::internal::ConfigExt;
 use coordinator_actor::assign::{Assignor, CooperativeSticky, Range, RoundRobin, Sticky};
-use coordinator_actor::{GroupConfig, GroupProtocol};
-use tokio::sync::mpsc::UnboundedSender;
+use coordinator_actor::messages::Rebalance;
+use coordinator_actor::{GroupConfig, GroupProtocol, LastingFailure, PollClock};
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
-use super::Callbacks;
+use super::Plan;
+use super::settings::{bootstrap, reconnect, retry};
 use crate::config::{self, ConsumerConfig};
-use crate::facade::{bootstrap, reconnect, retry};
 
 /// The builder's group settings that have no configuration key.
 #[derive(Clone, Default)]
 pub(crate) struct Membership {
     /// Custom assignors. If there are any, they replace `partition.assignment.strategy`.
     pub(crate) assignors: Vec<Arc<dyn Assignor>>,
-    pub(crate) listener: Option<Arc<dyn Callbacks>>,
     /// Makes `group.id` a share group.
     pub(crate) share: Option<UnboundedSender<share_actor::Event>>,
     pub(crate) renews_locks: bool,
 }
 
+/// The reader's connection to the coordinator.
+pub(crate) struct GroupPort {
+    pub(crate) events: UnboundedReceiver<Rebalance>,
+    pub(crate) poll_clock: PollClock,
+    pub(crate) failure: LastingFailure,
+}
+
+impl GroupPort {
+    pub(crate) fn new() -> (UnboundedSender<Rebalance>, Self) {
+        let (sender, events) = unbounded_channel();
+        let port = Self {
+            events,
+            poll_clock: PollClock::new(actor_kit::now()),
+            failure: LastingFailure::default(),
+        };
+        (sender, port)
+    }
+}
+
 /// The coordinator's configuration; `None` without a consumer group.
-pub(crate) fn group_config(
-    config: &ConsumerConfig,
-    membership: &Membership,
-) -> Option<GroupConfig> {
+pub(crate) fn group_config(plan: &Plan) -> Option<GroupConfig> {
+    let (config, membership) = (&plan.config, &plan.membership);
     Some(GroupConfig {
         group_id: config
             .group_id()
@@ -40,7 +58,7 @@ pub(crate) fn group_config(
             .filter(|rack| !rack.is_empty())
             .map(Into::into),
         auto_commit: config.enable_auto_commit().then(|| commit_interval(config)),
-        has_listener: membership.listener.is_some(),
+        has_listener: plan.has_listener,
         exclude_internal_topics: config.exclude_internal_topics(),
         retry: retry(config),
         reconnect: reconnect(config),
