@@ -7,6 +7,7 @@ mod producer;
 mod settings;
 mod share;
 mod shutdown;
+mod telemetry;
 mod topic_status;
 pub(crate) mod wiring;
 
@@ -33,6 +34,7 @@ pub(crate) use self::producer::{GetProducer, TopicPolicy};
 pub(crate) use self::settings::bootstrap;
 pub(crate) use self::settings::{producer as producer_config, read_limit, retry};
 pub(crate) use self::shutdown::{Close, FacadeActor, WakeAt};
+pub(crate) use self::telemetry::TelemetryTask;
 pub(crate) use self::topic_status::GetTopicStatus;
 use self::wiring::{Direct, Wiring};
 use crate::config::ConsumerConfig;
@@ -42,7 +44,6 @@ use crate::counters::telemetry::Telemetry;
 use crate::reports::Registry;
 use crate::status::Status;
 use crate::stream_signals::Signals;
-use crate::telemetry::Reporter;
 
 /// The validated configuration and the connector, from which the actors are started.
 pub(crate) struct Plan {
@@ -150,7 +151,12 @@ pub(crate) fn prepare<R>(mut plan: Plan, route: R) -> (Wiring<R>, Contexts) {
 }
 
 /// Starts the actors in the current `LocalSet` or arbiter. `ended` is dropped when the last one has stopped.
-pub(crate) fn start(plan: Plan, ended: oneshot::Sender<()>) -> Result<Started, AssignError> {
+/// `start_telemetry` is called only with `enable.metrics.push`.
+pub(crate) fn start(
+    plan: Plan,
+    start_telemetry: fn(&Ports, &Plan) -> TelemetryTask,
+    ended: oneshot::Sender<()>,
+) -> Result<Started, AssignError> {
     let group = group_config(&plan);
     let (wiring, contexts) = prepare(plan, Direct);
     let (ports, wiring) = (wiring.ports.clone(), Rc::new(wiring));
@@ -172,7 +178,7 @@ pub(crate) fn start(plan: Plan, ended: oneshot::Sender<()>) -> Result<Started, A
     let config = &wiring.plan.config;
     let telemetry = config
         .enable_metrics_push()
-        .then(|| Reporter::start(ports.clone(), config.clone(), wiring.link_options()));
+        .then(|| start_telemetry(&ports, &wiring.plan));
     contexts.facade.run(FacadeActor {
         telemetry,
         ports: ports.clone(),

@@ -9,4 +9,4 @@ mod otlp;
 mod payload;
 mod reporter;
 
-pub(crate) use self::reporter::Reporter;
+pub(crate) use self::reporter::start;

@@ -9,6 +9,7 @@ use crate::consumer::Consumer;
 use crate::error::Result;
 use crate::facade::{self, Plan};
 use crate::group::Callbacks;
+use crate::telemetry;
 
 /// A consumer that is validated and has not started.
 pub(super) struct Launch {
@@ -43,7 +44,7 @@ impl Launch {
         ending: watch::Receiver<()>,
     ) -> Result<Consumer> {
         let config = self.plan.config.clone();
-        let started = facade::start(self.plan, ended)?;
+        let started = facade::start(self.plan, telemetry::start, ended)?;
         Ok(Consumer::new(started, self.listener, config, ending))
     }
 }

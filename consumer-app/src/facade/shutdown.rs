@@ -17,9 +17,8 @@ use share_actor::messages::ShareCommand;
 use tokio::sync::oneshot;
 use tracing::{debug, error};
 
-use super::Ports;
 use super::wiring::{Direct, Wiring};
-use crate::telemetry::Reporter;
+use super::{Ports, TelemetryTask};
 
 /// Upper limit on the time to close the fetch sessions.
 const LONGEST_CLOSE: Duration = Duration::from_secs(30);
@@ -35,7 +34,7 @@ pub(crate) struct FacadeActor {
     /// The dead-letter producer, which starts on first use.
     pub(super) producer: Option<Producer>,
     /// `None` with `enable.metrics.push=false`.
-    pub(super) telemetry: Option<Reporter>,
+    pub(super) telemetry: Option<TelemetryTask>,
     /// The leaders whose log ends are being looked up.
     pub(super) end_lookups: BTreeSet<NodeId>,
     /// Dropped to signal that shutdown is complete.
@@ -123,7 +122,7 @@ impl Handler<Close> for FacadeActor {
             (coordinator, left)
         });
         let (fetch, share) = (self.ports.fetch.clone(), self.ports.share.clone());
-        let last_push = self.telemetry.as_mut().map(Reporter::close);
+        let last_push = self.telemetry.as_mut().map(TelemetryTask::close);
         let closing = async move {
             // The metrics must be collected before an actor stops.
             if let Some(queued) = last_push {

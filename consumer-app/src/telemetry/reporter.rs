@@ -7,14 +7,12 @@ use std::time::{Duration, SystemTime};
 use actor_kit::Inspect;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use coordinator_actor::messages::GetMemberId;
-use futures_util::FutureExt;
 use kafka_protocol::messages::{GetTelemetrySubscriptionsRequest, PushTelemetryRequest};
 use kafka_types::ErrorCode;
 use kafka_wire::WireError;
 use kafka_wire::control::{ControlClient, Link, LinkOptions};
 use share_actor::ShareReport;
 use tokio::sync::oneshot;
-use tokio::task::JoinHandle;
 use tokio::time::sleep;
 use tracing::{debug, info, warn};
 
@@ -22,60 +20,30 @@ use super::machine::{Machine, Next};
 use super::otlp::Attribute;
 use super::payload::{Push, Totals};
 use crate::config::ConsumerConfig;
-use crate::facade::Ports;
+use crate::facade::{Plan, Ports, TelemetryTask};
 
-/// The facade's end of the task. Dropping it stops the task and closes its connection.
-pub(crate) struct Reporter {
-    task: JoinHandle<()>,
-    /// Takes a sender that the task drops once the last push is queued.
-    close: Option<oneshot::Sender<oneshot::Sender<()>>>,
-}
-
-impl Reporter {
-    /// Starts the task in the current `LocalSet`. A panic in it ends only the telemetry.
-    pub(crate) fn start(ports: Ports, config: ConsumerConfig, options: LinkOptions) -> Self {
-        let (close, closing) = oneshot::channel();
-        let mut task = Task {
-            ports,
-            config,
-            options,
-            machine: Machine::new(),
-            client: None,
-            started: SystemTime::now(),
-            totals: Totals::default(),
-            has_warned_of_size: false,
-        };
-        let task = tokio::task::spawn_local(async move {
-            tokio::select! {
-                biased;
-                Ok(queued) = closing => task.terminate(queued).await,
-                () = task.serve() => {}
-            }
-        });
-        Self {
-            task,
-            close: Some(close),
+/// Starts the reporter in the current `LocalSet`.
+pub(crate) fn start(ports: &Ports, plan: &Plan) -> TelemetryTask {
+    let mut reporter = Reporter {
+        ports: ports.clone(),
+        config: plan.config.clone(),
+        options: plan.link_options(),
+        machine: Machine::new(),
+        client: None,
+        started: SystemTime::now(),
+        totals: Totals::default(),
+        has_warned_of_size: false,
+    };
+    TelemetryTask::spawn(|closing| async move {
+        tokio::select! {
+            biased;
+            Ok(queued) = closing => reporter.terminate(queued).await,
+            () = reporter.serve() => {}
         }
-    }
-
-    /// Requests the last push. The future completes once that is queued on its connection. It waits for the other actors'
-    /// metrics, but never for a broker.
-    pub(crate) fn close(&mut self) -> impl Future<Output = ()> + use<> {
-        let (queued, is_queued) = oneshot::channel();
-        if let Some(close) = self.close.take() {
-            let _ = close.send(queued);
-        }
-        is_queued.map(drop)
-    }
+    })
 }
 
-impl Drop for Reporter {
-    fn drop(&mut self) {
-        self.task.abort();
-    }
-}
-
-struct Task {
+struct Reporter {
     ports: Ports,
     config: ConsumerConfig,
     options: LinkOptions,
@@ -87,7 +55,7 @@ struct Task {
     has_warned_of_size: bool,
 }
 
-impl Task {
+impl Reporter {
     /// Sends requests until the machine stops.
     async fn serve(&mut self) {
         let mut next = Next::Subscribe(Duration::ZERO);
