@@ -42,6 +42,13 @@ pub struct ConsumerBuilder {
     pub(crate) is_for_test: bool,
 }
 
+impl Consumer {
+    /// Returns a builder with the default settings.
+    pub fn builder() -> ConsumerBuilder {
+        ConsumerBuilder::default()
+    }
+}
+
 impl ConsumerBuilder {
     /// `bootstrap.servers`: a comma-separated list of `host:port`.
     ///

@@ -9,7 +9,6 @@ use coordinator_actor::LeaveOption;
 use futures_util::stream::{self, Stream, StreamExt};
 use tokio::sync::watch;
 
-use crate::builder::ConsumerBuilder;
 use crate::config::ConsumerConfig;
 use crate::error::{Error, Result};
 use crate::facade::Started;
@@ -55,11 +54,6 @@ pub struct Consumer {
 }
 
 impl Consumer {
-    /// Returns a builder with the default settings.
-    pub fn builder() -> ConsumerBuilder {
-        ConsumerBuilder::default()
-    }
-
     pub(crate) fn new(
         started: Started,
         listener: Option<Arc<dyn Callbacks>>,
