@@ -55,8 +55,7 @@ pub use self::model::error::{
 };
 pub use self::model::metadata::FullMetadata;
 pub use self::model::settings::Order;
-pub(crate) use self::model::settings::Stopper;
-use self::model::settings::{FOREVER, GroupKind, LastResort};
+use self::model::settings::{FOREVER, GroupKind, LastResort, Stopper};
 use self::model::topics::Topics;
 pub use self::model::unwritable_topic::UnwritableTopic;
 use crate::ConsumerBuilder;

@@ -6,9 +6,7 @@ use std::task::{Context, Poll};
 use std::{io, thread};
 
 use tokio::sync::oneshot;
-use tracing::{error, info};
-
-use crate::processor::{Processor, Stopper};
+use tracing::info;
 
 /// A future that completes when the process is asked to stop: on SIGTERM or SIGINT (Ctrl-C) under Unix, and on Ctrl-C, Ctrl-Break,
 /// a closed console or a shutdown under Windows. It works on any async runtime, and stays complete.
@@ -76,35 +74,6 @@ impl Future for ShutdownSignal {
             return Poll::Ready(());
         }
         Pin::new(&mut self.0).poll(task).map(drop)
-    }
-}
-
-impl<S> Processor<S> {
-    /// [Shuts down](Self::shutdown_on) on SIGTERM or Ctrl-C; see [`ShutdownSignal`]. It listens from this call on, so a signal
-    /// during the start is not lost. If it cannot listen, it logs an error, and a signal ends the process without a final commit.
-    ///
-    /// A [job](Self::until_end) that a signal stops returns [`Interrupted`](crate::processor::ProcessorError::Interrupted).
-    ///
-    /// ```no_run
-    /// # fn example(builder: consumer_app::ConsumerBuilder) {
-    /// let processor = builder.processor(["orders"]).shutdown_on_signals();
-    /// # }
-    /// ```
-    pub fn shutdown_on_signals(self) -> Processor<impl Future<Output = ()> + Send + use<S>> {
-        let signal = ShutdownSignal::listen()
-            .inspect_err(|error| error!(%error, "cannot listen for shutdown signals"));
-        self.shutdown_as_on_signal(async move {
-            match signal {
-                Ok(signal) => signal.await,
-                Err(_) => std::future::pending().await,
-            }
-        })
-    }
-
-    /// Lets a test signal one processor, whereas a real signal reaches the whole process.
-    #[doc(hidden)]
-    pub fn shutdown_as_on_signal<T: Future>(self, signal: T) -> Processor<T> {
-        self.stopped_by(Stopper::OperatingSystem, signal)
     }
 }
 

@@ -5,6 +5,7 @@ pub(crate) mod export;
 pub(crate) mod flow;
 pub(crate) mod handlers;
 pub(crate) mod route;
+pub(crate) mod signals;
 pub(crate) mod sink;
 pub(crate) mod stream;
 pub(crate) mod transform;

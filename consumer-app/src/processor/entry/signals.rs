@@ -1,0 +1,36 @@
+//! Stops a processor at the operating system's request.
+
+use tracing::error;
+
+use crate::processor::driver::start::Processor;
+use crate::processor::model::settings::Stopper;
+use crate::signal::ShutdownSignal;
+
+impl<S> Processor<S> {
+    /// [Shuts down](Self::shutdown_on) on SIGTERM or Ctrl-C; see [`ShutdownSignal`]. It listens from this call on, so a signal
+    /// during the start is not lost. If it cannot listen, it logs an error, and a signal ends the process without a final commit.
+    ///
+    /// A [job](Self::until_end) that a signal stops returns [`Interrupted`](crate::processor::ProcessorError::Interrupted).
+    ///
+    /// ```no_run
+    /// # fn example(builder: consumer_app::ConsumerBuilder) {
+    /// let processor = builder.processor(["orders"]).shutdown_on_signals();
+    /// # }
+    /// ```
+    pub fn shutdown_on_signals(self) -> Processor<impl Future<Output = ()> + Send + use<S>> {
+        let signal = ShutdownSignal::listen()
+            .inspect_err(|error| error!(%error, "cannot listen for shutdown signals"));
+        self.shutdown_as_on_signal(async move {
+            match signal {
+                Ok(signal) => signal.await,
+                Err(_) => std::future::pending().await,
+            }
+        })
+    }
+
+    /// Lets a test signal one processor, whereas a real signal reaches the whole process.
+    #[doc(hidden)]
+    pub fn shutdown_as_on_signal<T: Future>(self, signal: T) -> Processor<T> {
+        self.stopped_by(Stopper::OperatingSystem, signal)
+    }
+}
