@@ -64,16 +64,6 @@ fn connected(broker: &TestBroker) -> ConsumerBuilder {
         .connector(Arc::new(Pipe::new(broker)))
 }
 
-/// Whether Tokio's clock stands still while the real one advances.
-#[expect(clippy::disallowed_methods, reason = "compares the two clocks")]
-pub(crate) fn is_clock_paused() -> bool {
-    let (before, real) = (actor_kit::now(), std::time::Instant::now());
-    while real.elapsed().is_zero() {
-        std::hint::spin_loop();
-    }
-    actor_kit::now() == before
-}
-
 /// Connects to a [`TestBroker`] in memory. Connections to unknown addresses and stopped nodes are refused.
 #[derive(Debug, Clone)]
 pub struct Pipe(TestBroker);

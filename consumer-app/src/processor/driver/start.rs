@@ -93,8 +93,7 @@ impl<S> Processor<S> {
             return Err(ProcessorError::InvalidSetting(rule));
         }
         #[cfg(feature = "test-util")]
-        if self.builder.is_for_test && !self.settings.is_local && crate::testing::is_clock_paused()
-        {
+        if self.builder.is_for_test && !self.settings.is_local && is_clock_paused() {
             return Err(ProcessorError::InvalidSetting(
                 "the consumer's thread cannot share a paused clock; call local() on the processor, and run the test with testing::run",
             ));
@@ -231,4 +230,15 @@ impl Host {
 
 fn cannot_start(error: impl ToString) -> ProcessorError {
     Error::Start(error.to_string()).into()
+}
+
+/// Whether Tokio's clock stands still while the real one advances.
+#[cfg(feature = "test-util")]
+#[expect(clippy::disallowed_methods, reason = "compares the two clocks")]
+fn is_clock_paused() -> bool {
+    let (before, real) = (actor_kit::now(), std::time::Instant::now());
+    while real.elapsed().is_zero() {
+        std::hint::spin_loop();
+    }
+    actor_kit::now() == before
 }
