@@ -132,54 +132,59 @@
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
-pub mod auth;
+// The modules form layers, and none imports from a layer above its own. ARCHITECTURE.md describes them.
+
+// Tools.
 pub mod check;
-pub mod config;
-pub mod health;
 #[cfg(feature = "inspector")]
 pub mod inspector;
-pub mod processor;
-pub mod producer;
-#[cfg(feature = "schema-registry")]
-pub mod schema;
-pub mod share;
 #[cfg(feature = "test-util")]
 pub mod testing;
+
+// Processor.
+pub mod processor;
+#[cfg(feature = "schema-registry")]
+pub mod schema;
+
+// Clients.
+mod builder;
+mod consumer;
+mod gap;
+mod group;
+mod handle;
+pub mod producer;
+mod reader;
+pub mod share;
+mod streams;
+
+// Monitoring.
+pub mod health;
+mod metrics;
+mod telemetry;
+
+// Runtime.
+mod facade;
+mod signal;
+
+// Model.
+pub mod auth;
+mod backlog;
+pub mod config;
+mod counters;
+mod decode;
+mod error;
+mod output;
+mod producer_keys;
+mod records;
+mod reports;
+mod status;
+mod stream_signals;
+mod topic_name;
+mod wall_clock;
 
 // `Examples`, below, runs the doctests of these pages.
 #[cfg(all(doc, not(doctest)))]
 manual_macro::guide!();
-
-// The entry points of the poll loop and the streams.
-mod builder;
-mod consumer;
-mod error;
-mod handle;
-mod stream_signals;
-mod streams;
-
-// The path of the records.
-mod decode;
-mod facade;
-mod output;
-mod producer_keys;
-mod reader;
-mod records;
-mod topic_name;
-
-// The lifecycle.
-mod group;
-mod signal;
-
-// Monitoring.
-mod backlog;
-mod counters;
-mod gap;
-mod metrics;
-mod reports;
-mod status;
-mod telemetry;
-mod wall_clock;
 
 pub use actix_rt::ArbiterHandle;
 pub use buffer_actor::messages::NoPosition;

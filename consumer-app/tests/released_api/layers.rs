@@ -1,7 +1,10 @@
-//! The direction of dependencies between the workspace's crates, and between the processor's folders.
+//! The direction of dependencies between the workspace's crates, the modules of `consumer-app`, and the processor's folders.
 
-use std::fs;
-use std::path::{Path, PathBuf};
+mod imports;
+
+use std::collections::BTreeSet;
+
+use self::imports::{Import, Root};
 
 /// Lowest first.
 const LAYERS: [&[&str]; 8] = [
@@ -42,66 +45,115 @@ fn crates_depend_only_on_lower_layers() {
     }
 }
 
-/// The folders of the processor, lowest first.
-const FOLDERS: [&str; 6] = ["model", "shared", "attempt", "commit", "driver", "entry"];
+/// The layers of `consumer-app` with their top-level modules, lowest first.
+const MODULES: [(&str, &[&str]); 6] = [
+    (
+        "model",
+        &[
+            "auth",
+            "backlog",
+            "config",
+            "counters",
+            "decode",
+            "error",
+            "output",
+            "producer_keys",
+            "records",
+            "reports",
+            "status",
+            "stream_signals",
+            "topic_name",
+            "wall_clock",
+        ],
+    ),
+    ("runtime", &["facade", "signal"]),
+    ("monitoring", &["health", "metrics", "telemetry"]),
+    (
+        "clients",
+        &[
+            "builder", "consumer", "gap", "group", "handle", "producer", "reader", "share",
+            "streams",
+        ],
+    ),
+    ("processor", &["processor", "schema"]),
+    ("tools", &["check", "inspector", "testing"]),
+];
 
-/// The lines of a module and of its submodules, without comments.
-fn code_of(module: &Path) -> Vec<String> {
-    let source = fs::read_to_string(module.with_extension("rs")).unwrap();
-    let lines = source
-        .lines()
-        .map(str::trim)
-        .filter(|line| !line.is_empty() && !line.starts_with("//"));
-    let files = fs::read_dir(module)
-        .into_iter()
-        .flatten()
-        .map(|entry| entry.unwrap().path());
-    let modules = files.filter(|path| path.extension().is_some_and(|extension| extension == "rs"));
-    let nested = modules.flat_map(|path| code_of(&path.with_extension("")));
-    lines.map(str::to_owned).chain(nested).collect()
-}
-
-fn processor() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("src/processor")
+fn module_layer(name: &str) -> usize {
+    let layer = MODULES
+        .iter()
+        .position(|(_, modules)| modules.contains(&name));
+    layer.unwrap_or_else(|| panic!("add {name} to MODULES"))
 }
 
 #[test]
-fn the_processors_folders_use_only_lower_folders() {
-    assert_eq!(
-        fs::read_dir(processor()).unwrap().count(),
-        2 * FOLDERS.len()
-    );
-    for (index, folder) in FOLDERS.iter().enumerate() {
-        let top = fs::read_to_string(processor().join(folder).with_extension("rs")).unwrap();
+fn each_module_is_in_one_layer() {
+    let mut listed = MODULES.map(|(_, modules)| modules).concat();
+    let mut declared = Root::read().modules;
+    listed.sort_unstable();
+    declared.sort_unstable();
+    assert_eq!(listed, declared, "MODULES must list the modules of lib.rs");
+}
+
+#[test]
+fn no_module_imports_from_a_higher_layer() {
+    for Import { from, to } in Root::read().imports() {
+        let (own, other) = (module_layer(&from[0]), module_layer(&to[0]));
         assert!(
-            !top.contains("super::"),
-            "{folder}.rs must name the folder that it uses"
+            other <= own,
+            "{} ({}) must not import {} ({}); move what both need to the lower layer",
+            from.join("::"),
+            MODULES[own].0,
+            to.join("::"),
+            MODULES[other].0
         );
-        for line in code_of(&processor().join(folder)) {
-            assert!(
-                !line.contains("super::super"),
-                "{folder} must name the folder that it uses: {line}"
-            );
-            for path in line.split("crate::processor::").skip(1) {
-                let is_lower = FOLDERS[..=index]
-                    .iter()
-                    .any(|lower| path.starts_with(lower));
-                assert!(
-                    is_lower,
-                    "{folder} may use only the folders below it: {line}"
-                );
-            }
-        }
     }
 }
 
 #[test]
-fn the_consumer_and_its_monitoring_do_not_use_the_processor() {
-    for module in [
-        "builder", "consumer", "handle", "health", "metrics", "reader",
-    ] {
-        for line in code_of(&processor().with_file_name(module)) {
-            assert!(!line.contains("crate::processor"), "{module}: {line}");
+fn the_top_level_modules_form_no_cycle() {
+    let imports = Root::read().imports();
+    let edges = imports
+        .iter()
+        .map(|import| (&import.from[0], &import.to[0]));
+    let mut edges: BTreeSet<_> = edges.filter(|(from, to)| from != to).collect();
+    // An edge of a cycle has another edge before it and after it.
+    while !edges.is_empty() {
+        let (importers, imported): (BTreeSet<_>, BTreeSet<_>) = edges.iter().copied().unzip();
+        let before = edges.len();
+        edges.retain(|(from, to)| imported.contains(from) && importers.contains(to));
+        assert!(
+            edges.len() < before,
+            "these imports form a cycle: {edges:?}"
+        );
+    }
+}
+
+/// The folders of the processor, lowest first.
+const FOLDERS: [&str; 6] = ["model", "shared", "attempt", "commit", "driver", "entry"];
+
+#[test]
+fn the_processors_folders_use_only_lower_folders() {
+    let processor = concat!(env!("CARGO_MANIFEST_DIR"), "/src/processor");
+    assert_eq!(
+        std::fs::read_dir(processor).unwrap().count(),
+        2 * FOLDERS.len()
+    );
+    // `processor.rs` re-exports from all folders, so it is above them.
+    let rank = |path: &[String]| {
+        let folder = path
+            .get(1)
+            .and_then(|name| FOLDERS.iter().position(|folder| folder == name));
+        folder.unwrap_or(FOLDERS.len())
+    };
+    for Import { from, to } in Root::read().imports() {
+        if from[0] == "processor" && to[0] == "processor" {
+            assert!(
+                rank(&to) <= rank(&from),
+                "{} may use only the folders below it, by name: {}",
+                from.join("::"),
+                to.join("::")
+            );
         }
     }
 }
