@@ -6,6 +6,7 @@ mod command;
 mod cursor;
 mod derived;
 mod inspect;
+mod round_trip;
 mod samples;
 mod spare;
 mod streak;
@@ -23,6 +24,8 @@ pub use command::{Command, Commands};
 pub use cursor::Cursor;
 pub use derived::Derived;
 pub use inspect::Inspect;
+#[doc(hidden)]
+pub use round_trip::RoundTrip;
 pub use samples::{Sampled, Samples};
 #[doc(hidden)]
 pub use spare::Spare;

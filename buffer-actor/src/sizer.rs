@@ -15,6 +15,8 @@ mod tests;
 
 use std::time::{Duration, Instant};
 
+use actor_kit::RoundTrip;
+
 use crate::link_limit::LinkLimit;
 
 /// The round trips in a horizon. The link is then in use for three quarters of the time.
@@ -89,8 +91,8 @@ pub(crate) enum Bottleneck {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Sizer {
     link: LinkLimit,
-    /// The times until the first bytes of the latest two responses with records. One of them may have been a long poll.
-    latencies: [Duration; 2],
+    /// The time until the first bytes of a response with records.
+    round_trip: RoundTrip,
     throttled_at: Option<Instant>,
     /// When a throttle last ended the growth of a window.
     burst_at: Option<Instant>,
@@ -102,10 +104,10 @@ pub(crate) struct Sizer {
 
 impl Sizer {
     /// Limits the requests to `link_limit` bytes until a response has shown the link's rate.
-    pub(crate) const fn new(link_limit: u64) -> Self {
+    pub(crate) fn new(link_limit: u64) -> Self {
         Self {
             link: LinkLimit::new(link_limit),
-            latencies: [Duration::ZERO; 2],
+            round_trip: RoundTrip::default(),
             throttled_at: None,
             burst_at: None,
             is_enlarged: false,
@@ -128,10 +130,8 @@ impl Sizer {
     #[inline]
     pub(crate) fn received(&mut self, bytes: u64, arrival: Arrival) {
         self.link.observe(bytes, arrival.read_time, Duration::MAX);
-        self.latencies = [
-            self.latencies[1],
-            arrival.response_time.saturating_sub(arrival.read_time),
-        ];
+        self.round_trip
+            .observe(arrival.response_time.saturating_sub(arrival.read_time));
         (self.largest, self.is_enlarged) = (0, false);
     }
 
@@ -157,7 +157,7 @@ impl Sizer {
                 .reader_late_at
                 .is_none_or(|at| now >= at + READER_MEMORY);
         self.is_enlarged
-            .then(|| now + MAX_TRANSFER.min(self.latency() / 2))
+            .then(|| now + MAX_TRANSFER.min(self.round_trip.recent() / 2))
     }
 
     /// The reader has not freed the memory for an enlarged request in time.
@@ -165,15 +165,11 @@ impl Sizer {
         (self.is_enlarged, self.reader_late_at) = (false, Some(now));
     }
 
-    fn latency(&self) -> Duration {
-        self.latencies[0].min(self.latencies[1])
-    }
-
     /// The bytes per round trip up to which larger fetches gain something.
     fn useful_bytes(&self, now: Instant) -> u32 {
         match self.throttled_at {
             Some(at) if now < at + QUOTA_MEMORY => 0,
-            _ => (self.latency().as_secs_f64() * SUFFICIENT_RATE) as u32,
+            _ => (self.round_trip.recent().as_secs_f64() * SUFFICIENT_RATE) as u32,
         }
     }
 
@@ -200,7 +196,7 @@ impl Sizer {
         let Some(previous) = window.served_at.replace(now) else {
             return;
         };
-        let latency = self.latency();
+        let latency = self.round_trip.recent();
         let horizon = latency + MAX_TRANSFER.min(latency * (ROUND_TRIPS - 1));
         let interval = (now - previous).max(latency).max(Duration::from_nanos(1));
         let per_horizon = |bytes| (f64::from(bytes) * horizon.div_duration_f64(interval)) as u32;

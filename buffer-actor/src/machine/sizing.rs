@@ -61,7 +61,7 @@ impl Sizing {
         self.division == Division::All || self.bounds.first < self.bounds.configured
     }
 
-    pub(super) const fn sizer(&self) -> Sizer {
+    pub(super) fn sizer(&self) -> Sizer {
         Sizer::new(self.first_link_limit)
     }
 }

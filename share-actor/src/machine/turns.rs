@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use actor_kit::RoundTrip;
 use kafka_wire::share::PartitionKey;
 
 use super::routes::Partitions;
@@ -40,18 +41,14 @@ pub(super) struct Turns {
     absent: BTreeMap<PartitionKey, Instant>,
     next_sweep: Option<Instant>,
     not_before: Option<Instant>,
-    /// The response times of the latest two full responses. One of them may have been a long poll.
-    response_times: [Duration; 2],
+    /// Only full responses count, because the others may have waited for records.
+    round_trip: RoundTrip,
 }
 
 impl Turns {
-    fn round_trip(&self) -> Duration {
-        self.response_times[0].min(self.response_times[1])
-    }
-
     /// Notes how long a full response has taken.
-    pub(super) const fn measured(&mut self, time: Duration) {
-        self.response_times = [self.response_times[1], time];
+    pub(super) fn measured(&mut self, time: Duration) {
+        self.round_trip.observe(time);
     }
 
     fn since(&self, key: &PartitionKey) -> Option<Instant> {
@@ -107,7 +104,7 @@ impl Turns {
         let longest = self.longest_waiting.first().map(|(since, _)| *since);
         let first = longest.into_iter().chain(self.rest_of(offered)).min()?;
         let is_spaced = self.not_before.is_none_or(|at| at <= now);
-        let rotation = self.round_trip() * (offered.len().min(ROTATION) as u32 + 1);
+        let rotation = self.round_trip.recent() * (offered.len().min(ROTATION) as u32 + 1);
         let is_due = first + rotation.clamp(PATIENCE, 2 * PATIENCE) <= now;
         (is_due && is_spaced).then(|| first + PATIENCE)
     }
@@ -164,12 +161,13 @@ impl Turns {
 
     /// A turn has a full response, so it has wasted no round trip. The spacing counts from its request.
     pub(super) fn ended_full(&mut self, now: Instant) {
-        self.not_before = Some(now + SPACING.saturating_sub(self.round_trip()));
+        self.not_before = Some(now + SPACING.saturating_sub(self.round_trip.recent()));
     }
 
     /// A turn has a response with room left, which the other partitions could have filled.
     pub(super) fn ended_with_room(&mut self, now: Instant) {
         let (round_trips, longest) = DISTANT_SPACING;
-        self.not_before = Some(now + (self.round_trip() * round_trips).clamp(SPACING, longest));
+        self.not_before =
+            Some(now + (self.round_trip.recent() * round_trips).clamp(SPACING, longest));
     }
 }

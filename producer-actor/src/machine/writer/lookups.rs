@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use actor_kit::RoundTrip;
 use kafka_types::{Address, ErrorCode, NodeId, Peer};
 use kafka_wire::WireError;
 
@@ -27,8 +28,8 @@ pub(super) struct Lookups {
     stale: BTreeSet<Arc<str>>,
     /// Those of them that the current request includes.
     refreshing: BTreeSet<Arc<str>>,
-    /// The time for the fastest lookup or connection.
-    fastest: Option<Duration>,
+    /// Lookups and new connections provide the samples.
+    round_trip: RoundTrip,
 }
 
 impl Lookups {
@@ -38,16 +39,12 @@ impl Lookups {
 
     /// An upper bound on the network's round trip.
     pub(super) fn round_trip(&self) -> Duration {
-        self.fastest.unwrap_or_default()
+        self.round_trip.shortest()
     }
 
     /// How long a lookup waits for one broker before it tries another too.
     pub(super) fn failover_time(&self) -> Duration {
         FAILOVER.max(2 * self.round_trip())
-    }
-
-    fn measure(&mut self, time: Duration) {
-        self.fastest = Some(self.fastest.map_or(time, |fastest| fastest.min(time)));
     }
 
     fn awaits(&self, peer: &Peer) -> bool {
@@ -144,7 +141,7 @@ impl Writer {
         let broker = self.brokers.entry(node).or_default();
         let since = broker.connecting_since.take().unwrap_or(now);
         let Err(source) = result else {
-            return self.lookups.measure(now - since);
+            return self.lookups.round_trip.observe(now - since);
         };
         broker.failed_at = Some(now);
         let is_its = |route: &Route| {
@@ -169,7 +166,7 @@ impl Writer {
         if let Some((_, sent)) = self.lookups.in_flight.remove(&id)
             && response.is_ok()
         {
-            self.lookups.measure(now - sent);
+            self.lookups.round_trip.observe(now - sent);
         }
         if self
             .lookups

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use actor_kit::RoundTrip;
 use tokio::time::Instant;
 
 use crate::processor::model::settings::HandlerKind;
@@ -11,8 +12,7 @@ const DISTANT: Duration = Duration::from_millis(5);
 
 #[derive(Default)]
 pub(super) struct FullPolls {
-    /// How long the latest two have taken. One of them may have been a long poll.
-    times: [Duration; 2],
+    round_trip: RoundTrip,
     /// When the latest poll for records ended, if it was full.
     latest_end: Option<Instant>,
 }
@@ -23,14 +23,14 @@ impl FullPolls {
         if received < count {
             self.latest_end = None;
         } else if count > 0 {
-            self.times = [self.times[1], now - began];
+            self.round_trip.observe(now - began);
             self.latest_end = Some(now);
         }
     }
 
     /// `None` if the brokers are near.
     pub(super) fn round_trip(&self) -> Option<Duration> {
-        Some(self.times[0].min(self.times[1])).filter(|time| *time >= DISTANT)
+        Some(self.round_trip.recent()).filter(|time| *time >= DISTANT)
     }
 
     /// Whether the `count` records that would complete a sink's batch would arrive after its write has started. They would begin
