@@ -159,7 +159,7 @@ impl BufferActor {
     /// Makes `max.partition.fetch.bytes` a starting size instead of a limit, because the application has not set it.
     #[doc(hidden)]
     pub fn size_fetches_automatically(&mut self) {
-        self.machine.size_automatically();
+        self.machine.sizes.size_automatically();
     }
 
     /// Enables end-of-partition signals. When a Fetch response or a resume shows that a partition's position is at the

@@ -11,8 +11,8 @@ mod actor;
 mod consumed;
 mod depletion;
 mod error;
+mod fetch_sizes;
 mod ids;
-mod link_limit;
 #[doc(hidden)]
 pub mod machine;
 mod memory;
@@ -22,7 +22,6 @@ mod policy;
 mod records;
 mod recreation;
 mod shared;
-mod sizer;
 mod small_map;
 mod take_slot;
 mod ticket;
@@ -41,10 +40,10 @@ pub use actor_kit::{
 pub use consumed::Consumed;
 pub use consumed::{ConsumedCounts, Portion};
 pub use error::PartitionError;
+#[doc(hidden)]
+pub use fetch_sizes::{Arrival, LinkLimit};
 pub use ids::{FetchEpoch, Lane, PartitionId, TakeId, TicketId};
 pub use kafka_types::NodeId;
-#[doc(hidden)]
-pub use link_limit::LinkLimit;
 #[doc(hidden)]
 pub use memory::{BatchBuffers, ReplyBuffer, lend};
 pub use memory::{Claim, Memory};
@@ -56,8 +55,6 @@ pub use recreation::TOPIC_ID_RETENTION;
 #[doc(hidden)]
 pub use shared::{CommitBinding, Jump, JumpCause, MovedEnds, SharedLease, Stamp};
 pub use shared::{EndWatch, Lags, Offsets, PartitionEof, PartitionState, ReadLimit, SharedState};
-#[doc(hidden)]
-pub use sizer::Arrival;
 #[doc(hidden)]
 pub use take_slot::TakeSlot;
 #[doc(hidden)]

@@ -53,13 +53,10 @@ macro_rules! mutated {
     };
 }
 
-mod alignment;
 mod assign;
 mod budget;
-mod busy;
 mod cluster;
 mod done;
-mod fetch_limit;
 mod invariants;
 mod memory;
 #[cfg(feature = "mutants")]
@@ -82,7 +79,6 @@ mod start;
 mod take;
 #[cfg(test)]
 pub(crate) mod tests;
-mod truncated;
 mod unasked;
 mod validate;
 
@@ -92,11 +88,11 @@ use std::time::{Duration, Instant};
 
 use kafka_types::TopicPartition;
 
+pub use crate::fetch_sizes::TruncatedBatch;
 pub use invariants::{Reason, Violation};
 #[cfg(feature = "mutants")]
 pub use mutant::Mutant;
 pub use report::{FetchFailures, FetchReport};
-pub use truncated::TruncatedBatch;
 pub use unasked::Unasked;
 
 use actor_kit::{Derived, Jitter, Spare, earlier, shared_retry_time};
@@ -111,6 +107,7 @@ use self::reserve::Node;
 use self::room::Room;
 use self::take::Reader;
 use crate::error::PartitionError;
+use crate::fetch_sizes::FetchSizes;
 use crate::ids::{FetchEpoch, Lane, PartitionId, TicketId};
 use crate::model::{Ask, BufferConfig, Completed, Effect, Item, MaxWait, Origin, ResetPolicy};
 use crate::small_map::SmallMap;
@@ -176,7 +173,7 @@ pub struct BufferMachine<D> {
     /// Where a partition starts that has never had a position. `config.reset` applies to one that has lost it.
     first_start: ResetPolicy,
     start_mode: start::StartMode,
-    sizing: sizing::Sizing,
+    pub(crate) sizes: FetchSizes,
 
     partitions: Partitions<D>,
     nodes: SmallMap<NodeId, Node>,
@@ -231,7 +228,7 @@ impl<D> BufferMachine<D> {
             budget: Budget::new(config.buffer_memory),
             first_start: config.reset,
             start_mode: start::StartMode::AtOnce,
-            sizing: sizing::Sizing::new(&config),
+            sizes: FetchSizes::new(&config),
             config,
             partitions: Partitions::new(),
             nodes: SmallMap::new(),
@@ -321,9 +318,7 @@ impl<D> BufferMachine<D> {
             let Some(partition) = self.partitions.set_paused(id, paused) else {
                 continue;
             };
-            partition.fetch_limit.paused();
-            // A paused partition may lose its records to an eviction.
-            partition.window = Derived::default();
+            partition.size.paused();
             partition.withdraw_transient_error();
             resumes_records |= partition.listed && !paused;
             repeats_error |= partition.blocked && !paused;
@@ -378,7 +373,7 @@ impl<D> BufferMachine<D> {
         let backoff = self.backoffs.first().map(|&(at, _)| at);
         let replica = self.replicas.first().map(|&(at, _)| at);
         let waits = earlier(self.memory_queue.deadline(), self.reader.deadline());
-        let waits = earlier(waits, *self.sizing.enlarges_until);
+        let waits = earlier(waits, self.sizes.poll_timeout());
         earlier(earlier(backoff, replica), waits)
     }
 
@@ -496,12 +491,7 @@ impl<D> BufferMachine<D> {
     }
 
     fn readiness(&self, partition: &Partition<D>) -> Readiness {
-        partition.readiness(self.full_fetch(), self.holder(partition))
-    }
-
-    /// The size of a [window](crate::sizer) that has not grown. It determines each partition's credit.
-    fn full_fetch(&self) -> u64 {
-        self.sizing.first().into()
+        partition.readiness(self.holder(partition))
     }
 }
 

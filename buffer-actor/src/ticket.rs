@@ -5,12 +5,12 @@ use std::sync::Arc;
 use actix::Recipient;
 use actor_kit::Spare;
 
+use crate::fetch_sizes::Arrival;
 use crate::ids::TicketId;
 use crate::machine::TruncatedBatch;
 use crate::messages::Abandoned;
 use crate::model::{Ask, PartitionReply};
 use crate::records::FetchedRecords;
-use crate::sizer::Arrival;
 
 /// Holds the custody of one grant's partitions, and cannot be cloned. If it is dropped unused, for example with a dead
 /// session, a lost message or a panicked handler, it notifies the buffer, which takes custody back (I4).

@@ -9,7 +9,7 @@ impl Handler<DivideBudget> for BufferActor {
     type Result = ();
 
     fn handle(&mut self, _: DivideBudget, _: &mut Context<Self>) {
-        self.machine.divide_budget();
+        self.machine.sizes.divide_budget();
     }
 }
 

@@ -40,7 +40,8 @@ impl<D> BufferMachine<D> {
                     Start::Reset => reset,
                 };
                 self.last_epoch += 1;
-                Partition::new(name, FetchEpoch(self.last_epoch), position)
+                let size = self.sizes.new_partition();
+                Partition::new(name, FetchEpoch(self.last_epoch), position, size)
             }));
         let begun = Vec::from_iter(added.iter().map(|(id, _)| *id));
         if gone.is_empty() && added.is_empty() {

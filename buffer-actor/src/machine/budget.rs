@@ -85,12 +85,6 @@ impl Budget {
         self.free().saturating_sub(framing(partitions))
     }
 
-    /// The bytes for one request while `nodes` nodes share half of the budget equally.
-    #[inline]
-    pub(super) fn share(&self, nodes: usize) -> u64 {
-        (self.limit / (2 * nodes.max(1) as u64)).max(1)
-    }
-
     /// Computes the preferred and the minimum byte limit of a Fetch request for `partitions` partitions, whose node may
     /// use `share` bytes of the budget.
     #[inline]
@@ -141,7 +135,7 @@ mod tests {
         let budget = Budget::new(8 * MIB);
         let most = |fetch_min, largest| {
             budget
-                .size_range(budget.share(1), 100, 50 << 20, 1 << 20, fetch_min, largest)
+                .size_range(budget.limit / 2, 100, 50 << 20, 1 << 20, fetch_min, largest)
                 .most
         };
         assert_eq!(most(1, 4 * MIB), 4 * MIB);
@@ -161,7 +155,14 @@ mod tests {
         ];
         for (limit, nodes, partitions, fetch, partition, most) in table {
             let budget = Budget::new(limit);
-            let sizes = budget.size_range(budget.share(nodes), partitions, fetch, partition, 1, 0);
+            let sizes = budget.size_range(
+                budget.limit / (2 * nodes),
+                partitions,
+                fetch,
+                partition,
+                1,
+                0,
+            );
             assert_eq!((sizes.most, sizes.least), (most, most));
         }
     }
@@ -170,11 +171,11 @@ mod tests {
     fn smaller_fetch_requests_are_allowed_once_half_of_the_budget_is_in_use() {
         let mut budget = Budget::new(64 * MIB);
         budget.reserve(33 * MIB);
-        let sizes = budget.size_range(budget.share(1), 8, 50 << 20, 1 << 20, 1, 0);
+        let sizes = budget.size_range(budget.limit / 2, 8, 50 << 20, 1 << 20, 1, 0);
         assert_eq!((sizes.most, sizes.least), (8 * MIB, MIB));
         assert_eq!(
             budget
-                .size_range(budget.share(1), 8, 50 << 20, 1 << 20, 1, 3 * MIB)
+                .size_range(budget.limit / 2, 8, 50 << 20, 1 << 20, 1, 3 * MIB)
                 .least,
             3 * MIB
         );
@@ -184,7 +185,7 @@ mod tests {
         let mut half = Budget::new(64 * MIB);
         half.reserve(32 * MIB);
         assert_eq!(
-            half.size_range(half.share(1), 64, 50 << 20, 1 << 20, 1, 0)
+            half.size_range(half.limit / 2, 64, 50 << 20, 1 << 20, 1, 0)
                 .least,
             MIB
         );
@@ -203,7 +204,14 @@ mod tests {
     #[test]
     fn extreme_limits_do_not_overflow_the_request_size() {
         let budget = Budget::new(u64::MAX);
-        let sizes = budget.size_range(budget.share(0), usize::MAX, u32::MAX, u32::MAX, 1, u64::MAX);
+        let sizes = budget.size_range(
+            budget.limit / 2,
+            usize::MAX,
+            u32::MAX,
+            u32::MAX,
+            1,
+            u64::MAX,
+        );
         assert!(sizes.most >= sizes.least);
     }
 }

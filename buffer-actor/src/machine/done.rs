@@ -4,7 +4,6 @@ use std::time::Instant;
 
 use kafka_types::ErrorCode;
 
-use super::fetch_limit::FetchLimit;
 use super::partition::{Custody, LeaderEnd, Partition, Position};
 use super::{BackoffKind, BufferMachine, Effects, Ticket};
 use crate::error::PartitionError;
@@ -56,7 +55,10 @@ impl<D> BufferMachine<D> {
         }
         match outcome {
             Outcome::Reply(replies) => {
-                self.note_demand(live.node, received);
+                let nodes = self.nodes.len();
+                if let Some(node) = self.nodes.get_mut(&live.node) {
+                    self.sizes.note_demand(&mut node.size, nodes, received);
+                }
                 let has_records = |reply: &&PartitionReply<D>| reply.fetched.is_some();
                 let served = replies.iter().filter(has_records).count();
                 live.origin.parts = served as u32;
@@ -67,12 +69,7 @@ impl<D> BufferMachine<D> {
                     self.partition_reply(now, ticket, &live, reply, effects);
                 }
                 if !live.truncated.is_empty() {
-                    live.truncated.retain(|batch| {
-                        let partition = self.partitions.get(batch.partition);
-                        partition.is_none_or(|found| !found.window.holds_several(batch.size))
-                    });
-                    self.align_fetches(&mut live.truncated);
-                    self.limit_truncated(&live.truncated, received);
+                    self.limit_truncated(&mut live.truncated, received);
                 }
             }
             // The request was never sent, or its response was discarded. Its partitions are flagged so that lane 2 may
@@ -241,7 +238,7 @@ impl<D> BufferMachine<D> {
             Flaw::None | Flaw::Corrupt => None,
         };
         if let Some(needed) = needed {
-            partition.fetch_limit = FetchLimit::NONE;
+            partition.size.made_no_progress();
             // The response had no whole batch, so the partition backs off and is then retried on lane 2, without the
             // healthy partitions. A broker returns an oversized batch whole only if it is the first in the response
             // (KIP-74). After three such responses, the application gets an error.
@@ -266,7 +263,7 @@ impl<D> BufferMachine<D> {
             return;
         }
         partition.failures = 0;
-        partition.fetch_limit.fit(fetched.largest_batch);
+        partition.size.fetched(fetched.largest_batch);
         self.replies += 1;
         partition.served = self.replies;
         partition.blocked = fetched.flaw == Flaw::Corrupt;

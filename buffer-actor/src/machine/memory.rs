@@ -6,10 +6,10 @@
 use std::collections::VecDeque;
 use std::time::Instant;
 
-use super::fetch_limit::Fit;
 use super::reserve::Wait;
 use super::room::Room;
 use super::{BufferMachine, Effects, Position};
+use crate::fetch_sizes::Fit;
 use crate::ids::{Lane, PartitionId, TicketId};
 use crate::model::{Effect, Item, Origin};
 
@@ -225,7 +225,7 @@ impl<D> BufferMachine<D> {
         partition.offset_epoch = completed.from_epoch;
         partition.blocked = false;
         // The batch for which the limit had room no longer comes next.
-        partition.fetch_limit.expect(0);
+        partition.size.rewound();
         partition.queued_bytes -= bytes;
         self.queued_bytes -= bytes;
         // A request in flight starts at an offset after the evicted records, so it is made stale to avoid a gap.

@@ -7,10 +7,9 @@ use actor_kit::Derived;
 use kafka_types::{NodeId, TopicPartition};
 
 use super::FetchFailures;
-use super::fetch_limit::FetchLimit;
+use crate::fetch_sizes::PartitionSize;
 use crate::ids::{FetchEpoch, PartitionId, TicketId};
 use crate::model::{Effect, EpochEnd, Item, Origin, ResetTo};
-use crate::sizer::Window;
 
 /// The partition's fetch position, or the reason why it has none yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -95,8 +94,7 @@ pub(super) struct Partition<D> {
     /// The position is the result of a reset, and must be [committed first](super::start).
     pub(super) awaits_commit: Derived<bool>,
     pub(super) paused: bool,
-    pub(super) window: Derived<Window>,
-    pub(super) fetch_limit: FetchLimit,
+    pub(super) size: PartitionSize,
     /// The request that has custody in the current epoch.
     pub(super) custody: Custody,
     /// The partition should be fetched without delay, because it has just become fetchable or has just returned records
@@ -167,7 +165,12 @@ impl<D> Partition<D> {
         }
     }
 
-    pub(super) fn new(name: TopicPartition, epoch: FetchEpoch, position: Position) -> Self {
+    pub(super) fn new(
+        name: TopicPartition,
+        epoch: FetchEpoch,
+        position: Position,
+        size: PartitionSize,
+    ) -> Self {
         Self {
             name,
             epoch,
@@ -178,8 +181,7 @@ impl<D> Partition<D> {
             is_from_commit: Derived(false),
             awaits_commit: Derived(false),
             paused: false,
-            window: Derived::default(),
-            fetch_limit: FetchLimit::NONE,
+            size,
             custody: Custody::Free,
             eager: true,
             quick_failed: false,
@@ -210,14 +212,12 @@ impl<D> Partition<D> {
     }
 
     /// Whether the partition's credit has no room for another fetch. The credit is normally two fetches.
-    pub(super) fn is_at_credit(&self, full_fetch: u64) -> bool {
-        self.fetch_limit
-            .is_at_credit(self.queued_bytes, self.leased_bytes, full_fetch)
+    pub(super) fn is_at_credit(&self) -> bool {
+        self.size.is_at_credit(self.queued_bytes, self.leased_bytes)
     }
 
-    /// Whether a request may include the partition, given its maximum fetch size and the request that has custody of
-    /// it.
-    pub(super) fn readiness(&self, full_fetch: u64, holder: Option<TicketId>) -> Readiness {
+    /// Whether a request may include the partition, given the request that has custody of it.
+    pub(super) fn readiness(&self, holder: Option<TicketId>) -> Readiness {
         if self.paused
             || self.blocked
             || self
@@ -234,7 +234,7 @@ impl<D> Partition<D> {
         };
         if let Some(ticket) = holder {
             Readiness::Held(ticket)
-        } else if self.is_at_credit(full_fetch) || self.backoff_until.is_some() {
+        } else if self.is_at_credit() || self.backoff_until.is_some() {
             Readiness::AtCredit
         } else {
             Readiness::Ready(offset)
@@ -296,7 +296,7 @@ impl<D> Partition<D> {
     pub(super) fn jump(&mut self, epoch: FetchEpoch, position: Position) {
         self.invalidate_requests(epoch);
         self.data_epoch = epoch;
-        self.window = Derived::default();
+        self.size.interrupted();
         self.position = position;
         self.is_from_commit.0 = false;
         self.awaits_commit.0 = false;

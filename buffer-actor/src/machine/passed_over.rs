@@ -71,7 +71,7 @@ impl<D> BufferMachine<D> {
             && offset < readable_end(reply.high_watermark, reply.last_stable_offset);
         let former_end = readable_end(partition.high_watermark, partition.last_stable_offset);
         let was_caught_up = (0..=offset).contains(&former_end);
-        let is_oversized = room >= partition.fetch_limit.cap(self.full_fetch());
+        let is_oversized = room >= partition.size.base();
         let is_starved = has_records && !partition.is_buffered();
         (is_starved && (was_caught_up || is_oversized)).then_some(PassedOver {
             node,

@@ -14,9 +14,9 @@ use super::budget::framing;
 use super::partition::Custody;
 use super::session_view::SessionView;
 use super::{BufferMachine, Effects, Ticket};
+use crate::fetch_sizes::NodeSize;
 use crate::ids::{Lane, PartitionId, TicketId};
 use crate::model::{Ask, Candidates, Effect, Grant, MaxWait, Origin};
-use crate::sizer::Sizer;
 
 /// The machine's state for one node.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -25,12 +25,10 @@ pub(super) struct Node {
     lanes: [LaneState; 2],
     /// The size in bytes of the largest batch that the node has returned.
     pub(super) largest_batch: u64,
-    /// The node's last response was [large](super::busy) for its share of the budget.
-    pub(super) is_busy: bool,
     /// Lane 1 was granted a request since the watchdog's last check.
     pub(super) asked: bool,
     pub(super) view: Derived<SessionView>,
-    pub(super) sizer: Derived<Sizer>,
+    pub(super) size: NodeSize,
     /// Grown windows have used up a [quota](super::sizing), and lane 1 has had no request since.
     pub(super) is_yielding: Derived<bool>,
 }
@@ -101,15 +99,14 @@ impl LaneState {
 }
 
 impl Node {
-    fn new(candidates: Candidates, sizer: Sizer) -> Self {
+    fn new(candidates: Candidates, size: NodeSize) -> Self {
         Self {
             candidates,
             lanes: [LaneState::default(), LaneState::default()],
             largest_batch: 0,
-            is_busy: false,
             asked: false,
             view: Derived::default(),
-            sizer: Derived(sizer),
+            size,
             is_yielding: Derived(false),
         }
     }
@@ -202,7 +199,7 @@ impl<D> BufferMachine<D> {
 
     fn set_candidates(&mut self, node: NodeId, candidates: Candidates, effects: &mut Effects<D>) {
         let entry = self.nodes.get_or_insert_with(node, || {
-            Node::new(Candidates::default(), self.sizing.sizer())
+            Node::new(Candidates::default(), self.sizes.new_node())
         });
         if Arc::ptr_eq(&entry.candidates, &candidates) {
             return;
@@ -418,7 +415,7 @@ impl<D> BufferMachine<D> {
         };
         match (lane, wait) {
             (Lane::Quick, MaxWait::Full)
-                if self.sizing.is_divided() && self.nodes.get(&id).is_some_and(leaves_no_room) =>
+                if self.sizes.is_divided() && self.nodes.get(&id).is_some_and(leaves_no_room) =>
             {
                 MaxWait::Short
             }
@@ -431,12 +428,15 @@ impl<D> BufferMachine<D> {
     pub(super) fn size_request(&mut self, id: NodeId, lane: Lane, asks: &[Ask]) -> Option<u64> {
         let partitions = asks.len();
         let node = self.nodes.get(&id)?;
-
+        let requested = asks
+            .iter()
+            .filter_map(|ask| self.partitions.get(ask.partition));
         let sizes = self.budget.size_range(
             self.share_of(node),
             partitions,
-            self.config.fetch_max_bytes.min(node.sizer.response_bytes()),
-            self.largest_fetch(asks).max(node.sizer.largest_window()),
+            self.config.fetch_max_bytes.min(node.size.response_bytes()),
+            self.sizes
+                .largest_fetch(&node.size, requested.map(|partition| &partition.size)),
             self.config.fetch_min_bytes,
             node.largest_batch,
         );
@@ -445,7 +445,7 @@ impl<D> BufferMachine<D> {
         let enough = if self.waits_for_long_poll(node, sizes.least + framing(partitions)) {
             // That poll keeps its reservation until records arrive, so waiting for more memory could take as long.
             sizes.floor.max(sizes.most / 4)
-        } else if free < sizes.most && self.enlarged_share(node).is_some() {
+        } else if free < sizes.most && self.sizes.is_enlarged(&node.size) {
             return None;
         } else if was_held_back {
             // Otherwise the first few bytes released would cause a tiny request.

@@ -467,12 +467,7 @@ impl<D> BufferMachine<D> {
             epoch: partition.epoch,
             offset,
             leader_epoch: partition.leader_epoch,
-            max_bytes: i32::try_from(
-                partition
-                    .fetch_limit
-                    .request_size(offset, partition.window.bytes(self.sizing.first()).into()),
-            )
-            .unwrap_or(i32::MAX),
+            max_bytes: i32::try_from(partition.size.request(offset)).unwrap_or(i32::MAX),
             parked: false,
             served: partition.served,
         }

@@ -1,74 +1,14 @@
-//! Derives the bounds of the fetch sizes from the settings and the budget, and passes each response to its node's [sizer](crate::sizer).
+//! Reports the buffer's events to [`FetchSizes`], and finds the partitions and nodes to which its decisions apply.
 
 use std::time::Instant;
 
-use actor_kit::Derived;
-
 use super::BufferMachine;
-use super::fetch_limit::{FETCHES_PER_SHARE, FetchLimit};
 use super::partition::Position;
 use super::passed_over::readable_end;
 use super::reserve::{Node, Wait};
+use crate::fetch_sizes::{Arrival, Bottleneck, FetchSizes, Fit, TruncatedBatch};
 use crate::ids::{Lane, PartitionId, TicketId};
-use crate::model::{BufferConfig, PartitionReply};
-use crate::sizer::{Arrival, Bottleneck, Bounds, Sizer};
-
-/// Takes 4 s at 1 MB/s. On a fast link, one response of this size lifts the limit above the default `fetch.max.bytes`.
-const FIRST_LINK_LIMIT: u64 = 4 << 20;
-/// The backlogs leave one in this many bytes of a response to the quiet partitions.
-const QUIET_DIVISOR: u64 = 16;
-
-/// The partitions whose first windows must fit into the budget together.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-enum Division {
-    /// The application has chosen the size.
-    None,
-    /// Any two, so that one backlog cannot take the whole budget.
-    Pair,
-    /// All, for a reader that consumes them side by side and slowly. The first few would otherwise fill the budget, and the others
-    /// could be fetched only after an eviction.
-    All,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(super) struct Sizing {
-    division: Division,
-    bounds: Bounds,
-    first_link_limit: u64,
-    pub(super) enlarges_until: Derived<Option<Instant>>,
-}
-
-impl Sizing {
-    pub(super) const fn new(config: &BufferConfig) -> Self {
-        let configured = config.max_partition_fetch_bytes;
-        Self {
-            division: Division::None,
-            bounds: Bounds {
-                first: configured,
-                configured,
-                most: configured,
-            },
-            first_link_limit: u64::MAX,
-            enlarges_until: Derived(None),
-        }
-    }
-
-    pub(super) const fn first(&self) -> u32 {
-        self.bounds.first
-    }
-
-    pub(super) fn is_divided(&self) -> bool {
-        self.division == Division::All || self.bounds.first < self.bounds.configured
-    }
-
-    pub(super) fn sizer(&self) -> Sizer {
-        Sizer::new(self.first_link_limit)
-    }
-}
-
-fn narrow(bytes: u64) -> u32 {
-    u32::try_from(bytes).unwrap_or(u32::MAX)
-}
+use crate::model::PartitionReply;
 
 /// Whether the partition has returned records, and the broker has more.
 fn has_backlog<D>(reply: &PartitionReply<D>) -> bool {
@@ -82,38 +22,22 @@ fn has_backlog<D>(reply: &PartitionReply<D>) -> bool {
 impl<D> BufferMachine<D> {
     /// Begins with small requests, for a caller that reports each response to [`measured`](Self::measured).
     pub(crate) const fn measuring_links(mut self) -> Self {
-        self.sizing.first_link_limit = FIRST_LINK_LIMIT;
+        self.sizes.measure_links();
         self
-    }
-
-    /// Lets the budget bound the windows instead of `max.partition.fetch.bytes`. Call it before the first assignment.
-    pub(crate) fn size_automatically(&mut self) {
-        self.sizing.division = Division::Pair;
-        self.sizing.bounds.most = narrow(self.config.buffer_memory / FETCHES_PER_SHARE);
-    }
-
-    /// From the next assignment on, begins with windows that are small enough for those of all partitions to fit in the budget.
-    pub(crate) const fn divide_budget(&mut self) {
-        self.sizing.division = Division::All;
     }
 
     /// Follows a change in the number of partitions.
     pub(super) fn resize_fetches(&mut self) {
-        let partitions = match self.sizing.division {
-            Division::None => return,
-            Division::Pair => self.partitions.len().min(2),
-            Division::All => self.partitions.len(),
-        };
-        let share = self.config.buffer_memory / (FETCHES_PER_SHARE * partitions.max(1) as u64);
-        // The broker would delay its response to a request for less than `fetch.min.bytes`.
-        let least = self.config.fetch_min_bytes.max(1);
-        let first = narrow(share).max(least).min(self.sizing.bounds.configured);
-        if std::mem::replace(&mut self.sizing.bounds.first, first) != first {
-            // The size is part of each partition's entry in the next request, and an access records that it has changed.
-            for id in Vec::from_iter(self.partitions.iter().map(|(id, _)| id)) {
-                self.partitions.get_mut(id);
-                self.check_partition(id);
+        self.sizes.assigned(self.partitions.len());
+        let updates = self
+            .partitions
+            .iter()
+            .filter_map(|(id, partition)| Some((id, self.sizes.updated(&partition.size)?)));
+        for (id, size) in Vec::from_iter(updates) {
+            if let Some(partition) = self.partitions.get_mut(id) {
+                partition.size = size;
             }
+            self.check_partition(id);
         }
     }
 
@@ -131,79 +55,19 @@ impl<D> BufferMachine<D> {
         let Some(node) = live.and_then(|live| self.nodes.get_mut(&live.node)) else {
             return;
         };
-        let had_grown = node.sizer.largest_window() > 0;
+        let had_grown = node.size.has_grown();
         if replies.iter().any(|reply| reply.fetched.is_some()) {
-            node.sizer.received(bytes, arrival);
+            node.size.received(bytes, arrival);
         }
         if !arrival.throttle.is_zero() {
-            if node.sizer.throttled(now) {
+            if node.size.throttled(now) {
                 node.is_yielding.0 = true;
                 for id in Vec::from_iter(node.candidates()) {
                     self.yield_quota(id, now + arrival.throttle);
                 }
             }
-        } else if self.sizing.bounds.first < self.sizing.bounds.most
-            && (had_grown || replies.iter().any(has_backlog))
-        {
-            self.enlarge_request(now, ticket, bytes, arrival);
-            self.resize_windows(now, ticket, replies);
-        }
-    }
-
-    #[inline(never)]
-    fn enlarge_request(
-        &mut self,
-        now: Instant,
-        ticket: TicketId,
-        bytes: u64,
-        arrival: Arrival,
-    ) -> Option<()> {
-        (self.queued_bytes + self.leased_bytes == 0 && !self.sizing.is_divided()).then_some(())?;
-        let share = Some(self.equal_share()).filter(|share| bytes >= share - share / 8)?;
-        let node = self.nodes.get_mut(&self.tickets.get(&ticket)?.node)?;
-        self.sizing.enlarges_until.0 = Some(node.sizer.enlarge(share, arrival, now)?);
-        Some(())
-    }
-
-    /// The node's share of the budget, if its next request is enlarged.
-    pub(super) fn enlarged_share(&self, node: &Node) -> Option<u64> {
-        self.sizing
-            .enlarges_until
-            .and_then(|_| node.sizer.enlarged(self.equal_share()))
-    }
-
-    /// Returns the requests that still wait for the reader to their usual size.
-    pub(super) fn end_enlargement(&mut self, now: Instant) {
-        if self
-            .sizing
-            .enlarges_until
-            .take_if(|until| *until <= now)
-            .is_some()
-        {
-            for node in self
-                .nodes
-                .values_mut()
-                .filter(|node| node.wait(Lane::Session) == Some(Wait::Budget))
-            {
-                node.sizer.reader_was_late(now);
-            }
-        }
-    }
-
-    /// Resets the partition's window, and keeps a backlog out of requests during the throttle. A broker empties each response that
-    /// exceeds the quota, so a quiet partition receives its records only on lane 2, without the backlog's.
-    #[cold]
-    fn yield_quota(&mut self, id: PartitionId, until: Instant) {
-        let Some(partition) = self.partitions.get_mut(id) else {
-            return;
-        };
-        partition.window = Derived::default();
-        let end = readable_end(partition.high_watermark, partition.last_stable_offset);
-        if partition.backoff_until.is_none()
-            && matches!(partition.position, Position::At(offset) if offset < end)
-        {
-            (partition.backoff_until, partition.yields_until.0) = (Some(until), Some(until));
-            self.backoffs.insert((until, id));
+        } else if self.sizes.can_grow() && (had_grown || replies.iter().any(has_backlog)) {
+            self.resize_windows(now, ticket, replies, bytes, arrival);
         }
     }
 
@@ -213,17 +77,21 @@ impl<D> BufferMachine<D> {
         now: Instant,
         ticket: TicketId,
         replies: &[PartitionReply<D>],
+        bytes: u64,
+        arrival: Arrival,
     ) -> Option<()> {
         let id = self.tickets.get(&ticket)?.node;
+        if self.queued_bytes + self.leased_bytes == 0 {
+            let nodes = self.nodes.values().filter(|node| node.is_in_use()).count();
+            let node = &mut self.nodes.get_mut(&id)?.size;
+            self.sizes.reader_waited(node, nodes, bytes, arrival, now);
+        }
         let room = self
             .share_of(self.nodes.get(&id)?)
             .min(self.config.fetch_max_bytes.into());
         let backlogs = replies.iter().filter(|reply| has_backlog(reply)).count();
-        let mut bounds = self.sizing.bounds;
-        bounds.most = bounds.most.min(narrow(
-            (room - room / QUIET_DIVISOR) / backlogs.max(1) as u64,
-        ));
-        let sizer = &mut self.nodes.get_mut(&id)?.sizer;
+        let most = self.sizes.largest_window(room, backlogs);
+        let node = &mut self.nodes.get_mut(&id)?.size;
         for reply in replies {
             if let Some(fetched) = &reply.fetched
                 && let Some(partition) = self.partitions.get_mut(reply.partition)
@@ -232,18 +100,119 @@ impl<D> BufferMachine<D> {
                     true => Bottleneck::Fetches,
                     false => Bottleneck::Elsewhere,
                 };
-                sizer.resize(
-                    &mut partition.window,
-                    fetched.bytes,
-                    bottleneck,
-                    bounds,
-                    now,
-                );
-                if partition.window.holds_several(fetched.largest_batch) {
-                    partition.fetch_limit = FetchLimit::NONE;
-                }
+                self.sizes
+                    .resize(node, &mut partition.size, fetched, bottleneck, most, now);
             }
         }
         Some(())
+    }
+
+    /// Resets the partition's window, and keeps a backlog out of requests during the throttle. A broker empties each response that
+    /// exceeds the quota, so a quiet partition receives its records only on lane 2, without the backlog's.
+    #[cold]
+    fn yield_quota(&mut self, id: PartitionId, until: Instant) {
+        let Some(partition) = self.partitions.get_mut(id) else {
+            return;
+        };
+        partition.size.interrupted();
+        let end = readable_end(partition.high_watermark, partition.last_stable_offset);
+        if partition.backoff_until.is_none()
+            && matches!(partition.position, Position::At(offset) if offset < end)
+        {
+            (partition.backoff_until, partition.yields_until.0) = (Some(until), Some(until));
+            self.backoffs.insert((until, id));
+        }
+    }
+
+    /// The most bytes of the budget that the node's next request should reserve.
+    pub(super) fn share_of(&self, node: &Node) -> u64 {
+        let in_use = self.nodes.values().filter(|node| node.is_in_use());
+        let in_flight = self.tickets.values().map(|live| live.max_bytes.into());
+        self.sizes
+            .share(&node.size, in_use.map(|node| &node.size), in_flight)
+    }
+
+    pub(super) fn end_enlargement(&mut self, now: Instant) {
+        let nodes = self.nodes.values_mut();
+        let waiting = nodes.filter(|node| node.wait(Lane::Session) == Some(Wait::Budget));
+        self.sizes.timeout(now, waiting.map(|node| &mut node.size));
+    }
+
+    /// Records the truncated batches in the response to `ticket`. They take effect in [`done`](Self::done).
+    pub fn truncated(&mut self, ticket: TicketId, batches: Vec<TruncatedBatch>) {
+        if let Some(live) = self.tickets.get_mut(&ticket) {
+            live.truncated = batches;
+        }
+    }
+
+    /// Sizes the next fetch of each partition that has a truncated batch in a response of `received` bytes.
+    #[cold]
+    pub(super) fn limit_truncated(&mut self, batches: &mut Vec<TruncatedBatch>, received: u64) {
+        batches.retain(|batch| {
+            self.partitions
+                .get_mut(batch.partition)
+                .is_none_or(|partition| {
+                    let offset = match partition.position {
+                        Position::At(offset) => Some(offset),
+                        _ => None,
+                    };
+                    !self.sizes.align(&mut partition.size, offset, batch)
+                })
+        });
+        let worst = FetchSizes::worst_waste(batches, received);
+        for batch in batches.iter() {
+            if let Some(partition) = self.partitions.get_mut(batch.partition) {
+                self.sizes
+                    .truncated(&mut partition.size, batch, worst.is_some());
+            }
+        }
+        if let Some(worst) = worst {
+            self.limit_siblings(worst);
+        }
+    }
+
+    fn limit_siblings(&mut self, batch: &TruncatedBatch) {
+        let Some(name) = self.name(batch.partition) else {
+            return;
+        };
+        let siblings = self.partitions.iter().filter(|(_, partition)| {
+            !partition.size.is_reduced() && partition.name.topic() == name.topic()
+        });
+        for id in siblings.map(|(id, _)| id).collect::<Vec<_>>() {
+            if let Some(partition) = self.partitions.get_mut(id) {
+                self.sizes.sibling_truncated(&mut partition.size, batch);
+            }
+        }
+    }
+
+    /// Reduces the fetch size of every paused partition, after an eviction.
+    pub(super) fn limit_paused(&mut self) -> Fit {
+        let batches = self.nodes.values().map(|node| node.largest_batch);
+        let (reduction, fit) = self
+            .sizes
+            .evicted(self.partitions.len(), batches.fold(0, u64::max));
+        for id in Vec::from_iter(self.partitions.paused().map(|(id, _)| id)) {
+            if let Some(partition) = self.partitions.get_mut(id) {
+                reduction.apply(&mut partition.size);
+            }
+        }
+        fit
+    }
+
+    /// The partition's fetch size in bytes, unless its window has grown. Its credit is twice this size.
+    pub fn fetch_bytes(&self, id: PartitionId) -> Option<u64> {
+        Some(self.partitions.get(id)?.size.base())
+    }
+
+    /// Whether the end of a lease may allow a request, because its partition is fetched on demand.
+    pub(super) fn waits_for_lease(&self) -> bool {
+        // Only an eviction ends prefetching, so a consumer with enough memory examines no partition.
+        self.counters.dropped_paused > 0 && self.reader.held().any(|id| self.is_on_demand(id))
+    }
+
+    /// Whether the partition is fetched only while it has no undelivered records.
+    pub fn is_on_demand(&self, id: PartitionId) -> bool {
+        let partition = self.partitions.get(id);
+        partition.is_some_and(|partition| partition.size.is_on_demand())
     }
 }

@@ -61,7 +61,7 @@ impl<D> BufferMachine<D> {
         if is_small(first)
             && let Some(partition) = self.partitions.get(first.partition)
         {
-            let limit = (partition.fetch_limit.cap(self.full_fetch()) / 2).min(free);
+            let limit = (partition.size.base() / 2).min(free);
             while let Some(Item::Data(next)) = partition.queue.get(count)
                 && is_small(next)
                 && bytes + u64::from(first.bytes + next.bytes) <= limit

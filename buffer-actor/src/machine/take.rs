@@ -271,7 +271,6 @@ impl<D> BufferMachine<D> {
     /// partitions that are paused, or of which the reader still has unread records.
     fn lease(&mut self) -> Vec<Item<D>> {
         let mut items = Vec::new();
-        let full_fetch = self.full_fetch();
         for _ in 0..self.ready.len() {
             let Some(id) = self.ready.pop_front() else {
                 break;
@@ -287,14 +286,14 @@ impl<D> BufferMachine<D> {
                 partition.listed = false;
                 continue;
             };
-            let was_at_credit = partition.is_at_credit(full_fetch);
+            let was_at_credit = partition.is_at_credit();
             partition.requeued = false;
-            partition.fetch_limit.leased();
+            partition.size.leased();
             let bytes = super::completed_bytes(&item);
             partition.queued_bytes -= bytes;
             partition.leased_bytes += bytes;
             partition.listed = !partition.queue.is_empty();
-            let crossed = was_at_credit && !partition.is_at_credit(full_fetch);
+            let crossed = was_at_credit && !partition.is_at_credit();
             if partition.listed {
                 self.ready.push_back(id);
             }

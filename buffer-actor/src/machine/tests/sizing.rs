@@ -10,7 +10,7 @@ fn divided() -> World {
         buffer_memory: 8 * SHARE as u64,
         ..config()
     });
-    world.machine.divide_budget();
+    world.machine.sizes.divide_budget();
     world.assign(2);
     world.take();
     world

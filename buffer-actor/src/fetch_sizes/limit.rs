@@ -1,18 +1,12 @@
-//! A partition's fetch size, and its reduction after an eviction. [`truncated`](super::truncated) reduces it too.
+//! Reduces a partition's fetch size after an eviction. [`truncated`](super::truncated) reduces it too.
 //!
 //! If the application pauses and resumes partitions in turn, and their prefetched records together exceed the budget,
 //! then fetching for one partition evicts the records of the next one to be resumed. After an eviction, the paused
 //! partitions therefore get a fetch size small enough for all assigned partitions to fit in the budget. If even
 //! the smallest fetches do not fit, they stop prefetching, because a prefetched batch would only be evicted again.
 
-use super::BufferMachine;
-use crate::ids::PartitionId;
-use crate::model::Ask;
+use super::{FETCHES_PER_SHARE, FetchSizes, PartitionSize, narrow};
 
-/// After paused partitions' records were evicted for lack of memory, their fetch size is reduced to `buffer.memory`
-/// divided by the number of partitions and by this number. Each partition then has room for four fetches: two buffered,
-/// one leased and one in flight.
-pub(super) const FETCHES_PER_SHARE: u64 = 4;
 /// When a paused partition's fetch size is reduced to save memory, it stays at about `max.partition.fetch.bytes`
 /// divided by this number, or more.
 const MAX_REDUCTION: u64 = 16;
@@ -31,7 +25,7 @@ enum Timing {
 
 /// Whether the budget has room for a reduced fetch of every partition at once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Fit {
+pub(crate) enum Fit {
     Fits,
     TooLarge,
 }
@@ -45,7 +39,7 @@ pub(super) struct FetchLimit {
     /// How many times the reader has taken records of the partition since it was last paused or resumed.
     leases: u8,
     timing: Timing,
-    /// An offset, and the size that makes a fetch from there end [just after a batch](super::sizing).
+    /// An offset, and the size that makes a fetch from there end [just after a batch](super::truncated).
     aligned: (i64, u32),
 }
 
@@ -62,14 +56,15 @@ impl FetchLimit {
         self.bytes == Self::NONE.bytes
     }
 
-    pub(super) fn cap(self, full_fetch: u64) -> u64 {
-        full_fetch.min(self.bytes.into())
+    #[inline]
+    pub(super) fn cap(self, full_fetch: u32) -> u32 {
+        full_fetch.min(self.bytes)
     }
 
     /// The bytes to request from `offset`.
-    pub(super) fn request_size(self, offset: i64, full_fetch: u64) -> u64 {
+    pub(super) fn request_size(self, offset: i64, full_fetch: u32) -> u32 {
         match self.aligned {
-            (from, bytes) if from == offset => self.cap(full_fetch).min(bytes.into()),
+            (from, bytes) if from == offset => self.cap(full_fetch).min(bytes),
             _ => self.cap(full_fetch),
         }
     }
@@ -86,18 +81,6 @@ impl FetchLimit {
 
     pub(super) fn is_on_demand(self) -> bool {
         self.timing == Timing::OnDemand
-    }
-
-    /// Whether a partition with these undelivered bytes has no credit for another fetch.
-    #[inline]
-    pub(super) fn is_at_credit(self, queued: u64, leased: u64, full_fetch: u64) -> bool {
-        if self.is_none() {
-            return queued > full_fetch;
-        }
-        match self.timing {
-            Timing::Prefetch => queued > self.cap(full_fetch),
-            Timing::OnDemand => queued > 0 || leased > 0,
-        }
     }
 
     /// Lowers the limit to `bytes`, and postpones its growth.
@@ -161,75 +144,43 @@ impl FetchLimit {
     }
 }
 
-impl<D> BufferMachine<D> {
-    /// The partition's fetch size in bytes, unless its window has grown. Its credit is twice this size.
-    pub fn fetch_bytes(&self, id: PartitionId) -> Option<u64> {
-        Some(self.partitions.get(id)?.fetch_limit.cap(self.full_fetch()))
-    }
+/// The limit that each paused partition gets after an eviction.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Reduction {
+    bytes: u32,
+    timing: Timing,
+}
 
-    /// The largest fetch size among the partitions of a request.
-    pub(super) fn largest_fetch(&self, asks: &[Ask]) -> u32 {
-        let full = self.sizing.first();
-        let mut largest = 0;
-        for partition in asks
-            .iter()
-            .filter_map(|ask| self.partitions.get(ask.partition))
-        {
-            largest = partition.fetch_limit.bytes.max(largest);
-            if largest >= full {
-                return full;
-            }
-        }
-        largest
+impl Reduction {
+    pub(crate) fn apply(self, size: &mut PartitionSize) {
+        size.limit.evicted(self.bytes, self.timing);
     }
+}
 
-    /// Reduces the fetch size of every paused partition. It is called after buffered records of paused partitions were
-    /// evicted for lack of memory, so that in future all partitions' records fit in the budget together.
-    pub(super) fn limit_paused(&mut self) -> Fit {
-        let assigned = self.partitions.len().max(1) as u64;
-        let share = (self.config.buffer_memory / (FETCHES_PER_SHARE * assigned))
-            .max(self.full_fetch() / MAX_REDUCTION);
+impl FetchSizes {
+    /// Sizes the fetches after an eviction, so that those of all `assigned` partitions fit in the budget together. The largest
+    /// batch so far has `batch` bytes.
+    pub(crate) fn evicted(&self, assigned: usize, batch: u64) -> (Reduction, Fit) {
+        let (assigned, batch) = (assigned.max(1) as u64, batch.max(1));
+        let share = (self.budget / (FETCHES_PER_SHARE * assigned))
+            .max(u64::from(self.first) / MAX_REDUCTION);
         // The reduced fetch size is rounded down to a multiple of the largest batch seen, because the broker would cut
         // off a batch that does not fit. It is at least `fetch.min.bytes`, because the broker would otherwise delay its
         // response.
-        let batch = self
-            .nodes
-            .values()
-            .map(|node| node.largest_batch)
-            .fold(1, u64::max);
-        let bytes = (share - share % batch)
-            .max(batch)
-            .max(self.config.fetch_min_bytes.into());
+        let bytes = (share - share % batch).max(batch).max(self.least.into());
         // A prefetching partition holds at least two fetches: a leased one and a queued one.
-        let timing = if bytes > self.config.buffer_memory / (2 * assigned) {
+        let timing = if bytes > self.budget / (2 * assigned) {
             Timing::OnDemand
         } else {
             Timing::Prefetch
         };
         // A request cannot be smaller than a batch, and the requests in flight need as much room again.
-        let fit = if bytes.max(2 * batch) > self.config.buffer_memory / assigned {
+        let fit = if bytes.max(2 * batch) > self.budget / assigned {
             Fit::TooLarge
         } else {
             Fit::Fits
         };
-        let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
-        for id in Vec::from_iter(self.partitions.paused().map(|(id, _)| id)) {
-            if let Some(partition) = self.partitions.get_mut(id) {
-                partition.fetch_limit.evicted(bytes, timing);
-            }
-        }
-        fit
-    }
-
-    /// Whether the end of a lease may allow a request, because its partition is fetched on demand.
-    pub(super) fn waits_for_lease(&self) -> bool {
-        // Only an eviction ends prefetching, so a consumer with enough memory examines no partition.
-        self.counters.dropped_paused > 0 && self.reader.held().any(|id| self.is_on_demand(id))
-    }
-
-    /// Whether the partition is fetched only while it has no undelivered records.
-    pub fn is_on_demand(&self, id: PartitionId) -> bool {
-        let partition = self.partitions.get(id);
-        partition.is_some_and(|partition| partition.fetch_limit.is_on_demand())
+        let bytes = narrow(bytes);
+        (Reduction { bytes, timing }, fit)
     }
 }

@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 
 use actor_kit::RoundTrip;
 
-use crate::link_limit::LinkLimit;
+use super::link::LinkLimit;
 
 /// The round trips in a horizon. The link is then in use for three quarters of the time.
 const ROUND_TRIPS: u32 = 4;
@@ -49,17 +49,17 @@ pub struct Arrival {
 
 /// What the settings and the budget allow each window of one response, in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(crate) struct Bounds {
+pub(super) struct Bounds {
     /// The size of a window that has not grown.
-    pub(crate) first: u32,
+    pub(super) first: u32,
     /// `max.partition.fetch.bytes`.
-    pub(crate) configured: u32,
-    pub(crate) most: u32,
+    pub(super) configured: u32,
+    pub(super) most: u32,
 }
 
 /// The most bytes to request from one partition.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Window {
+pub(super) struct Window {
     /// 0 while it has the first size.
     grown: u32,
     /// The sizes of its latest two fetches.
@@ -69,12 +69,12 @@ pub(crate) struct Window {
 
 impl Window {
     #[inline]
-    pub(crate) fn bytes(self, first: u32) -> u32 {
+    pub(super) fn bytes(self, first: u32) -> u32 {
         self.grown.max(first)
     }
 
     /// Whether it has grown so far that a cut-off batch of `size` bytes wastes little of it.
-    pub(crate) const fn holds_several(self, size: u32) -> bool {
+    pub(super) const fn holds_several(self, size: u32) -> bool {
         self.grown / 3 > size
     }
 }
@@ -89,7 +89,7 @@ pub(crate) enum Bottleneck {
 }
 
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Sizer {
+pub(super) struct Sizer {
     link: LinkLimit,
     /// The time until the first bytes of a response with records.
     round_trip: RoundTrip,
@@ -104,7 +104,7 @@ pub(crate) struct Sizer {
 
 impl Sizer {
     /// Limits the requests to `link_limit` bytes until a response has shown the link's rate.
-    pub(crate) fn new(link_limit: u64) -> Self {
+    pub(super) fn new(link_limit: u64) -> Self {
         Self {
             link: LinkLimit::new(link_limit),
             round_trip: RoundTrip::default(),
@@ -117,35 +117,31 @@ impl Sizer {
     }
 
     /// The most bytes of a whole response.
-    pub(crate) fn response_bytes(&self) -> u32 {
+    pub(super) fn response_bytes(&self) -> u32 {
         u32::try_from(self.link.bytes()).unwrap_or(u32::MAX)
     }
 
     /// The largest grown window that the next request is expected to have, or 0.
-    pub(crate) const fn largest_window(&self) -> u32 {
+    pub(super) const fn largest_window(&self) -> u32 {
         self.largest
     }
 
     /// Notes a response of `bytes` that has records. Then [resize](Self::resize) the windows of its partitions.
     #[inline]
-    pub(crate) fn received(&mut self, bytes: u64, arrival: Arrival) {
+    pub(super) fn received(&mut self, bytes: u64, arrival: Arrival) {
         self.link.observe(bytes, arrival.read_time, Duration::MAX);
         self.round_trip
             .observe(arrival.response_time.saturating_sub(arrival.read_time));
         (self.largest, self.is_enlarged) = (0, false);
     }
 
-    /// The bytes of a request whose equal share of the budget is `share`.
-    pub(crate) const fn enlarged(&self, share: u64) -> Option<u64> {
-        match self.is_enlarged {
-            true => Some(share + share / 2),
-            false => None,
-        }
+    pub(super) const fn is_enlarged(&self) -> bool {
+        self.is_enlarged
     }
 
     /// Enlarges the next request if that pays, after a response that has filled `share` and found the reader waiting. Returns until when
     /// the request waits for its memory. A longer wait would cost more than half as many bytes again gain.
-    pub(crate) fn enlarge(
+    pub(super) fn enlarge(
         &mut self,
         share: u64,
         arrival: Arrival,
@@ -161,7 +157,7 @@ impl Sizer {
     }
 
     /// The reader has not freed the memory for an enlarged request in time.
-    pub(crate) const fn reader_was_late(&mut self, now: Instant) {
+    pub(super) const fn reader_was_late(&mut self, now: Instant) {
         (self.is_enlarged, self.reader_late_at) = (false, Some(now));
     }
 
@@ -174,7 +170,7 @@ impl Sizer {
     }
 
     /// Notes a throttle. Returns whether grown windows have used up the quota, in which case the caller resets them.
-    pub(crate) fn throttled(&mut self, now: Instant) -> bool {
+    pub(super) fn throttled(&mut self, now: Instant) -> bool {
         self.throttled_at = Some(now);
         if (std::mem::take(&mut self.largest) > 0) | std::mem::take(&mut self.is_enlarged) {
             self.burst_at = Some(now);
@@ -183,7 +179,7 @@ impl Sizer {
     }
 
     /// Sizes the next fetch of a partition that has just received `bytes`.
-    pub(crate) fn resize(
+    pub(super) fn resize(
         &mut self,
         window: &mut Window,
         bytes: u32,

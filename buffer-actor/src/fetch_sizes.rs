@@ -1,0 +1,136 @@
+//! Decides how many bytes a Fetch request may return, in all and for each partition. It has no clock and does no I/O.
+//!
+//! The buffer reports assignments, responses and evictions to [`FetchSizes`], and gets its limits from there. It stores a
+//! [`PartitionSize`] with each partition and a [`NodeSize`] with each node, which saves a lookup, but cannot see into them.
+//!
+//! | module | rule |
+//! |---|---|
+//! | this one | the budget bounds the first and the largest size of a partition's fetches |
+//! | [`node`] | between those, the size follows the partition's rate |
+//! | [`limit`] | an eviction reduces it, until the reader takes the partition's records steadily |
+//! | [`truncated`] | a fetch ends near the end of a batch |
+//! | [`share`] | the nodes divide the budget |
+//! | [`link`] | a response arrives within a few seconds |
+
+mod limit;
+mod link;
+mod node;
+mod partition;
+mod share;
+mod truncated;
+
+use std::time::Instant;
+
+use actor_kit::Derived;
+
+pub(crate) use self::limit::Fit;
+pub use self::link::LinkLimit;
+pub use self::node::Arrival;
+pub(crate) use self::node::Bottleneck;
+pub(crate) use self::partition::PartitionSize;
+pub(crate) use self::share::NodeSize;
+pub use self::truncated::TruncatedBatch;
+use crate::model::BufferConfig;
+
+/// A partition's part of the budget has room for this many fetches: two buffered, one leased and one in flight.
+const FETCHES_PER_SHARE: u64 = 4;
+/// Takes 4 s at 1 MB/s. On a fast link, one response of this size lifts the limit above the default `fetch.max.bytes`.
+const FIRST_LINK_LIMIT: u64 = 4 << 20;
+/// The backlogs leave one in this many bytes of a response to the quiet partitions.
+const QUIET_DIVISOR: u64 = 16;
+
+/// The partitions whose first windows must fit into the budget together.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+enum Division {
+    /// The application has chosen the size.
+    None,
+    /// Any two, so that one backlog cannot take the whole budget.
+    Pair,
+    /// All, for a reader that consumes them side by side and slowly. The first few would otherwise fill the budget, and the others
+    /// could be fetched only after an eviction.
+    All,
+}
+
+/// The owner of the rules for fetch sizes. All sizes are in bytes.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(crate) struct FetchSizes {
+    /// `buffer.memory`.
+    budget: u64,
+    /// `max.partition.fetch.bytes`.
+    configured: u32,
+    /// `fetch.min.bytes`. The broker would delay its response to a request for less.
+    least: u32,
+    division: Division,
+    /// The size of a window that has not grown.
+    first: u32,
+    /// The size up to which a window may grow.
+    most: u32,
+    first_link_limit: u64,
+    enlarges_until: Derived<Option<Instant>>,
+}
+
+fn narrow(bytes: u64) -> u32 {
+    u32::try_from(bytes).unwrap_or(u32::MAX)
+}
+
+impl FetchSizes {
+    pub(crate) fn new(config: &BufferConfig) -> Self {
+        let configured = config.max_partition_fetch_bytes;
+        Self {
+            budget: config.buffer_memory,
+            configured,
+            least: config.fetch_min_bytes.max(1),
+            division: Division::None,
+            first: configured,
+            most: configured,
+            first_link_limit: u64::MAX,
+            enlarges_until: Derived(None),
+        }
+    }
+
+    /// Begins with small requests, for a caller that reports how each response has arrived.
+    pub(crate) const fn measure_links(&mut self) {
+        self.first_link_limit = FIRST_LINK_LIMIT;
+    }
+
+    /// Lets the budget bound the windows instead of `max.partition.fetch.bytes`. Call it before the first assignment.
+    pub(crate) fn size_automatically(&mut self) {
+        self.division = Division::Pair;
+        self.most = narrow(self.budget / FETCHES_PER_SHARE);
+    }
+
+    /// From the next assignment on, begins with windows that are small enough for those of all partitions to fit in the budget.
+    pub(crate) const fn divide_budget(&mut self) {
+        self.division = Division::All;
+    }
+
+    /// Notes the number of assigned partitions. Then replace the sizes that are [outdated](Self::updated).
+    pub(crate) fn assigned(&mut self, partitions: usize) {
+        self.first = match self.division {
+            Division::None => self.configured,
+            Division::Pair => self.first_among(partitions.min(2)),
+            Division::All => self.first_among(partitions),
+        };
+    }
+
+    /// The first window at which the fetches of this many partitions fit into the budget together.
+    fn first_among(&self, partitions: usize) -> u32 {
+        let share = self.budget / (FETCHES_PER_SHARE * partitions.max(1) as u64);
+        narrow(share).max(self.least).min(self.configured)
+    }
+
+    /// Whether the budget, rather than the configured size, determines first windows.
+    pub(crate) fn is_divided(&self) -> bool {
+        self.division == Division::All || self.first < self.configured
+    }
+
+    pub(crate) const fn can_grow(&self) -> bool {
+        self.first < self.most
+    }
+
+    /// The largest window for each of `backlogs` partitions that share a response of `room` bytes.
+    pub(crate) fn largest_window(&self, room: u64, backlogs: usize) -> u32 {
+        let part = (room - room / QUIET_DIVISOR) / backlogs.max(1) as u64;
+        self.most.min(narrow(part))
+    }
+}
