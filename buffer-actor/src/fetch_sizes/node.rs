@@ -26,11 +26,9 @@ const MAX_TRANSFER: Duration = Duration::from_millis(300);
 /// A window exceeds the configured size only as far as this many bytes per second need. Near the broker, larger fetches would only
 /// miss the CPU's cache.
 const SUFFICIENT_RATE: f64 = (256 << 20) as f64;
-/// No window grows for this long after a throttle. A burst uses up a quota for several seconds, in which all partitions wait.
-const QUOTA_MEMORY: Duration = Duration::from_secs(3600);
-
-/// A broker counts a burst against the quota for 11 s by default.
-const BURST_MEMORY: Duration = Duration::from_secs(30);
+/// How long a throttle matters. A broker counts a burst against the quota for 11 s by default, so a consumer that keeps exceeding
+/// its quota is throttled again within this time, and its windows do not grow.
+const QUOTA_MEMORY: Duration = Duration::from_secs(30);
 
 /// No request is enlarged for this long after the reader has been too slow for that.
 const READER_MEMORY: Duration = Duration::from_secs(10);
@@ -175,7 +173,7 @@ impl Sizer {
         if (std::mem::take(&mut self.largest) > 0) | std::mem::take(&mut self.is_enlarged) {
             self.burst_at = Some(now);
         }
-        self.burst_at.is_some_and(|at| now < at + BURST_MEMORY)
+        self.burst_at.is_some_and(|at| now < at + QUOTA_MEMORY)
     }
 
     /// Sizes the next fetch of a partition that has just received `bytes`.
