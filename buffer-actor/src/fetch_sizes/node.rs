@@ -79,7 +79,7 @@ impl Window {
 
 /// What has limited a partition when its records arrive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Bottleneck {
+pub(super) enum Bottleneck {
     /// The reader is waiting for the records, and the broker has more.
     Fetches,
     /// The reader still has earlier records, or the broker has no more.
@@ -176,7 +176,7 @@ impl Sizer {
         self.burst_at.is_some_and(|at| now < at + QUOTA_MEMORY)
     }
 
-    /// Sizes the next fetch of a partition that has just received `bytes`.
+    /// Sizes the next fetch of a partition that has just used `bytes` of its window.
     pub(super) fn resize(
         &mut self,
         window: &mut Window,

@@ -5,9 +5,21 @@ use std::time::Instant;
 use actor_kit::Derived;
 
 use super::limit::FetchLimit;
-use super::node::{Bounds, Window};
-use super::{Bottleneck, FetchSizes, NodeSize};
-use crate::model::Fetched;
+use super::node::{Bottleneck, Bounds, Window};
+use super::{FetchSizes, NodeSize};
+
+/// One partition's records in a response.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Served {
+    /// The most bytes that the request allowed.
+    pub(crate) requested: u32,
+    pub(crate) bytes: u32,
+    pub(crate) largest_batch: u32,
+    /// The broker has more records.
+    pub(crate) has_backlog: bool,
+    /// The reader has none of the partition's earlier records left.
+    pub(crate) is_awaited: bool,
+}
 
 /// What [`FetchSizes`] knows about one partition.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -104,13 +116,12 @@ impl FetchSizes {
         })
     }
 
-    /// Sizes the fetch that follows `fetched`, up to `most` bytes.
-    pub(crate) fn resize<D>(
+    /// Sizes the fetch that follows `served`, up to `most` bytes.
+    pub(crate) fn resize(
         &self,
         node: &mut NodeSize,
         size: &mut PartitionSize,
-        fetched: &Fetched<D>,
-        bottleneck: Bottleneck,
+        served: Served,
         most: u32,
         now: Instant,
     ) {
@@ -119,9 +130,18 @@ impl FetchSizes {
             configured: self.configured,
             most,
         };
+        // A broker that has more records has reached the limit by its own count, which may be of uncompressed bytes.
+        let used = match served.has_backlog {
+            true => served.bytes.max(served.requested),
+            false => served.bytes,
+        };
+        let bottleneck = match served.has_backlog && served.is_awaited {
+            true => Bottleneck::Fetches,
+            false => Bottleneck::Elsewhere,
+        };
         node.sizer
-            .resize(&mut size.window, fetched.bytes, bottleneck, bounds, now);
-        if size.window.holds_several(fetched.largest_batch) {
+            .resize(&mut size.window, used, bottleneck, bounds, now);
+        if size.window.holds_several(served.largest_batch) {
             size.limit = FetchLimit::NONE;
         }
     }

@@ -6,7 +6,7 @@ use super::BufferMachine;
 use super::partition::Position;
 use super::passed_over::readable_end;
 use super::reserve::{Node, Wait};
-use crate::fetch_sizes::{Arrival, Bottleneck, FetchSizes, Fit, TruncatedBatch};
+use crate::fetch_sizes::{Arrival, FetchSizes, Fit, Served, TruncatedBatch};
 use crate::ids::{Lane, PartitionId, TicketId};
 use crate::model::PartitionReply;
 
@@ -80,7 +80,8 @@ impl<D> BufferMachine<D> {
         bytes: u64,
         arrival: Arrival,
     ) -> Option<()> {
-        let id = self.tickets.get(&ticket)?.node;
+        let live = self.tickets.get(&ticket)?;
+        let (id, max_bytes) = (live.node, live.max_bytes);
         if self.queued_bytes + self.leased_bytes == 0 {
             let nodes = self.nodes.values().filter(|node| node.is_in_use()).count();
             let node = &mut self.nodes.get_mut(&id)?.size;
@@ -95,13 +96,17 @@ impl<D> BufferMachine<D> {
         for reply in replies {
             if let Some(fetched) = &reply.fetched
                 && let Some(partition) = self.partitions.get_mut(reply.partition)
+                && let Position::At(offset) = partition.position
             {
-                let bottleneck = match has_backlog(reply) && !partition.is_buffered() {
-                    true => Bottleneck::Fetches,
-                    false => Bottleneck::Elsewhere,
+                let served = Served {
+                    requested: partition.size.request(offset).min(max_bytes),
+                    bytes: fetched.bytes,
+                    largest_batch: fetched.largest_batch,
+                    has_backlog: has_backlog(reply),
+                    is_awaited: !partition.is_buffered(),
                 };
                 self.sizes
-                    .resize(node, &mut partition.size, fetched, bottleneck, most, now);
+                    .resize(node, &mut partition.size, served, most, now);
             }
         }
         Some(())
