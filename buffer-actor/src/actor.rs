@@ -276,7 +276,9 @@ impl BufferActor {
                     let Some(abandoned) = &self.abandoned else {
                         continue;
                     };
-                    let ticket = Ticket::sharing(grant.ticket, abandoned, self.attachment.take());
+                    let mut ticket =
+                        Ticket::sharing(grant.ticket, abandoned, self.attachment.take());
+                    ticket.attachment().transfer = self.machine.transfer(&grant);
                     self.neighbours.granted.do_send(Granted { grant, ticket });
                 }
                 Effect::Assignment { added, removed } => self.reassign(now, added, removed),

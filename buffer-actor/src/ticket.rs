@@ -5,7 +5,7 @@ use std::sync::Arc;
 use actix::Recipient;
 use actor_kit::Spare;
 
-use crate::fetch_sizes::Arrival;
+use crate::fetch_sizes::{Arrival, Transfer};
 use crate::ids::TicketId;
 use crate::machine::TruncatedBatch;
 use crate::messages::Abandoned;
@@ -34,6 +34,9 @@ pub struct Attachment {
     /// The session notes here how the response has arrived.
     #[doc(hidden)]
     pub arrival: Arrival,
+    /// The session reports the progress of a slow response here.
+    #[doc(hidden)]
+    pub transfer: Transfer,
 }
 
 /// The address to which a dropped ticket reports.

@@ -212,7 +212,7 @@ pub enum WireError {
         /// The broker.
         peer: Peer,
     },
-    /// A response has begun to arrive, and is taking long. Only health checks report this.
+    /// A response has begun to arrive, and is taking long.
     #[error(
         "the {api:?} response of {peer} is arriving slowly: {received} of {size} bytes in {} s ({} bytes/s); check the network",
         after.as_secs(),

@@ -32,22 +32,29 @@ pub(crate) const READ_AHEAD: usize = 16 * 1024;
 #[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PartialBody {
-    received: usize,
-    size: usize,
+    /// The bytes that have arrived.
+    pub received: usize,
+    /// The bytes of the whole body.
+    pub size: usize,
 }
 
 impl PartialBody {
     /// The cause for a health check, if the body has been arriving for much longer than requests are sized for.
     pub fn overdue(self, peer: &Peer, api: ApiKey, after: Duration) -> Option<WireError> {
         const OVERDUE: Duration = Duration::from_secs(20);
+        (after >= OVERDUE).then(|| self.slow(peer, api, after))
+    }
+
+    /// The error that describes the body's progress, `after` its first bytes.
+    pub fn slow(self, peer: &Peer, api: ApiKey, after: Duration) -> WireError {
         let Self { received, size } = self;
-        (after >= OVERDUE).then(|| WireError::SlowResponse {
+        WireError::SlowResponse {
             peer: peer.clone(),
             api,
             received,
             size,
             after,
-        })
+        }
     }
 }
 

@@ -283,6 +283,7 @@ impl SessionActor {
         self.detect_stall(Stalls::timeout);
         self.run(ctx, |machine, now, effects| machine.timeout(now, effects));
         self.check_silence(ctx);
+        self.check_transfer(ctx);
     }
 
     #[inline(never)]

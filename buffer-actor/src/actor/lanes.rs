@@ -31,6 +31,8 @@ impl Handler<FetchDone> for BufferActor {
         Self::handle(self, ctx, |machine, now, effects| {
             if let Outcome::Reply(replies) = &message.outcome {
                 machine.measured(now, id, replies, message.received, arrival);
+            } else {
+                machine.transfer_failed(id, attachment.transfer);
             }
             machine.end_request(now, id, &mut message.outcome, message.received, effects);
         });

@@ -88,7 +88,7 @@ pub(super) enum Bottleneck {
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Sizer {
-    link: LinkLimit,
+    pub(super) link: LinkLimit,
     /// The time until the first bytes of a response with records.
     round_trip: RoundTrip,
     throttled_at: Option<Instant>,

@@ -3,12 +3,12 @@
 //! A request normally gets an equal share of half the budget, even an idle long poll. Among 200 brokers, that would limit the
 //! one with a backlog to a 400th of the budget per round trip, so a few busy nodes may use memory that many idle ones do not need.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use actor_kit::Derived;
 
 use super::node::Sizer;
-use super::{Arrival, FetchSizes};
+use super::{Arrival, FetchSizes, Transfer};
 
 /// A busy node's request is sized as if there were at most this many nodes for each busy one.
 const NODES_PER_BUSY: usize = 4;
@@ -44,6 +44,13 @@ impl NodeSize {
         self.sizer.received(bytes, arrival);
     }
 
+    /// Notes a request that has failed, perhaps because its response was too slow.
+    pub(crate) fn failed(&mut self, transfer: Transfer) {
+        if let Some((bytes, time)) = transfer.slow_part {
+            self.sizer.link.observe(bytes, time, Duration::MAX);
+        }
+    }
+
     /// Notes a throttle. Returns whether grown windows have used up the quota.
     pub(crate) fn throttled(&mut self, now: Instant) -> bool {
         self.sizer.throttled(now)
@@ -56,6 +63,13 @@ impl FetchSizes {
             sizer: Derived(Sizer::new(self.first_link_limit)),
             is_busy: false,
         }
+    }
+
+    /// The watch on the response to a request for `max_bytes`, from a node whose largest batch has `batch` bytes.
+    #[inline]
+    pub(crate) fn transfer(&self, node: &NodeSize, max_bytes: u32, batch: u64) -> Transfer {
+        let smallest = batch.max(self.configured.max(self.least).into());
+        Transfer::new(max_bytes.min(node.response_bytes()).into(), smallest)
     }
 
     /// The bytes for one request while `nodes` nodes share half of the budget equally.

@@ -6,9 +6,9 @@ use super::BufferMachine;
 use super::partition::Position;
 use super::passed_over::readable_end;
 use super::reserve::{Node, Wait};
-use crate::fetch_sizes::{Arrival, FetchSizes, Fit, Served, TruncatedBatch};
+use crate::fetch_sizes::{Arrival, FetchSizes, Fit, Served, Transfer, TruncatedBatch};
 use crate::ids::{Lane, PartitionId, TicketId};
-use crate::model::PartitionReply;
+use crate::model::{Grant, PartitionReply};
 
 /// Whether the partition has returned records, and the broker has more.
 fn has_backlog<D>(reply: &PartitionReply<D>) -> bool {
@@ -38,6 +38,25 @@ impl<D> BufferMachine<D> {
                 partition.size = size;
             }
             self.check_partition(id);
+        }
+    }
+
+    /// The watch on the response to a granted request.
+    #[inline]
+    pub(crate) fn transfer(&self, grant: &Grant) -> Transfer {
+        let node = self.nodes.get(&grant.node);
+        node.map_or_else(Transfer::default, |node| {
+            self.sizes
+                .transfer(&node.size, grant.max_bytes, node.largest_batch)
+        })
+    }
+
+    /// Sizes the next fetches by a request without a response. Call it just before the request ends.
+    #[cold]
+    pub(crate) fn transfer_failed(&mut self, ticket: TicketId, transfer: Transfer) {
+        let live = self.tickets.get(&ticket);
+        if let Some(node) = live.and_then(|live| self.nodes.get_mut(&live.node)) {
+            node.size.failed(transfer);
         }
     }
 

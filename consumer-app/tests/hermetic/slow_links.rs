@@ -94,3 +94,37 @@ fn a_metadata_response_may_take_longer_than_the_request_timeout() {
         assert_eq!(consumer.partitions_for("t").await.unwrap().len(), 200);
     });
 }
+
+#[test]
+fn a_slowdown_stops_the_records_no_longer_than_the_request_timeout() {
+    run(async {
+        let broker = distant(1, 30_000_000);
+        fill_each(&broker, 0..1, 300, 100_000);
+        let (mut consumer, mut next) = (reader_of(&broker, 1, &[]).await, 0);
+        while next < 300 {
+            let records = consumer.poll(SECOND * 30).await.unwrap();
+            assert!(!records.is_empty(), "a gap after {next} records");
+            for record in &records {
+                assert_eq!(record.offset(), next);
+                next += 1;
+            }
+            if next >= 100 {
+                let link = Link::default().round_trip(SECOND / 10);
+                broker.set_link(link.bytes_per_second(100_000));
+            }
+        }
+    });
+}
+
+#[test]
+fn batches_that_no_request_can_make_smaller_are_awaited() {
+    run(async {
+        let broker = distant(1, 15_000);
+        fill_each(&broker, 0..1, 3, 900_000);
+        let settings = [("max.partition.fetch.bytes", "100000")];
+        let mut consumer = reader_of(&broker, 1, &settings).await;
+        for _ in 0..3 {
+            assert_eq!(consumer.poll(SECOND * 64).await.unwrap().len(), 1);
+        }
+    });
+}

@@ -6,6 +6,7 @@ use std::task::{Context as TaskContext, Poll};
 
 use actix::{ActorFuture, AsyncContext, Context};
 use buffer_actor::ReplyBuffer;
+use kafka_protocol::messages::ApiKey;
 use kafka_wire::WireError;
 use kafka_wire::connection::Reader;
 
@@ -108,6 +109,19 @@ impl SessionActor {
             link.next_correlation_id = link.next_correlation_id.wrapping_add(1);
             link.awaits_response = false;
             self.read(Read::Skip, ctx);
+        }
+    }
+
+    /// Abandons a response that is too large for the link. Call it at each alarm, which rings every 5 s while a body is late.
+    pub(super) fn check_transfer(&mut self, ctx: &mut Context<Self>) {
+        let arriving = self.link.as_ref().and_then(|link| link.arriving);
+        let Some(((since, body), ticket)) = arriving.zip(self.ticket.as_mut()) else {
+            return;
+        };
+        let (transfer, elapsed) = (&mut ticket.attachment().transfer, actor_kit::now() - since);
+        if transfer.abandons(body.received as u64, body.size as u64, elapsed) {
+            let error = body.slow(&self.peer, ApiKey::Fetch, elapsed);
+            self.failed(error, "a smaller response would arrive sooner", ctx);
         }
     }
 
