@@ -19,6 +19,9 @@ mod partition;
 mod share;
 mod truncated;
 
+use std::fmt;
+use std::panic::RefUnwindSafe;
+use std::sync::Arc;
 use std::time::Instant;
 
 use actor_kit::Derived;
@@ -38,16 +41,22 @@ const FIRST_LINK_LIMIT: u64 = 4 << 20;
 /// The backlogs leave one in this many bytes of a response to the quiet partitions.
 const QUIET_DIVISOR: u64 = 16;
 
-/// The partitions whose first windows must fit into the budget together.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-enum Division {
-    /// The application has chosen the size.
-    None,
-    /// Any two, so that one backlog cannot take the whole budget.
-    Pair,
-    /// All, for a reader that consumes them side by side and slowly. The first few would otherwise fill the budget, and the others
-    /// could be fetched only after an eviction.
-    All,
+/// Selects the topics whose records wait in the buffer, as for a delay. A few of their partitions would fill the budget with
+/// fetches of the usual size, and the others could be fetched only after an eviction.
+#[derive(Clone)]
+pub struct WaitingTopics(Arc<dyn Fn(&str) -> bool + Send + Sync + RefUnwindSafe>);
+
+impl WaitingTopics {
+    /// The topics whose names `selects` accepts.
+    pub fn new(selects: impl Fn(&str) -> bool + Send + Sync + RefUnwindSafe + 'static) -> Self {
+        Self(Arc::new(selects))
+    }
+}
+
+impl fmt::Debug for WaitingTopics {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("WaitingTopics")
+    }
 }
 
 /// The owner of the rules for fetch sizes. All sizes are in bytes.
@@ -59,9 +68,13 @@ pub(crate) struct FetchSizes {
     configured: u32,
     /// `fetch.min.bytes`. The broker would delay its response to a request for less.
     least: u32,
-    division: Division,
-    /// The size of a window that has not grown.
+    /// The application has not chosen a size.
+    is_automatic: bool,
+    waiting_topics: Derived<Option<WaitingTopics>>,
+    /// The largest first window among the assigned partitions.
     first: u32,
+    /// The first window of a partition whose records wait, if one is assigned.
+    first_waiting: Option<u32>,
     /// The size up to which a window may grow.
     most: u32,
     first_link_limit: u64,
@@ -79,7 +92,9 @@ impl FetchSizes {
             budget: config.buffer_memory,
             configured,
             least: config.fetch_min_bytes.max(1),
-            division: Division::None,
+            is_automatic: false,
+            waiting_topics: Derived(None),
+            first_waiting: None,
             first: configured,
             most: configured,
             first_link_limit: u64::MAX,
@@ -94,21 +109,26 @@ impl FetchSizes {
 
     /// Lets the budget bound the windows instead of `max.partition.fetch.bytes`. Call it before the first assignment.
     pub(crate) fn size_automatically(&mut self) {
-        self.division = Division::Pair;
+        self.is_automatic = true;
         self.most = narrow(self.budget / FETCHES_PER_SHARE);
     }
 
-    /// From the next assignment on, begins with windows that are small enough for those of all partitions to fit in the budget.
-    pub(crate) const fn divide_budget(&mut self) {
-        self.division = Division::All;
+    /// Limits each partition of `topics` that is assigned from now on to an equal part of the budget, until its window grows.
+    pub(crate) fn divide_budget(&mut self, topics: WaitingTopics) {
+        self.waiting_topics.0 = Some(topics);
     }
 
-    /// Notes the number of assigned partitions. Then replace the sizes that are [outdated](Self::updated).
-    pub(crate) fn assigned(&mut self, partitions: usize) {
-        self.first = match self.division {
-            Division::None => self.configured,
-            Division::Pair => self.first_among(partitions.min(2)),
-            Division::All => self.first_among(partitions),
+    /// Notes the assigned partitions. Then replace the sizes that are [outdated](Self::updated).
+    pub(crate) fn assigned<'a>(&mut self, sizes: impl Iterator<Item = &'a PartitionSize>) {
+        let (all, waiting) = sizes.fold((0, 0), |(all, waiting), size| {
+            (all + 1, waiting + usize::from(size.is_waiting))
+        });
+        self.first_waiting = (waiting > 0).then(|| self.first_among(all));
+        self.first = match self.first_waiting {
+            Some(first) if waiting == all => first,
+            // Any two partitions fit, so that one backlog cannot take the whole budget.
+            _ if self.is_automatic => self.first_among(all.min(2)),
+            _ => self.configured,
         };
     }
 
@@ -119,12 +139,12 @@ impl FetchSizes {
     }
 
     /// Whether the budget, rather than the configured size, determines first windows.
-    pub(crate) fn is_divided(&self) -> bool {
-        self.division == Division::All || self.first < self.configured
+    pub(crate) const fn is_divided(&self) -> bool {
+        self.first_waiting.is_some() || self.first < self.configured
     }
 
-    pub(crate) const fn can_grow(&self) -> bool {
-        self.first < self.most
+    pub(crate) fn can_grow(&self) -> bool {
+        self.first_waiting.unwrap_or(self.first) < self.most
     }
 
     /// The largest window for each of `backlogs` partitions that share a response of `room` bytes.

@@ -41,7 +41,7 @@ pub use consumed::Consumed;
 pub use consumed::{ConsumedCounts, Portion};
 pub use error::PartitionError;
 #[doc(hidden)]
-pub use fetch_sizes::{Arrival, LinkLimit, Transfer};
+pub use fetch_sizes::{Arrival, LinkLimit, Transfer, WaitingTopics};
 pub use ids::{FetchEpoch, Lane, PartitionId, TakeId, TicketId};
 pub use kafka_types::NodeId;
 #[doc(hidden)]

@@ -1,15 +1,30 @@
-//! The message that changes how fetches are sized.
+//! The messages that change how fetches are sized.
 
-use actix::{Context, Handler};
+use actix::{Context, Handler, Message};
 
 use super::BufferActor;
+use crate::WaitingTopics;
 use crate::messages::DivideBudget;
 
 impl Handler<DivideBudget> for BufferActor {
     type Result = ();
 
     fn handle(&mut self, _: DivideBudget, _: &mut Context<Self>) {
-        self.machine.sizes.divide_budget();
+        self.machine
+            .sizes
+            .divide_budget(WaitingTopics::new(|_| true));
+    }
+}
+
+impl Message for WaitingTopics {
+    type Result = ();
+}
+
+impl Handler<WaitingTopics> for BufferActor {
+    type Result = ();
+
+    fn handle(&mut self, topics: WaitingTopics, _: &mut Context<Self>) {
+        self.machine.sizes.divide_budget(topics);
     }
 }
 

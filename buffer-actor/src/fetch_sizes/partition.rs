@@ -26,6 +26,8 @@ pub(crate) struct Served {
 pub(crate) struct PartitionSize {
     /// The size of the window before it grows.
     pub(super) first: u32,
+    /// Its topic is among the [`WaitingTopics`](super::WaitingTopics).
+    pub(super) is_waiting: bool,
     pub(super) window: Derived<Window>,
     pub(super) limit: FetchLimit,
 }
@@ -99,8 +101,10 @@ impl PartitionSize {
 }
 
 impl FetchSizes {
-    pub(crate) fn new_partition(&self) -> PartitionSize {
+    pub(crate) fn new_partition(&self, topic: &str) -> PartitionSize {
+        let waiting = self.waiting_topics.0.as_ref();
         PartitionSize {
+            is_waiting: waiting.is_some_and(|topics| topics.0(topic)),
             first: self.first,
             window: Derived::default(),
             limit: FetchLimit::NONE,
@@ -109,7 +113,8 @@ impl FetchSizes {
 
     /// The partition's new size, if the latest assignment has changed it.
     pub(crate) fn updated(&self, size: &PartitionSize) -> Option<PartitionSize> {
-        let first = self.first;
+        let waiting = self.first_waiting.filter(|_| size.is_waiting);
+        let first = waiting.unwrap_or(self.first);
         (size.first != first).then(|| PartitionSize {
             first,
             ..size.clone()

@@ -92,7 +92,8 @@ impl FetchSizes {
         let room = size
             .limit
             .room_for(batch.size, size.window.bytes(size.first));
-        let Some((offset, most)) = offset.zip(room).filter(|_| self.is_divided()) else {
+        let is_divided = size.is_waiting || size.first < self.configured;
+        let Some((offset, most)) = offset.zip(room).filter(|_| is_divided) else {
             return false;
         };
         let bytes = aligned_size(batch.preceding, batch.size, most);

@@ -40,7 +40,7 @@ impl<D> BufferMachine<D> {
                     Start::Reset => reset,
                 };
                 self.last_epoch += 1;
-                let size = self.sizes.new_partition();
+                let size = self.sizes.new_partition(name.topic());
                 Partition::new(name, FetchEpoch(self.last_epoch), position, size)
             }));
         let begun = Vec::from_iter(added.iter().map(|(id, _)| *id));

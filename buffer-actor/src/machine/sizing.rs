@@ -28,7 +28,8 @@ impl<D> BufferMachine<D> {
 
     /// Follows a change in the number of partitions.
     pub(super) fn resize_fetches(&mut self) {
-        self.sizes.assigned(self.partitions.len());
+        let sizes = self.partitions.iter().map(|(_, partition)| &partition.size);
+        self.sizes.assigned(sizes);
         let updates = self
             .partitions
             .iter()

@@ -10,7 +10,10 @@ fn divided() -> World {
         buffer_memory: 8 * SHARE as u64,
         ..config()
     });
-    world.machine.sizes.divide_budget();
+    world
+        .machine
+        .sizes
+        .divide_budget(crate::WaitingTopics::new(|_| true));
     world.assign(2);
     world.take();
     world

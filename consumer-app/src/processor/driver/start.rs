@@ -3,7 +3,9 @@
 use std::convert::Infallible;
 use std::future::{Pending, pending};
 use std::sync::Arc;
+use std::time::Duration;
 
+use buffer_actor::WaitingTopics;
 use buffer_actor::messages::DivideBudget;
 use processor_machine::Stop;
 use tokio::runtime::{Builder, Handle};
@@ -130,7 +132,10 @@ impl<S> Processor<S> {
             }
             None => {
                 if self.settings.has_delay() {
-                    handle.ports.buffer.do_send(DivideBudget::default());
+                    match self.settings.routes.len() {
+                        1 => handle.ports.buffer.do_send(DivideBudget::default()),
+                        _ => handle.ports.buffer.do_send(delayed_topics(&self.settings)),
+                    }
                 }
                 let first = Box::new(FirstCommits {
                     held: HeldStarts::new(&handle),
@@ -226,6 +231,21 @@ impl Host {
         }
         Ok(())
     }
+}
+
+/// The topics that a route with a delay names or matches.
+fn delayed_topics(settings: &Settings) -> WaitingTopics {
+    let (mut names, mut patterns) = (Vec::new(), Vec::new());
+    let routes = settings.routes.iter();
+    for route in routes.filter(|route| route.policy.delay > Some(Duration::ZERO)) {
+        match &route.topics {
+            Topics::Names(own) => names.extend_from_slice(own),
+            Topics::Pattern(_, regex) => patterns.extend(regex.clone()),
+        }
+    }
+    WaitingTopics::new(move |topic| {
+        names.iter().any(|name| name == topic) || patterns.iter().any(|regex| regex.is_match(topic))
+    })
 }
 
 fn cannot_start(error: impl ToString) -> ProcessorError {

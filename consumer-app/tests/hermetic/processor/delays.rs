@@ -1,5 +1,6 @@
 //! Delayed handling. The clock is paused, so every time is exact.
 
+mod fetch_sizes;
 mod moves;
 mod paused_clock;
 
