@@ -6,7 +6,7 @@ use std::time::Duration;
 use consumer_app::producer::{AbortCause, Outcome, SendErrorKind, TransactionError};
 
 use super::axes::{Caller, Ending, Fault, Memory, Refusal};
-use super::run::{CALM, CLOSE_TIMEOUT, History, Logged, RECORDS, Send, TOPIC_LIMIT};
+use super::run::{CALM, CLOSE_TIMEOUT, CLOSED_COMMIT, History, Logged, RECORDS, Send, TOPIC_LIMIT};
 use crate::matrix::world::SECOND;
 
 /// The resolution of Tokio's timer.
@@ -198,7 +198,8 @@ fn is_atomic(history: &History) -> Option<String> {
             Some(Ok(())) => copies.contains(&0),
             // A close must complete a commit that has begun.
             Some(Err(TransactionError::Aborted(AbortCause::Requested)))
-                if history.scenario.ending == Ending::CloseDuringCommit =>
+                if history.scenario.ending == Ending::CloseDuringCommit
+                    && number == CLOSED_COMMIT =>
             {
                 true
             }

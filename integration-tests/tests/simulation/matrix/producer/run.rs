@@ -27,6 +27,8 @@ pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_millis(300);
 /// `max.message.bytes` of the main topic.
 pub(super) const TOPIC_LIMIT: usize = 25_000;
 pub(super) const RECORDS: usize = 96;
+/// The transaction during whose commit `Ending::CloseDuringCommit` closes the producer.
+pub(super) const CLOSED_COMMIT: usize = 3;
 const PER_TRANSACTION: usize = 6;
 
 /// One attempt to send a record. Its index is in the record's header.
@@ -303,7 +305,8 @@ impl Run {
             5 => Ok(()),
             _ => {
                 let close = async {
-                    if self.scenario.ending == Ending::CloseDuringCommit && number == 3 {
+                    if self.scenario.ending == Ending::CloseDuringCommit && number == CLOSED_COMMIT
+                    {
                         self.close_during_commit(producer).await;
                     }
                 };
