@@ -134,7 +134,7 @@ axes! {
     }
     cluster: Cluster {
         Current,
-        /// `transaction.version` 1.
+        /// `transaction.version` 1, and leaders that do not verify a transaction's partitions, as before Kafka 3.6.
         OldTransactions,
         /// The producer epoch is exhausted after a few transactions.
         LastEpochs,

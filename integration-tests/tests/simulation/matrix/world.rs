@@ -96,7 +96,9 @@ impl World {
         builder = builder.offset_metadata_max_bytes(scenario.cluster.metadata_bytes());
         builder = match scenario.cluster {
             Cluster::Current => builder.transaction_version(2),
-            Cluster::OldTransactions => builder.transaction_version(1),
+            Cluster::OldTransactions => builder
+                .transaction_version(1)
+                .transaction_partition_verification(false),
             Cluster::LastEpochs => builder.first_producer_epoch(i16::MAX - 8),
             Cluster::KeyMetadata | Cluster::ShortMetadata => builder,
             Cluster::RequestLimit => builder.max_request_bytes(REQUEST_LIMIT),
