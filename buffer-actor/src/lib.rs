@@ -21,6 +21,7 @@ mod model;
 mod policy;
 mod records;
 mod recreation;
+mod released;
 mod shared;
 mod small_map;
 mod take_slot;

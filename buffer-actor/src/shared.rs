@@ -401,12 +401,7 @@ impl SharedState {
             .collect()
     }
 
-    /// The delivery counters of each topic that is or recently was assigned.
-    pub fn consumed(&self) -> Vec<(Arc<str>, Arc<Consumed>)> {
-        self.by_topic().list()
-    }
-
-    /// Returns the per-topic counters like [`consumed`](Self::consumed), after removing the topics that have been
+    /// Returns the delivery counters of each topic that is or was assigned, after removing the topics that have been
     /// unassigned for a minute at `now`. The second value is the sum of the counters of all topics removed so far.
     pub fn consumed_at(&self, now: Instant) -> (Vec<ByTopic<Arc<Consumed>>>, Portion) {
         let mut topics = self.by_topic();
@@ -422,7 +417,7 @@ impl SharedState {
         self.by_topic().reassigned(now, &assigned);
     }
 
-    fn by_topic(&self) -> MutexGuard<'_, ConsumedByTopic> {
+    pub(crate) fn by_topic(&self) -> MutexGuard<'_, ConsumedByTopic> {
         self.0
             .consumed
             .lock()

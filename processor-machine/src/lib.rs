@@ -85,6 +85,7 @@ mod handler_time;
 mod laggards;
 mod planner;
 mod queue;
+mod released;
 mod scheduler;
 mod seen_metadata;
 mod sorted;

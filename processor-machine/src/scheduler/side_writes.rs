@@ -7,7 +7,7 @@
 //!   the partitions that write to it.
 //! - When the whole budget is used, a route runs one more set of calls, and then waits for their writes.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use super::Scheduler;
 use super::partition::Partition;
@@ -52,11 +52,6 @@ impl Detached {
 }
 
 impl<T> Scheduler<T> {
-    /// Always zero: a call can be [detached](Self::detach) as soon as its write begins.
-    pub fn patience(&self, _: &Work<T>) -> Duration {
-        Duration::ZERO
-    }
-
     /// Returns the call's slot while its record keeps running. The result is always `true`.
     pub fn detach(&mut self, work: &mut Work<T>, now: Instant) -> bool {
         self.returned(work, now);
