@@ -78,6 +78,12 @@ axes! {
         Librdkafka,
         ClusterCheck,
     }
+    /// How a poll loop commits.
+    caller: Caller {
+        Awaits,
+        /// It also commits each record, and awaits a commit only at a revocation.
+        CommitsEachRecord,
+    }
     order: Order { Key, Partition, Unordered, NonNullKey, }
     controls: Controls {
         None,
@@ -301,6 +307,8 @@ pub(super) fn rules() -> Vec<Rule> {
         Rule::meaningless(plain, letters),
         Rule::meaningless(plain, of([Handler::RetryAfter])),
         Rule::meaningless(plain, of([Remedy::Skip, Remedy::DeadLetter])),
+        // Only a poll loop makes its own commits.
+        Rule::meaningless(not([Poll]), of([Caller::CommitsEachRecord])),
         // A share group has one protocol, and neither offsets nor static members.
         Rule::meaningless(of([SharePoll]), of([Subscription::Pattern])),
         Rule::meaningless(share, not([Group::Range])),

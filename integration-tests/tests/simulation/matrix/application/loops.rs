@@ -13,7 +13,7 @@ use tokio::task::spawn_local;
 use tokio::time::sleep;
 
 use super::{pattern, topics};
-use crate::matrix::axes::{Api, Subscription};
+use crate::matrix::axes::{Api, Caller, Subscription};
 use crate::matrix::history::RecordId;
 use crate::matrix::members::Process;
 use crate::matrix::traffic::id_of;
@@ -62,6 +62,7 @@ pub(super) async fn poll(process: &Arc<Process>, builder: ConsumerBuilder) -> Re
         .set("enable.auto.commit", "false")
         .rebalance_listener(CommitOnRevocation);
     let mut consumer = subscribed(process, builder).await?;
+    let caller = process.world.scenario.caller;
     let mut result = Ok(());
     while let Some(polled) = unless_signalled(process, consumer.poll(POLL_TIMEOUT)).await {
         let records = match polled {
@@ -87,10 +88,16 @@ pub(super) async fn poll(process: &Arc<Process>, builder: ConsumerBuilder) -> Re
                 drop(consumer.pause([part.topic_partition()]).await);
                 drop(consumer.seek(part.topic_partition(), first).await);
                 failed.push(part.topic_partition().clone());
+            } else if caller == Caller::CommitsEachRecord {
+                part.iter()
+                    .for_each(|record| drop(consumer.commit_record(&record)));
             }
         }
         // The next commit makes up for one that fails or is abandoned.
-        drop(unless_signalled(process, consumer.commit()).await);
+        match caller {
+            Caller::Awaits => drop(unless_signalled(process, consumer.commit()).await),
+            Caller::CommitsEachRecord => drop(consumer.commit()),
+        }
         if !failed.is_empty() {
             sleep(RETRY_DELAY).await;
         }
