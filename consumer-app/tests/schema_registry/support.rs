@@ -1,6 +1,6 @@
 //! The scripted registry, sample records, and the command line.
 
-#[path = "../../../schema-registry/tests/support/fake_registry.rs"]
+#[path = "../../../crates/schema-registry/tests/support/fake_registry.rs"]
 mod fake_registry;
 
 use std::process::{Command, Output};

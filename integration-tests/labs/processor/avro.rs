@@ -1,8 +1,8 @@
 //! Avro orders from Kafka into a handler, beside the Java consumer with Java Avro (`java/avro/AvroLab.java`).
 
-#[path = "../../../schema-registry/tests/support/fake_registry.rs"]
+#[path = "../../../crates/schema-registry/tests/support/fake_registry.rs"]
 mod fake_registry;
-#[path = "../../../stage-bench/benches/support/order.rs"]
+#[path = "../../../crates/stage-bench/benches/support/order.rs"]
 mod order;
 
 use anyhow::{Context, Result, ensure};

@@ -17,7 +17,7 @@ pub(crate) struct Vector {
 
 /// Returns all test vectors.
 pub(crate) fn all() -> Vec<Vector> {
-    include_str!("../../../../record-batch/tests/fixtures.txt")
+    include_str!("../../../../crates/record-batch/tests/fixtures.txt")
         .lines()
         .filter(|line| !line.is_empty() && !line.starts_with('#'))
         .map(parse)

@@ -39,7 +39,7 @@ const MUTATIONS: [Mutation; 17] = [
     // A record that meets an outage counts as finished.
     Mutation {
         breaks: Promise(1, "handler=SomeKeysDown"),
-        file: "processor-machine/src/scheduler.rs",
+        file: "crates/processor-machine/src/scheduler.rs",
         original: "} else if outcome.is_finish() {",
         replacement: "} else if outcome.is_finish() || MUTATED && outcome == Outcome::Outage {",
     },
@@ -67,7 +67,7 @@ const MUTATIONS: [Mutation; 17] = [
     // One record's backoff delays all calls.
     Mutation {
         breaks: Promise(5, "handler=RetryAfter"),
-        file: "processor-machine/src/scheduler/wait.rs",
+        file: "crates/processor-machine/src/scheduler/wait.rs",
         original: "self.route_wait(route).is_none() &&",
         replacement: "self.route_wait(route).is_none() && !(MUTATED && self.next_retry().is_some()) &&",
     },
@@ -95,49 +95,49 @@ const MUTATIONS: [Mutation; 17] = [
     // A deadline begins a second after the admission.
     Mutation {
         breaks: Guarantee(1),
-        file: "producer-actor/src/machine/writer/parcels.rs",
+        file: "crates/producer-actor/src/machine/writer/parcels.rs",
         original: "enqueued: opened,",
         replacement: "enqueued: opened + std::time::Duration::from_secs((MUTATED).into()),",
     },
     // All parcels of a batch get its first offset.
     Mutation {
         breaks: Guarantee(2),
-        file: "producer-actor/src/machine/writer/responses.rs",
+        file: "crates/producer-actor/src/machine/writer/responses.rs",
         original: "run.indices.len() as i64",
         replacement: "if MUTATED { 0 } else { run.indices.len() as i64 }",
     },
     // No batch is ever in doubt.
     Mutation {
         breaks: Guarantee(3),
-        file: "producer-actor/src/machine/writer/responses.rs",
+        file: "crates/producer-actor/src/machine/writer/responses.rs",
         original: "if !error.precedes_append() {",
         replacement: "if !error.precedes_append() && !MUTATED {",
     },
     // A batch has the records of a run in reverse order.
     Mutation {
         breaks: Guarantee(4),
-        file: "producer-actor/src/machine/queue.rs",
+        file: "crates/producer-actor/src/machine/queue.rs",
         original: "return self.runs.pop_front();",
         replacement: "if MUTATED { front.indices.make_contiguous().reverse(); } return self.runs.pop_front();",
     },
     // A flush learns of no failure.
     Mutation {
         breaks: Guarantee(5),
-        file: "producer-actor/src/intake/machine/rounds.rs",
+        file: "crates/producer-actor/src/intake/machine/rounds.rs",
         original: "self.tallies_failures)",
         replacement: "self.tallies_failures && !MUTATED)",
     },
     // Each parcel leaks a byte.
     Mutation {
         breaks: Guarantee(6),
-        file: "producer-actor/src/intake/machine/rounds.rs",
+        file: "crates/producer-actor/src/intake/machine/rounds.rs",
         original: "self.held -= live.cost;",
         replacement: "self.held -= live.cost - usize::from(MUTATED);",
     },
     // An oversized record fails its whole batch.
     Mutation {
         breaks: Guarantee(7),
-        file: "producer-actor/src/machine/writer/responses.rs",
+        file: "crates/producer-actor/src/machine/writer/responses.rs",
         original: "error.is_caused_by_record() && batch.records > 1",
         replacement: "error.is_caused_by_record() && batch.records > 1 && !MUTATED",
     },
