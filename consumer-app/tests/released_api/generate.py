@@ -2,6 +2,7 @@
 """Adds the workspace's public API to guard.rs, which compiles only while that API is intact.
 
 Run it at each release. It keeps every line of the earlier releases, and adds nothing that is `#[doc(hidden)]`.
+Of the internal crates, in crates/, it adds only what consumer-app re-exports.
 It reads the rustdoc JSON of Rust 1.95:
 
     RUSTC_BOOTSTRAP=1 RUSTDOCFLAGS='-Zunstable-options --output-format json --document-hidden-items' \\
@@ -13,6 +14,7 @@ A visible path can lead into another crate's hidden module, so rustdoc must desc
 import collections, json, pathlib, re, string, sys
 
 GUARD = pathlib.Path(__file__).with_name("guard.rs")
+INTERNAL = {folder.name.replace("-", "_") for folder in (GUARD.resolve().parents[3] / "crates").iterdir()}
 # Only with the feature `mutants`, which consumer-app does not enable.
 MUTANTS = {"Mutant", "mutate", "forget_touches"}
 # The test is always built with these. Code that needs another feature is put behind consumer-app's feature of the same name.
@@ -323,7 +325,9 @@ for crate in crates:
 for paths in public.values():
     # An item keeps the name that the guard has for it, so that its unchanged lines are not added again.
     paths.sort(key=lambda p: (len(conditions[p]), p not in imports.values(), "::testing::" in p))
-for key, paths in public.items():
+guarded = {key: paths for key, paths in public.items()
+           if key[0] not in INTERNAL or any(p.startswith("consumer_app::") for p in paths)}
+for key, paths in guarded.items():
     if key in items:
         crate, item = items[key]
         for line in checks(item, paths):
@@ -333,6 +337,6 @@ for key, paths in public.items():
             else:
                 assertions.add(f"{attribute(needed | conditions[paths[0]])}const _: () = {{ {line} }};")
             needed.clear()
-for full in {*imports.values(), *sum(public.values(), [])}:
+for full in {*imports.values(), *sum(guarded.values(), [])}:
     gates.setdefault(full, attribute(condition_of(full)))
 write_guard()
