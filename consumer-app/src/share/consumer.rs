@@ -39,6 +39,7 @@ pub struct ShareConsumer {
     events: UnboundedReceiver<Event>,
     /// The number of [`Event::Fetched`] so far.
     received: u64,
+    round_trip: Option<Duration>,
     reader: ShareReader,
     outbox: Outbox,
     /// Reported once the acquired records are delivered.
@@ -63,6 +64,7 @@ impl ShareConsumer {
             base,
             events,
             received: 0,
+            round_trip: None,
             outbox: Outbox {
                 implicit: is_implicit.then(Default::default),
                 ..Outbox::default()
@@ -251,6 +253,11 @@ impl ShareConsumer {
         sessions
             .any(|session| session.failure.is_none() && session.throttle.is_zero())
             .then_some(report.traffic.fetch_requests)
+    }
+
+    /// The share actor's latest estimate of the round trip to a broker that has returned records.
+    pub(crate) const fn round_trip(&self) -> Option<Duration> {
+        self.round_trip
     }
 
     /// Whether acquired records are undelivered.
@@ -471,6 +478,7 @@ impl ShareConsumer {
             match event {
                 Event::Fetched(fetched) => {
                     self.received += 1;
+                    self.round_trip = fetched.round_trip.or(self.round_trip);
                     let state = self
                         .base
                         .ports

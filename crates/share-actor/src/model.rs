@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use kafka_types::{NodeId, TopicPartition};
@@ -51,6 +51,9 @@ pub struct Fetched {
     pub ranges: Vec<AcquiredRange>,
     /// From then on the locks may have expired; `None` if the actor renews them.
     pub deliver_by: Option<Instant>,
+    /// The round trip to their broker, once its responses have shown it.
+    #[doc(hidden)]
+    pub round_trip: Option<Duration>,
 }
 
 /// The request of one poll.

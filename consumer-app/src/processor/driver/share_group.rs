@@ -31,6 +31,9 @@ use crate::{Result, ShareConsumer, TopicPartition};
 const BUSY_POLL: Duration = Duration::from_millis(100);
 const IDLE_POLL: Duration = Duration::from_millis(500);
 
+/// Shorter round trips are below the timer's precision.
+const DISTANT: Duration = Duration::from_millis(5);
+
 /// How often a stopping member looks for the records of a late ShareFetch response.
 const RESPONSE_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -113,9 +116,9 @@ impl Feed<'_> {
                 |name| shared.with(|state| state.scheduler.is_only_retrying(name)),
             );
             self.set_flushing(allowed == Allowed::Nothing);
-            let is_too_late = self
-                .full_polls
-                .would_miss_batch(kind, count, Instant::now());
+            let is_too_late =
+                self.full_polls
+                    .would_miss_batch(kind, count, self.round_trip(), Instant::now());
             let allowed = if count == 0 || is_too_late {
                 Allowed::Nothing
             } else {
@@ -140,11 +143,9 @@ impl Feed<'_> {
                 _ => BUSY_POLL,
             };
             let fetches = self.fetches_in_turn(allowed).await;
-            let began = Instant::now();
             match self.consumer.poll_at_most(count, timeout).await {
                 Ok(records) => {
-                    self.full_polls
-                        .polled(count, records.len(), began, Instant::now());
+                    self.full_polls.polled(count, records.len(), Instant::now());
                     if allowed != Allowed::OneOfSuspects {
                         self.is_slow_turn = is_without_slow && records.len() < count;
                     }
@@ -164,12 +165,17 @@ impl Feed<'_> {
         }
     }
 
+    /// `None` if the brokers are near.
+    fn round_trip(&self) -> Option<Duration> {
+        self.consumer.round_trip().filter(|time| *time >= DISTANT)
+    }
+
     /// Waits for the calls of the latest poll, for at most a round trip. A slot that becomes free just after a request has left stays
     /// idle for two round trips, so short calls would use only half of the slots.
     async fn await_latest_calls(&mut self) {
         let began = Instant::now();
         // A batch may be waiting for more records.
-        while let Some(round_trip) = self.full_polls.round_trip()
+        while let Some(round_trip) = self.round_trip()
             && self.shared.settings.kind_of(RouteId::ONLY).batch_size() == 1
         {
             self.acknowledge();

@@ -452,6 +452,7 @@ impl Session {
             records,
             ranges,
             deliver_by,
+            round_trip: self.selection.turns.round_trip(),
         })));
         bytes
     }

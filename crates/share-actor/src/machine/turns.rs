@@ -51,6 +51,11 @@ impl Turns {
         self.round_trip.observe(time);
     }
 
+    /// `None` until two full responses have been measured.
+    pub(super) fn round_trip(&self) -> Option<Duration> {
+        Some(self.round_trip.recent()).filter(|time| !time.is_zero())
+    }
+
     fn since(&self, key: &PartitionKey) -> Option<Instant> {
         let of_rest = || self.rest_since.filter(|_| !self.served.contains(key));
         self.waiting.get(key).copied().or_else(of_rest)
