@@ -9,7 +9,7 @@ use super::BufferActor;
 use crate::ids::{FetchEpoch, PartitionId};
 use crate::machine::NotAssigned;
 use crate::messages::{Assign, AwaitPosition, NoPosition, Seek, SeekInEpoch, SeekTo};
-use crate::model::{CommittedOffset, Start};
+use crate::model::CommittedOffset;
 
 impl BufferActor {
     pub(super) fn position(
@@ -71,18 +71,13 @@ impl Handler<Assign> for BufferActor {
     type Result = ();
 
     fn handle(&mut self, Assign(wanted): Assign, ctx: &mut Context<Self>) {
-        let seeks = wanted.iter().filter_map(|(name, start)| match *start {
-            Start::Offset(offset) if self.shared.get(name).is_some() => Some(Seek {
-                partition: name.clone(),
-                to: SeekTo::Offset(offset),
-            }),
-            Start::Offset(_) | Start::Committed | Start::Reset => None,
-        });
-        let seeks = Vec::from_iter(seeks);
+        let seeks = self.machine.seeks_of(&wanted);
         Self::handle(self, ctx, |machine, now, effects| {
             machine.assign(now, wanted, effects);
         });
-        for seek in seeks {
+        for (partition, offset) in seeks {
+            let to = SeekTo::Offset(offset);
+            let seek = Seek { partition, to };
             let sought = Handler::<Seek>::handle(self, seek, ctx);
             debug_assert!(sought.is_ok(), "a retained partition is assigned");
         }

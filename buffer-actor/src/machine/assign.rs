@@ -59,6 +59,18 @@ impl<D> BufferMachine<D> {
         self.settle(effects);
     }
 
+    /// The seeks that must follow the assignment of `wanted`: a partition that stays moves only to an explicit offset.
+    pub(crate) fn seeks_of(
+        &self,
+        wanted: &[(TopicPartition, Start)],
+    ) -> Vec<(TopicPartition, i64)> {
+        let seeks = wanted.iter().filter_map(|(name, start)| match *start {
+            Start::Offset(offset) => self.partitions.find(name).map(|_| (name.clone(), offset)),
+            Start::Committed | Start::Reset => None,
+        });
+        seeks.collect()
+    }
+
     fn unassign(&mut self, id: PartitionId) {
         self.diverged.remove(&id);
         let Some(partition) = self.partitions.remove(id) else {
