@@ -26,7 +26,6 @@ use std::time::Instant;
 
 use actor_kit::Derived;
 
-pub(crate) use self::limit::Fit;
 pub use self::link::{LinkLimit, Transfer};
 pub use self::node::Arrival;
 pub(crate) use self::partition::{PartitionSize, Served};

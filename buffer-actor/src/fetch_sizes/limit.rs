@@ -23,13 +23,6 @@ enum Timing {
     OnDemand,
 }
 
-/// Whether the budget has room for a reduced fetch of every partition at once.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Fit {
-    Fits,
-    TooLarge,
-}
-
 /// An upper bound on a partition's fetch size, in addition to `max.partition.fetch.bytes`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct FetchLimit {
@@ -152,6 +145,11 @@ pub(crate) struct Reduction {
 }
 
 impl Reduction {
+    /// Whether the budget has room to prefetch for every partition, so that the evictions end by themselves.
+    pub(crate) fn fits(self) -> bool {
+        self.timing == Timing::Prefetch
+    }
+
     pub(crate) fn apply(self, size: &mut PartitionSize) {
         size.limit.evicted(self.bytes, self.timing);
     }
@@ -160,7 +158,7 @@ impl Reduction {
 impl FetchSizes {
     /// Sizes the fetches after an eviction, so that those of all `assigned` partitions fit in the budget together. The largest
     /// batch so far has `batch` bytes.
-    pub(crate) fn evicted(&self, assigned: usize, batch: u64) -> (Reduction, Fit) {
+    pub(crate) fn evicted(&self, assigned: usize, batch: u64) -> Reduction {
         let (assigned, batch) = (assigned.max(1) as u64, batch.max(1));
         let share = (self.budget / (FETCHES_PER_SHARE * assigned))
             .max(u64::from(self.first) / MAX_REDUCTION);
@@ -174,13 +172,7 @@ impl FetchSizes {
         } else {
             Timing::Prefetch
         };
-        // A request cannot be smaller than a batch, and the requests in flight need as much room again.
-        let fit = if bytes.max(2 * batch) > self.budget / assigned {
-            Fit::TooLarge
-        } else {
-            Fit::Fits
-        };
         let bytes = narrow(bytes);
-        (Reduction { bytes, timing }, fit)
+        Reduction { bytes, timing }
     }
 }

@@ -9,7 +9,6 @@ use std::time::Instant;
 use super::reserve::Wait;
 use super::room::Room;
 use super::{BufferMachine, Effects, Position};
-use crate::fetch_sizes::Fit;
 use crate::ids::{Lane, PartitionId, TicketId};
 use crate::model::{Effect, Item, Origin};
 
@@ -177,7 +176,7 @@ impl<D> BufferMachine<D> {
             }
         }
         // If smaller fetches let all partitions fit, the evictions end by themselves.
-        if expected > 0 && self.limit_paused() == Fit::TooLarge {
+        if expected > 0 && !self.limit_paused() {
             *self.eviction_debt += queued - self.queued_bytes;
         }
         made

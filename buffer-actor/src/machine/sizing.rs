@@ -6,7 +6,7 @@ use super::BufferMachine;
 use super::partition::Position;
 use super::passed_over::readable_end;
 use super::reserve::{Node, Wait};
-use crate::fetch_sizes::{Arrival, FetchSizes, Fit, Served, Transfer, TruncatedBatch};
+use crate::fetch_sizes::{Arrival, FetchSizes, Served, Transfer, TruncatedBatch};
 use crate::ids::{Lane, PartitionId, TicketId};
 use crate::model::{Grant, PartitionReply};
 
@@ -210,10 +210,10 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// Reduces the fetch size of every paused partition, after an eviction.
-    pub(super) fn limit_paused(&mut self) -> Fit {
+    /// Reduces the fetch size of every paused partition, after an eviction. Returns whether all partitions then fit.
+    pub(super) fn limit_paused(&mut self) -> bool {
         let batches = self.nodes.values().map(|node| node.largest_batch);
-        let (reduction, fit) = self
+        let reduction = self
             .sizes
             .evicted(self.partitions.len(), batches.fold(0, u64::max));
         for id in Vec::from_iter(self.partitions.paused().map(|(id, _)| id)) {
@@ -221,7 +221,7 @@ impl<D> BufferMachine<D> {
                 reduction.apply(&mut partition.size);
             }
         }
-        fit
+        reduction.fits()
     }
 
     /// The partition's fetch size in bytes, unless its window has grown. Its credit is twice this size.
