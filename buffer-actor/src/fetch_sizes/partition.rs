@@ -61,11 +61,6 @@ impl PartitionSize {
         self.limit.is_on_demand()
     }
 
-    /// Whether an eviction or a truncated batch has reduced the size.
-    pub(crate) const fn is_reduced(&self) -> bool {
-        !self.limit.is_none()
-    }
-
     /// Notes a fetch whose largest batch has `batch` bytes.
     #[inline]
     pub(crate) fn fetched(&mut self, batch: u32) {

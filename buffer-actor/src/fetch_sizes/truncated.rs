@@ -26,8 +26,6 @@ const NEGLIGIBLE_BYTES: u64 = 16 << 10;
 const LARGE_DIVISOR: usize = 16;
 /// A request asks for the truncated batch and for its size divided by this number, which bounds the next truncation.
 const LOOKAHEAD_DIVISOR: u32 = 8;
-/// The other partitions of the topic ask for at most the truncated batch's size divided by this number.
-const SIBLING_DIVISOR: u32 = 4;
 
 /// A large batch at the end of a partition's records, of which the response has only the beginning.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -101,15 +99,10 @@ impl FetchSizes {
         true
     }
 
-    /// The longest truncated batch in a response of `received` bytes, if that response is wasteful.
-    pub(crate) fn worst_waste(
-        batches: &[TruncatedBatch],
-        received: u64,
-    ) -> Option<&TruncatedBatch> {
+    /// Whether the truncated `batches` are too much of a response of `received` bytes.
+    pub(crate) fn is_wasteful(batches: &[TruncatedBatch], received: u64) -> bool {
         let wasted: u64 = batches.iter().map(|batch| u64::from(batch.present)).sum();
-        let is_wasteful = wasted > NEGLIGIBLE_BYTES.max(received / WASTEFUL_DIVISOR);
-        let worst = batches.iter().max_by_key(|batch| batch.present);
-        worst.filter(|_| is_wasteful)
+        wasted > NEGLIGIBLE_BYTES.max(received / WASTEFUL_DIVISOR)
     }
 
     /// Sizes the next fetch of the batch's partition.
@@ -121,7 +114,7 @@ impl FetchSizes {
     ) {
         if is_wasteful {
             size.limit
-                .look_ahead(self.part_of_batch(size, batch, LOOKAHEAD_DIVISOR));
+                .look_ahead((batch.size.min(size.first) / LOOKAHEAD_DIVISOR).max(self.least));
         }
         // A batch above `max.partition.fetch.bytes` arrives alone whatever the limit. If several batches of this
         // size preceded it, the next fetch gets as many.
@@ -129,15 +122,5 @@ impl FetchSizes {
             bytes if bytes > size.first => 0,
             bytes => bytes.max(batch.preceding - batch.preceding % bytes),
         });
-    }
-
-    /// Limits another partition of a wasteful batch's topic. It has the same producers, so it would otherwise waste a full fetch too.
-    pub(crate) fn sibling_truncated(&self, size: &mut PartitionSize, batch: &TruncatedBatch) {
-        size.limit
-            .reduce(self.part_of_batch(size, batch, SIBLING_DIVISOR));
-    }
-
-    fn part_of_batch(&self, size: &PartitionSize, batch: &TruncatedBatch, divisor: u32) -> u32 {
-        (batch.size.min(size.first) / divisor).max(self.least)
     }
 }

@@ -184,28 +184,11 @@ impl<D> BufferMachine<D> {
                     !self.sizes.align(&mut partition.size, offset, batch)
                 })
         });
-        let worst = FetchSizes::worst_waste(batches, received);
+        let is_wasteful = FetchSizes::is_wasteful(batches, received);
         for batch in batches.iter() {
             if let Some(partition) = self.partitions.get_mut(batch.partition) {
                 self.sizes
-                    .truncated(&mut partition.size, batch, worst.is_some());
-            }
-        }
-        if let Some(worst) = worst {
-            self.limit_siblings(worst);
-        }
-    }
-
-    fn limit_siblings(&mut self, batch: &TruncatedBatch) {
-        let Some(name) = self.name(batch.partition) else {
-            return;
-        };
-        let siblings = self.partitions.iter().filter(|(_, partition)| {
-            !partition.size.is_reduced() && partition.name.topic() == name.topic()
-        });
-        for id in siblings.map(|(id, _)| id).collect::<Vec<_>>() {
-            if let Some(partition) = self.partitions.get_mut(id) {
-                self.sizes.sibling_truncated(&mut partition.size, batch);
+                    .truncated(&mut partition.size, batch, is_wasteful);
             }
         }
     }

@@ -19,11 +19,11 @@ fn fetch_sizes(world: &World) -> Vec<u64> {
 fn fetch_after_a_long_truncated_batch_has_room_for_it_and_little_more() {
     let (mut world, first) = World::fetching(2);
     truncate(&mut world, &first, 700_000, 800_000);
-    assert_eq!(fetch_sizes(&world), [900_000, 200_000]);
+    assert_eq!(fetch_sizes(&world), [900_000, 1 << 20]);
     // This response does not show what follows the large batch.
     let second = world.reserve(Lane::Session).unwrap();
     world.done(&second, vec![data(&second.asks[0], 1, 800_000)]);
-    assert_eq!(fetch_sizes(&world), [100_000, 200_000]);
+    assert_eq!(fetch_sizes(&world), [100_000, 1 << 20]);
 }
 
 #[test]
@@ -37,7 +37,7 @@ fn short_truncated_batch_does_not_reduce_the_fetch_size() {
 fn false_size_of_a_truncated_batch_does_not_raise_the_fetch_size() {
     let (mut world, first) = World::fetching(2);
     truncate(&mut world, &first, 700_000, u32::MAX);
-    assert_eq!(fetch_sizes(&world), [128 << 10, 256 << 10]);
+    assert_eq!(fetch_sizes(&world), [128 << 10, 1 << 20]);
 }
 
 #[test]
