@@ -1,4 +1,4 @@
-//! Reduces a partition's fetch size after an eviction. [`truncated`](super::truncated) reduces it too.
+//! Reduces a partition's fetch size after an eviction, and holds the sizes that [`truncated`](super::truncated) has chosen.
 //!
 //! If the application pauses and resumes partitions in turn, and their prefetched records together exceed the budget,
 //! then fetching for one partition evicts the records of the next one to be resumed. After an eviction, the paused
@@ -11,7 +11,7 @@ use super::{FETCHES_PER_SHARE, FetchSizes, PartitionSize, narrow};
 /// divided by this number, or more.
 const MAX_REDUCTION: u64 = 16;
 /// A fetch size that was reduced to save memory starts to grow again after the reader has taken this many fetches of
-/// the partition without a `pause()` in between. Each further lease then doubles the size.
+/// the partition without a `pause()` in between. Each further lease then doubles the size. A lookahead ends at that point.
 const STEADY_LEASES: u8 = 8;
 
 /// When a partition is fetched.
@@ -26,9 +26,10 @@ enum Timing {
 /// An upper bound on a partition's fetch size, in addition to `max.partition.fetch.bytes`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct FetchLimit {
+    /// The limit after an eviction.
     bytes: u32,
-    /// The bytes to request beyond a batch of known size, or 0 if truncated batches do not determine the limit.
-    lookahead: u32,
+    /// After a wasteful response, the most bytes to request from batches of unknown size.
+    lookahead: Option<u32>,
     /// How many times the reader has taken records of the partition since it was last paused or resumed.
     leases: u8,
     timing: Timing,
@@ -39,15 +40,11 @@ pub(super) struct FetchLimit {
 impl FetchLimit {
     pub(super) const NONE: Self = Self {
         bytes: u32::MAX,
-        lookahead: 0,
+        lookahead: None,
         leases: 0,
         timing: Timing::Prefetch,
         aligned: (-1, u32::MAX),
     };
-
-    pub(super) const fn is_none(self) -> bool {
-        self.bytes == Self::NONE.bytes
-    }
 
     #[inline]
     pub(super) fn cap(self, full_fetch: u32) -> u32 {
@@ -56,16 +53,11 @@ impl FetchLimit {
 
     /// The bytes to request from `offset`.
     pub(super) fn request_size(self, offset: i64, full_fetch: u32) -> u32 {
-        match self.aligned {
-            (from, bytes) if from == offset => self.cap(full_fetch).min(bytes),
-            _ => self.cap(full_fetch),
-        }
-    }
-
-    /// The fetch size, if it holds a batch of `size` bytes and does not follow the truncated batches.
-    pub(super) fn room_for(self, size: u32, full_fetch: u32) -> Option<u32> {
-        let most = self.bytes.min(full_fetch);
-        (self.lookahead == 0 && (1..=most).contains(&size)).then_some(most)
+        let bytes = match self.aligned {
+            (from, bytes) if from == offset => bytes,
+            _ => self.lookahead.unwrap_or(u32::MAX),
+        };
+        self.cap(full_fetch).min(bytes)
     }
 
     pub(super) const fn align(&mut self, offset: i64, bytes: u32) {
@@ -76,46 +68,19 @@ impl FetchLimit {
         self.timing == Timing::OnDemand
     }
 
-    /// Lowers the limit to `bytes`, and postpones its growth.
-    pub(super) fn reduce(&mut self, bytes: u32) {
-        self.bytes = self.bytes.min(bytes);
-        self.leases = 0;
+    pub(super) const fn lookahead(self) -> Option<u32> {
+        self.lookahead
     }
 
-    /// Sets the limit after an eviction. One that follows the truncated batches is only lowered.
-    fn evicted(&mut self, bytes: u32, timing: Timing) {
-        self.timing = timing;
-        if self.lookahead == 0 {
-            self.bytes = bytes;
-        }
-        self.reduce(bytes);
+    pub(super) const fn look_ahead(&mut self, bytes: u32) {
+        (self.lookahead, self.leases) = (Some(bytes), 0);
     }
 
-    /// Makes the limit follow the truncated batches, by `lookahead` bytes, until it grows again.
-    pub(super) fn look_ahead(&mut self, lookahead: u32) {
-        self.lookahead = lookahead;
-        self.reduce(lookahead);
-    }
-
-    /// Makes room for batches of `bytes` that follow the fetch position, if the limit follows the truncated batches.
-    pub(super) const fn expect(&mut self, bytes: u32) {
-        if self.lookahead > 0 {
-            self.bytes = self.lookahead.saturating_add(bytes);
-        }
-    }
-
-    /// Adapts the limit to a fetch whose largest batch has `batch` bytes. A larger batch than the limit waits longer,
-    /// because a broker exceeds the limit only for the first partition of a response (KIP-74). But with room for a large
-    /// batch that does not come next, a few small ones would again be followed by a long truncated one.
+    /// Makes room for a batch of `batch` bytes. A larger batch than the limit would wait longer, because a broker exceeds the limit
+    /// only for the first partition of a response (KIP-74).
     #[inline]
     pub(super) fn fit(&mut self, batch: u32) {
-        if self.is_none() {
-            return;
-        }
-        self.bytes = match self.lookahead {
-            0 => self.bytes.max(batch),
-            lookahead => lookahead,
-        };
+        self.bytes = self.bytes.max(batch);
     }
 
     pub(super) const fn paused(&mut self) {
@@ -124,14 +89,14 @@ impl FetchLimit {
 
     #[inline]
     pub(super) const fn leased(&mut self) {
-        if self.is_none() {
+        if self.bytes == Self::NONE.bytes && self.lookahead.is_none() {
             return;
         }
         if self.leases < STEADY_LEASES {
             self.leases += 1;
         } else {
             self.bytes = self.bytes.saturating_mul(2);
-            self.lookahead = 0;
+            self.lookahead = None;
             self.timing = Timing::Prefetch;
         }
     }
@@ -151,7 +116,8 @@ impl Reduction {
     }
 
     pub(crate) fn apply(self, size: &mut PartitionSize) {
-        size.limit.evicted(self.bytes, self.timing);
+        let limit = &mut size.limit;
+        (limit.bytes, limit.timing, limit.leases) = (self.bytes, self.timing, 0);
     }
 }
 

@@ -88,11 +88,6 @@ impl PartitionSize {
     pub(crate) fn interrupted(&mut self) {
         self.window = Derived::default();
     }
-
-    /// Notes that an eviction has moved the fetch position back, to a batch of unknown size.
-    pub(crate) const fn rewound(&mut self) {
-        self.limit.expect(0);
-    }
 }
 
 impl FetchSizes {

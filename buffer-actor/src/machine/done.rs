@@ -69,7 +69,7 @@ impl<D> BufferMachine<D> {
                     self.partition_reply(now, ticket, &live, reply, effects);
                 }
                 if !live.truncated.is_empty() {
-                    self.limit_truncated(&mut live.truncated, received);
+                    self.limit_truncated(&live.truncated, received);
                 }
             }
             // The request was never sent, or its response was discarded. Its partitions are flagged so that lane 2 may

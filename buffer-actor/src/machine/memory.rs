@@ -223,8 +223,6 @@ impl<D> BufferMachine<D> {
         partition.position = Position::At(completed.from);
         partition.offset_epoch = completed.from_epoch;
         partition.blocked = false;
-        // The batch for which the limit had room no longer comes next.
-        partition.size.rewound();
         partition.queued_bytes -= bytes;
         self.queued_bytes -= bytes;
         // A request in flight starts at an offset after the evicted records, so it is made stale to avoid a gap.

@@ -172,23 +172,14 @@ impl<D> BufferMachine<D> {
 
     /// Sizes the next fetch of each partition that has a truncated batch in a response of `received` bytes.
     #[cold]
-    pub(super) fn limit_truncated(&mut self, batches: &mut Vec<TruncatedBatch>, received: u64) {
-        batches.retain(|batch| {
-            self.partitions
-                .get_mut(batch.partition)
-                .is_none_or(|partition| {
-                    let offset = match partition.position {
-                        Position::At(offset) => Some(offset),
-                        _ => None,
-                    };
-                    !self.sizes.align(&mut partition.size, offset, batch)
-                })
-        });
+    pub(super) fn limit_truncated(&mut self, batches: &[TruncatedBatch], received: u64) {
         let is_wasteful = FetchSizes::is_wasteful(batches, received);
-        for batch in batches.iter() {
-            if let Some(partition) = self.partitions.get_mut(batch.partition) {
+        for batch in batches {
+            if let Some(partition) = self.partitions.get_mut(batch.partition)
+                && let Position::At(offset) = partition.position
+            {
                 self.sizes
-                    .truncated(&mut partition.size, batch, is_wasteful);
+                    .truncated(&mut partition.size, offset, batch, is_wasteful);
             }
         }
     }

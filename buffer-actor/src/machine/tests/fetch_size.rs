@@ -10,34 +10,56 @@ fn truncate(world: &mut World, grant: &Grant, present: u32, size: u32) {
     world.take();
 }
 
-fn fetch_sizes(world: &World) -> Vec<u64> {
-    let sizes = world.ids.iter().map(|&id| world.machine.fetch_bytes(id));
-    sizes.flatten().collect()
+/// The limits of the next request, by partition.
+fn next_request(world: &mut World) -> (Grant, Vec<i32>) {
+    let grant = world.reserve(Lane::Session).unwrap();
+    let size_of = |id| Some(grant.asks.iter().find(|ask| ask.partition == id)?.max_bytes);
+    let sizes = world.ids.iter().copied().filter_map(size_of).collect();
+    (grant, sizes)
+}
+
+/// Responds to partition 0 with one batch, which the reader takes.
+fn serve(world: &mut World, grant: &Grant, bytes: u32) {
+    let ask = grant.asks.iter().find(|ask| ask.partition == world.ids[0]);
+    world.done(grant, vec![data(ask.unwrap(), 1, bytes)]);
+    world.take();
 }
 
 #[test]
 fn fetch_after_a_long_truncated_batch_has_room_for_it_and_little_more() {
     let (mut world, first) = World::fetching(2);
     truncate(&mut world, &first, 700_000, 800_000);
-    assert_eq!(fetch_sizes(&world), [900_000, 1 << 20]);
+    let (second, sizes) = next_request(&mut world);
+    assert_eq!(sizes, [900_000, 1 << 20]);
     // This response does not show what follows the large batch.
-    let second = world.reserve(Lane::Session).unwrap();
-    world.done(&second, vec![data(&second.asks[0], 1, 800_000)]);
-    assert_eq!(fetch_sizes(&world), [100_000, 1 << 20]);
+    serve(&mut world, &second, 800_000);
+    assert_eq!(next_request(&mut world).1, [100_000, 1 << 20]);
+}
+
+#[test]
+fn fetches_regain_their_size_after_eight_without_waste() {
+    let (mut world, first) = World::fetching(1);
+    truncate(&mut world, &first, 700_000, 800_000);
+    let small = (0..20).take_while(|_| {
+        let (grant, sizes) = next_request(&mut world);
+        serve(&mut world, &grant, 1000);
+        sizes != [1 << 20]
+    });
+    assert_eq!(small.count(), 8);
 }
 
 #[test]
 fn short_truncated_batch_does_not_reduce_the_fetch_size() {
     let (mut world, first) = World::fetching(2);
     truncate(&mut world, &first, 10_000, 800_000);
-    assert_eq!(fetch_sizes(&world), [1 << 20; 2]);
+    assert_eq!(next_request(&mut world).1, [1 << 20; 2]);
 }
 
 #[test]
 fn false_size_of_a_truncated_batch_does_not_raise_the_fetch_size() {
     let (mut world, first) = World::fetching(2);
     truncate(&mut world, &first, 700_000, u32::MAX);
-    assert_eq!(fetch_sizes(&world), [128 << 10, 1 << 20]);
+    assert_eq!(next_request(&mut world).1, [1 << 20; 2]);
 }
 
 #[test]

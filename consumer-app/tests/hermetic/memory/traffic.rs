@@ -39,6 +39,8 @@ fn large_batches_are_transferred_about_once_whatever_precedes_them() {
             let mut consumer = reader_of(&broker, count, &settings).await;
             assert_eq!(read(&mut consumer, records).await.len(), records);
             let fetched = broker.counters().record_bytes_sent;
+            let requests = broker.counters().fetches_with_records;
+            println!("{fetched} for {bytes} in batches of {large}, in {requests} responses");
             assert!(
                 fetched <= bytes * 3 / 2,
                 "{fetched} for {bytes} in batches of {large}"
