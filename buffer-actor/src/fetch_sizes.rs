@@ -109,7 +109,7 @@ impl FetchSizes {
     /// Lets the budget bound the windows instead of `max.partition.fetch.bytes`. Call it before the first assignment.
     pub(crate) fn size_automatically(&mut self) {
         self.is_automatic = true;
-        self.most = narrow(self.budget / FETCHES_PER_SHARE);
+        self.most = narrow(self.fetch_among(1));
     }
 
     /// Limits each partition of `topics` that is assigned from now on to an equal part of the budget, until its window grows.
@@ -131,10 +131,15 @@ impl FetchSizes {
         };
     }
 
-    /// The first window at which the fetches of this many partitions fit into the budget together.
+    /// The size at which the fetches of this many partitions fit into the budget together.
+    fn fetch_among(&self, partitions: usize) -> u64 {
+        self.budget / (FETCHES_PER_SHARE * partitions.max(1) as u64)
+    }
+
+    /// That size, within the settings.
     fn first_among(&self, partitions: usize) -> u32 {
-        let share = self.budget / (FETCHES_PER_SHARE * partitions.max(1) as u64);
-        narrow(share).max(self.least).min(self.configured)
+        let bytes = narrow(self.fetch_among(partitions));
+        bytes.max(self.least).min(self.configured)
     }
 
     /// Whether the budget, rather than the configured size, determines first windows.

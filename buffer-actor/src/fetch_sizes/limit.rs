@@ -5,11 +5,8 @@
 //! partitions therefore get a fetch size small enough for all assigned partitions to fit in the budget. If even
 //! the smallest fetches do not fit, they stop prefetching, because a prefetched batch would only be evicted again.
 
-use super::{FETCHES_PER_SHARE, FetchSizes, PartitionSize, narrow};
+use super::{FetchSizes, PartitionSize, narrow};
 
-/// When a paused partition's fetch size is reduced to save memory, it stays at about `max.partition.fetch.bytes`
-/// divided by this number, or more.
-const MAX_REDUCTION: u64 = 16;
 /// A fetch size that was reduced to save memory starts to grow again after the reader has taken this many fetches of
 /// the partition without a `pause()` in between. Each further lease then doubles the size. A lookahead ends at that point.
 const STEADY_LEASES: u8 = 8;
@@ -125,9 +122,8 @@ impl FetchSizes {
     /// Sizes the fetches after an eviction, so that those of all `assigned` partitions fit in the budget together. The largest
     /// batch so far has `batch` bytes.
     pub(crate) fn evicted(&self, assigned: usize, batch: u64) -> Reduction {
+        let share = self.fetch_among(assigned);
         let (assigned, batch) = (assigned.max(1) as u64, batch.max(1));
-        let share = (self.budget / (FETCHES_PER_SHARE * assigned))
-            .max(u64::from(self.first) / MAX_REDUCTION);
         // The reduced fetch size is rounded down to a multiple of the largest batch seen, because the broker would cut
         // off a batch that does not fit. It is at least `fetch.min.bytes`, because the broker would otherwise delay its
         // response.
