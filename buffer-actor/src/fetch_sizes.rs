@@ -126,7 +126,7 @@ impl FetchSizes {
         self.first = match self.first_waiting {
             Some(first) if waiting == all => first,
             // Any two partitions fit, so that one backlog cannot take the whole budget.
-            _ if self.is_automatic => self.first_among(all.min(2)),
+            _ if self.is_automatic => self.first_among(2),
             _ => self.configured,
         };
     }
