@@ -25,10 +25,7 @@ impl Clock {
 
     /// The system clock; the default.
     pub fn system() -> Self {
-        Self::new(|| {
-            let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH);
-            millis(since_epoch.unwrap_or_default())
-        })
+        Self::new(system_time)
     }
 
     /// A clock that starts at `epoch_ms` and follows tokio's time, even when paused. Requires a runtime.
@@ -40,6 +37,18 @@ impl Clock {
     pub(crate) fn now(&self) -> i64 {
         (self.0)()
     }
+}
+
+/// The latest time that a client's clock can show, `elapsed` on tokio's clock after the system time `started`. A paused
+/// clock can run ahead of the system's, or stay behind it.
+pub(crate) fn client_time(started: i64, elapsed: Duration) -> i64 {
+    system_time().max(started.saturating_add(millis(elapsed)))
+}
+
+/// Unix time in milliseconds.
+pub(crate) fn system_time() -> i64 {
+    let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH);
+    millis(since_epoch.unwrap_or_default())
 }
 
 impl Default for Clock {

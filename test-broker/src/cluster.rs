@@ -19,6 +19,7 @@ pub(crate) use purgatory::{PartitionId, Purgatory, Waiter};
 pub(crate) use topics::{NewTopic, Topic, TopicError, Topics, check_name};
 
 use crate::api::MetricsSubscription;
+use crate::clock;
 use crate::fault::Faults;
 use crate::groups::Groups;
 use crate::quota::Quota;
@@ -32,6 +33,8 @@ use crate::transactions::Transactions;
 pub(crate) struct Cluster {
     pub(crate) settings: Settings,
     pub(crate) id: String,
+    /// The system time at the start, in milliseconds.
+    pub(crate) started: i64,
     pub(crate) nodes: BTreeMap<i32, Node>,
     pub(crate) topics: Topics,
     pub(crate) groups: Groups,
@@ -57,6 +60,7 @@ impl Cluster {
         });
         Self {
             nodes: nodes.collect(),
+            started: clock::system_time(),
             id: Uuid::from_bytes(rng.u128(..).to_be_bytes())
                 .simple()
                 .to_string(),

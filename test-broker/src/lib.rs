@@ -59,7 +59,11 @@
 //! - Replicas share one log and its leader epochs, and are always in sync. [`TestBroker::hold_high_watermark`] and
 //!   [`TestBroker::hold_follower`] simulate lag.
 //! - Logs are in memory, without segments or automatic retention.
-//! - Timestamps far from the broker's time are accepted. A batch with out-of-order offsets is rejected; Kafka renumbers it.
+//! - A batch with out-of-order offsets is rejected; Kafka renumbers it.
+//! - Unless a topic sets `message.timestamp.after.max.ms`, the default of an hour counts from the latest of the broker's
+//!   [`Clock`], the system clock and tokio's clock. [`TestBroker::produce`] accepts any key and timestamp.
+//! - `segment.bytes` may be below Kafka's minimum of 1 MiB.
+//! - The internal topics, such as `__consumer_offsets` and `__transaction_state`, do not exist, and their names are not reserved.
 //! - CreateTopics returns only the configs that were set.
 //! - Committed offsets last as long as their topics, unless [`Builder::offsets_retention`] is set.
 //! - A transaction is aborted exactly at its timeout; Kafka checks every 10 s. All its markers are written at one instant, even to

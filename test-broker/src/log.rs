@@ -13,6 +13,7 @@ mod producers;
 mod read;
 #[cfg(test)]
 mod tests;
+mod validate;
 
 use std::collections::VecDeque;
 
@@ -23,6 +24,7 @@ pub(crate) use append::{AppendError, ProduceLimits, is_transactional, is_zstd};
 pub(crate) use epochs::EpochEndOffset;
 pub(crate) use lookup::FoundOffset;
 pub(crate) use read::{Isolation, OutOfRange, ReadData, ReadLimits, WholeBatch};
+pub(crate) use validate::{RecordError, RecordRules};
 
 use epochs::LeaderEpochs;
 use index::OffsetIndex;

@@ -5,7 +5,7 @@ use crate::engine::{ABSENT, Known};
 const ANY: std::ops::RangeInclusive<i16> = i16::MIN..=i16::MAX;
 
 /// Each of these differences must occur, and any other difference is a failure.
-pub(crate) const KNOWN_DIFFERENCES: [Known; 16] = [
+pub(crate) const KNOWN_DIFFERENCES: [Known; 15] = [
     Known {
         subject: "share_acquisition",
         case: "share-retention: * the log start",
@@ -68,15 +68,6 @@ pub(crate) const KNOWN_DIFFERENCES: [Known; 16] = [
         real: "0",
         ours: "*",
         reason: "Kafka renumbers the records, which no real producer needs; the test broker rejects them",
-    },
-    Known {
-        subject: "produce",
-        case: "two days ahead of the broker's clock",
-        versions: ANY,
-        field: "responses[0].partition_responses[0].*",
-        real: "*",
-        ours: "*",
-        reason: "tests choose their timestamps: the test broker takes any",
     },
     Known {
         subject: "topics",

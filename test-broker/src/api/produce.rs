@@ -5,19 +5,21 @@ use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::produce_request::TopicProduceData;
 use kafka_protocol::messages::produce_response::{
-    LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse, TopicProduceResponse,
+    BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse,
+    TopicProduceResponse,
 };
 use kafka_protocol::messages::{BrokerId, ProduceRequest, ProduceResponse};
 use record_batch::BatchHeader;
 
 use super::{RequestContext, text};
+use crate::clock::client_time;
 use crate::cluster::Cluster;
-use crate::log::{AppendError, ProduceLimits, is_transactional, is_zstd};
+use crate::log::{AppendError, is_transactional, is_zstd};
 use crate::transactions::{Participant, Producer, Protocol};
 
 /// The first version that reports the current leader along with a leadership error (KIP-951).
 const LEADER_HINTS: i16 = 10;
-/// The first version whose response carries error messages (KIP-467).
+/// The first version whose response carries error messages, and names invalid records (KIP-467).
 const ERROR_MESSAGES: i16 = 8;
 /// The first version that allows zstd (KIP-110).
 const ZSTD: i16 = 7;
@@ -200,10 +202,7 @@ fn append(
         return unknown;
     };
     let now = cluster.settings.clock.now();
-    let limits = ProduceLimits {
-        max_message_bytes: topic.config.max_message_bytes,
-        log_append_time: topic.config.log_append_time.then_some(now),
-    };
+    let limits = (topic.config).produce_limits(now, client_time(cluster.started, context.now));
     let id = (topic.id, index);
     let Some(partition) = topic.partition(index) else {
         return unknown;
@@ -220,11 +219,15 @@ fn append(
     let log_start_offset = partition.log.log_start_offset();
     let reject = |error: AppendError| {
         tracing::debug!(topic = name, partition = index, %error, "batch rejected");
-        let rejected = failed(index, error.response_error());
-        let message = error
-            .message()
-            .filter(|_| context.version >= ERROR_MESSAGES);
-        let rejected = rejected.with_error_message(message.map(|message| text(&message)));
+        let mut rejected = failed(index, error.response_error());
+        if context.version >= ERROR_MESSAGES {
+            rejected.error_message = error.message().map(|message| text(&message));
+            rejected.record_errors = Vec::from_iter(error.records().iter().map(|record| {
+                BatchIndexAndErrorMessage::default()
+                    .with_batch_index(record.index)
+                    .with_batch_index_error_message(Some(text(&record.message)))
+            }));
+        }
         match error.reports_log_start() {
             true => rejected.with_log_start_offset(log_start_offset),
             false => rejected,
@@ -269,7 +272,7 @@ fn append(
     let epoch = partition.leader_epoch;
     let appended = partition
         .log
-        .append_verified(records, epoch, limits, Some(protocol), decoder);
+        .append_verified(records, epoch, &limits, Some(protocol), decoder);
     let appended = match appended {
         Ok(appended) => appended,
         Err(error) => return reject(error),

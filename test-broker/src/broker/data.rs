@@ -53,6 +53,9 @@ impl TestBroker {
     /// Validates and appends a batch as Produce does, assigning its offsets and leader epoch. Returns its base offset, or the
     /// original one for an idempotent producer's duplicate.
     ///
+    /// Unlike Produce, it accepts any key and timestamp, and ignores the topic's `compression.type` and `segment.bytes`. A test
+    /// can thus write what a log received before its configuration changed.
+    ///
     /// # Errors
     /// [`Error::UnknownTopic`], [`Error::UnknownPartition`]; [`Error::Append`] for a rejected batch.
     pub fn append(&self, topic: &str, partition: i32, batch: &Bytes) -> Result<i64, Error> {
@@ -62,12 +65,12 @@ impl TestBroker {
         let config = config.unwrap_or_default();
         let now = cluster.settings.clock.now();
         let limits = ProduceLimits {
-            max_message_bytes: config.max_message_bytes,
             log_append_time: config.log_append_time.then_some(now),
+            ..ProduceLimits::of_size(config.max_message_bytes)
         };
         change(&mut cluster, topic, partition, |found, decoder| {
             let epoch = found.leader_epoch;
-            let appended = found.log.append_produced(batch, epoch, limits, decoder);
+            let appended = found.log.append_produced(batch, epoch, &limits, decoder);
             let appended = appended.map_err(|error| append_error(topic, partition, &error))?;
             Ok(appended.base_offset)
         })

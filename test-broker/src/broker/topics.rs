@@ -14,7 +14,18 @@ impl TestBroker {
         self.create_topic_with(name, partitions, [])
     }
 
-    /// Creates a topic with Kafka topic configs. Only `message.timestamp.type` and `max.message.bytes` take effect.
+    /// Creates a topic with Kafka topic configs. These take effect:
+    ///
+    /// | config | effect on a Produce request |
+    /// |---|---|
+    /// | `max.message.bytes` | MESSAGE_TOO_LARGE for a larger batch, before or after recompression |
+    /// | `segment.bytes` | RECORD_LIST_TOO_LARGE for a larger batch |
+    /// | `compression.type` | the broker recompresses a batch that has another codec |
+    /// | `cleanup.policy` | with `compact`, INVALID_RECORD for a batch that has a record without a key |
+    /// | `message.timestamp.after.max.ms`, `message.timestamp.before.max.ms` | INVALID_TIMESTAMP for a batch that has a record further from the broker's time; by default, over an hour ahead |
+    /// | `message.timestamp.type` | with `LogAppendTime`, the broker's time replaces the timestamps |
+    ///
+    /// From Produce version 8, the response names each record with an invalid key or timestamp (KIP-467).
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]

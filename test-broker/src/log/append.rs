@@ -5,16 +5,38 @@ use record_batch::{
     entries, produced,
 };
 
-use super::{AbortedRange, AbortedTransaction, PartitionLog, StoredBatch};
+use super::{
+    AbortedRange, AbortedTransaction, PartitionLog, RecordError, RecordRules, StoredBatch,
+};
+use crate::records::BatchBuilder;
 use crate::transactions::Protocol;
 
 /// The topic settings that apply to produced batches.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct ProduceLimits {
     /// `max.message.bytes`.
     pub(crate) max_message_bytes: usize,
     /// The broker's time in ms, if `message.timestamp.type` is LogAppendTime.
     pub(crate) log_append_time: Option<i64>,
+    /// `segment.bytes`.
+    pub(crate) segment_bytes: usize,
+    /// The topic's `compression.type`; `None` keeps the producer's codec.
+    pub(crate) compression: Option<Compression>,
+    /// `None` accepts any record.
+    pub(crate) records: Option<RecordRules>,
+}
+
+impl ProduceLimits {
+    /// Limits only the size, and keeps the batch as it is.
+    pub(crate) const fn of_size(max_message_bytes: usize) -> Self {
+        Self {
+            max_message_bytes,
+            log_append_time: None,
+            segment_bytes: usize::MAX,
+            compression: None,
+            records: None,
+        }
+    }
 }
 
 /// The result of appending a produced batch.
@@ -36,6 +58,10 @@ pub(crate) enum AppendError {
     BaseOffset(i64),
     #[error("a batch of {size} bytes, max.message.bytes is {limit}")]
     TooLarge { size: usize, limit: usize },
+    #[error("a batch of {size} bytes, segment.bytes is {limit}")]
+    AboveSegment { size: usize, limit: usize },
+    #[error("the batch has invalid records: {}", .0.len())]
+    Records(Vec<RecordError>),
     #[error("clients are not allowed to write control records")]
     Control,
     #[error("transactional records need a Produce request, or append_raw")]
@@ -68,6 +94,11 @@ impl AppendError {
                 _ => ResponseError::InvalidRecord,
             },
             Self::TooLarge { .. } => ResponseError::MessageTooLarge,
+            Self::AboveSegment { .. } => ResponseError::RecordListTooLarge,
+            // One invalid timestamp determines the code, whatever is wrong with the other records.
+            Self::Records(records) => (records.iter().map(|record| record.error))
+                .find(|error| *error == ResponseError::InvalidTimestamp)
+                .unwrap_or(ResponseError::InvalidRecord),
             Self::Transactional => ResponseError::InvalidTxnState,
             Self::Zstd => ResponseError::UnsupportedCompressionType,
             Self::Producer { error, .. } => *error,
@@ -80,20 +111,34 @@ impl AppendError {
         }
     }
 
-    /// The error message for the Produce response. Of these errors, Kafka sends one only for an unknown magic byte.
+    /// The error message for the Produce response. Of these errors, Kafka sends one only for an unknown magic byte
+    /// and for invalid records.
     pub(crate) fn message(&self) -> Option<String> {
         match self {
             Self::Batch(error) if matches!(error.kind(), BatchErrorKind::UnknownMagic { .. }) => {
                 Some(error.to_string())
             }
+            Self::Records(_) => Some(self.to_string()),
             _ => None,
+        }
+    }
+
+    /// The records that the Produce response names (KIP-467).
+    pub(crate) fn records(&self) -> &[RecordError] {
+        match self {
+            Self::Records(records) => records,
+            _ => &[],
         }
     }
 
     /// Whether the error response includes the log start offset, as Kafka's does for errors found late in the append.
     pub(crate) fn reports_log_start(&self) -> bool {
         match self {
-            Self::NotOneBatch | Self::TooLarge { .. } | Self::Transactional | Self::Zstd => false,
+            Self::NotOneBatch
+            | Self::TooLarge { .. }
+            | Self::AboveSegment { .. }
+            | Self::Transactional
+            | Self::Zstd => false,
             error => error.response_error() != ResponseError::CorruptMessage,
         }
     }
@@ -105,7 +150,7 @@ impl PartitionLog {
         &mut self,
         batch: &Bytes,
         leader_epoch: i32,
-        limits: ProduceLimits,
+        limits: &ProduceLimits,
         decoder: &mut Decoder,
     ) -> Result<Appended, AppendError> {
         self.append_verified(batch, leader_epoch, limits, None, decoder)
@@ -127,15 +172,14 @@ impl PartitionLog {
         &mut self,
         batch: &Bytes,
         leader_epoch: i32,
-        limits: ProduceLimits,
+        limits: &ProduceLimits,
         verified: Option<Protocol>,
         decoder: &mut Decoder,
     ) -> Result<Appended, AppendError> {
-        let header = check_produced(batch, limits, decoder)?;
+        let (header, batch) = check_produced(batch, limits, decoder)?;
         if header.is_transactional() && verified.is_none() {
             return Err(AppendError::Transactional);
         }
-        let batch = batch.get(..header.size()).unwrap_or_default();
         if let Some(producer_id) = header.producer_id() {
             let checked = self.producers.check(&header, verified);
             let repeated = checked.map_err(|error| AppendError::Producer { producer_id, error })?;
@@ -147,7 +191,7 @@ impl PartitionLog {
             }
         }
         let base_offset = self.log_end_offset;
-        let mut stored = BytesMut::from(batch);
+        let mut stored = BytesMut::from(&batch[..]);
         let time = limits.log_append_time;
         let header = produced::assign_offsets(&mut stored, base_offset, leader_epoch, time)?;
         self.push(header, stored.freeze(), None);
@@ -244,12 +288,13 @@ impl PartitionLog {
     }
 }
 
-/// Runs Kafka's checks on a produced batch, in Kafka's order. A partial batch after it is ignored.
+/// Runs Kafka's checks on a produced batch, in Kafka's order. A partial batch after it is ignored. Returns the batch
+/// in the topic's codec.
 fn check_produced(
     records: &Bytes,
-    limits: ProduceLimits,
+    limits: &ProduceLimits,
     decoder: &mut Decoder,
-) -> Result<BatchHeader, AppendError> {
+) -> Result<(BatchHeader, Bytes), AppendError> {
     let mut walk = entries(records);
     let entry = walk.next().ok_or(AppendError::NotOneBatch)??;
     let header = entry.header();
@@ -259,11 +304,12 @@ fn check_produced(
     if header.base_offset() != 0 {
         return Err(AppendError::BaseOffset(header.base_offset()));
     }
-    let (size, limit) = (header.size(), limits.max_message_bytes);
-    if size > limit {
-        return Err(AppendError::TooLarge { size, limit });
-    }
-    let batch = records.slice(entry.range());
+    let check_size = |size: usize| match limits.max_message_bytes {
+        limit if size > limit => Err(AppendError::TooLarge { size, limit }),
+        _ => Ok(()),
+    };
+    check_size(header.size())?;
+    let mut batch = records.slice(entry.range());
     let header = produced::validate(&batch)?;
     if header.is_control() {
         return Err(AppendError::Control);
@@ -271,8 +317,21 @@ fn check_produced(
     if header.producer_id().is_some() && header.base_sequence() < 0 {
         return Err(AppendError::NoSequence);
     }
-    decoder.decode(records, &entry, &mut FreshBuffers)?;
-    Ok(header)
+    let decoded = decoder.decode(records, &entry, &mut FreshBuffers)?;
+    let invalid = limits.records.as_ref().map(|rules| rules.errors(&decoded));
+    if let Some(invalid) = invalid.filter(|invalid| !invalid.is_empty()) {
+        return Err(AppendError::Records(invalid));
+    }
+    if let Some(codec) = (limits.compression).filter(|codec| Some(*codec) != header.compression()) {
+        batch = BatchBuilder::copy_of(&decoded, |_| true)
+            .compression(codec)
+            .build();
+        check_size(batch.len())?;
+    }
+    match (batch.len(), limits.segment_bytes) {
+        (size, limit) if size > limit => Err(AppendError::AboveSegment { size, limit }),
+        _ => Ok((header, batch)),
+    }
 }
 
 /// Whether a produced batch is compressed with zstd (KIP-110).

@@ -1,12 +1,10 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
-use record_batch::{
-    BatchHeader, Compression, DecodedBatch, Decoder, FreshBuffers, TimestampType, entries,
-};
+use record_batch::{BatchHeader, Compression, DecodedBatch, Decoder, FreshBuffers, entries};
 
 use super::PartitionLog;
-use crate::records::{BatchBuilder, ProducerRecord};
+use crate::records::BatchBuilder;
 
 impl PartitionLog {
     /// Compacts the log like Kafka's cleaner, keeping each key's last record and all keyless records. Batches keep
@@ -71,42 +69,12 @@ impl PartitionLog {
 
 /// Rebuilds a batch without the records that a later one with the same key supersedes.
 fn rewrite(old: &DecodedBatch, latest: &HashMap<Bytes, i64>) -> BatchBuilder {
-    let header = old.header();
-    let mut batch = BatchBuilder::new()
-        .base_offset(header.base_offset())
-        .last_offset_delta(header.last_offset_delta())
-        .leader_epoch(header.partition_leader_epoch().unwrap_or(-1))
-        .timestamp(header.max_timestamp());
-    if let Some(codec) = header.compression() {
-        batch = batch.compression(codec);
-    }
-    if let Some(producer) = header.producer_id() {
-        batch = batch.producer(producer, header.producer_epoch(), header.base_sequence());
-    }
-    if header.timestamp_type() == TimestampType::LogAppendTime {
-        batch = batch.log_append_time(header.max_timestamp());
-    }
-    for record in old.records() {
+    let batch = BatchBuilder::copy_of(old, |record| {
         let superseded = |key| latest.get(key).is_some_and(|last| *last != record.offset());
-        if record.key().is_some_and(superseded) {
-            continue;
-        }
-        let mut copy = ProducerRecord {
-            key: record.key().map(Bytes::copy_from_slice),
-            value: record.value().map(Bytes::copy_from_slice),
-            headers: Vec::new(),
-            timestamp: Some(record.timestamp()),
-        };
-        for header in record.headers() {
-            let value = header.value().map(Bytes::copy_from_slice);
-            copy.headers
-                .push((Bytes::copy_from_slice(header.key()), value));
-        }
-        let delta = record.offset() - header.base_offset();
-        batch = batch.record_at(i32::try_from(delta).unwrap_or(i32::MAX), copy);
+        !record.key().is_some_and(superseded)
+    });
+    match batch.records() {
+        0 => batch.compression(Compression::None),
+        _ => batch,
     }
-    if batch.records() == 0 {
-        batch = batch.compression(Compression::None);
-    }
-    batch
 }

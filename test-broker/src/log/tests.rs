@@ -20,10 +20,7 @@ const COMMITTED: ReadLimits = ReadLimits {
     ..READ
 };
 
-const PRODUCE: ProduceLimits = ProduceLimits {
-    max_message_bytes: 1_048_588,
-    log_append_time: None,
-};
+const PRODUCE: ProduceLimits = ProduceLimits::of_size(1_048_588);
 
 fn decoder() -> Decoder {
     Decoder::new(DecodeOptions::default())
@@ -40,7 +37,7 @@ fn log(batches: impl IntoIterator<Item = BatchBuilder>) -> PartitionLog {
 }
 
 fn produce(log: &mut PartitionLog, batch: &BatchBuilder) -> Result<Appended, ResponseError> {
-    log.append_produced(&batch.build(), 0, PRODUCE, &mut decoder())
+    log.append_produced(&batch.build(), 0, &PRODUCE, &mut decoder())
         .map_err(|error| error.response_error())
 }
 
@@ -216,7 +213,7 @@ fn a_produced_batch_is_assigned_offsets_and_the_leader_epoch() {
     let sent = batch(0, &["c", "d"])
         .leader_epoch(-1)
         .compression(Compression::Zstd);
-    let appended = log.append_produced(&sent.build(), 7, PRODUCE, &mut decoder());
+    let appended = log.append_produced(&sent.build(), 7, &PRODUCE, &mut decoder());
     assert_eq!(
         appended,
         Ok(Appended {
@@ -247,7 +244,7 @@ fn b077_log_append_time_overrides_producer_timestamps() {
         Compression::Zstd,
     ] {
         let sent = batch(0, &["a", "b"]).timestamp(3).compression(codec);
-        log.append_produced(&sent.build(), 0, limits, &mut decoder())
+        log.append_produced(&sent.build(), 0, &limits, &mut decoder())
             .expect("appended");
     }
     let found = log.find_by_timestamp(4, &mut decoder()).expect("found");
@@ -310,7 +307,7 @@ fn invalid_batches_are_rejected_with_kafka_error_codes() {
         ),
         (good.build().slice(..30), ResponseError::InvalidRecord),
     ] {
-        let rejected = log.append_produced(&bytes, 0, limits, &mut decoder());
+        let rejected = log.append_produced(&bytes, 0, &limits, &mut decoder());
         let error = rejected.expect_err("rejected");
         assert_eq!(error.response_error(), expected, "{error}");
     }

@@ -1,6 +1,6 @@
 use bytes::Bytes;
-use record_batch::Compression;
 use record_batch::encode::{BatchFields, put_record};
+use record_batch::{Compression, DecodedBatch, Record, TimestampType};
 
 use super::ProducerRecord;
 use super::compress::compress;
@@ -82,6 +82,44 @@ impl BatchBuilder {
             .transactional()
             .record((&key, &[0; 6]));
         batch.attributes |= CONTROL;
+        batch
+    }
+
+    /// A data batch with the header fields of `old`, and those of its records that `keep` accepts, at their offsets.
+    pub(crate) fn copy_of(old: &DecodedBatch, keep: impl Fn(&Record<'_>) -> bool) -> Self {
+        let header = old.header();
+        let mut batch = Self::new()
+            .base_offset(header.base_offset())
+            .last_offset_delta(header.last_offset_delta())
+            .leader_epoch(header.partition_leader_epoch().unwrap_or(-1))
+            .timestamp(header.max_timestamp());
+        if let Some(codec) = header.compression() {
+            batch = batch.compression(codec);
+        }
+        if let Some(producer) = header.producer_id() {
+            batch = batch.producer(producer, header.producer_epoch(), header.base_sequence());
+        }
+        if header.is_transactional() {
+            batch = batch.transactional();
+        }
+        if header.timestamp_type() == TimestampType::LogAppendTime {
+            batch = batch.log_append_time(header.max_timestamp());
+        }
+        for record in old.records().filter(keep) {
+            let mut copy = ProducerRecord {
+                key: record.key().map(Bytes::copy_from_slice),
+                value: record.value().map(Bytes::copy_from_slice),
+                headers: Vec::new(),
+                timestamp: Some(record.timestamp()),
+            };
+            for header in record.headers() {
+                let value = header.value().map(Bytes::copy_from_slice);
+                copy.headers
+                    .push((Bytes::copy_from_slice(header.key()), value));
+            }
+            let delta = record.offset() - header.base_offset();
+            batch = batch.record_at(i32::try_from(delta).unwrap_or(i32::MAX), copy);
+        }
         batch
     }
 

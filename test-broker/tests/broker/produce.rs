@@ -1,9 +1,11 @@
+use std::time::{Duration, UNIX_EPOCH};
+
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::produce_response::PartitionProduceResponse;
 use kafka_protocol::messages::{InitProducerIdRequest, ProduceRequest, ProduceResponse};
 use record_batch::Compression;
-use test_broker::{BatchBuilder, Clock, TestBroker};
+use test_broker::{BatchBuilder, Clock, ProducerRecord, TestBroker};
 use uuid::Uuid;
 
 use crate::client::{Fetch, batches, client, produce, text};
@@ -261,4 +263,132 @@ async fn records_without_a_timestamp_get_the_brokers_time() {
         (header.max_timestamp(), header.compression()),
         (777, Some(codec))
     );
+}
+
+/// A broker whose clock stands at 10,000, with these configs for its topic `t`.
+fn configured(configs: &[(&str, &str)]) -> TestBroker {
+    let broker = TestBroker::builder().clock(Clock::new(|| 10_000));
+    let broker = broker.start_in_memory().expect("started");
+    broker
+        .create_topic_with("t", 1, configs.iter().copied())
+        .expect("created");
+    broker
+}
+
+/// Produces a batch. Returns the error, and the records that the response names.
+async fn verdict(
+    broker: &TestBroker,
+    batch: &BatchBuilder,
+    version: i16,
+) -> (Option<ResponseError>, Vec<i32>) {
+    let request = produce(broker, "t", 0, &batch.build(), version);
+    let response = client(broker, 1).call(&request, version).await;
+    let named = only(&response).record_errors.iter();
+    assert!(
+        named
+            .clone()
+            .all(|record| record.batch_index_error_message.is_some())
+    );
+    (
+        ResponseError::try_from_code(only(&response).error_code),
+        named.map(|record| record.batch_index).collect(),
+    )
+}
+
+fn keyed_at(timestamp: i64) -> ProducerRecord {
+    ProducerRecord::new("v").key("k").timestamp(timestamp)
+}
+
+#[tokio::test]
+async fn a_compacted_topic_names_each_record_without_a_key_from_version_8() {
+    let broker = configured(&[("cleanup.policy", "delete, compact")]);
+    let mixed = batch(&["a"])
+        .record(("", "an empty key is a key"))
+        .record("c");
+    for codec in [Compression::None, Compression::Lz4] {
+        for (version, named) in [(7, vec![]), (8, vec![0, 2]), (13, vec![0, 2])] {
+            assert_eq!(
+                verdict(&broker, &mixed.clone().compression(codec), version).await,
+                (Some(ResponseError::InvalidRecord), named)
+            );
+        }
+    }
+    assert_eq!(
+        verdict(&broker, &mixed.record(keyed_at(i64::MAX)), 9).await,
+        (Some(ResponseError::InvalidTimestamp), vec![0, 2, 3])
+    );
+    assert_eq!(
+        broker
+            .produce("t", 0, ["written directly"])
+            .expect("produced"),
+        0
+    );
+}
+
+#[tokio::test]
+async fn a_topics_timestamp_limits_count_from_the_brokers_clock() {
+    let limits = [
+        ("message.timestamp.before.max.ms", "100"),
+        ("message.timestamp.after.max.ms", "10"),
+    ];
+    let times = [9_899, 9_900, 10_010, 10_011, -1].map(keyed_at);
+    let sent = times
+        .into_iter()
+        .fold(BatchBuilder::new(), BatchBuilder::record);
+    assert_eq!(
+        verdict(&configured(&limits), &sent, 9).await,
+        (Some(ResponseError::InvalidTimestamp), vec![0, 3])
+    );
+    let stamping = configured(&[
+        limits[0],
+        limits[1],
+        ("message.timestamp.type", "LogAppendTime"),
+    ]);
+    assert_eq!(verdict(&stamping, &sent, 9).await, (None, vec![]));
+    assert_eq!(
+        verdict(&stamping, &batch(&["a"]).log_append_time(10_000), 9).await,
+        (Some(ResponseError::InvalidTimestamp), vec![0])
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_default_timestamp_limit_is_an_hour_after_the_latest_clock() {
+    let broker = configured(&[]);
+    let now = UNIX_EPOCH.elapsed().expect("after 1970").as_millis() as i64;
+    let times = [0, 50, 70].map(|minutes| keyed_at(now + minutes * 60_000));
+    let sent = times
+        .into_iter()
+        .fold(BatchBuilder::new(), BatchBuilder::record);
+    assert_eq!(
+        verdict(&broker, &sent, 9).await,
+        (Some(ResponseError::InvalidTimestamp), vec![2])
+    );
+    tokio::time::sleep(Duration::from_secs(20 * 60)).await;
+    assert_eq!(verdict(&broker, &sent, 9).await, (None, vec![]));
+}
+
+#[tokio::test]
+async fn a_batch_must_fit_the_topics_limits_in_the_topics_codec() {
+    let broker = configured(&[
+        ("compression.type", "uncompressed"),
+        ("segment.bytes", "1000"),
+        ("max.message.bytes", "2000"),
+    ]);
+    for (size, error) in [
+        (3_000, Some(ResponseError::MessageTooLarge)),
+        (1_500, Some(ResponseError::RecordListTooLarge)),
+        (500, None),
+        // The broker recognizes the retry of a batch that it has recompressed.
+        (500, None),
+    ] {
+        let sent = batch(&[&"x".repeat(size)])
+            .producer(7, 0, 0)
+            .compression(Compression::Gzip);
+        assert_eq!(verdict(&broker, &sent, 9).await, (error, vec![]), "{size}");
+    }
+    let read = client(&broker, 1)
+        .fetch_one(&Fetch::at(&broker, "t", 0, 0))
+        .await;
+    let stored = batch(&[&"x".repeat(500)]).producer(7, 0, 0).leader_epoch(0);
+    assert_eq!(read.records, Some(stored.build()));
 }

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use integration_tests::kafka::{Outcome, ProduceSpec, Transactions};
 use kafka_protocol::messages::{ApiVersionsRequest, ProduceRequest};
 use record_batch::{Compression, produced};
-use test_broker::BatchBuilder;
+use test_broker::{BatchBuilder, ProducerRecord};
 use tokio::task::spawn_blocking;
 
 use super::versions;
@@ -19,6 +19,9 @@ const SEQUENCES: &str = "produce-sequences";
 const APPEND_TIME: &str = "produce-append-time";
 const NUMBERS_AND_TIMES: &str = "produce-numbers-and-times";
 const SMALL: &str = "produce-small";
+const COMPACTED: &str = "produce-compacted";
+const UNCOMPRESSED: &str = "produce-uncompressed";
+const SMALL_SEGMENTS: &str = "produce-small-segments";
 const UNKNOWN: &str = "produce-unknown";
 
 /// The position of a batch's magic byte. Its records start at `RECORDS`.
@@ -51,6 +54,7 @@ pub(crate) async fn run(pair: &mut Pair) -> Result<()> {
         transactional(pair, version).await?;
     }
     sequences(pair).await?;
+    topic_rules(pair).await?;
     numbering_and_times(pair).await
 }
 
@@ -148,6 +152,58 @@ async fn rejected(pair: &mut Pair, version: i16) -> Result<()> {
     let small = Produce::to(SMALL, 0, &small);
     pair.produce("larger than the topic allows", version, &small)
         .await
+}
+
+/// Produces batches that only a topic's configuration makes invalid.
+async fn topic_rules(pair: &mut Pair) -> Result<()> {
+    pair.create_with(COMPACTED, &[&[1]], &[("cleanup.policy", "compact")])
+        .await?;
+    let uncompressed = [
+        ("compression.type", "uncompressed"),
+        ("max.message.bytes", "1000"),
+    ];
+    pair.create_with(UNCOMPRESSED, &[&[1]], &uncompressed)
+        .await?;
+    let segments = [
+        ("segment.bytes", "1048576"),
+        ("max.message.bytes", "2000000"),
+    ];
+    pair.create_with(SMALL_SEGMENTS, &[&[1]], &segments).await?;
+    let keyless = pair.batch(&["a"]).record(("k", "b")).record("c");
+    let in_microseconds = ProducerRecord::new("d")
+        .key("k")
+        .timestamp(pair.time * 1000);
+    let gzip = |size| {
+        pair.batch(&[&"x".repeat(size)])
+            .compression(Compression::Gzip)
+    };
+    let rows = [
+        ("no keys", COMPACTED, keyless.clone()),
+        (
+            "no keys, compressed",
+            COMPACTED,
+            keyless.clone().compression(Compression::Lz4),
+        ),
+        (
+            "no keys and a late timestamp",
+            COMPACTED,
+            keyless.record(in_microseconds),
+        ),
+        ("recompressed", UNCOMPRESSED, gzip(500)),
+        ("too large after recompression", UNCOMPRESSED, gzip(5_000)),
+        (
+            "larger than a segment",
+            SMALL_SEGMENTS,
+            pair.batch(&[&"x".repeat(1_100_000)]),
+        ),
+    ];
+    for (case, topic, batch) in rows {
+        for version in [7, 8, 13] {
+            pair.produce(case, version, &Produce::to(topic, 0, &batch.build()))
+                .await?;
+        }
+    }
+    Ok(())
 }
 
 /// Produces to missing topics and partitions, and names partitions twice.
@@ -326,8 +382,8 @@ async fn sequences(pair: &mut Pair) -> Result<()> {
     Ok(())
 }
 
-/// Produces batches that Kafka may correct or reject where the test broker does not. They use separate partitions,
-/// since the logs may diverge.
+/// Produces batches with unusual offsets and timestamps. They use separate partitions, since Kafka corrects a batch that
+/// the test broker rejects.
 async fn numbering_and_times(pair: &mut Pair) -> Result<()> {
     const HOUR_MS: i64 = 60 * 60 * 1000;
     const DAY_MS: i64 = 24 * HOUR_MS;

@@ -109,7 +109,9 @@ impl Names {
             "member_id" | "leader" => self.normal_member(value),
             "controller_id" if value != "-1" => "a node".to_owned(),
             // Each broker words its messages differently, and has its own cluster id.
-            "error_message" | "cluster_id" if value != "None" => "a text".to_owned(),
+            "error_message" | "batch_index_error_message" | "cluster_id" if value != "None" => {
+                "a text".to_owned()
+            }
             // Only InitProducerId and EndTxn have a top-level producer id, which the broker generates.
             "producer_id" if path == field && value != "-1" => "an id".to_owned(),
             "log_append_time_ms" | "timestamp" | "max_timestamp" if is_now(&value) => {
