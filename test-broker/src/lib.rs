@@ -64,6 +64,7 @@
 //!   [`Clock`], the system clock and tokio's clock. [`TestBroker::produce`] accepts any key and timestamp.
 //! - `segment.bytes` may be below Kafka's minimum of 1 MiB.
 //! - The internal topics, such as `__consumer_offsets` and `__transaction_state`, do not exist, and their names are not reserved.
+//! - Producer ids expire only through [`TestBroker::expire_producer_ids`]. Truncating or compacting a log restores them.
 //! - CreateTopics returns only the configs that were set.
 //! - Committed offsets last as long as their topics, unless [`Builder::offsets_retention`] is set.
 //! - A transaction is aborted exactly at its timeout; Kafka checks every 10 s. All its markers are written at one instant, even to

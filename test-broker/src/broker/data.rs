@@ -201,6 +201,25 @@ impl TestBroker {
         })
     }
 
+    /// Forgets a partition's producers, as `producer.id.expiration.ms` does, and returns their number. The partition then
+    /// accepts any sequence number from them, and appends a retried batch again. A producer with an open transaction stays.
+    ///
+    /// ```
+    /// # fn example(broker: &test_broker::TestBroker) -> Result<(), test_broker::Error> {
+    /// assert_eq!(broker.expire_producer_ids("orders", 0)?, 1);
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// [`Error::UnknownTopic`], [`Error::UnknownPartition`].
+    pub fn expire_producer_ids(&self, topic: &str, partition: i32) -> Result<usize, Error> {
+        let mut cluster = self.current_cluster();
+        change(&mut cluster, topic, partition, |found, _| {
+            Ok(found.log.expire_producers())
+        })
+    }
+
     /// Removes the batches with these base offsets, leaving gaps. Returns the number removed.
     ///
     /// # Errors

@@ -37,6 +37,11 @@ impl PartitionLog {
         Ok(())
     }
 
+    /// Forgets the producers that have no open transaction, and returns their number.
+    pub(crate) fn expire_producers(&mut self) -> usize {
+        self.producers.expire()
+    }
+
     /// Removes the batches with these base offsets, leaving gaps. Returns the number removed.
     pub(crate) fn remove_batches(&mut self, base_offsets: &[i64], decoder: &mut Decoder) -> usize {
         let before = self.batches.len();

@@ -152,6 +152,13 @@ impl Producers {
         state
     }
 
+    /// Forgets the producers that have no open transaction, and returns their number.
+    pub(super) fn expire(&mut self) -> usize {
+        let before = self.states.len();
+        self.states.retain(|_, state| state.open_since.is_some());
+        before - self.states.len()
+    }
+
     /// First offset of the earliest transaction that is open, or whose marker is not below the high watermark.
     pub(super) fn first_unstable_offset(&self, high_watermark: i64) -> Option<i64> {
         let open = self.open.keys().next();

@@ -392,3 +392,20 @@ async fn a_batch_must_fit_the_topics_limits_in_the_topics_codec() {
     let stored = batch(&[&"x".repeat(500)]).producer(7, 0, 0).leader_epoch(0);
     assert_eq!(read.records, Some(stored.build()));
 }
+
+#[tokio::test]
+async fn an_expired_producer_may_continue_at_any_sequence_number() {
+    let broker = configured(&[]);
+    let open = batch(&["a"]).producer(8, 0, 0).transactional();
+    broker.append_raw("t", 0, &open.build()).expect("appended");
+    let at = |sequence| batch(&["a"]).producer(7, 0, sequence);
+    assert_eq!(verdict(&broker, &at(0), 9).await.0, None);
+    assert_eq!(
+        verdict(&broker, &at(5), 9).await.0,
+        Some(ResponseError::OutOfOrderSequenceNumber)
+    );
+    assert_eq!(broker.expire_producer_ids("t", 0).expect("a partition"), 1);
+    assert_eq!(verdict(&broker, &at(5), 9).await.0, None);
+    let offsets = broker.offsets("t", 0).expect("a partition");
+    assert_eq!((offsets.last_stable_offset, offsets.log_end_offset), (0, 3));
+}
