@@ -177,6 +177,11 @@ impl ConsumerBuilder {
         self.set_flag("ready.when.caught.up", is_enabled)
     }
 
+    pub(crate) fn for_producer(mut self) -> Self {
+        consumer_config::internal::use_for_producer(&mut self.config);
+        self
+    }
+
     pub(crate) const fn settings(&self) -> &ConsumerConfig {
         &self.config
     }

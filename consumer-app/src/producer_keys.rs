@@ -1,17 +1,13 @@
-//! Turns the producer's keys into its settings.
-//!
-//! It also applies their defaults, and forms the transactional id.
+//! Maps the keys that a producer shares with a processor's outputs to a [`ProducerConfig`], and forms the transactional id.
 
 use std::time::Duration;
 
-use consumer_config::internal::{ProducerKey, is_librdkafka, skips};
+use consumer_config::internal::{self as keys, Codec, JAVA_PARTITIONERS, skips};
 use producer_actor::{Compression, Partitioner, ProducerConfig, TransactionConfig};
 use tracing::warn;
 
 use crate::config::ConsumerConfig;
 
-pub(crate) const JAVA_PARTITIONERS: [&str; 2] = ["partitioner.class", "partitioner.ignore.keys"];
-const LIBRDKAFKA_REQUEST_SIZE: u32 = 1_000_000;
 const DEFAULT_TRANSACTION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What a producer writes, which decides the keys that apply to it.
@@ -36,27 +32,23 @@ pub(crate) fn apply(
     producer.idempotence = true;
     producer.max_in_flight_bytes =
         usize::try_from(config.buffer_memory() / 4).unwrap_or(usize::MAX);
-    let request_size = max_request_size(config);
+    let request_size = keys::request_size(config);
     if let Ok(Some(size)) = request_size {
         (producer.max_request_size, producer.batch_size) = (size, producer.batch_size.min(size));
     }
     if writes == Writes::DeadLetters {
         return Ok(());
     }
-    producer.compression = match config
-        .compression_type()
-        .map(str::to_ascii_lowercase)
-        .as_deref()
-    {
-        None | Some("none" | "inherit") => Compression::None,
-        Some("gzip") => Compression::Gzip,
-        Some("snappy") => Compression::Snappy,
-        Some("lz4") => Compression::Lz4,
-        Some("zstd") => Compression::Zstd,
-        Some(_) => return Err("compression.type must be none, gzip, snappy, lz4 or zstd"),
+    producer.compression = match keys::codec(config) {
+        Ok(Some(Codec::Gzip)) => Compression::Gzip,
+        Ok(Some(Codec::Snappy)) => Compression::Snappy,
+        Ok(Some(Codec::Lz4)) => Compression::Lz4,
+        Ok(Some(Codec::Zstd)) => Compression::Zstd,
+        Ok(_) => Compression::None,
+        Err(_) => return Err("compression.type must be none, gzip, snappy, lz4 or zstd"),
     };
     partitioner(config)?;
-    request_size?;
+    request_size.or(Err("max.request.size must be from 1 to 2147483647"))?;
     if writes == Writes::Transactions {
         let timeout = transaction_timeout(config)?;
         let id = transactional_id(config);
@@ -73,25 +65,23 @@ pub(crate) fn apply(
 /// # Errors
 /// The rule that the value breaks.
 pub(crate) fn transaction_timeout(config: &ConsumerConfig) -> Result<Duration, &'static str> {
-    let Some(text) = config.transaction_timeout_ms() else {
-        return Ok(DEFAULT_TRANSACTION_TIMEOUT);
-    };
-    let millis = positive(text).ok_or("transaction.timeout.ms must be from 1 to 2147483647")?;
-    Ok(Duration::from_millis(millis.into()))
+    let timeout = keys::transaction_timeout(config)
+        .or(Err("transaction.timeout.ms must be from 1 to 2147483647"))?;
+    Ok(timeout.unwrap_or(DEFAULT_TRANSACTION_TIMEOUT))
 }
 
 /// # Errors
 /// The rule that the value breaks.
 pub(crate) fn partitioner(config: &ConsumerConfig) -> Result<Partitioner, &'static str> {
-    Ok(match config.partitioner() {
-        None | Some("murmur2_random") => Partitioner::Murmur2Random,
-        Some("murmur2") => Partitioner::Murmur2,
-        Some("consistent_random") => Partitioner::ConsistentRandom,
-        Some("consistent") => Partitioner::Consistent,
-        Some("fnv1a_random") => Partitioner::Fnv1aRandom,
-        Some("fnv1a") => Partitioner::Fnv1a,
-        Some("random") => Partitioner::Random,
-        Some(_) => {
+    Ok(match keys::partitioner(config) {
+        Ok(Some(keys::Partitioner::Murmur2)) => Partitioner::Murmur2,
+        Ok(Some(keys::Partitioner::ConsistentRandom)) => Partitioner::ConsistentRandom,
+        Ok(Some(keys::Partitioner::Consistent)) => Partitioner::Consistent,
+        Ok(Some(keys::Partitioner::Fnv1aRandom)) => Partitioner::Fnv1aRandom,
+        Ok(Some(keys::Partitioner::Fnv1a)) => Partitioner::Fnv1a,
+        Ok(Some(keys::Partitioner::Random)) => Partitioner::Random,
+        Ok(_) => Partitioner::Murmur2Random,
+        Err(_) => {
             return Err(
                 "partitioner must be murmur2_random, murmur2, consistent_random, consistent, fnv1a_random, fnv1a or random",
             );
@@ -126,26 +116,4 @@ pub(crate) fn transactional_id(config: &ConsumerConfig) -> String {
 /// The settings are validated without a producer, which starts later.
 pub(crate) fn violation(config: &ConsumerConfig, writes: Writes) -> Option<&'static str> {
     apply(config, writes, &mut ProducerConfig::new(Vec::new())).err()
-}
-
-fn max_request_size(config: &ConsumerConfig) -> Result<Option<usize>, &'static str> {
-    if let Some(text) = config.max_request_size() {
-        return Ok(Some(
-            positive(text).ok_or("max.request.size must be from 1 to 2147483647")? as usize,
-        ));
-    }
-    let limit = config
-        .producer_value(ProducerKey::MessageMaxBytes)
-        .ok()
-        .flatten()
-        .and_then(|(_, text)| positive(&text));
-    Ok(limit
-        .or(is_librdkafka(config).then_some(LIBRDKAFKA_REQUEST_SIZE))
-        .map(|size| size as usize))
-}
-
-fn positive(text: &str) -> Option<u32> {
-    text.parse()
-        .ok()
-        .filter(|value| (1..=i32::MAX as u32).contains(value))
 }

@@ -4,7 +4,6 @@ use std::panic::catch_unwind;
 use std::sync::Arc;
 
 use actor_kit::Vital;
-use consumer_config::internal::ProducerKey;
 use kafka_wire::connect::TcpConnect;
 use kafka_wire::control::LinkOptions;
 use producer_actor::intake::Sender;
@@ -163,23 +162,23 @@ impl ConsumerBuilder {
             "" => self.client_id("producer"),
             _ => self,
         };
-        Launch::new(&named.without_group().plan(log, |custom, options| {
-            custom.unwrap_or_else(|| Arc::new(TcpConnect::new(options)))
-        })?)
+        Launch::new(
+            &named
+                .without_group()
+                .for_producer()
+                .plan(log, |custom, options| {
+                    custom.unwrap_or_else(|| Arc::new(TcpConnect::new(options)))
+                })?,
+        )
     }
 }
 
 fn log(warning: ConfigWarning) {
     match warning {
-        ConfigWarning::Skipped { mut keys, .. } => {
-            keys.retain(|key| ProducerKey::named(key).is_none());
-            if !keys.is_empty() {
-                warn!(
-                    "skipped keys that do not apply to this producer, which always uses acks=all: {}",
-                    keys.join(", ")
-                );
-            }
-        }
+        ConfigWarning::Skipped { keys, .. } => warn!(
+            "skipped keys that do not apply to this producer, which always uses acks=all: {}",
+            keys.join(", ")
+        ),
         ConfigWarning::DefaultIsolationLevel => {}
         warning => warn!("{warning}"),
     }

@@ -200,3 +200,41 @@ choice! {
         RecordLimit = "record_limit",
     }
 }
+
+choice! {
+    /// The codec of produced batches, `compression.type`.
+    Codec {
+        /// No compression.
+        None = "none",
+        /// gzip.
+        Gzip = "gzip",
+        /// Snappy.
+        Snappy = "snappy",
+        /// LZ4.
+        Lz4 = "lz4",
+        /// Zstandard (KIP-110).
+        Zstd = "zstd",
+        /// librdkafka's name for a topic without a codec of its own.
+        Inherit = "inherit",
+    }
+}
+
+choice! {
+    /// How a record's key selects its partition, `partitioner`. The names are librdkafka's.
+    Partitioner {
+        /// Java's hash; a record without a key goes to any partition.
+        Murmur2Random = "murmur2_random",
+        /// Java's hash.
+        Murmur2 = "murmur2",
+        /// CRC-32; a record with an empty key or none goes to any partition.
+        ConsistentRandom = "consistent_random",
+        /// CRC-32.
+        Consistent = "consistent",
+        /// FNV-1a; a record without a key goes to any partition.
+        Fnv1aRandom = "fnv1a_random",
+        /// FNV-1a.
+        Fnv1a = "fnv1a",
+        /// The key is ignored.
+        Random = "random",
+    }
+}

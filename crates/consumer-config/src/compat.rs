@@ -12,7 +12,7 @@ pub(super) mod tls;
 
 use super::key::{ConfigKey, KeyStatus, Slot};
 
-const PRODUCER: &str = "applies only to producers";
+const PRODUCER: &str = "tunes the producers of other clients";
 /// A list of accepted values that has only the empty one.
 const NONE: &[&str] = &[""];
 

@@ -103,13 +103,21 @@ const SECURITY_KEYS: &[&str] = &[
     "ssl.sigalgs.list",
 ];
 
+/// The producer's keys that only librdkafka has, other than aliases.
+const PRODUCER_KEYS: &[&str] = &[
+    "enable.gapless.guarantee",
+    "message.max.bytes",
+    "partitioner",
+    "queue.buffering.max.kbytes",
+];
+
 /// Whether the key marks a configuration as written for librdkafka.
 pub(super) fn is_librdkafka_only(name: &str) -> bool {
     static NAMES: LazyLock<HashSet<&str>> = LazyLock::new(|| {
         let general = compat::librdkafka::KEYS.iter().map(ConfigKey::name);
         general
             .chain(SECURITY_KEYS.iter().copied())
-            .chain(["partitioner"])
+            .chain(PRODUCER_KEYS.iter().copied())
             .collect()
     });
     NAMES.contains(name)

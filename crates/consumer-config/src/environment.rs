@@ -129,20 +129,24 @@ pub(super) fn is_consumer_key(key: &ConfigKey) -> bool {
         .chain(super::monitoring::KEYS)
         .chain(super::producer::KEYS);
     key.name != "auto.offset.reset.safe"
+        && !key.is_deferred()
         && !dialect::is_librdkafka_only(key.name)
         && others.all(|other| other.name != key.name)
 }
 
+/// Whether a consumer or a processor applies the key.
 fn has_effect(key: &ConfigKey) -> bool {
-    matches!(key.status(), KeyStatus::Supported | KeyStatus::Alias(_))
+    !key.is_deferred() && matches!(key.status(), KeyStatus::Supported | KeyStatus::Alias(_))
 }
 
 /// Whether a variable only coincides with another client's key: a blank in a deployment template, a Kubernetes service link
 /// (`KAFKA_PROXY_PORT=tcp://…`), or a common word that librdkafka reserves for its C API (`KAFKA_INTERCEPTORS`).
 fn is_unrelated(key: &ConfigKey, value: &OsStr) -> bool {
+    let is_foreign = value.to_str().is_none_or(|text| text.starts_with("tcp://"));
     value.is_empty()
         || match key.status() {
-            KeyStatus::Skipped(_) => value.to_str().is_none_or(|text| text.starts_with("tcp://")),
+            KeyStatus::Skipped(_) => is_foreign,
+            _ if key.is_deferred() => is_foreign,
             KeyStatus::Refused(_) => !key.name.contains('.'),
             _ => key.name == "proxy.port" && value.as_encoded_bytes().starts_with(b"tcp://"),
         }

@@ -9,9 +9,12 @@ use crate::sasl::kinds::Handler;
 #[cfg(feature = "schema-registry")]
 pub use crate::security::registry::{build as build_registry, builder as registry_builder};
 pub use crate::security::secured;
-use crate::{ConfigError, ConfigErrors, ConsumerConfig};
+use crate::{ConfigError, ConfigErrors, ConfigKey, ConsumerConfig, key};
 
-pub use crate::producer::ProducerKey;
+pub use crate::choice::{Codec, Partitioner};
+pub use crate::producer::{
+    JAVA_PARTITIONERS, ProducerSettings, codec, partitioner, request_size, transaction_timeout,
+};
 
 /// Whether the configuration was written for librdkafka, by choice or by the look of its keys.
 pub fn is_librdkafka(config: &ConsumerConfig) -> bool {
@@ -26,6 +29,12 @@ pub fn is_set(config: &ConsumerConfig, key: &str) -> bool {
 /// Whether this key is set, and has no effect.
 pub fn skips(config: &ConsumerConfig, key: &str) -> bool {
     config.skipped.contains(key)
+}
+
+/// Stops reporting the keys that only a producer applies as skipped.
+pub fn use_for_producer(config: &mut ConsumerConfig) {
+    let is_deferred = |name: &str| key::lookup(name).is_some_and(ConfigKey::is_deferred);
+    config.skipped.retain(|name| !is_deferred(name));
 }
 
 /// The changes that the builder makes to a configuration, and its checks.

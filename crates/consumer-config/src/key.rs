@@ -24,6 +24,8 @@ pub struct ConfigKey {
 pub(super) enum Slot {
     /// The value is stored in a field of the configuration.
     Field(Field),
+    /// The value is kept as text, which a consumer skips and a producer parses when it starts.
+    Deferred(fn() -> KindInfo),
     /// The value is stored in the field of the named key.
     Alias(&'static str),
     /// The number is converted, and stored in the field of `target`.
@@ -96,7 +98,9 @@ impl ConfigKey {
     #[must_use]
     pub fn type_name(&self) -> &'static str {
         match &self.slot {
-            Slot::Field(field) => (field.kind_info)().type_name,
+            Slot::Field(Field { kind_info, .. }) | Slot::Deferred(kind_info) => {
+                kind_info().type_name
+            }
             Slot::Alias(target) | Slot::Translated { target, .. } => {
                 named(target).map_or("string", Self::type_name)
             }
@@ -109,7 +113,7 @@ impl ConfigKey {
     pub fn default_value(&self) -> Option<String> {
         match &self.slot {
             Slot::Field(field) => (field.write)(&ConsumerConfig::default()),
-            Slot::Alias(_) | Slot::Translated { .. } => None,
+            Slot::Deferred(_) | Slot::Alias(_) | Slot::Translated { .. } => None,
             Slot::Nowhere { accepted, .. } => accepted.first().map(|first| (*first).to_owned()),
         }
     }
@@ -118,7 +122,7 @@ impl ConfigKey {
     #[must_use]
     pub fn allowed(&self) -> String {
         match &self.slot {
-            Slot::Field(field) => (field.kind_info)().allowed,
+            Slot::Field(Field { kind_info, .. }) | Slot::Deferred(kind_info) => kind_info().allowed,
             Slot::Alias(target) => named(target).map(Self::allowed).unwrap_or_default(),
             Slot::Translated { .. } => "a positive number".to_owned(),
             Slot::Nowhere { accepted, .. } => {
@@ -138,7 +142,7 @@ impl ConfigKey {
                 feature: Some(feature),
                 ..
             }) if !feature.is_built() => KeyStatus::NotYet(feature.describe()),
-            Slot::Field(_) => KeyStatus::Supported,
+            Slot::Field(_) | Slot::Deferred(_) => KeyStatus::Supported,
             Slot::Alias(target) | Slot::Translated { target, .. } => KeyStatus::Alias(target),
             Slot::Nowhere { status, .. } => *status,
         }
@@ -150,6 +154,11 @@ impl ConfigKey {
             KeyStatus::Alias(target) => named(target).unwrap_or(self),
             _ => self,
         }
+    }
+
+    /// Whether only a producer applies it.
+    pub(super) fn is_deferred(&self) -> bool {
+        matches!(self.canonical().slot, Slot::Deferred(_))
     }
 
     /// Whether the value is a secret, which is never displayed.
@@ -166,6 +175,7 @@ pub(super) static SECTIONS: &[(&str, &[ConfigKey])] = &[
     ("Groups", group::KEYS),
     ("Monitoring", monitoring::KEYS),
     ("Outputs", producer::KEYS),
+    ("Producer", producer::DEFERRED_KEYS),
     ("TLS", tls::KEYS),
     ("SASL", sasl::KEYS),
     ("Kerberos (GSSAPI)", kerberos::KEYS),
@@ -207,7 +217,10 @@ pub(super) fn lookup(name: &str) -> Option<&'static ConfigKey> {
                 .then(|| named("config.providers"))?
         })
         // librdkafka's optional prefix for topic properties; those with a field are declared as aliases.
-        .or_else(|| under("topic.").filter(|key| matches!(key.slot, Slot::Nowhere { .. })))
+        .or_else(|| {
+            under("topic.")
+                .filter(|key| key.is_deferred() || matches!(key.slot, Slot::Nowhere { .. }))
+        })
         .or_else(|| {
             FAMILIES
                 .iter()

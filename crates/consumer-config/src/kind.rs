@@ -11,7 +11,7 @@ use super::bootstrap::BootstrapServers;
 use super::offset_reset::OffsetReset;
 use super::secret::Secret;
 
-pub(super) use combined::{ListOf, Optional, OrEmpty};
+pub(super) use combined::{ListOf, Optional, OrEmpty, Unchecked};
 pub(super) use named::{Assignors, Protocol, Reset, Servers};
 pub(super) use number::{Flag, LibrdkafkaFlag, Number, OrMinusOne, Span};
 pub(super) use text::{OneOf, Password, Text};

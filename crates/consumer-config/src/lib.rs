@@ -102,7 +102,8 @@ pub struct ConsumerConfig {
     /// The keys that were set, even to their defaults. Some keys must not be set together with others.
     given: BTreeSet<&'static str>,
     skipped: BTreeSet<String>,
-    producer_values: BTreeMap<producer::ProducerKey, (&'static str, Secret)>,
+    /// For each deferred key, the name under which it was last set, and its text. Placeholders are expanded when a producer starts.
+    deferred: BTreeMap<&'static str, (&'static str, Secret)>,
     findings: BTreeMap<&'static str, source::Finding>,
     source: source::Source,
     /// Set by the builder; it has no key.

@@ -1,68 +1,222 @@
-//! Keys of the producer that writes a processor's outputs. A consumer may share its file with another producer, so their values are
-//! checked only when such a processor starts.
+//! The keys of a producer, and of a processor's outputs.
+//!
+//! A consumer may share its file with any other producer, so their values stay text until a producer or such a processor starts.
 
-use super::ConsumerConfig;
-use super::key::{ConfigKey, Field, KindInfo, Slot};
-use super::kind::{Kind, Optional, Shown, Text};
+use std::time::Duration;
+
+use super::choice::{Codec, Partitioner};
+use super::key::{self, ConfigKey, Field, KindInfo, Slot};
+use super::kind::{Kind, LibrdkafkaFlag, Number, OneOf, Shown, Span, Text, Unchecked};
 use super::section::{returned, section};
+use super::source::trim;
+use super::{ConfigError, ConfigErrors, ConsumerConfig, dialect};
+
+/// The keys that select a partitioner class of the Java client, which cannot run here.
+pub const JAVA_PARTITIONERS: [&str; 2] = ["partitioner.class", "partitioner.ignore.keys"];
+
+const CODEC: OneOf<Codec> = OneOf::in_any_case();
+const PARTITIONER: OneOf<Partitioner> = OneOf::exactly();
+const REQUEST_SIZE: Number<usize> = Number::size(1);
+const TRANSACTION_TIMEOUT: Span = Span::int_ms(1);
 
 section! {
     /// Outputs.
     Producer in producer, None;
 
-    /// The codec of a producer's records and a processor's outputs: `none` (the default), `gzip`, `snappy`, `lz4` or `zstd`.
-    "compression.type" => pub compression_type: Option<String> as Option<&str> = Optional(Text::ANY), None;
+    /// The codec of a producer's records and a processor's outputs; `none` by default, and for `inherit`.
+    "compression.type" => pub compression_type: Option<String> as Option<&str> = Unchecked(CODEC), None;
 
     /// The most bytes of outputs in one Produce request; 4 MiB by default. A processor sends a larger output alone, and a
     /// producer rejects it.
-    "max.request.size" => pub max_request_size: Option<String> as Option<&str> = Optional(Text::ANY), None;
+    "max.request.size" => pub max_request_size: Option<String> as Option<&str> = Unchecked(REQUEST_SIZE), None;
 
-    /// How an output's key selects its partition, as in librdkafka: `murmur2_random` (the default, and Java's), `murmur2`,
-    /// `consistent_random`, `consistent`, `fnv1a_random`, `fnv1a` or `random`.
-    "partitioner" => pub partitioner: Option<String> as Option<&str> = Optional(Text::ANY), None;
+    /// How an output's key selects its partition, as in librdkafka. The default is `murmur2_random`, which is Java's.
+    "partitioner" => pub partitioner: Option<String> as Option<&str> = Unchecked(PARTITIONER), None;
 
     /// After this time the broker aborts the transaction of an exactly-once processor that has crashed; 10 s by default, and
     /// 60 s for a producer.
-    "transaction.timeout.ms" => pub transaction_timeout_ms: Option<String> as Option<&str> = Optional(Text::ANY), None;
+    "transaction.timeout.ms" => pub transaction_timeout_ms: Option<String> as Option<&str> = Unchecked(TRANSACTION_TIMEOUT), None;
 
     /// The prefix of an exactly-once processor's transactional id; `group.id` by default. Each instance appends its own
     /// suffix. A producer uses the id unchanged.
-    "transactional.id" => pub transactional_id: Option<String> as Option<&str> = Optional(Text::ANY), None;
+    "transactional.id" => pub transactional_id: Option<String> as Option<&str> = Unchecked(Text::SENT), None;
 }
 
-/// The settings that a consumer skips, and whose values are kept for a producer.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-#[doc(hidden)]
-pub enum ProducerKey {
-    BatchSize,
-    BufferKibibytes,
-    DeliveryTimeout,
-    Gapless,
-    Idempotence,
-    Linger,
-    MaxBlock,
-    MaxInFlight,
-    MessageMaxBytes,
-    TwoPhaseCommit,
+/// Declares the keys that a consumer skips, whatever their values, and their fields in [`ProducerSettings`].
+macro_rules! deferred {
+    ($($(#[doc = $meaning:literal])+ $key:literal => $field:ident: $typed:ty = $kind:expr;)+) => {
+        pub(super) static DEFERRED_KEYS: &[ConfigKey] = &[$(ConfigKey {
+            name: $key,
+            meaning: concat!($($meaning),+),
+            slot: Slot::Deferred(|| KindInfo::of(&$kind)),
+        },)+];
+
+        /// The values of the keys that only a producer applies. `None` means that the key is not set.
+        #[derive(Debug, Clone, Copy)]
+        #[non_exhaustive]
+        pub struct ProducerSettings {
+            $($(#[doc = $meaning])+ pub $field: Option<$typed>,)+
+        }
+
+        impl ProducerSettings {
+            fn parse(config: &ConsumerConfig, errors: &mut ConfigErrors) -> Self {
+                Self {
+                    $($field: deferred(config, $key, &$kind).unwrap_or_else(|error| {
+                        errors.push(error);
+                        None
+                    }),)+
+                }
+            }
+        }
+    };
 }
 
-impl ProducerKey {
-    /// The setting that has this name in Java or librdkafka.
-    pub fn named(name: &str) -> Option<Self> {
-        Some(match name.strip_prefix("topic.").unwrap_or(name) {
-            "batch.size" => Self::BatchSize,
-            "queue.buffering.max.kbytes" => Self::BufferKibibytes,
-            "delivery.timeout.ms" | "message.timeout.ms" => Self::DeliveryTimeout,
-            "enable.gapless.guarantee" => Self::Gapless,
-            "enable.idempotence" => Self::Idempotence,
-            "linger.ms" | "queue.buffering.max.ms" => Self::Linger,
-            "max.block.ms" => Self::MaxBlock,
-            "max.in.flight.requests.per.connection" | "max.in.flight" => Self::MaxInFlight,
-            "message.max.bytes" => Self::MessageMaxBytes,
-            "transaction.two.phase.commit.enable" => Self::TwoPhaseCommit,
-            _ => return None,
-        })
+deferred! {
+    /// The most bytes in a batch of several records, before compression; 1000000 by default.
+    "batch.size" => batch_size: usize = Number::size(0);
+
+    /// The longest time from a record's admission until its result; 120 s by default. It must exceed `linger.ms`. In
+    /// librdkafka's dialect, the default is 300 s, and 0 means no timeout.
+    "delivery.timeout.ms" => delivery_timeout: Duration = Span::int_ms(0);
+
+    /// A producer rejects `true`. To exclude gaps, await each send or use a transaction.
+    "enable.gapless.guarantee" => gapless: bool = LibrdkafkaFlag;
+
+    /// If unset, a producer is idempotent whenever the cluster permits it. With `true`, sends fail when it does not.
+    "enable.idempotence" => idempotence: bool = LibrdkafkaFlag;
+
+    /// How long a batch waits for more records; 0 by default. The value may have a fraction.
+    "linger.ms" => linger_ms: f64 = Number::double(0.0, i32::MAX as f64);
+
+    /// How long `enqueue` waits for memory, and a transaction for the brokers; 60 s by default.
+    "max.block.ms" => max_block: Duration = Span::long_ms(0);
+
+    /// The most Produce requests in flight to one broker. A producer uses at most 5, the default, and 1 without idempotence.
+    "max.in.flight.requests.per.connection" => max_in_flight: usize = Number::size(1);
+
+    /// Replaces the default of `max.request.size`, also for a processor. In librdkafka's dialect, it is 1000000 by default.
+    "message.max.bytes" => message_max_bytes: usize = REQUEST_SIZE;
+
+    /// A producer's memory in KiB. It takes precedence over `buffer.memory`.
+    "queue.buffering.max.kbytes" => queue_kibibytes: usize = Number::size(2);
+
+    /// A producer rejects `true`, because two-phase commit (KIP-939) is not supported.
+    "transaction.two.phase.commit.enable" => two_phase_commit: bool = LibrdkafkaFlag;
+}
+
+impl ProducerSettings {
+    /// Validates all keys that a producer applies, including those that it shares with a processor.
+    ///
+    /// # Errors
+    /// All errors found.
+    pub fn read(config: &ConsumerConfig) -> Result<Self, ConfigErrors> {
+        let mut errors = ConfigErrors::new();
+        let settings = Self::parse(config, &mut errors);
+        errors.extend(codec(config).err());
+        errors.extend(partitioner(config).err());
+        errors.extend(request_size(config).err());
+        let id = config.transactional_id().filter(|id| !id.is_empty());
+        if id.is_some() {
+            errors.extend(typed("transactional.id", id, &Text::SENT).err());
+            errors.extend(transaction_timeout(config).err());
+        }
+        let mut require = |holds: bool, key, reason: &str| {
+            let reason = reason.to_owned();
+            errors.extend((!holds).then_some(ConfigError::Unusable { key, reason }));
+        };
+        let linger = Duration::from_secs_f64(settings.linger_ms.unwrap_or(0.0) / 1e3);
+        require(
+            settings.deadline(config).is_none_or(|limit| limit > linger),
+            "delivery.timeout.ms",
+            "must exceed linger.ms",
+        );
+        require(
+            id.is_none() || settings.idempotence != Some(false),
+            "enable.idempotence",
+            "must be true if transactional.id is set",
+        );
+        require(
+            settings.gapless != Some(true),
+            "enable.gapless.guarantee",
+            "must be false; to exclude gaps, await each send or use a transaction",
+        );
+        require(
+            settings.two_phase_commit != Some(true),
+            "transaction.two.phase.commit.enable",
+            "must be false; two-phase commit is not supported",
+        );
+        for key in JAVA_PARTITIONERS {
+            let reason = "is not supported; choose the partition with Output::partition";
+            require(!config.skipped.contains(key), key, reason);
+        }
+        errors.into_result(settings)
     }
+
+    /// `delivery.timeout.ms`, or the dialect's default. `None` means no timeout.
+    pub fn deadline(&self, config: &ConsumerConfig) -> Option<Duration> {
+        match (self.delivery_timeout, config.source.dialect.is_librdkafka()) {
+            (None, false) => Some(Duration::from_secs(120)),
+            (None, true) => Some(Duration::from_secs(300)),
+            (Some(Duration::ZERO), true) => None,
+            (timeout, _) => timeout,
+        }
+    }
+}
+
+/// `compression.type`.
+pub fn codec(config: &ConsumerConfig) -> Result<Option<Codec>, ConfigError> {
+    typed("compression.type", config.compression_type(), &CODEC)
+}
+
+/// `partitioner`.
+pub fn partitioner(config: &ConsumerConfig) -> Result<Option<Partitioner>, ConfigError> {
+    typed("partitioner", config.partitioner(), &PARTITIONER)
+}
+
+/// `max.request.size`, or else `message.max.bytes`. A processor skips an invalid value of the latter.
+pub fn request_size(config: &ConsumerConfig) -> Result<Option<usize>, ConfigError> {
+    let size = typed("max.request.size", config.max_request_size(), &REQUEST_SIZE)?;
+    let default = config.source.dialect.is_librdkafka().then_some(1_000_000);
+    let limit = || deferred(config, "message.max.bytes", &REQUEST_SIZE).ok()?;
+    Ok(size.or_else(limit).or(default))
+}
+
+/// `transaction.timeout.ms`.
+pub fn transaction_timeout(config: &ConsumerConfig) -> Result<Option<Duration>, ConfigError> {
+    let text = config.transaction_timeout_ms();
+    typed("transaction.timeout.ms", text, &TRANSACTION_TIMEOUT)
+}
+
+/// Parses the text of an [`Unchecked`] key.
+fn typed<K: Kind>(
+    name: &str,
+    text: Option<&str>,
+    kind: &K,
+) -> Result<Option<K::Value>, ConfigError> {
+    let Some(text) = text else { return Ok(None) };
+    let key = key::find(name)?;
+    let value = kind.parse(text).map(Some);
+    value.map_err(|detail| ConfigError::invalid(key, text, detail))
+}
+
+/// Expands and parses a deferred key. An error shows the value before its expansion, because a provider's value may be a secret.
+fn deferred<K: Kind>(
+    config: &ConsumerConfig,
+    name: &str,
+    kind: &K,
+) -> Result<Option<K::Value>, ConfigError> {
+    let Some((given_as, template)) = config.deferred.get(name) else {
+        return Ok(None);
+    };
+    let (key, template) = (key::find(given_as)?, template.expose());
+    let text = config.expanded(key.name, template)?;
+    let value = kind.parse(&dialect::values::decimal(
+        config.source.dialect,
+        trim(&text),
+    ));
+    value
+        .map(Some)
+        .map_err(|detail| ConfigError::invalid(key, template, detail))
 }
 
 /// The key that `name` sets. Unlike other aliases, the two names of the codec may disagree, and the later one applies.

@@ -84,7 +84,7 @@ const STORE_KEYS: [&[&str]; 3] = [
 ];
 
 /// Java's `String.trim`.
-fn trim(value: &str) -> &str {
+pub(super) fn trim(value: &str) -> &str {
     value.trim_matches(|character| character <= ' ')
 }
 
@@ -92,12 +92,13 @@ impl ConsumerConfig {
     /// Adds an entry to the current source. Placeholders wait for [`Self::resolve`].
     pub(super) fn insert(&mut self, name: &str, value: &str) -> Result<(), ConfigError> {
         let (key, text) = (key::find(producer::field_of(name))?, trim(value));
-        if let Some(setting) = producer::ProducerKey::named(name) {
-            self.producer_values
-                .insert(setting, (key.name, Secret::new(text)));
-        }
         match key.slot {
             _ if key.name == providers::KEY => self.source.providers.set(name, text)?,
+            _ if key.is_deferred() => {
+                self.deferred
+                    .insert(key.canonical().name, (key.name, Secret::new(text)));
+                self.skipped.insert(name.to_owned());
+            }
             _ if name == verification::KEY
                 && let Some(verifies) = verification::parse(text) =>
             {
@@ -279,14 +280,7 @@ impl ConsumerConfig {
     }
 
     fn expand(&mut self, key: &'static ConfigKey, template: &str) -> Result<(), ConfigError> {
-        let value =
-            self.source
-                .providers
-                .expand(template)
-                .map_err(|reason| ConfigError::Unusable {
-                    key: key.name,
-                    reason,
-                })?;
+        let value = self.expanded(key.name, template)?;
         let is_literal = self.source.providers.leaves_placeholder(template);
         self.assign(key, trim(&value))
             .map_err(|error| match error {
@@ -307,22 +301,14 @@ impl ConsumerConfig {
         Ok(())
     }
 
-    /// The name under which a producer's setting was last set, and its expanded value.
-    #[doc(hidden)]
-    pub fn producer_value(
+    /// Replaces the placeholders in a value of `key`.
+    pub(super) fn expanded(
         &self,
-        setting: producer::ProducerKey,
-    ) -> Result<Option<(&'static str, String)>, ConfigError> {
-        let Some(&(key, ref template)) = self.producer_values.get(&setting) else {
-            return Ok(None);
-        };
-        let value = self
-            .source
-            .providers
-            .expand(template.expose())
-            .map_err(|reason| ConfigError::Unusable { key, reason })?;
-        let value = dialect::values::decimal(self.source.dialect, trim(&value));
-        Ok(Some((key, value)))
+        key: &'static str,
+        template: &str,
+    ) -> Result<String, ConfigError> {
+        let value = self.source.providers.expand(template);
+        value.map_err(|reason| ConfigError::Unusable { key, reason })
     }
 
     /// The names and expanded values under one of the registry's prefix keys.
@@ -335,8 +321,7 @@ impl ConsumerConfig {
         entries
             .filter(|((family, _), _)| *family == key)
             .map(|((_, name), template)| {
-                let value = self.source.providers.expand(template.expose());
-                let value = value.map_err(|reason| ConfigError::Unusable { key, reason })?;
+                let value = self.expanded(key, template.expose())?;
                 Ok((name.as_str(), trim(&value).to_owned()))
             })
             .collect()
@@ -406,7 +391,7 @@ impl ConsumerConfig {
             self.given.insert(verification::KEY);
         }
         self.skipped.extend(later.skipped.iter().cloned());
-        self.producer_values.extend(later.producer_values.clone());
+        self.deferred.extend(later.deferred.clone());
         self.source.providers.override_with(&later.source.providers);
         self.source.refresh.override_with(later.source.refresh);
         self.source.resembles_librdkafka |= later.source.resembles_librdkafka;

@@ -8,6 +8,7 @@ mod document;
 mod documentation;
 mod java;
 mod keys;
+mod producer;
 mod providers;
 mod rules;
 mod sasl;

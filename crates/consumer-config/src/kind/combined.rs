@@ -83,3 +83,26 @@ impl<T, K: Kind<Value = Option<T>>> Kind for OrEmpty<K> {
         self.0.write(value)
     }
 }
+
+/// Optional text that is described as `K`, but is parsed only by the code that uses it.
+pub(crate) struct Unchecked<K>(pub(crate) K);
+
+impl<K: Kind> Kind for Unchecked<K> {
+    type Value = Option<String>;
+
+    fn type_name(&self) -> &'static str {
+        self.0.type_name()
+    }
+
+    fn allowed(&self) -> String {
+        self.0.allowed()
+    }
+
+    fn parse(&self, text: &str) -> Result<Self::Value, ParseFailure> {
+        Ok(Some(text.to_owned()))
+    }
+
+    fn write(&self, value: &Self::Value) -> Option<String> {
+        value.clone()
+    }
+}

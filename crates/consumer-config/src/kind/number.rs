@@ -77,6 +77,16 @@ impl Number<i32> {
     }
 }
 
+impl Number<usize> {
+    pub(crate) const fn size(least: usize) -> Self {
+        Self {
+            least,
+            most: i32::MAX as usize,
+            type_name: "int",
+        }
+    }
+}
+
 impl Number<u64> {
     pub(crate) const fn long(least: u64) -> Self {
         Self {

@@ -87,8 +87,7 @@ fn skipped_keys_that_mention_security_or_delivery_affect_neither() {
             "sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms",
             "sasl.oauthbearer.jwks.endpoint.retry.backoff.ms",
             "sasl.oauthbearer.jwks.endpoint.url",
-            "schema.group",
-            "transaction.two.phase.commit.enable"
+            "schema.group"
         ]
     );
 }

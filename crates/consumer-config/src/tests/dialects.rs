@@ -1,6 +1,7 @@
 //! Configurations written for librdkafka or shared with other clients. librdkafka's readings are those of `kcat -F FILE -X dump`.
 
 use super::{errors_of, given, parse, rejection, warnings, with};
+use crate::internal::ProducerSettings;
 use crate::{ConfigError, ConsumerConfig, IsolationLevel};
 
 /// The same settings from a file, JSON, `set` calls and, last, the environment.
@@ -310,8 +311,7 @@ fn librdkafkas_number_formats_apply_to_converted_keys_and_to_the_producers() {
             load("transaction.timeout.ms", number).transaction_timeout_ms(),
             Some("16384")
         );
-        let size =
-            load("batch.size", number).producer_value(crate::producer::ProducerKey::BatchSize);
-        assert_eq!(size.unwrap().unwrap().1, "16384");
+        let settings = ProducerSettings::read(&load("batch.size", number));
+        assert_eq!(settings.unwrap().batch_size, Some(16384));
     }
 }

@@ -223,7 +223,10 @@ fn every_key_is_declared_once_and_behaves_as_its_status_says() {
         assert!(seen.insert(name), "{name}");
         match key.status() {
             KeyStatus::Alias(target) => assert!(
-                matches!(find(target).unwrap().slot, Slot::Field(_)),
+                matches!(
+                    find(target).unwrap().slot,
+                    Slot::Field(_) | Slot::Deferred(_)
+                ),
                 "{name}"
             ),
             KeyStatus::Skipped(_) => assert_ne!(
