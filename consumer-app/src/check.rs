@@ -29,7 +29,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use consumer_config::internal::ConfigExt;
+use consumer_config::internal::{ConfigExt, ProducerSettings};
 use futures_util::future::join;
 use kafka_wire::connect::{Resolve, TcpConnect};
 use tokio::sync::oneshot;
@@ -73,7 +73,8 @@ impl Check {
     }
 
     /// Adds topics that must exist, have leaders and be writable: those of a processor's outputs and dead letters. The check reads
-    /// their ACLs from the metadata, and writes nothing.
+    /// their ACLs from the metadata, and writes nothing. Without [`exactly_once`](Self::exactly_once), it also validates the keys
+    /// of a [`Producer`](crate::Producer).
     #[must_use]
     pub fn output_topics(self, topics: impl IntoIterator<Item = impl Into<String>>) -> Self {
         self.with_topics(topics, Access::Write)
@@ -145,7 +146,17 @@ impl Check {
         let on_warning = |warning: ConfigWarning| {
             warnings.push(Subject::Client.finding(Step::Config, Status::Warning, warning));
         };
-        let plan = self.builder.plan(on_warning, |custom, options| {
+        let has_outputs = self
+            .topics
+            .iter()
+            .any(|(_, access)| *access == Access::Write);
+        // An exactly-once processor skips most of a producer's keys, and the check of its transactions validates the others.
+        let has_producer = has_outputs && !self.has_transactions;
+        let builder = match has_producer {
+            true => self.builder.for_producer(),
+            false => self.builder,
+        };
+        let plan = builder.plan(on_warning, |custom, options| {
             resolves = custom.is_none();
             let resolver = Box::new(TracedResolver(self.resolver));
             let transport =
@@ -172,7 +183,12 @@ impl Check {
             }
         };
         let protocol = format!("security.protocol={}", plan.config.security_protocol());
-        let mut findings = vec![Subject::Client.passed(Step::Config, protocol)];
+        let mut findings = match has_producer.then(|| ProducerSettings::read(&plan.config)) {
+            Some(Err(errors)) => {
+                Report::invalid_config(format!("for a producer, {errors}")).findings
+            }
+            _ => vec![Subject::Client.passed(Step::Config, protocol)],
+        };
         findings.extend(warnings);
         let prober = Prober {
             config: plan.config,

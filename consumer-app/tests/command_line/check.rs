@@ -50,6 +50,26 @@ fn output_topics_must_exist_and_be_writable() {
 }
 
 #[test]
+fn an_output_topic_adds_the_keys_of_a_producer() {
+    let broker = Broker::with_topic("t", 1);
+    let check = |line: &str| check(&broker.address, &Vec::from_iter(line.split(' ')));
+    let invalid = "-X message.timeout.ms=5s -X compression.type=brotli";
+    assert_eq!(check(&format!("-t t {invalid}")).code, Some(0));
+    let ended = check(&format!("--output-topic t {invalid}"));
+    assert_eq!(ended.code, Some(2));
+    for part in [
+        "message.timeout.ms=\"5s\"",
+        "compression.type=\"brotli\"",
+        "WRITE allowed",
+    ] {
+        assert!(ended.text().contains(part), "{}", ended.text());
+    }
+    let ended = check("--output-topic t -X linger.ms=5 -X enable.idempotence=true");
+    assert_eq!(ended.code, Some(0));
+    assert!(!ended.text().contains("skipped"), "{}", ended.text());
+}
+
+#[test]
 fn a_closed_port_fails_with_the_setting_to_correct() {
     // Bound but not listening, so connections are refused and no other test can take the port.
     let socket = TcpSocket::new_v4().unwrap();
