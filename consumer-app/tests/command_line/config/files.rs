@@ -16,7 +16,7 @@ use crate::broker::Broker;
 const READABLE: &[(&str, &[&str])] = &[
     ("aiven-java.properties", &[]),
     ("aiven-kcat.conf", &[]),
-    ("confluent-java.properties", &[": acks"]),
+    ("confluent-java.properties", &[]),
     ("confluent-librdkafka.properties", &[]),
     ("confluent-python.ini", &[NO_GROUP]),
     ("domain-user-kcat.conf", &[]),
@@ -39,7 +39,7 @@ const READABLE: &[(&str, &[&str])] = &[
     ("redpanda-kcat.conf", &[]),
     (
         "shared-avro.properties",
-        &[BYTES, ": acks, key.serializer, linger.ms, retries"],
+        &[BYTES, ": key.serializer, linger.ms, retries"],
     ),
     ("spring-client.properties", &[BYTES, "spring.json.*"]),
     ("strimzi-keycloak.properties", &[]),

@@ -1,6 +1,6 @@
 //! Keys that only librdkafka and its bindings have, other than those for TLS and SASL.
 
-use super::{NONE, PRODUCER, alias, rejected, skipped};
+use super::{NONE, PRODUCER, acks, alias, rejected, skipped};
 use crate::key::{ConfigKey, Slot};
 
 const CALLBACK: &str = "set through librdkafka's C API; remove it";
@@ -208,6 +208,6 @@ pub(crate) static KEYS: &[ConfigKey] = &[
     skipped("queue.buffering.backpressure.threshold", PRODUCER),
     skipped("queue.buffering.max.messages", PRODUCER),
     skipped("queuing.strategy", PRODUCER),
-    skipped("request.required.acks", PRODUCER),
+    acks("request.required.acks"),
     skipped("sticky.partitioning.linger.ms", PRODUCER),
 ];

@@ -107,7 +107,7 @@ fn a_later_source_overrides_an_alias() {
 
 #[test]
 fn skipped_keys_share_one_warning_without_values() {
-    let text = "acks=all\nbearer.auth.custom.provider.config=me:hunter2\nqueued.min.messages=1\n\
+    let text = "acks=1\nbearer.auth.custom.provider.config=me:hunter2\nqueued.min.messages=1\n\
         key.deserializer=org.apache.kafka.common.serialization.StringDeserializer\n\
         value.deserializer=io.confluent.kafka.serializers.KafkaAvroDeserializer";
     for config in from_every_source(text) {
