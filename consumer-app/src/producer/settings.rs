@@ -51,6 +51,10 @@ pub(super) fn read(config: &ConsumerConfig) -> Result<(Settings, ProducerConfig)
     };
     producer.max_in_flight_bytes = memory / 4;
     intake.memory = memory - producer.max_in_flight_bytes;
+    intake.max_records = keys
+        .queue_records
+        .filter(|count| *count > 0)
+        .unwrap_or(usize::MAX);
     intake.needs_idempotence = keys.idempotence == Some(true);
     intake.linger = Duration::from_secs_f64(keys.linger_ms.unwrap_or(0.0) / 1e3);
     intake.max_block = keys

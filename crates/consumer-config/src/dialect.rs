@@ -109,6 +109,7 @@ const PRODUCER_KEYS: &[&str] = &[
     "message.max.bytes",
     "partitioner",
     "queue.buffering.max.kbytes",
+    "queue.buffering.max.messages",
 ];
 
 /// Whether the key marks a configuration as written for librdkafka.

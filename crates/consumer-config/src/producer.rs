@@ -100,6 +100,9 @@ deferred! {
     /// A producer's memory in KiB. It takes precedence over `buffer.memory`.
     "queue.buffering.max.kbytes" => queue_kibibytes: usize = Number::size(2);
 
+    /// The most records that a producer holds; 0, the default, means no limit.
+    "queue.buffering.max.messages" => queue_records: usize = Number::size(0);
+
     /// A producer rejects `true`, because two-phase commit (KIP-939) is not supported.
     "transaction.two.phase.commit.enable" => two_phase_commit: bool = LibrdkafkaFlag;
 }

@@ -86,6 +86,7 @@ impl ProducerConfig {
             max_in_flight_bytes: 16 << 20,
             intake: IntakeConfig {
                 memory: 48 << 20,
+                max_records: usize::MAX,
                 max_block: Duration::from_secs(60),
                 deadline: Some(Duration::from_secs(120)),
                 linger: Duration::ZERO,
@@ -103,6 +104,8 @@ impl ProducerConfig {
 pub struct IntakeConfig {
     /// The part of `buffer.memory` that holds records.
     pub memory: usize,
+    /// `queue.buffering.max.messages`: the most records that are admitted and have no result yet.
+    pub max_records: usize,
     /// `max.block.ms`.
     pub max_block: Duration,
     /// `delivery.timeout.ms`.

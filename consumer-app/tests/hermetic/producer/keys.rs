@@ -11,6 +11,7 @@ fn an_invalid_value_is_rejected_with_its_key() {
             ("linger.ms", "NaN"),
             ("linger.ms", "120000"),
             ("queue.buffering.max.ms", "-1"),
+            ("queue.buffering.max.messages", "-1"),
             ("delivery.timeout.ms", "0"),
             ("batch.size", "1k"),
             ("max.in.flight", "0"),

@@ -206,7 +206,6 @@ pub(crate) static KEYS: &[ConfigKey] = &[
     skipped("message.send.max.retries", PRODUCER),
     skipped("produce.offset.report", PRODUCER),
     skipped("queue.buffering.backpressure.threshold", PRODUCER),
-    skipped("queue.buffering.max.messages", PRODUCER),
     skipped("queuing.strategy", PRODUCER),
     acks("request.required.acks"),
     skipped("sticky.partitioning.linger.ms", PRODUCER),
