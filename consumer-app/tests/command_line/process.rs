@@ -1,7 +1,7 @@
 //! Runs the program as a child process, and captures its output and exit code.
 
 use std::io::Read;
-use std::process::{Child, ChildStdout, Command, Stdio};
+use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use std::sync::{Arc, Condvar, Mutex};
 use std::thread;
 use std::time::Duration;
@@ -83,11 +83,27 @@ impl Program {
         arguments: &[&str],
         environment: &[(&str, &str)],
     ) -> (Self, ChildStdout) {
+        Self::spawn(arguments, environment, Stdio::null())
+    }
+
+    /// Starts the program with a pipe as its stdin.
+    pub(crate) fn start_piped(arguments: &[&str]) -> (Self, ChildStdin) {
+        let (mut program, stdout) = Self::spawn(arguments, &[], Stdio::piped());
+        program.stdout = Stream::read(stdout);
+        let stdin = program.child.stdin.take().expect("piped");
+        (program, stdin)
+    }
+
+    fn spawn(
+        arguments: &[&str],
+        environment: &[(&str, &str)],
+        stdin: Stdio,
+    ) -> (Self, ChildStdout) {
         let mut child = Command::new(env!("CARGO_BIN_EXE_consumer-app"))
             .args(arguments)
             .env_remove("RUST_LOG")
             .envs(environment.iter().copied())
-            .stdin(Stdio::null())
+            .stdin(stdin)
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .spawn()

@@ -3,7 +3,10 @@
 use std::io::{Seek, Write};
 use std::process::{Command, Output};
 
+use test_broker::{ApiKey, Fault, ResponseError};
+
 use crate::broker::Broker;
+use crate::process::{Program, words};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_consumer-app");
 
@@ -101,4 +104,30 @@ fn a_failure_prints_both_counts_and_costs_no_other_record() {
             "{ended:?}"
         );
     }
+}
+
+#[test]
+fn a_rejected_record_is_reported_with_its_line_while_the_pipe_is_open() {
+    let broker = Broker::with_topic("t", 1);
+    broker.inject(
+        Fault::error(ResponseError::InvalidRecord)
+            .on(ApiKey::Produce)
+            .times(1),
+    );
+    let (program, mut stdin) = Program::start_piped(&words(&broker, "produce -t t"));
+    stdin.write_all(b"\nrejected\n").unwrap();
+    program.wait_for_stderr("stdin:2: a record for t was not written");
+    stdin.write_all(b"written\n").unwrap();
+    drop(stdin);
+    let ended = program.ended();
+    assert_eq!(
+        (ended.code, broker.records("t").unwrap().len()),
+        (Some(1), 1)
+    );
+    assert!(
+        ended
+            .stderr
+            .contains("not written: 1; with an unknown outcome: 0"),
+        "{ended:?}"
+    );
 }

@@ -1,18 +1,22 @@
 //! `produce`: writes delimited input or whole files to a topic, as `kcat -P` does.
 
+mod results;
+
 use std::ffi::OsString;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
 use std::ops::ControlFlow;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow, ensure};
 use bytes::Bytes;
 use clap::Args;
-use consumer_app::producer::{FlushError, Output, Producer, SendErrorKind};
+use consumer_app::producer::{Output, Producer, SendErrorKind};
 use tokio::sync::mpsc;
 
+use self::results::{Origin, Results};
 use crate::connect::{CommandSettings, Connection, start_error};
 use crate::interrupt::Interrupt;
 use crate::output::Dialect;
@@ -93,7 +97,46 @@ struct Source {
     files: Vec<PathBuf>,
 }
 
-type Sink = mpsc::Sender<anyhow::Result<Output>>;
+/// A record, and its place in the input.
+struct Line {
+    output: Output,
+    origin: Origin,
+}
+
+type Sink = mpsc::Sender<anyhow::Result<Line>>;
+
+/// The records that remain to be written.
+struct Input {
+    lines: mpsc::Receiver<anyhow::Result<Line>>,
+    remaining: u64,
+}
+
+impl Input {
+    /// A read of stdin cannot be cancelled, so its thread is never joined.
+    fn start(source: Source, arguments: &Arguments) -> io::Result<Self> {
+        let (sink, lines) = mpsc::channel(16);
+        let read = move || {
+            source
+                .read(&sink)
+                .map_err(|error| sink.blocking_send(Err(error)).is_ok())
+        };
+        std::thread::Builder::new()
+            .name("input".to_owned())
+            .spawn(read)?;
+        Ok(Self {
+            lines,
+            remaining: arguments.count.unwrap_or(u64::MAX),
+        })
+    }
+
+    async fn next(&mut self) -> anyhow::Result<Option<Line>> {
+        if self.remaining == 0 {
+            return Ok(None);
+        }
+        self.remaining -= 1;
+        self.lines.recv().await.transpose()
+    }
+}
 
 fn delimiter(option: &str, text: &OsString) -> Result<Vec<u8>, WrongUsage> {
     let bytes = unescape(text.as_encoded_bytes(), Dialect::Native)
@@ -139,13 +182,19 @@ impl Source {
     fn read(&self, sink: &Sink) -> anyhow::Result<()> {
         if self.files.is_empty() {
             return self
-                .split(io::stdin().lock(), Some(&self.delimiter), sink)
+                .split(
+                    Path::new("stdin"),
+                    io::stdin().lock(),
+                    Some(&self.delimiter),
+                    sink,
+                )
                 .map(drop)
                 .context("cannot read stdin");
         }
         for path in &self.files {
             let read = || {
                 self.split(
+                    path,
                     BufReader::new(File::open(path)?),
                     self.splits_files.then_some(&self.delimiter),
                     sink,
@@ -164,11 +213,12 @@ impl Source {
     /// Breaks when the sink needs no more records.
     fn split(
         &self,
+        name: &Path,
         mut input: impl BufRead,
         delimiter: Option<&[u8]>,
         sink: &Sink,
     ) -> anyhow::Result<ControlFlow<()>> {
-        let mut record = Vec::new();
+        let (file, mut record, mut number) = (Arc::from(name), Vec::new(), 0);
         loop {
             let mut limited = input
                 .by_ref()
@@ -188,14 +238,18 @@ impl Source {
                 None => continue,
             }
             let bytes = Bytes::from(std::mem::take(&mut record));
-            if !bytes.is_empty()
-                && sink
-                    .blocking_send(Ok(
-                        self.output(bytes, delimiter.and(self.key_delimiter.as_deref()))
-                    ))
-                    .is_err()
-            {
-                return Ok(ControlFlow::Break(()));
+            number += 1;
+            if !bytes.is_empty() {
+                let line = Line {
+                    output: self.output(bytes, delimiter.and(self.key_delimiter.as_deref())),
+                    origin: Origin {
+                        file: Arc::clone(&file),
+                        line: delimiter.and(Some(number)),
+                    },
+                };
+                if sink.blocking_send(Ok(line)).is_err() {
+                    return Ok(ControlFlow::Break(()));
+                }
             }
             if is_at_end {
                 return Ok(ControlFlow::Continue(()));
@@ -248,75 +302,33 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<()> {
         .await
         .map_err(start_error)?;
     let mut interrupt = Interrupt::listen()?;
-    // A read of stdin cannot be cancelled, so its thread is never joined.
-    let (sink, outputs) = mpsc::channel(16);
-    std::thread::Builder::new()
-        .name("input".to_owned())
-        .spawn(move || {
-            source
-                .read(&sink)
-                .map_err(|error| sink.blocking_send(Err(error)).is_ok())
-        })?;
-    let mut failures = Failures::default();
+    let input = Input::start(source, &arguments)?;
+    let mut results = Results::default();
     let read = tokio::select! {
-        read = write(&producer, outputs, arguments.count.unwrap_or(u64::MAX), &mut failures) => read,
+        read = write(&producer, input, &mut results) => read,
         () = interrupt.wait() => Err(anyhow!("interrupted by a signal")),
     };
-    failures.add(producer.close(CLOSE_TIMEOUT).await);
-    let Failures {
-        not_written,
-        unknown,
-        first,
-    } = failures;
-    match read.err().or(first) {
-        Some(error) => Err(error.context(format!(
-            "records not written: {not_written}; with an unknown outcome: {unknown}"
-        ))),
-        None => Ok(()),
-    }
-}
-
-#[derive(Default)]
-struct Failures {
-    not_written: u64,
-    unknown: u64,
-    first: Option<anyhow::Error>,
-}
-
-impl Failures {
-    fn add(&mut self, flushed: Result<(), FlushError>) {
-        if let Err(error) = flushed {
-            self.not_written += error.not_written;
-            self.unknown += error.unknown;
-            self.first.get_or_insert(error.first.into());
-        }
-    }
+    // The receipts have the failures that `close` counts.
+    drop(results.during(producer.close(CLOSE_TIMEOUT)).await);
+    results.finish(read).await
 }
 
 /// A record that fails costs no other. An unreadable input ends the writing, and is the error.
-async fn write(
-    producer: &Producer,
-    mut outputs: mpsc::Receiver<anyhow::Result<Output>>,
-    count: u64,
-    failures: &mut Failures,
-) -> anyhow::Result<()> {
+async fn write(producer: &Producer, mut input: Input, results: &mut Results) -> anyhow::Result<()> {
     let read = async {
-        for _ in 0..count {
-            let Some(output) = outputs.recv().await else {
-                break;
-            };
-            if let Err(error) = producer.enqueue(output?).await {
-                // The topic and the mode come from the command line, so every record would fail.
-                if error.kind() == SendErrorKind::Invalid {
+        while let Some(Line { output, origin }) = results.during(input.next()).await? {
+            match results.during(producer.enqueue(output)).await {
+                Ok(receipt) => results.push(origin, receipt).await,
+                // The topic comes from the command line, so every record would fail.
+                Err(error) if error.kind() == SendErrorKind::Invalid => {
                     return Err(WrongUsage::new(error).into());
                 }
-                failures.not_written += 1;
-                failures.first.get_or_insert(error.into());
+                Err(error) => results.fail(&origin, error),
             }
         }
         Ok(())
     }
     .await;
-    failures.add(producer.flush().await);
+    drop(results.during(producer.flush()).await);
     read
 }
