@@ -131,3 +131,16 @@ fn a_rejected_record_is_reported_with_its_line_while_the_pipe_is_open() {
         "{ended:?}"
     );
 }
+
+#[test]
+fn a_full_buffer_delays_the_input_and_skips_no_line() {
+    let lines = Vec::from_iter((0..100).map(|number| format!("{number:01000}")));
+    let options = "-p 0 -X queue.buffering.max.kbytes=16 -X max.block.ms=0 -X linger.ms=10";
+    let (ended, records) = produce(PROGRAM, options, lines.join("\n").as_bytes());
+    assert_eq!(ended.status.code(), Some(0), "{ended:?}");
+    assert!(
+        records
+            .split("; ")
+            .eq(lines.iter().map(|line| format!("0 - '{line}'")))
+    );
+}

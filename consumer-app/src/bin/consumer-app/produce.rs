@@ -13,7 +13,7 @@ use std::time::Duration;
 use anyhow::{Context, anyhow, ensure};
 use bytes::Bytes;
 use clap::Args;
-use consumer_app::producer::{Output, Producer, SendErrorKind};
+use consumer_app::producer::{Output, Producer, Receipt, SendError, SendErrorKind};
 use tokio::sync::mpsc;
 
 use self::results::{Origin, Results};
@@ -27,6 +27,8 @@ use crate::usage::WrongUsage;
 const MAX_RECORD_BYTES: usize = 100_000_000;
 /// How long the remaining records get after a signal.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
+/// With `max.block.ms=0`, a full buffer rejects a record without any wait.
+const FULL_BACKOFF: Duration = Duration::from_millis(5);
 
 #[derive(Debug, Args)]
 pub(super) struct Arguments {
@@ -317,7 +319,7 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<()> {
 async fn write(producer: &Producer, mut input: Input, results: &mut Results) -> anyhow::Result<()> {
     let read = async {
         while let Some(Line { output, origin }) = results.during(input.next()).await? {
-            match results.during(producer.enqueue(output)).await {
+            match results.during(enqueue(producer, output)).await {
                 Ok(receipt) => results.push(origin, receipt).await,
                 // The topic comes from the command line, so every record would fail.
                 Err(error) if error.kind() == SendErrorKind::Invalid => {
@@ -331,4 +333,17 @@ async fn write(producer: &Producer, mut input: Input, results: &mut Results) -> 
     .await;
     drop(results.during(producer.flush()).await);
     read
+}
+
+/// Waits for room beyond `max.block.ms`. Room appears at the latest when the buffered records time out.
+async fn enqueue(producer: &Producer, mut output: Output) -> Result<Receipt, SendError> {
+    loop {
+        match producer.enqueue(output).await {
+            Err(error) if error.kind() == SendErrorKind::Full => {
+                output = error.clone().into_output().ok_or(error)?;
+                tokio::time::sleep(FULL_BACKOFF).await;
+            }
+            admitted => return admitted,
+        }
+    }
 }
