@@ -23,7 +23,17 @@ const CASES: &[(&str, &[u8], &str)] = &[
     ("-p 0 -H a=1=2 -H n", b"v", "0 - 'v' 'a' '1=2' 'n' -"),
     ("-p 0 FILE FILE", b"a\nb\n", r"0 - 'a\nb\n'; 0 - 'a\nb\n'"),
     ("-p 0 -l FILE", b"a\nb\n", "0 - 'a'; 0 - 'b'"),
+    ("-p 0 -q -e -v -u -E", b"a\n", "0 - 'a'"),
 ];
+
+/// The options, and what they print for `TEE_INPUT`.
+const TEE_CASES: &[(&str, &str)] = &[
+    ("-T -K :", "k:ablast"),
+    ("-T -c 1", "k:a"),
+    ("-T -l FILE", "k:ablast"),
+    ("-T FILE", ""),
+];
+const TEE_INPUT: &[u8] = b"k:a\n\nb\nlast";
 
 /// Returns how the program has ended, and the topic's records.
 fn produce(program: &str, options: &str, input: &[u8]) -> (Output, String) {
@@ -73,6 +83,14 @@ pub(crate) fn check_cases(program: &str) {
             (ended.status.code(), &*records),
             (Some(0), *expected),
             "{options}: {ended:?}"
+        );
+    }
+    for (options, expected) in TEE_CASES {
+        let (ended, _) = produce(program, options, TEE_INPUT);
+        assert_eq!(
+            String::from_utf8_lossy(&ended.stdout),
+            *expected,
+            "{options}"
         );
     }
 }
@@ -143,4 +161,28 @@ fn a_full_buffer_delays_the_input_and_skips_no_line() {
             .split("; ")
             .eq(lines.iter().map(|line| format!("0 - '{line}'")))
     );
+}
+
+#[test]
+fn tee_keeps_the_delimiters_unless_kcat_is_imitated() {
+    let broker = Broker::with_topic("t", 1);
+    let (program, mut stdin) = Program::start_piped(&words(&broker, "produce -t t -T"));
+    stdin.write_all(b"a\nb\n").unwrap();
+    assert_eq!(program.wait_for_lines(2), ["a", "b"]);
+}
+
+#[test]
+fn the_verbosity_selects_the_results_that_are_printed() {
+    for (options, lines, part) in [
+        ("-p 0 -v", 0, ""),
+        ("-p 0 -vv", 2, "stdin:2: written to partition 0 at offset 1"),
+        ("-X max.request.size=1", 3, "stdin:2: a record for t"),
+        ("-X max.request.size=1 -q", 1, "records not written: 2"),
+    ] {
+        let stderr = String::from_utf8(produce(PROGRAM, options, b"a\nb").0.stderr).unwrap();
+        assert!(
+            stderr.lines().count() == lines && stderr.contains(part),
+            "{options}: {stderr}"
+        );
+    }
 }

@@ -79,7 +79,11 @@ fn main() -> ExitCode {
     attached::keep_equals_signs(&Arguments::command(), &mut words);
     // On a usage error, clap exits here with the same code as `EXIT_WRONG_USAGE`.
     let arguments = Arguments::parse_from(words);
-    let is_quiet = matches!(&arguments.command, Command::Consume(consume) if consume.quiet);
+    let is_quiet = match &arguments.command {
+        Command::Consume(consume) => consume.quiet,
+        Command::Produce(produce) => produce.quiet,
+        _ => false,
+    };
     log::start(arguments.log_format, is_quiet);
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()

@@ -4,7 +4,7 @@ mod results;
 
 use std::ffi::OsString;
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, Read};
+use std::io::{self, BufRead, BufReader, Read, Write};
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -34,7 +34,7 @@ const FULL_BACKOFF: Duration = Duration::from_millis(5);
 pub(super) struct Arguments {
     #[command(flatten)]
     connection: Connection,
-    /// Use kcat's default partitioner, which hashes keys with CRC-32, instead of Java's.
+    /// Use kcat's default partitioner, which hashes keys with CRC-32, instead of Java's, and kcat's format for -T.
     #[arg(short = 'P')]
     kcat: bool,
     /// The topic. The broker may create it, unless allow.auto.create.topics is false.
@@ -73,6 +73,18 @@ pub(super) struct Arguments {
     /// Stop after this many records.
     #[arg(short, long, value_parser = clap::value_parser!(u64).range(1..))]
     count: Option<u64>,
+    /// Copy each line of the input to stdout. With -P, the delimiters are left out, as by kcat.
+    #[arg(short = 'T', long)]
+    tee: bool,
+    /// Print no notes or warnings, and only a summary of the failed records.
+    #[arg(short, long)]
+    pub(super) quiet: bool,
+    /// If given twice, print the partition and offset of each record, except in a transaction.
+    #[arg(short, long, action = clap::ArgAction::Count)]
+    verbose: u8,
+    /// Accepted for kcat, as are -u and -E: the command always exits at the end of the input, flushes stdout, and outlasts an outage.
+    #[arg(short = 'e', short_aliases = ['u', 'E'], action = clap::ArgAction::Count)]
+    _implied: u8,
     /// Write each file as one record, instead of reading stdin.
     files: Vec<PathBuf>,
 }
@@ -101,6 +113,7 @@ struct Source {
 
 /// A record, and its place in the input.
 struct Line {
+    text: Bytes,
     output: Output,
     origin: Origin,
 }
@@ -111,11 +124,17 @@ type Sink = mpsc::Sender<anyhow::Result<Line>>;
 struct Input {
     lines: mpsc::Receiver<anyhow::Result<Line>>,
     remaining: u64,
+    /// With `-T`, the text that follows each line on stdout.
+    tee: Option<Vec<u8>>,
 }
 
 impl Input {
     /// A read of stdin cannot be cancelled, so its thread is never joined.
     fn start(source: Source, arguments: &Arguments) -> io::Result<Self> {
+        let tee = arguments.tee.then(|| match arguments.kcat {
+            true => Vec::new(),
+            false => source.delimiter.clone(),
+        });
         let (sink, lines) = mpsc::channel(16);
         let read = move || {
             source
@@ -128,6 +147,7 @@ impl Input {
         Ok(Self {
             lines,
             remaining: arguments.count.unwrap_or(u64::MAX),
+            tee,
         })
     }
 
@@ -136,7 +156,22 @@ impl Input {
             return Ok(None);
         }
         self.remaining -= 1;
-        self.lines.recv().await.transpose()
+        let line = self.lines.recv().await.transpose()?;
+        // kcat copies no file that is a single record.
+        if let (Some(line), Some(end)) = (&line, &self.tee)
+            && line.origin.line.is_some()
+        {
+            let mut stdout = io::stdout().lock();
+            match stdout
+                .write_all(&[&line.text[..], end].concat())
+                .and_then(|()| stdout.flush())
+            {
+                // The records matter more than their copy, so `| head` does not end the input.
+                Err(error) if error.kind() == io::ErrorKind::BrokenPipe => self.tee = None,
+                copied => copied.context("cannot write to stdout, so the input ends there")?,
+            }
+        }
+        Ok(line)
     }
 }
 
@@ -243,6 +278,7 @@ impl Source {
             number += 1;
             if !bytes.is_empty() {
                 let line = Line {
+                    text: bytes.clone(),
                     output: self.output(bytes, delimiter.and(self.key_delimiter.as_deref())),
                     origin: Origin {
                         file: Arc::clone(&file),
@@ -305,7 +341,7 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<()> {
         .map_err(start_error)?;
     let mut interrupt = Interrupt::listen()?;
     let input = Input::start(source, &arguments)?;
-    let mut results = Results::default();
+    let mut results = Results::new(arguments.verbose > 1);
     let read = tokio::select! {
         read = write(&producer, input, &mut results) => read,
         () = interrupt.wait() => Err(anyhow!("interrupted by a signal")),
@@ -318,7 +354,7 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<()> {
 /// A record that fails costs no other. An unreadable input ends the writing, and is the error.
 async fn write(producer: &Producer, mut input: Input, results: &mut Results) -> anyhow::Result<()> {
     let read = async {
-        while let Some(Line { output, origin }) = results.during(input.next()).await? {
+        while let Some(Line { output, origin, .. }) = results.during(input.next()).await? {
             match results.during(enqueue(producer, output)).await {
                 Ok(receipt) => results.push(origin, receipt).await,
                 // The topic comes from the command line, so every record would fail.

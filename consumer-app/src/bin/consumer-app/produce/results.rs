@@ -32,12 +32,20 @@ impl fmt::Display for Origin {
 #[derive(Default)]
 pub(super) struct Results {
     pending: FuturesUnordered<Join<Ready<Origin>, Receipt>>,
+    prints_offsets: bool,
     not_written: u64,
     unknown: u64,
     first: Option<SendError>,
 }
 
 impl Results {
+    pub(super) fn new(prints_offsets: bool) -> Self {
+        Self {
+            prints_offsets,
+            ..Self::default()
+        }
+    }
+
     /// Adds an admitted record, and waits while too many have no result.
     pub(super) async fn push(&mut self, origin: Origin, receipt: Receipt) {
         self.pending.push(join(ready(origin), receipt));
@@ -61,6 +69,13 @@ impl Results {
     /// Returns `None` if no record is pending.
     async fn report_next(&mut self) -> Option<()> {
         match self.pending.next().await? {
+            (origin, Ok(written)) if self.prints_offsets => {
+                let offset = written.offset.map(|offset| format!(" at offset {offset}"));
+                let (partition, offset) = (written.partition, offset.unwrap_or_default());
+                log::note(format_args!(
+                    "{origin}: written to partition {partition}{offset}"
+                ));
+            }
             (_, Ok(_)) => {}
             (origin, Err(error)) => self.fail(&origin, error),
         }
