@@ -182,7 +182,9 @@ impl ConsumerBuilder {
         self
     }
 
-    pub(crate) const fn settings(&self) -> &ConsumerConfig {
+    /// The keys that are set so far.
+    #[doc(hidden)]
+    pub const fn settings(&self) -> &ConsumerConfig {
         &self.config
     }
 

@@ -2,11 +2,13 @@
 
 use std::io::{Seek, Write};
 use std::process::{Command, Output};
+use std::time::Duration;
 
-use test_broker::{ApiKey, Fault, ResponseError};
+use nix::sys::signal::Signal;
+use test_broker::{ApiKey, Fault, ResponseError, TestBroker};
 
 use crate::broker::Broker;
-use crate::process::{Program, words};
+use crate::process::{Program, output, words};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_consumer-app");
 
@@ -24,6 +26,7 @@ const CASES: &[(&str, &[u8], &str)] = &[
     ("-p 0 FILE FILE", b"a\nb\n", r"0 - 'a\nb\n'; 0 - 'a\nb\n'"),
     ("-p 0 -l FILE", b"a\nb\n", "0 - 'a'; 0 - 'b'"),
     ("-p 0 -q -e -v -u -E", b"a\n", "0 - 'a'"),
+    ("-p 0 -X transactional.id=x", b"a\nb\n", "0 - 'a'; 0 - 'b'"),
 ];
 
 /// The options, and what they print for `TEE_INPUT`.
@@ -37,8 +40,10 @@ const TEE_INPUT: &[u8] = b"k:a\n\nb\nlast";
 
 /// Returns how the program has ended, and the topic's records.
 fn produce(program: &str, options: &str, input: &[u8]) -> (Output, String) {
+    // A transaction's records are visible as soon as the program has ended.
+    let builder = TestBroker::builder().transaction_marker_delay(Duration::ZERO);
     let (broker, mut file) = (
-        Broker::with_topic("t", 6),
+        Broker::start(builder.topic("t", 6)),
         tempfile::NamedTempFile::new().unwrap(),
     );
     file.write_all(input).and_then(|()| file.rewind()).unwrap();
@@ -112,7 +117,6 @@ fn a_failure_prints_both_counts_and_costs_no_other_record() {
         ),
         ("-p 6", 1, "", "not written: 3"),
         ("no-such-file", 1, "", "cannot read"),
-        ("-X transactional.id=x", 2, "", "transaction"),
         ("-X linger.ms=soon", 2, "", "linger.ms"),
     ] {
         let (ended, records) = produce(PROGRAM, options, &input);
@@ -185,4 +189,35 @@ fn the_verbosity_selects_the_results_that_are_printed() {
             "{options}: {stderr}"
         );
     }
+}
+
+#[test]
+fn a_transaction_commits_only_at_the_end_of_an_input_without_failures() {
+    let broker = Broker::with_topic("t", 1);
+    let start = |text: &str| {
+        let line = "produce -t t -X transactional.id=x -X max.request.size=1000";
+        let (program, mut stdin) = Program::start_piped(&words(&broker, line));
+        stdin.write_all(text.as_bytes()).unwrap();
+        (program, stdin)
+    };
+    let (program, _stdin) = start("interrupted\n");
+    broker.wait_for_request(|request| request.api_key == ApiKey::Produce);
+    program.signal(Signal::SIGTERM);
+    assert_eq!(program.ended().code, Some(1));
+
+    let (program, _stdin) = start(&format!("aborted\n{:02000}\n", 0));
+    let ended = program.ended();
+    assert_eq!(ended.code, Some(1));
+    assert!(
+        ended.stderr.contains("no record was committed: stdin:2"),
+        "{ended:?}"
+    );
+
+    let (program, stdin) = start("committed\n");
+    drop(stdin);
+    program.ended().quiet();
+    assert_eq!(
+        output(&broker, "-C -t t -e -X isolation.level=read_committed"),
+        "committed\n"
+    );
 }

@@ -333,14 +333,18 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<()> {
             .as_deref()
             .map(|codec| ("compression.type", codec)),
     );
-    let producer = arguments
-        .connection
-        .builder(&settings)?
-        .build_producer()
-        .await
-        .map_err(start_error)?;
+    let builder = arguments.connection.builder(&settings)?;
+    let id = builder.settings().transactional_id();
+    let is_transactional = id.is_some_and(|id| !id.is_empty());
+    let producer = builder.build_producer().await.map_err(start_error)?;
     let mut interrupt = Interrupt::listen()?;
     let input = Input::start(source, &arguments)?;
+    if is_transactional {
+        let committed = transact(&producer, input, interrupt).await;
+        // The close waits for the abort of a transaction that has failed.
+        drop(producer.close(CLOSE_TIMEOUT).await);
+        return committed;
+    }
     let mut results = Results::new(arguments.verbose > 1);
     let read = tokio::select! {
         read = write(&producer, input, &mut results) => read,
@@ -349,6 +353,33 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<()> {
     // The receipts have the failures that `close` counts.
     drop(results.during(producer.close(CLOSE_TIMEOUT)).await);
     results.finish(read).await
+}
+
+/// Commits at the end of the input. A signal aborts the transaction, unless its commit has begun.
+async fn transact(
+    producer: &Producer,
+    mut input: Input,
+    mut interrupt: Interrupt,
+) -> anyhow::Result<()> {
+    let fill = async {
+        let transaction = producer.begin().await?;
+        while let Some(Line { output, origin, .. }) = input.next().await? {
+            match transaction.enqueue(output).await {
+                Err(error) if error.kind() == SendErrorKind::Invalid => {
+                    return Err(WrongUsage::new(error).into());
+                }
+                // An earlier record has failed, and the commit returns the cause.
+                Err(error) if error.kind() == SendErrorKind::Rejected => break,
+                admitted => admitted.with_context(|| origin.to_string())?,
+            };
+        }
+        Ok(transaction)
+    };
+    let filled = tokio::select! {
+        filled = fill => filled,
+        () = interrupt.wait() => Err(anyhow!("interrupted by a signal")),
+    };
+    Ok(filled.context("no record was committed")?.commit().await?)
 }
 
 /// A record that fails costs no other. An unreadable input ends the writing, and is the error.
