@@ -14,7 +14,7 @@ Every key of librdkafka 2.16, of the Java 4.4 consumer, producer and admin clien
 clients is recognized. [Configuration files](guide/configuration-files.md) describes the sources and the two dialects.
 Group keys have no effect without `group.id`; TLS and SASL keys have none unless `security.protocol` enables them.
 A consumer accepts any value for the keys under Outputs and Producer; a producer validates them when it starts. A
-processor applies those under Outputs, and skips those under Producer.
+processor applies only those under Outputs, and `message.max.bytes`.
 Where the default column says none, the key is unset, and the last column gives any value that applies instead.
 
 This page is generated from the code: `UPDATE_DOCS=1 cargo test -p consumer-config documentation`.
