@@ -5,6 +5,7 @@ mod coordinator;
 mod offset_commit;
 mod offset_fetch;
 mod pool;
+mod produce;
 #[cfg(test)]
 mod sasl_tests;
 mod task;
@@ -61,6 +62,31 @@ struct Shared {
     client_id: Box<str>,
     versions: ApiVersionsMap,
     next_correlation_id: AtomicI32,
+}
+
+/// How a request is sent, and how its response of type `T` is read.
+struct Outgoing<T> {
+    version: i16,
+    /// The version in which the response is decoded.
+    layout: i16,
+    limit: Duration,
+    timing: task::Timing,
+    /// The end of the body, which is written without a copy.
+    rest: Vec<Bytes>,
+    throttle: fn(&T) -> Duration,
+}
+
+impl<T> Outgoing<T> {
+    fn new(version: i16, limit: Duration, timing: task::Timing) -> Self {
+        Self {
+            version,
+            layout: version,
+            limit,
+            timing,
+            rest: Vec::new(),
+            throttle: |_| Duration::ZERO,
+        }
+    }
 }
 
 impl ControlClient {
@@ -157,8 +183,8 @@ impl ControlClient {
         .await
     }
 
-    /// Like [`call_version`](Self::call_version), for large requests that follow each other without a pause. The request is queued
-    /// before this returns, and `limit` counts only the time in which neither it nor an earlier one advances.
+    /// Like [`call_version`](Self::call_version), on a connection that also carries large requests. The request is queued before
+    /// this returns, and `limit` counts only the time in which neither it nor an earlier one advances.
     #[doc(hidden)]
     pub fn pipeline<R: Request<Response: Send + 'static>>(
         &self,
@@ -166,18 +192,19 @@ impl ControlClient {
         request: &R,
         limit: Duration,
     ) -> impl Future<Output = Result<R::Response, WireError>> + use<R> {
-        let queued = self.queue::<R, _>(
-            version,
-            version,
-            limit,
-            task::Timing::SinceProgress,
-            |out| {
-                out.reserve(request.compute_size(version).unwrap_or(0));
-                request
-                    .encode(out, version)
-                    .map_err(|error| error.to_string())
-            },
-        );
+        let write = |out: &mut BytesMut| {
+            request
+                .encode(out, version)
+                .map_err(|error| error.to_string())
+        };
+        let call = Outgoing::new(version, limit, task::Timing::SinceProgress);
+        self.response(self.queue::<R, _>(call, write))
+    }
+
+    fn response<T>(
+        &self,
+        queued: Result<oneshot::Receiver<Result<T, WireError>>, WireError>,
+    ) -> impl Future<Output = Result<T, WireError>> + use<T> {
         let client = self.clone();
         async move {
             queued?
@@ -195,19 +222,25 @@ impl ControlClient {
         limit: Duration,
         write: impl FnOnce(&mut BytesMut) -> Result<(), String>,
     ) -> Result<T, WireError> {
-        let response =
-            self.queue::<R, T>(version, layout, limit, task::Timing::SinceCall, write)?;
-        response
+        let call = Outgoing {
+            layout,
+            ..Outgoing::new(version, limit, task::Timing::SinceCall)
+        };
+        self.queue::<R, T>(call, write)?
             .await
             .unwrap_or_else(|_| Err(self.failure_or_shut_down()))
     }
 
     fn queue<R: Request, T: Decodable + HeaderVersion + Send + 'static>(
         &self,
-        version: i16,
-        layout: i16,
-        limit: Duration,
-        timing: task::Timing,
+        Outgoing {
+            version,
+            layout,
+            limit,
+            timing,
+            rest,
+            throttle,
+        }: Outgoing<T>,
         write: impl FnOnce(&mut BytesMut) -> Result<(), String>,
     ) -> Result<oneshot::Receiver<Result<T, WireError>>, WireError> {
         let api = api::<R>();
@@ -224,12 +257,14 @@ impl ControlClient {
         };
         let mut frame = BytesMut::with_capacity(USUAL_REQUEST_BYTES);
         header::append_body::<R>(self.peer(), api, version, header, &mut frame, write)?;
+        let size = frame.len() + rest.iter().map(Bytes::len).sum::<usize>();
+        header::set_length(self.peer(), api, version, &mut frame, size)?;
         let (sender, response) = oneshot::channel();
         let peer = self.peer().clone();
         let call = task::Call {
-            size: frame.len(),
+            size,
             timing,
-            frame,
+            frame: (frame, rest),
             correlation_id,
             api: schema.api_name(),
             deadline: deadline(limit),
@@ -237,10 +272,10 @@ impl ControlClient {
             finish: Box::new(move |frame| {
                 let decoded =
                     frame.and_then(|frame| decode_as(&peer, api, schema, version, layout, frame));
-                let failed = decoded.as_ref().err().cloned();
+                let result = decoded.as_ref().map(throttle).map_err(Clone::clone);
                 // Sending fails only if the caller dropped its future, which needs no response.
                 let _ = sender.send(decoded);
-                failed.map_or(Ok(()), Err)
+                result
             }),
         };
         if self.calls.send(call).is_err() {

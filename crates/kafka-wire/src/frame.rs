@@ -7,10 +7,12 @@
 
 #[cfg(test)]
 mod tests;
+mod writer;
 
+pub use self::writer::FrameWriter;
 use super::connect::{Meter, Probation};
 use super::error::WireError;
-use bytes::{Buf, BufMut, BytesMut};
+use bytes::{Buf, BufMut};
 use kafka_protocol::messages::ApiKey;
 use kafka_types::Peer;
 use std::future::poll_fn;
@@ -19,7 +21,7 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
 
 /// The size of a frame's length prefix.
 const HEAD: usize = 4;
@@ -309,92 +311,5 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             missing,
             of,
         }
-    }
-}
-
-/// Writes frames, and completes them even if a write is cancelled: each [`flush`](Self::flush) continues at the byte
-/// where the previous one stopped.
-#[derive(Debug)]
-pub struct FrameWriter<W> {
-    io: W,
-    peer: Peer,
-    queue: BytesMut,
-    flushed: bool,
-    pub(super) meter: Option<Arc<dyn Meter>>,
-    /// The number of bytes at the start of `queue` whose frames an earlier, cancelled flush has reported to the meter.
-    metered: usize,
-}
-
-impl<W: AsyncWrite + Unpin> FrameWriter<W> {
-    /// Creates a writer, which writes nothing before the first [`flush`](Self::flush).
-    pub fn new(io: W, peer: Peer) -> Self {
-        Self {
-            io,
-            peer,
-            queue: BytesMut::new(),
-            flushed: true,
-            meter: None,
-            metered: 0,
-        }
-    }
-
-    /// The output buffer. The caller must append only whole frames.
-    pub fn queue(&mut self) -> &mut BytesMut {
-        self.flushed = false;
-        &mut self.queue
-    }
-
-    /// Whether the stream has taken everything that was queued.
-    pub fn is_flushed(&self) -> bool {
-        self.flushed
-    }
-
-    /// Writes the queue. Cancel safe: the future can be dropped and the call repeated.
-    ///
-    /// # Errors
-    ///
-    /// [`Lost`](WireError::Lost); the connection is unusable afterwards.
-    pub async fn flush(&mut self) -> Result<(), WireError> {
-        poll_fn(|task| self.poll_flush(task)).await
-    }
-
-    /// Like [`flush`](Self::flush), without a future.
-    #[doc(hidden)]
-    #[inline]
-    pub fn poll_flush(&mut self, task: &mut Context<'_>) -> Poll<Result<(), WireError>> {
-        self.poll_write_queue(task)
-            .map_err(|error| WireError::Lost {
-                peer: self.peer.clone(),
-                doing: "writing",
-                source: Arc::new(error),
-            })
-    }
-
-    fn meter_new_frames(&mut self) {
-        let Some(meter) = &self.meter else { return };
-        while let Some(mut head) = self.queue.get(self.metered..self.metered + HEAD) {
-            let len = HEAD + head.get_u32() as usize;
-            meter.request(len);
-            self.metered += len;
-        }
-    }
-
-    fn poll_write_queue(&mut self, task: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.meter_new_frames();
-        while self.queue.has_remaining() {
-            // A vectored write would call `writev`, which takes a longer path through the kernel than `send`.
-            let count = ready!(Pin::new(&mut self.io).poll_write(task, &self.queue))?;
-            if count == 0 {
-                return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
-            }
-            match count == self.queue.len() {
-                true => self.queue.clear(),
-                false => self.queue.advance(count),
-            }
-            self.metered = self.metered.saturating_sub(count);
-        }
-        ready!(Pin::new(&mut self.io).poll_flush(task))?;
-        self.flushed = true;
-        Poll::Ready(Ok(()))
     }
 }

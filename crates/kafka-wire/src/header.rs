@@ -103,6 +103,24 @@ pub(super) fn append_body<R: Request>(
     })
 }
 
+/// Declares that the frame which begins with `head` has `size` bytes in all.
+pub(super) fn set_length(
+    peer: &Peer,
+    api: ApiKey,
+    version: i16,
+    mut head: &mut [u8],
+    size: usize,
+) -> Result<(), WireError> {
+    let length = i32::try_from(size - size_of::<i32>()).map_err(|_| WireError::Encode {
+        peer: peer.clone(),
+        api,
+        version,
+        reason: TooLong("the request").to_string().into(),
+    })?;
+    head.put_i32(length);
+    Ok(())
+}
+
 /// The length of a compact string or array (KIP-482).
 pub(super) fn put_length(out: &mut BytesMut, length: usize) {
     let mut rest = length + 1;

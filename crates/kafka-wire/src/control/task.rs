@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 /// A pending request, with the callback for its response.
 pub(super) struct Call {
     /// The encoded request, including its length.
-    pub(super) frame: BytesMut,
+    pub(super) frame: (BytesMut, Vec<Bytes>),
     pub(super) size: usize,
     pub(super) timing: Timing,
     pub(super) correlation_id: i32,
@@ -26,8 +26,8 @@ pub(super) struct Call {
     pub(super) deadline: Instant,
     /// The timeout from which `deadline` was computed, for the error message.
     pub(super) limit: Duration,
-    /// Receives the response without its correlation id, or the connection's error. An error that it returns ends the
-    /// connection.
+    /// Receives the response without its correlation id, or the connection's error. It returns the response's throttle time,
+    /// or an error that ends the connection.
     pub(super) finish: Finish,
 }
 
@@ -35,11 +35,11 @@ pub(super) struct Call {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Timing {
     SinceCall,
-    /// Since the oldest pending request has last advanced.
+    /// Since the oldest pending request has last advanced, or a throttle has ended.
     SinceProgress,
 }
 
-type Finish = Box<dyn FnOnce(Result<Bytes, WireError>) -> Result<(), WireError> + Send>;
+type Finish = Box<dyn FnOnce(Result<Bytes, WireError>) -> Result<Duration, WireError> + Send>;
 
 /// Owns a connection until it fails or the last client is dropped.
 pub(super) async fn run(
@@ -55,7 +55,7 @@ pub(super) async fn run(
         held: None,
         has_responded: false,
         waiting: VecDeque::new(),
-        backlog: VecDeque::new(),
+        throttled_until: Instant::now(),
         response: Vec::new(),
     };
     let Err(error) = connection.serve(&mut calls).await else {
@@ -88,8 +88,8 @@ struct ConnectionTask {
     has_responded: bool,
     /// The calls in flight, in request order, which is also the order of the responses.
     waiting: VecDeque<Call>,
-    /// The frames that follow those in the writer's queue.
-    backlog: VecDeque<BytesMut>,
+    /// The broker reads no request before this time (KIP-219).
+    throttled_until: Instant,
     /// The bytes of the next response that have arrived so far.
     response: Vec<u8>,
 }
@@ -112,7 +112,6 @@ impl ConnectionTask {
                 timer.as_mut().reset(deadline);
                 is_armed = true;
             }
-            self.fill_writer();
             let is_writing = !self.writer.is_flushed();
             tokio::select! {
                 // Reading has priority, so a response that has arrived never times out.
@@ -132,8 +131,7 @@ impl ConnectionTask {
                     None => return Ok(()),
                 },
                 written = write_some(&mut self.writer), if is_writing => {
-                    let unwritten = written? + self.backlog.iter().map(BytesMut::len).sum::<usize>();
-                    if unwritten > self.waiting.iter().skip(1).map(|call| call.size).sum() {
+                    if written? > self.waiting.iter().skip(1).map(|call| call.size).sum() {
                         self.extend_deadlines(|call| call.timing == Timing::SinceProgress);
                     }
                 }
@@ -148,19 +146,13 @@ impl ConnectionTask {
     }
 
     fn send(&mut self, mut call: Call) {
-        self.backlog.push_back(std::mem::take(&mut call.frame));
-        self.waiting.push_back(call);
-    }
-
-    /// Small frames share a write. A large frame waits until it can replace the empty queue, which saves a copy.
-    fn fill_writer(&mut self) {
-        const MAX_COPIED_BYTES: usize = 64 << 10;
-        while let Some(frame) = self
-            .backlog
-            .pop_front_if(|frame| frame.len() <= MAX_COPIED_BYTES || self.writer.is_flushed())
-        {
-            self.writer.queue().unsplit(frame);
+        let (head, rest) = std::mem::take(&mut call.frame);
+        self.writer.push(head, rest);
+        if call.timing == Timing::SinceProgress {
+            let after_throttle = self.throttled_until.checked_add(call.limit);
+            call.deadline = call.deadline.max(after_throttle.unwrap_or(call.deadline));
         }
+        self.waiting.push_back(call);
     }
 
     /// Whether the connection must re-authenticate before it sends another request.
@@ -196,6 +188,7 @@ impl ConnectionTask {
             .filter(|call| is_extended(call))
         {
             call.deadline = Instant::now()
+                .max(self.throttled_until)
                 .checked_add(call.limit)
                 .unwrap_or(call.deadline);
         }
@@ -211,8 +204,12 @@ impl ConnectionTask {
         match self.waiting.pop_front() {
             Some(call) if got == expected => {
                 self.has_responded = true;
+                let throttle = (call.finish)(Ok(response))?;
+                if !throttle.is_zero() {
+                    self.throttled_until = Instant::now() + throttle;
+                }
                 self.extend_deadlines(|call| call.timing == Timing::SinceProgress);
-                (call.finish)(Ok(response))
+                Ok(())
             }
             mismatched => {
                 // Put the call back, so that it receives the connection's error with the others.
@@ -250,9 +247,9 @@ impl ConnectionTask {
 
 /// Completes when the stream has taken some of the queued bytes. Returns how many were queued before.
 async fn write_some(writer: &mut Writer) -> Result<usize, WireError> {
-    let before = writer.queue().len();
+    let before = writer.unwritten();
     poll_fn(|task| match writer.poll_flush(task) {
-        Poll::Pending if writer.queue().len() < before => Poll::Ready(Ok(before)),
+        Poll::Pending if writer.unwritten() < before => Poll::Ready(Ok(before)),
         flushed => flushed.map_ok(|()| before),
     })
     .await
