@@ -107,7 +107,7 @@ impl Output {
         self
     }
 
-    /// Unix time in milliseconds. The default is the time of the write.
+    /// Unix time in milliseconds. The default is the time at which the producer accepts the record.
     pub const fn timestamp(mut self, timestamp: i64) -> Self {
         self.timestamp = Some(timestamp);
         self
@@ -176,6 +176,21 @@ impl Output {
             Some(timestamp) => message.at_time(timestamp),
             None => message,
         })
+    }
+
+    /// The output that was turned into `record`.
+    pub(crate) fn of(record: View<'_>) -> Self {
+        Self {
+            topic: Arc::clone(record.topic),
+            partition: match record.placement {
+                Placement::Exact(partition) => Some(partition),
+                Placement::ByKey(_) | Placement::Hint(_) => None,
+            },
+            timestamp: record.timestamp,
+            key: record.key.map(Bytes::copy_from_slice),
+            value: record.value.map(Bytes::copy_from_slice),
+            headers: record.headers.to_vec(),
+        }
     }
 
     fn check(&self) -> Result<(), InvalidOutput> {

@@ -30,8 +30,6 @@ pub(crate) fn apply(
     producer: &mut ProducerConfig,
 ) -> Result<(), &'static str> {
     producer.idempotence = true;
-    producer.max_in_flight_bytes =
-        usize::try_from(config.buffer_memory() / 4).unwrap_or(usize::MAX);
     let request_size = keys::request_size(config);
     if let Ok(Some(size)) = request_size {
         (producer.max_request_size, producer.batch_size) = (size, producer.batch_size.min(size));

@@ -16,6 +16,14 @@ fn lasting<T>(condition: Option<(Duration, T)>) -> Option<(u64, T)> {
         .map(|(time, detail)| (time.as_secs(), detail))
 }
 
+const fn kind_of(error: Option<&ProduceError>) -> ProblemKind {
+    match error {
+        Some(ProduceError::Connection { .. }) => ProblemKind::Unreachable,
+        Some(error) if error.unwritable_topic().is_some() => ProblemKind::TopicUnavailable,
+        _ => ProblemKind::WritesFailing,
+    }
+}
+
 impl Health {
     /// A problem of one partition or broker leaves the others working, so it only degrades the health.
     pub(crate) fn of_producer(status: Status) -> Self {
@@ -25,13 +33,8 @@ impl Health {
         let mut problems = Vec::new();
         let mut add = |kind, message: String| problems.push(Problem::new(kind, Degraded, message));
         if let Some((seconds, error)) = lasting(status.failing) {
-            let kind = match error {
-                ProduceError::Connection { .. } => ProblemKind::Unreachable,
-                _ if error.unwritable_topic().is_some() => ProblemKind::TopicUnavailable,
-                _ => ProblemKind::WritesFailing,
-            };
             add(
-                kind,
+                kind_of(Some(&error)),
                 format!("records have been retried for {seconds} s: {error}"),
             );
         } else if let Some(time) = status
@@ -47,6 +50,14 @@ impl Health {
                 ProblemKind::Unreachable,
                 format!(
                     "broker {node} has not responded for {seconds} s; it is stalled, or the link to it is down or slow"
+                ),
+            );
+        } else if let Some((seconds, failure)) = lasting(status.failed) {
+            add(
+                kind_of(failure.cause.error()),
+                format!(
+                    "the records for {} have failed for {seconds} s: {}",
+                    failure.topic, failure.cause
                 ),
             );
         } else if let Some(age) = status.oldest_record.filter(|age| *age >= STALL) {

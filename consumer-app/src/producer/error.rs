@@ -32,7 +32,7 @@ pub(super) enum Reason {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum SendErrorKind {
-    /// `buffer.memory` has no room for the record's partition.
+    /// `buffer.memory` has no room for the record's partition, or the producer holds `queue.buffering.max.messages` records.
     Full,
     /// `delivery.timeout.ms` has passed.
     TimedOut,
@@ -73,12 +73,16 @@ impl SendError {
             Reason::Failed(Cause::Full) => SendErrorKind::Full,
             Reason::Failed(Cause::TooLarge { .. }) => SendErrorKind::TooLarge,
             Reason::Failed(Cause::Expired(Some(last)))
-                if kind_of(last) == SendErrorKind::UnknownTopic =>
+                if matches!(
+                    **last,
+                    ProduceError::UnknownTopic { .. } | ProduceError::UnknownPartition { .. }
+                ) =>
             {
-                SendErrorKind::UnknownTopic
+                kind_of(last)
             }
             Reason::Failed(Cause::Expired(_)) => SendErrorKind::TimedOut,
-            Reason::Failed(Cause::Aborted) => SendErrorKind::Rejected,
+            Reason::Failed(Cause::InDoubt(last)) if !last.is_caused_by_record() => kind_of(last),
+            Reason::Failed(Cause::Aborted | Cause::InDoubt(_)) => SendErrorKind::Rejected,
             Reason::Failed(Cause::Closed) => SendErrorKind::Closed,
             Reason::Failed(Cause::Write(error)) => kind_of(error),
         }
@@ -89,7 +93,49 @@ impl SendError {
         self.outcome
     }
 
-    /// The record, if it was never admitted.
+    /// The error code of the broker's last response for the record, if there was one.
+    ///
+    /// ```
+    /// # fn example(error: consumer_app::producer::SendError) {
+    /// if let Some(code) = error.code() {
+    ///     eprintln!("the broker has returned {code}");
+    /// }
+    /// # }
+    /// ```
+    pub fn code(&self) -> Option<ErrorCode> {
+        self.write_error()?.code()
+    }
+
+    /// Whether sending the record again may succeed without an operator's action. The [`outcome`](Self::outcome) says whether that
+    /// can write it twice.
+    pub fn is_retriable(&self) -> bool {
+        match self.kind() {
+            SendErrorKind::Full | SendErrorKind::TimedOut => true,
+            // These codes concern the record's former partition or batch, and not the record.
+            SendErrorKind::Rejected => {
+                (self.write_error())
+                    .is_some_and(|last| last.is_retriable() || last.is_caused_by_record())
+                    || matches!(
+                        self.code(),
+                        Some(
+                            ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+                                | ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER
+                                | ErrorCode::UNKNOWN_PRODUCER_ID
+                        )
+                    )
+            }
+            _ => false,
+        }
+    }
+
+    fn write_error(&self) -> Option<&ProduceError> {
+        match &self.reason {
+            Reason::Failed(cause) => cause.error(),
+            Reason::Invalid(_) | Reason::NeedsTransaction => None,
+        }
+    }
+
+    /// The record. Every error of a send or a receipt has it, unless the producer has panicked; [`FlushError::first`] does not.
     pub fn into_output(self) -> Option<Output> {
         self.output.map(|output| *output)
     }
@@ -110,13 +156,14 @@ impl SendError {
             topic,
             cause,
             outcome,
+            record,
         }: Failure,
     ) -> Self {
         Self {
             topic,
             reason: cause.into(),
             outcome,
-            output: None,
+            output: record.map(|record| Box::new(Output::of(record.view()))),
         }
     }
 }
@@ -153,19 +200,19 @@ impl fmt::Display for SendError {
         write!(f, "a record for {} {fate}: ", self.topic)?;
         match &self.reason {
             Reason::Invalid(error) => error.fmt(f),
-            Reason::NeedsTransaction => f.write_str("transactional.id is set; send it in a transaction, or remove the key"),
-            Reason::Failed(Cause::Full) => f.write_str("buffer.memory has no room for its partition; check the health, or send more slowly"),
-            Reason::Failed(Cause::TooLarge { size, limit, key }) => write!(f, "it needs up to {size} bytes, and {key} allows {limit}"),
-            Reason::Failed(Cause::Expired(Some(last))) => write!(f, "delivery.timeout.ms has passed; last error: {last}"),
-            Reason::Failed(Cause::Expired(None)) => f.write_str("delivery.timeout.ms has passed without a broker's response"),
-            Reason::Failed(Cause::Aborted) => f.write_str("its transaction has failed; commit returns the cause"),
-            Reason::Failed(Cause::Closed) => f.write_str("the producer is closed"),
-            Reason::Failed(Cause::Write(error)) => error.fmt(f),
+            Reason::NeedsTransaction => {
+                f.write_str("transactional.id is set; send it in a transaction, or remove the key")
+            }
+            Reason::Failed(cause) => cause.fmt(f),
         }
     }
 }
 
-impl std::error::Error for SendError {}
+impl std::error::Error for SendError {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        Some(self.write_error()?)
+    }
+}
 
 impl From<Cause> for Reason {
     fn from(cause: Cause) -> Self {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use consumer_config::internal::{ProducerSettings, is_set, transaction_timeout};
 use producer_actor::{Partitioner, ProducerConfig, TransactionConfig};
 
-use crate::config::ConfigErrors;
+use crate::config::{ConfigError, ConfigErrors};
 use crate::producer_keys::{self, Writes};
 use crate::{ConsumerConfig, facade};
 
@@ -30,7 +30,7 @@ pub(super) struct Settings {
 }
 
 pub(super) fn read(config: &ConsumerConfig) -> Result<(Settings, ProducerConfig), ConfigErrors> {
-    let keys = ProducerSettings::read(config)?;
+    let keys = ProducerSettings::read(config).map_err(as_released)?;
     let mut producer = facade::producer_config(config, Writes::Outputs);
     producer.auto_create_topics |= !is_set(config, "allow.auto.create.topics");
     producer.idempotence = keys.idempotence != Some(false);
@@ -45,16 +45,12 @@ pub(super) fn read(config: &ConsumerConfig) -> Result<(Settings, ProducerConfig)
     }
 
     let intake = &mut producer.intake;
-    let memory = match keys.queue_kibibytes {
+    intake.memory = match keys.queue_kibibytes {
         Some(kibibytes) => kibibytes.saturating_mul(1024),
         None => usize::try_from(config.buffer_memory()).unwrap_or(usize::MAX),
     };
-    producer.max_in_flight_bytes = memory / 4;
-    intake.memory = memory - producer.max_in_flight_bytes;
-    intake.max_records = keys
-        .queue_records
-        .filter(|count| *count > 0)
-        .unwrap_or(usize::MAX);
+    let max_records = keys.queue_records.filter(|count| *count > 0);
+    intake.max_records = max_records.unwrap_or(usize::MAX);
     intake.needs_idempotence = keys.idempotence == Some(true);
     intake.linger = Duration::from_secs_f64(keys.linger_ms.unwrap_or(0.0) / 1e3);
     intake.max_block = keys
@@ -75,4 +71,17 @@ pub(super) fn read(config: &ConsumerConfig) -> Result<(Settings, ProducerConfig)
         record_memory: intake.memory,
     };
     Ok((settings, producer))
+}
+
+/// Released programs expect `Unusable` for a producer's invalid value.
+fn as_released(errors: ConfigErrors) -> ConfigErrors {
+    let mut released = ConfigErrors::default();
+    released.extend(errors.into_iter().map(|error| match error {
+        ConfigError::InvalidValue { key, .. } => {
+            let reason = error.to_string().replacen(&format!("{key}="), "", 1);
+            ConfigError::Unusable { key, reason }
+        }
+        error => error,
+    }));
+    released
 }

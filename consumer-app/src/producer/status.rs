@@ -20,7 +20,7 @@ pub struct ProducerMetrics {
     pub record_error_total: u64,
     /// Those of them that may be in the log.
     pub record_unknown_total: u64,
-    /// The part of `buffer.memory` that holds records. The remaining quarter is for requests in flight.
+    /// `buffer.memory`, which holds each record until its response.
     pub buffer_total_bytes: u64,
     /// How much of that is free.
     pub buffer_available_bytes: u64,
@@ -81,7 +81,7 @@ impl Producer {
                 record_error_total: counts.not_written + counts.unknown,
                 record_unknown_total: counts.unknown,
                 buffer_total_bytes: memory as u64,
-                buffer_available_bytes: (memory - held_bytes) as u64,
+                buffer_available_bytes: memory.saturating_sub(held_bytes) as u64,
                 batch_size_avg: totals.batch_bytes / totals.batches.max(1),
                 request_latency_avg: mean(totals.latency),
                 produce_throttle_time_avg: mean(totals.throttle_time),

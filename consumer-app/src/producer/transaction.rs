@@ -9,7 +9,8 @@ use tokio::time::{Instant, timeout_at};
 
 use super::inputs::Inputs;
 use super::{
-    AbortCause, FatalError, Mode, Output, Producer, SendError, SendErrorKind, TransactionError,
+    AbortCause, FatalError, Mode, Output, Producer, Receipt, SendError, SendErrorKind,
+    TransactionError,
 };
 use crate::{ConsumerHandle, GroupMetadata, Offsets, Records};
 
@@ -60,8 +61,17 @@ impl Transaction {
     /// # Errors
     /// As `Producer::enqueue`, or the transaction has failed already. After any error it cannot commit.
     pub async fn enqueue(&self, output: Output) -> Result<(), SendError> {
+        self.enqueue_with_receipt(output).await.map(drop)
+    }
+
+    /// Like [`enqueue`](Self::enqueue), and returns the future of the record's place. A record that has been written is visible to
+    /// `read_committed` consumers only if the transaction commits.
+    ///
+    /// # Errors
+    /// As `enqueue`.
+    pub async fn enqueue_with_receipt(&self, output: Output) -> Result<Receipt, SendError> {
         let admitted = self.producer.admit(output, Mode::Transactional).await;
-        admitted.map(drop).inspect_err(|error| {
+        admitted.inspect_err(|error| {
             let cause = match error.kind() {
                 SendErrorKind::TooLarge | SendErrorKind::Invalid => AbortCause::InvalidRecord,
                 _ => AbortCause::Incomplete,

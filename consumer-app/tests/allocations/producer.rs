@@ -7,7 +7,7 @@ use consumer_app::producer::Output;
 use consumer_app::testing;
 
 #[test]
-fn a_full_producer_holds_no_more_than_its_memory_and_allocates_per_parcel() {
+fn a_full_producer_holds_no_more_than_its_memory_and_allocates_per_batch() {
     static VALUE: [u8; 5_000] = [0; _];
     for (partitions, size) in [(1, 0), (1, 100), (50, 100), (50, 5_000)] {
         testing::run(async {
@@ -29,7 +29,7 @@ fn a_full_producer_holds_no_more_than_its_memory_and_allocates_per_parcel() {
                     .count() as u64
             });
             assert!(
-                (250_000..786_432).contains(&counted.bytes_current),
+                (400_000..1_048_576).contains(&counted.bytes_current),
                 "{counted:?}"
             );
             assert!(

@@ -26,7 +26,7 @@ section! {
     /// The codec of a producer's records and a processor's outputs; `none` by default, and for `inherit`.
     "compression.type" => pub compression_type: Option<String> as Option<&str> = Unchecked(CODEC), None;
 
-    /// The most bytes of outputs in one Produce request; 4 MiB by default. A processor sends a larger output alone, and a
+    /// The most bytes of outputs in one Produce request; 16 MiB by default. A processor sends a larger output alone, and a
     /// producer rejects it.
     "max.request.size" => pub max_request_size: Option<String> as Option<&str> = Unchecked(REQUEST_SIZE), None;
 

@@ -1,38 +1,40 @@
 //! The shell: sends the machine's requests on pooled connections and completes the callers' futures.
 
-pub(crate) mod feed;
-pub(crate) mod lists;
+pub(crate) mod commands;
 
-use std::collections::BTreeMap;
-use std::time::UNIX_EPOCH;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Instant;
 
 use actix::fut::{ActorFutureExt, wrap_future};
-use actix::{Actor, ActorContext, AsyncContext, Context, Handler};
-use actor_kit::now;
-use actor_kit::{Alarm, Stop, Vital};
+use actix::{Actor, ActorContext, AsyncContext, Context};
+use actor_kit::{Alarm, Vital, earlier, now};
 use kafka_types::Peer;
 use kafka_wire::WireError;
 use kafka_wire::control::{ControlClient, LinkOptions, Pool};
-use metadata_actor::messages::SnapshotChanged;
-use tokio::sync::{oneshot, watch};
+use record_batch::encode::compress_parts;
+use tokio::sync::{mpsc, oneshot, watch};
+use tracing::warn;
 
-use crate::machine::{CallId, Effect, ProducerMachine};
-use crate::{
-    Message, ProducerConfig, RetriedError, SendFailure, Transaction, TransactionError, Unavailable,
-    WriteReport, codec,
-};
-
-type Reply<E> = oneshot::Sender<Result<(), E>>;
+use self::commands::{Concluded, FIRST_TICKET, Results};
+use crate::intake::Shared;
+use crate::intake::machine::Intake;
+use crate::machine::{CallId, Effect, ProducerMachine, Wire};
+use crate::{Cause, ProducerConfig, RetriedError, SendFailure, Ticket, codec};
 
 /// The producer's actor. Start it with [`Producer::start`](crate::Producer::start).
 pub struct ProducerActor {
-    machine: ProducerMachine,
-    pub(crate) feed: Option<feed::Feed>,
-    lists: lists::Lists,
-    sends: BTreeMap<CallId, Reply<SendFailure>>,
-    transactions: BTreeMap<CallId, Reply<TransactionError>>,
-    reports: BTreeMap<CallId, oneshot::Sender<WriteReport>>,
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) config: ProducerConfig,
+    /// The receivers of results. Any of them may have been dropped.
+    subscriber: Option<mpsc::UnboundedSender<Results>>,
+    sends: BTreeMap<CallId, oneshot::Sender<Result<(), SendFailure>>>,
+    transactions: BTreeMap<CallId, oneshot::Sender<Concluded>>,
+    opening: Option<(CallId, oneshot::Sender<()>)>,
     pub(crate) retried_error: watch::Sender<Option<RetriedError>>,
+    /// The transactions whose commit has begun. A close waits for them.
+    committing: BTreeSet<CallId>,
+    close_at: Option<Instant>,
     leaders: Pool,
     /// A broker serves a connection's requests one at a time, so a stalled Produce request would delay the abort.
     coordinators: Pool,
@@ -45,13 +47,15 @@ impl ProducerActor {
     /// Creates the actor, which connects at the first send. `seed` determines the backoff jitter.
     pub fn new(config: ProducerConfig, link_options: LinkOptions, seed: u64) -> Self {
         Self {
-            machine: ProducerMachine::new(config, seed),
-            feed: None,
-            lists: lists::Lists::default(),
+            shared: Arc::new(Shared::new(config.clone(), seed)),
+            config,
+            subscriber: None,
             sends: BTreeMap::new(),
             transactions: BTreeMap::new(),
-            reports: BTreeMap::new(),
+            opening: None,
             retried_error: watch::Sender::default(),
+            committing: BTreeSet::new(),
+            close_at: None,
             leaders: Pool::default(),
             coordinators: Pool::default(),
             link_options,
@@ -67,40 +71,56 @@ impl ProducerActor {
         self
     }
 
-    pub(crate) const fn config(&self) -> &ProducerConfig {
-        self.machine.config()
+    /// Lists do not have the deadline of an application's records.
+    pub(crate) fn for_lists(mut self) -> Self {
+        self.config.intake.deadline = None;
+        (self.shared).with(|intake| intake.machine.writer.config = self.config.clone());
+        self
     }
 
     fn advance(&mut self, ctx: &mut Context<Self>) {
-        self.begin_round();
-        let timestamp = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
-        let is_open = |address: &_| self.leaders.open(address).is_some();
-        for effect in
-            self.machine
-                .advance(now(), timestamp.try_into().unwrap_or(i64::MAX), &is_open)
-        {
-            self.perform(effect, ctx);
+        self.update(ctx, |_| {});
+    }
+
+    /// Passes `input` to the machine and advances it, under one lock, so that no sender sees the state in between.
+    fn update(&mut self, ctx: &mut Context<Self>, input: impl FnOnce(&mut Intake)) {
+        let is_overdue = self.close_at.is_some_and(|at| at <= now());
+        let (mut input, mut results) = (Some(input), Results::new());
+        let round = loop {
+            let mut round = self.shared.with(|intake| {
+                input.take().into_iter().for_each(|input| input(intake));
+                if is_overdue {
+                    intake.machine.writer.fail_where(|_| true, &Cause::Closed);
+                }
+                intake.advance(&|address| self.leaders.open(address).is_some())
+            });
+            let compresses = (round.effects.iter()).any(|it| matches!(it, Effect::Compress(..)));
+            (round.effects.drain(..)).for_each(|effect| self.perform(effect, &mut results, ctx));
+            if !compresses {
+                break round;
+            }
+        };
+        if let Some(subscriber) = self.subscriber.as_ref().filter(|_| !results.is_empty()) {
+            drop(subscriber.send(results));
         }
-        self.lists.publish();
-        (self.retried_error).send_replace(self.machine.retried_error());
-        let max_idle = self.machine.config().max_idle;
-        let idle = [&mut self.leaders, &mut self.coordinators]
-            .map(|pool| pool.close_idle(now(), max_idle));
-        let next = idle
-            .into_iter()
-            .flatten()
-            .chain(self.machine.next_timeout())
-            .chain(self.end_round(ctx))
-            .min();
+        self.retried_error.send_replace(round.retried_error);
+        let publish = |known: &mut CallId| std::mem::replace(known, round.resolved) != *known;
+        self.shared.resolved.send_if_modified(publish);
+        if is_overdue || (self.close_at.is_some() && round.is_idle && self.committing.is_empty()) {
+            self.vital.stopped();
+            ctx.stop();
+        }
+        let pools = [&mut self.leaders, &mut self.coordinators];
+        let idle = pools.map(|pool| pool.close_idle(now(), self.config.max_idle));
+        let next = (idle.into_iter().chain([self.close_at])).fold(round.next, earlier);
         self.alarm.set(next, ctx, |actor, ctx| {
             actor.alarm.rang();
             actor.advance(ctx);
         });
     }
 
-    fn perform(&mut self, effect: Effect, ctx: &mut Context<Self>) {
-        let config = self.machine.config();
-        let timeout = config.request_timeout;
+    fn perform(&mut self, effect: Effect, results: &mut Results, ctx: &mut Context<Self>) {
+        let (config, timeout) = (&self.config, self.config.silence_limit());
         let leaders: fn(&mut Self) -> &mut Pool = |actor| &mut actor.leaders;
         match effect {
             Effect::RequestMetadata(id, peer, topics) => {
@@ -109,96 +129,69 @@ impl ProducerActor {
                     codec::metadata(client, &topics, auto_create, timeout).await
                 };
                 self.call(ctx, leaders, peer, request, move |machine, response| {
-                    machine.writer().metadata_received(now(), id, response);
+                    machine.writer.metadata_received(id, response);
                 });
             }
-            Effect::RequestProducerId(node, address) => {
-                let peer = Peer {
-                    node: Some(node.0),
-                    address,
-                };
-                let request =
-                    async move |client: &ControlClient| codec::producer_id(client, timeout).await;
+            Effect::RequestProducerId(node, peer) => {
+                let request = async move |it: &ControlClient| codec::producer_id(it, timeout).await;
                 self.call(ctx, leaders, peer, request, move |machine, response| {
-                    machine.writer().producer_id_received(now(), node, response);
+                    machine.writer.producer_id_received(node, response);
                 });
             }
-            Effect::Connect(node, address) => {
-                let peer = Peer {
-                    node: Some(node.0),
-                    address,
-                };
-                self.call(
-                    ctx,
-                    leaders,
-                    peer,
-                    async |client| client.failure().map_or(Ok(()), Err),
-                    move |machine, result| machine.writer().connected(now(), node, result),
-                );
+            Effect::Connect(node, peer) => {
+                let check = async |client: &ControlClient| client.failure().map_or(Ok(()), Err);
+                self.call(ctx, leaders, peer, check, move |machine, result| {
+                    machine.writer.connected(node, result);
+                });
             }
-            Effect::Produce(id, node, address, batches) => {
-                let sent = self
-                    .leaders
-                    .open(&address)
-                    .map(|(_, client)| codec::produce(client, batches, timeout));
-                let peer = Peer {
-                    node: Some(node.0),
-                    address,
-                };
-                let response = async move |client: &ControlClient| {
-                    sent.ok_or_else(|| WireError::ShutDown {
-                        peer: client.peer().clone(),
-                    })?
-                    .await
-                };
+            Effect::Compress(id, records) => {
+                let parts = Vec::from_iter(records.iter().map(|part| &**part));
+                let mut bytes = compress_parts(config.compression, &parts);
+                bytes.shrink_to_fit();
+                // The batch can reuse its buffers only if it has the last reference.
+                drop(records);
+                (self.shared).with(|intake| intake.machine.writer.compressed(id, bytes));
+            }
+            Effect::Produce(id, node, peer, batches, protocol) => {
+                let open = self.leaders.open(&peer.address);
+                let sent = open.map(|(_, it)| codec::produce(it, batches, protocol, config));
+                let sent = sent.ok_or_else(|| WireError::ShutDown { peer: peer.clone() });
+                let response = async move |_: &ControlClient| sent?.await;
                 self.call(ctx, leaders, peer, response, move |machine, response| {
-                    machine.writer().produced(now(), node, id, response)
+                    machine.writer.produced(node, id, response);
                 });
             }
             Effect::Coordinate(call) => {
-                let peer = call.peer.clone();
-                let request =
-                    async move |client: &ControlClient| codec::coordinate(client, call).await;
-                self.call(
-                    ctx,
-                    |actor| &mut actor.coordinators,
-                    peer,
-                    request,
-                    |machine, response| {
-                        machine.coordinator_responded(now(), response);
-                    },
-                );
+                let (peer, deliver) = (call.peer.clone(), ProducerMachine::coordinator_responded);
+                let request = async move |it: &ControlClient| codec::coordinate(it, call).await;
+                self.call(ctx, |actor| &mut actor.coordinators, peer, request, deliver);
             }
-            Effect::CompleteSend(id, result) if self.sends.contains_key(&id) => {
-                complete(&mut self.sends, id, result)
+            Effect::CompleteSend(id, result) => match id.0.checked_sub(FIRST_TICKET) {
+                Some(number) => results.push((Ticket(number), result)),
+                None => reply(self.sends.remove(&id), result),
+            },
+            Effect::Opened(id) => reply(self.take_opening(id), ()),
+            Effect::CompleteTransaction(id, result, report) => {
+                self.take_opening(id);
+                reply(self.transactions.remove(&id), (result, *report));
             }
-            Effect::CompleteSend(id, result) => self.lists.complete(id, result),
-            Effect::Opened(id) => {
-                if let Some(feed) = &mut self.feed {
-                    feed.opened(id);
-                }
-            }
-            Effect::Report(id, report) => {
-                if let Some(reporter) = self.reports.remove(&id) {
-                    // The caller may have dropped its future.
-                    let _ = reporter.send(report);
-                }
-            }
-            Effect::CompleteTransaction(id, result) => {
-                self.reports.remove(&id);
-                complete(&mut self.transactions, id, result);
-            }
+            // The intake has handled these under the lock.
+            Effect::Settle(_) | Effect::Repartitioned(_) => {}
             Effect::Retrying(error) => {
-                tracing::warn!(%error, "produce attempt failed; retrying with backoff");
+                warn!(%error, "produce attempt failed; retrying with backoff")
             }
             Effect::RetryingCoordinator(error) => {
-                tracing::warn!(%error, "transaction request failed; retrying with backoff");
+                warn!(%error, "transaction request failed; retrying with backoff");
             }
             Effect::Aborting(error) => {
-                tracing::warn!(%error, "transaction request failed permanently; aborting the transaction");
+                warn!(%error, "transaction request failed permanently; aborting the transaction");
             }
-            Effect::IdempotenceUnavailable(refusal) => tracing::warn!("{refusal}"),
+            Effect::IdempotenceUnavailable(refusal) => warn!("{refusal}"),
         }
+    }
+
+    fn take_opening(&mut self, id: CallId) -> Option<oneshot::Sender<()>> {
+        Some(self.opening.take_if(|(waiting, _)| *waiting == id)?.1)
     }
 
     fn call<T: 'static>(
@@ -206,154 +199,46 @@ impl ProducerActor {
         ctx: &mut Context<Self>,
         pool: fn(&mut Self) -> &mut Pool,
         peer: Peer,
-        request: impl AsyncFnOnce(&ControlClient) -> Result<T, WireError> + 'static,
-        deliver: impl FnOnce(&mut ProducerMachine, Result<T, WireError>) + 'static,
+        request: impl AsyncFnOnce(&ControlClient) -> Wire<T> + 'static,
+        deliver: impl FnOnce(&mut ProducerMachine, Wire<T>) + 'static,
     ) {
         let options = self.link_options.clone();
         let link = pool(self).link(peer, &options);
-        let call = async move {
-            let response = request(link.client().await?).await?;
-            Ok((link, response))
-        };
+        let call = async move { Ok((request(link.client().await?).await?, link)) };
         ctx.spawn(wrap_future::<_, Self>(call).map(move |result, actor, ctx| {
-            let response = result.map(|(link, response)| {
+            let response = result.map(|(response, link)| {
                 // A second connection must not replace the one that has Produce requests in flight.
-                let open = pool(actor)
-                    .open(&link.peer().address)
-                    .map(|(open, _)| open.clone());
-                pool(actor).keep(now(), open.unwrap_or(link));
+                let open = pool(actor).open(&link.peer().address);
+                let kept = open.map_or(link, |(open, _)| open.clone());
+                pool(actor).keep(now(), kept);
                 response
             });
-            deliver(&mut actor.machine, response);
-            actor.advance(ctx);
+            actor.update(ctx, |intake| deliver(&mut intake.machine, response));
         }));
     }
 }
 
-fn complete<E>(replies: &mut BTreeMap<CallId, Reply<E>>, id: CallId, result: Result<(), E>) {
-    if let Some(reply) = replies.remove(&id) {
-        // The caller may have dropped its future.
-        let _ = reply.send(result);
-    }
+fn reply<T>(caller: Option<oneshot::Sender<T>>, result: T) {
+    drop(caller.map(|caller| caller.send(result)));
 }
 
 impl Actor for ProducerActor {
     type Context = Context<Self>;
 }
 
+/// Gives every receipt a result, also after a panic or when the arbiter stops.
 impl Drop for ProducerActor {
     fn drop(&mut self) {
-        self.vital.dropped(&self.machine);
-    }
-}
-
-/// Handle -> Producer: write these records.
-#[derive(actix::Message)]
-#[rtype(result = "()")]
-pub(crate) struct Enqueue {
-    pub(crate) id: CallId,
-    pub(crate) messages: Vec<Message>,
-    pub(crate) reply: Reply<SendFailure>,
-}
-
-impl Handler<Enqueue> for ProducerActor {
-    type Result = ();
-
-    fn handle(&mut self, call: Enqueue, ctx: &mut Context<Self>) {
-        self.sends.insert(call.id, call.reply);
-        self.machine.send(now(), call.id, call.messages);
-        self.advance(ctx);
-    }
-}
-
-/// Handle -> Producer: acquire the transactional id.
-#[derive(actix::Message)]
-#[rtype(result = "()")]
-pub(crate) struct InitTransactions {
-    pub(crate) id: CallId,
-    pub(crate) reply: Reply<TransactionError>,
-}
-
-impl Handler<InitTransactions> for ProducerActor {
-    type Result = ();
-
-    fn handle(&mut self, call: InitTransactions, ctx: &mut Context<Self>) {
-        self.transactions.insert(call.id, call.reply);
-        self.machine.transact(call.id, None);
-        self.advance(ctx);
-    }
-}
-
-/// Handle -> Producer: run this transaction.
-#[derive(actix::Message)]
-#[rtype(result = "()")]
-pub(crate) struct Transact {
-    pub(crate) id: CallId,
-    pub(crate) transaction: Transaction,
-    pub(crate) reply: Reply<TransactionError>,
-    /// The suspects of an isolating transaction, and the receiver of its report.
-    pub(crate) isolation: Option<(Vec<Unavailable>, oneshot::Sender<WriteReport>)>,
-}
-
-impl Handler<Transact> for ProducerActor {
-    type Result = ();
-
-    fn handle(&mut self, call: Transact, ctx: &mut Context<Self>) {
-        self.transactions.insert(call.id, call.reply);
-        self.machine.transact(call.id, Some(call.transaction));
-        if let Some((suspects, reporter)) = call.isolation {
-            self.reports.insert(call.id, reporter);
-            self.machine.isolate(call.id, suspects);
+        (self.shared).with(|intake| self.vital.dropped(&intake.machine));
+        let tally = self.shared.with(Intake::stop);
+        if let Some(first) = tally.first {
+            warn!(tally.not_written, tally.unknown, topic = %first.topic, "the producer has stopped with failed records that no flush has reported yet");
         }
-        self.advance(ctx);
-    }
-}
-
-/// Handle -> Producer: the member is about to release input partitions.
-#[derive(actix::Message)]
-#[rtype(result = "()")]
-pub(crate) struct Revoke;
-
-impl Handler<Revoke> for ProducerActor {
-    type Result = ();
-
-    fn handle(&mut self, _: Revoke, ctx: &mut Context<Self>) {
-        self.machine.revoke();
-        self.advance(ctx);
-    }
-}
-
-/// Handle -> Producer: the caller dropped its future.
-#[derive(actix::Message)]
-#[rtype(result = "()")]
-pub(crate) struct Cancel(pub(crate) CallId);
-
-impl Handler<Cancel> for ProducerActor {
-    type Result = ();
-
-    fn handle(&mut self, Cancel(id): Cancel, ctx: &mut Context<Self>) {
-        self.sends.remove(&id);
-        self.transactions.remove(&id);
-        self.machine.cancel(id);
-        self.advance(ctx);
-    }
-}
-
-/// Adopts the consumer's broker list, so that the producer does not depend on the bootstrap servers.
-impl Handler<SnapshotChanged> for ProducerActor {
-    type Result = ();
-
-    fn handle(&mut self, SnapshotChanged(snapshot): SnapshotChanged, ctx: &mut Context<Self>) {
-        self.machine.writer().set_brokers(snapshot.brokers.clone());
-        self.advance(ctx);
-    }
-}
-
-impl Handler<Stop> for ProducerActor {
-    type Result = ();
-
-    fn handle(&mut self, _: Stop, ctx: &mut Context<Self>) {
-        self.vital.stopped();
-        ctx.stop();
+        if !self.committing.is_empty() {
+            warn!(
+                "the producer has stopped during a commit, so that transaction may not have committed"
+            );
+        }
+        self.shared.resolved.send_replace(Shared::STOPPED);
     }
 }

@@ -6,29 +6,29 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
-use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use kafka_protocol::messages::produce_response::PartitionProduceResponse;
 use kafka_protocol::messages::{
-    ApiKey, InitProducerIdRequest, InitProducerIdResponse, MetadataRequest, ProduceRequest,
+    ApiKey, BrokerId, InitProducerIdRequest, InitProducerIdResponse, MetadataRequest,
     ProduceResponse, TopicName,
 };
 use kafka_protocol::protocol::{Request, StrBytes, VersionRange};
 use kafka_types::{Address, ErrorCode, NodeId, TopicPartition};
-use kafka_wire::WireError;
 use kafka_wire::control::ControlClient;
 
 pub(crate) use self::transactions::coordinate;
-use crate::ProduceError;
-use crate::machine::{Batches, Leaders, Metadata, Produced, ProducerId, Protocol};
+use crate::machine::{
+    Leaders, Metadata, Outgoing, Produced, ProducerId, Protocol, Rejection, Wire,
+};
+use crate::{ProduceError, ProducerConfig, Written};
 
 /// Version 4 introduced `allow_auto_topic_creation`.
 pub(crate) const METADATA_VERSIONS: VersionRange = versions(4, 13);
 
 /// The Produce version of Kafka 2.4. Earlier brokers give two error codes a wider meaning.
 const KAFKA_2_4: i16 = 8;
-
-const ACKS_ALL: i16 = -1;
 
 pub(crate) const fn versions(min: i16, max: i16) -> VersionRange {
     VersionRange { min, max }
@@ -69,14 +69,15 @@ fn by_topic<'a, T>(
         .map(|(name, entries)| (topic_name(name), entries))
 }
 
+/// The time for which a request waits behind batches that advance does not count against its `timeout`.
 pub(crate) async fn call<R: Request<Response: Send + 'static>>(
     client: &ControlClient,
     (api, ours): (ApiKey, VersionRange),
     request: R,
     timeout: Duration,
-) -> Result<R::Response, WireError> {
+) -> Wire<R::Response> {
     let version = client.versions().choose(api, ours)?;
-    client.call_version(version, &request, timeout).await
+    client.pipeline(version, &request, timeout).await
 }
 
 pub(crate) async fn metadata(
@@ -84,24 +85,16 @@ pub(crate) async fn metadata(
     topics: &BTreeSet<Arc<str>>,
     auto_create: bool,
     timeout: Duration,
-) -> Result<Metadata, WireError> {
+) -> Wire<Metadata> {
     let topics = topics
         .iter()
         .map(|name| MetadataRequestTopic::default().with_name(Some(topic_name(name))));
     let request = MetadataRequest::default()
         .with_topics(Some(topics.collect()))
         .with_allow_auto_topic_creation(auto_create);
-    let response = call(
-        client,
-        (ApiKey::Metadata, METADATA_VERSIONS),
-        request,
-        timeout,
-    )
-    .await?;
-    let brokers = response.brokers.iter().filter_map(|broker| {
-        let address = Address::new(&*broker.host, broker.port.try_into().ok()?);
-        Some((NodeId(broker.node_id.0), address))
-    });
+    let api = (ApiKey::Metadata, METADATA_VERSIONS);
+    let response = call(client, api, request, timeout).await?;
+    let brokers = (response.brokers.iter()).filter_map(|it| broker(it.node_id, &it.host, it.port));
     let topics = response
         .topics
         .iter()
@@ -112,17 +105,22 @@ pub(crate) async fn metadata(
     })
 }
 
+pub(crate) fn broker(id: BrokerId, host: &str, port: i32) -> Option<(NodeId, Address)> {
+    Some((NodeId(id.0), Address::new(host, port.try_into().ok()?)))
+}
+
 fn leaders(topic: &MetadataResponseTopic) -> Result<Leaders, ErrorCode> {
     let code = ErrorCode(topic.error_code);
     if !code.is_ok() {
         return Err(code);
     }
-    let mut leaders = vec![None; topic.partitions.len()];
+    let mut leaders = vec![(None, -1); topic.partitions.len()];
     for partition in &topic.partitions {
         if let Ok(index) = usize::try_from(partition.partition_index)
             && let Some(leader) = leaders.get_mut(index)
         {
-            *leader = Some(NodeId(partition.leader_id.0)).filter(|node| node.0 >= 0);
+            let node = Some(NodeId(partition.leader_id.0)).filter(|node| node.0 >= 0);
+            *leader = (node, partition.leader_epoch);
         }
     }
     Ok(Leaders {
@@ -135,18 +133,12 @@ fn leaders(topic: &MetadataResponseTopic) -> Result<Leaders, ErrorCode> {
 pub(crate) async fn producer_id(
     client: &ControlClient,
     timeout: Duration,
-) -> Result<Result<ProducerId, ErrorCode>, WireError> {
+) -> Wire<Result<ProducerId, ErrorCode>> {
     let request = InitProducerIdRequest::default()
         .with_transactional_id(None)
         .with_transaction_timeout_ms(i32::MAX);
-    let response = call(
-        client,
-        (ApiKey::InitProducerId, versions(0, 5)),
-        request,
-        timeout,
-    )
-    .await?;
-    Ok(assigned(&response))
+    let api = (ApiKey::InitProducerId, versions(0, 5));
+    Ok(assigned(&call(client, api, request, timeout).await?))
 }
 
 fn assigned(response: &InitProducerIdResponse) -> Result<ProducerId, ErrorCode> {
@@ -169,28 +161,19 @@ const fn valid_id(error_code: i16, id: i64, epoch: i16) -> Result<ProducerId, Er
 /// Queues the request before it returns, so that requests keep their order.
 pub(crate) fn produce(
     client: &ControlClient,
-    batches: Batches,
-    timeout: Duration,
-) -> impl Future<Output = Result<Produced, WireError>> + use<> {
-    let partitions = batches.partitions.iter().map(|(partition, batch)| {
-        let data = PartitionProduceData::default().with_index(partition.partition());
-        (partition, data.with_records(Some(batch.clone())))
+    batches: Vec<Outgoing>,
+    protocol: Option<Protocol>,
+    config: &ProducerConfig,
+) -> impl Future<Output = Wire<Produced>> + use<> {
+    let batches = batches.into_iter().map(|(partition, fields, mut parts)| {
+        parts.insert(0, Bytes::copy_from_slice(&fields.header(&parts)));
+        (partition, parts)
     });
-    let topics = by_topic(partitions).map(|(name, partitions)| {
-        TopicProduceData::default()
-            .with_name(name)
-            .with_partition_data(partitions)
-    });
-    let (id, protocol) = batches.transaction.unzip();
-    let request = ProduceRequest::default()
-        .with_transactional_id(id.map(|id| text(&id).into()))
-        .with_acks(ACKS_ALL)
-        .with_timeout_ms(millis(timeout))
-        .with_topic_data(topics.collect());
-    let version = client
-        .versions()
-        .choose(ApiKey::Produce, produce_versions(protocol));
-    let sent = version.map(|version| (version, client.pipeline(version, &request, timeout)));
+    let id = config.transactions.as_ref().map(|it| &*it.id);
+    let (timeout, limit) = (config.request_timeout, config.silence_limit());
+    let send = |version| client.produce(version, id, batches.collect(), timeout, limit);
+    let version = (client.versions()).choose(ApiKey::Produce, produce_versions(protocol));
+    let sent = version.map(|version| (version, send(version)));
     async move {
         let (version, response) = sent?;
         Ok(produced(response.await?, version))
@@ -202,43 +185,52 @@ fn produced(response: ProduceResponse, version: i16) -> Produced {
     for topic in &response.responses {
         let name: Arc<str> = topic.name.as_str().into();
         for partition in &topic.partition_responses {
-            let of_record = partition
-                .record_errors
-                .iter()
-                .find_map(|error| error.batch_index_error_message.as_deref());
-            let reason = of_record.or(partition.error_message.as_deref());
-            let result = match ErrorCode(partition.error_code) {
-                ErrorCode::NONE => Ok(Some(partition.base_offset).filter(|offset| *offset >= 0)),
-                ErrorCode::DUPLICATE_SEQUENCE_NUMBER => Ok(None),
-                // The partition may have left the broker after the append. If the topic is missing, the next lookup shows that.
-                ErrorCode::UNKNOWN_TOPIC_OR_PARTITION if version < KAFKA_2_4 => {
-                    let reason = Some("this broker reports it as UNKNOWN_TOPIC_OR_PARTITION");
-                    Err(ProduceError::from_code(
-                        &name,
-                        ErrorCode::NOT_LEADER_OR_FOLLOWER,
-                        reason,
-                    ))
-                }
-                // Since KIP-467, this code means only damage in transit, which a retry cures.
-                ErrorCode::CORRUPT_MESSAGE if version < KAFKA_2_4 => {
-                    let reason = Some("this broker reports it as CORRUPT_MESSAGE");
-                    Err(ProduceError::from_code(
-                        &name,
-                        ErrorCode::INVALID_RECORD,
-                        reason,
-                    ))
-                }
-                code => Err(ProduceError::from_code(&name, code, reason)),
-            };
-            partitions.insert(
-                TopicPartition::new(Arc::clone(&name), partition.index),
-                result,
-            );
+            let key = TopicPartition::new(Arc::clone(&name), partition.index);
+            partitions.insert(key, result_of(&name, partition, version));
         }
     }
-    let throttle = Duration::from_millis(response.throttle_time_ms.try_into().unwrap_or(0));
+    let hinted = response.node_endpoints.iter();
+    let brokers = hinted.filter_map(|it| broker(it.node_id, &it.host, it.port));
     Produced {
         partitions,
-        throttle,
+        brokers: brokers.collect(),
+        throttle: Duration::from_millis(response.throttle_time_ms.try_into().unwrap_or(0)),
     }
+}
+
+fn result_of(
+    topic: &Arc<str>,
+    response: &PartitionProduceResponse,
+    version: i16,
+) -> Result<Written, Rejection> {
+    let written = |offset| Written {
+        partition: response.index,
+        offset,
+        timestamp: response.log_append_time_ms,
+    };
+    let (code, reason) = match ErrorCode(response.error_code) {
+        ErrorCode::NONE => return Ok(written(Some(response.base_offset).filter(|it| *it >= 0))),
+        ErrorCode::DUPLICATE_SEQUENCE_NUMBER => return Ok(written(None)),
+        // The partition may have left the broker after the append. If the topic is missing, the next lookup shows that.
+        ErrorCode::UNKNOWN_TOPIC_OR_PARTITION if version < KAFKA_2_4 => (
+            ErrorCode::NOT_LEADER_OR_FOLLOWER,
+            Some("this broker reports it as UNKNOWN_TOPIC_OR_PARTITION"),
+        ),
+        // Since KIP-467, this code means only damage in transit, which a retry cures.
+        ErrorCode::CORRUPT_MESSAGE if version < KAFKA_2_4 => (
+            ErrorCode::INVALID_RECORD,
+            Some("this broker reports it as CORRUPT_MESSAGE"),
+        ),
+        code => (code, response.error_message.as_deref()),
+    };
+    let mut rejection = Rejection::from(ProduceError::from_code(topic, code, reason));
+    for record in (response.record_errors.iter()).filter(|_| rejection.error.is_caused_by_record())
+    {
+        let own = record.batch_index_error_message.as_deref();
+        let error = ProduceError::from_code(topic, code, own.or(reason));
+        (rejection.records).extend(usize::try_from(record.batch_index).ok().zip(Some(error)));
+    }
+    let hint = &response.current_leader;
+    rejection.leader = Some((NodeId(hint.leader_id.0), hint.leader_epoch)).filter(|it| it.0.0 >= 0);
+    Err(rejection)
 }

@@ -36,7 +36,7 @@ pub struct ProducerConfig {
     pub max_request_size: usize,
     /// `max.in.flight.requests.per.connection`. The producer uses at most 5, and 1 without idempotence.
     pub max_in_flight: usize,
-    /// A broker gets a further request only while all requests in flight have fewer bytes than this.
+    /// A broker gets a further request only while all requests in flight have fewer bytes than this. There is no limit by default.
     pub max_in_flight_bytes: usize,
     /// The settings for an application's records, which arrive through the [intake](crate::intake).
     #[doc(hidden)]
@@ -81,11 +81,11 @@ impl ProducerConfig {
             compression: Compression::None,
             // This is just below the default `max.message.bytes` of every broker version.
             batch_size: 1_000_000,
-            max_request_size: 4 << 20,
+            max_request_size: 16 << 20,
             max_in_flight: 5,
-            max_in_flight_bytes: 16 << 20,
+            max_in_flight_bytes: usize::MAX,
             intake: IntakeConfig {
-                memory: 48 << 20,
+                memory: 64 << 20,
                 max_records: usize::MAX,
                 max_block: Duration::from_secs(60),
                 deadline: Some(Duration::from_secs(120)),
@@ -102,9 +102,9 @@ impl ProducerConfig {
 #[derive(Debug, Clone, Copy)]
 #[doc(hidden)]
 pub struct IntakeConfig {
-    /// The part of `buffer.memory` that holds records.
+    /// `buffer.memory`.
     pub memory: usize,
-    /// `queue.buffering.max.messages`: the most records that are admitted and have no result yet.
+    /// `queue.buffering.max.messages`.
     pub max_records: usize,
     /// `max.block.ms`.
     pub max_block: Duration,
@@ -114,6 +114,15 @@ pub struct IntakeConfig {
     pub linger: Duration,
     /// Records fail if the cluster does not permit idempotence.
     pub needs_idempotence: bool,
+}
+
+impl ProducerConfig {
+    /// For how long a request on a leader's connection may make no progress. By the deadline, all its records have expired, and
+    /// waiting longer would only fail later records on a connection that may be dead.
+    pub(crate) fn silence_limit(&self) -> Duration {
+        let deadline = self.intake.deadline.unwrap_or(Duration::MAX);
+        (self.request_timeout).min(deadline.max(Duration::from_secs(1)))
+    }
 }
 
 impl IntakeConfig {

@@ -184,6 +184,22 @@ impl ProduceError {
         }
     }
 
+    /// The error code of the broker's response, or the one that it would return.
+    #[doc(hidden)]
+    pub const fn code(&self) -> Option<ErrorCode> {
+        match self {
+            Self::UnknownTopic { .. } | Self::UnknownPartition { .. } => {
+                Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
+            }
+            Self::Unauthorized { .. } => Some(ErrorCode::TOPIC_AUTHORIZATION_FAILED),
+            Self::TooLarge { code, .. } | Self::Rejected { code, .. } => Some(*code),
+            Self::TimedOut {
+                last: Some(last), ..
+            } => last.code(),
+            _ => None,
+        }
+    }
+
     /// Whether the producer sends the records again.
     pub(crate) fn is_transient(&self) -> bool {
         self.is_retriable() || self.is_ambiguous()

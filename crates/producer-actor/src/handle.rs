@@ -4,14 +4,28 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use actix::{Actor, Addr};
-use tokio::sync::{oneshot, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 
-use crate::actor::{Cancel, Enqueue, InitTransactions, Revoke, Transact};
-use crate::machine::CallId;
+use crate::actor::commands::{Command, Concluded, Results};
+use crate::machine::{CallId, Job};
 use crate::{
     FatalError, Message, ProduceError, ProducerActor, RetriedError, SendFailure, Transaction,
     TransactionError, Unavailable, WriteReport,
 };
+
+/// The caller's number for a submitted list.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Ticket(pub u64);
+
+#[doc(hidden)]
+#[derive(Debug)]
+pub enum Submission {
+    /// Like [`Producer::send_all`], but a transient error is retried without a deadline also if idempotence is unavailable.
+    Write(Ticket, Vec<Message>),
+    /// Like dropping the future of that call.
+    Withdraw(Ticket),
+}
 
 /// A handle to a [`ProducerActor`]. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -29,7 +43,7 @@ impl Producer {
     pub fn start(actor: ProducerActor) -> Self {
         Self {
             retried_error: actor.retried_error.subscribe(),
-            actor: actor.start(),
+            actor: actor.for_lists().start(),
             next_id: Arc::default(),
         }
     }
@@ -41,7 +55,7 @@ impl Producer {
 
     /// Writes a record and waits until all in-sync replicas have it.
     ///
-    /// Dropping the future withdraws the record and releases its bytes. A batch that was already sent may still write it.
+    /// Dropping the future withdraws the record. A batch that was already sent may still write it.
     ///
     /// # Errors
     /// Permanent errors immediately; a missing topic after [`delivery_timeout`](crate::ProducerConfig::delivery_timeout).
@@ -69,13 +83,23 @@ impl Producer {
     pub async fn send_all(&self, messages: Vec<Message>) -> Result<(), SendFailure> {
         let id = self.next_id();
         let (reply, result) = oneshot::channel();
-        self.actor.do_send(Enqueue {
-            id,
-            messages,
-            reply,
-        });
+        self.actor.do_send(Command::Send(id, messages, reply));
         let result = self.cancel_on_drop(id, result).await;
         result.unwrap_or(Err(SendFailure::new(0, ProduceError::Closed)))
+    }
+
+    /// Returns the results of all submitted lists. The channel closes when the actor stops.
+    #[doc(hidden)]
+    pub fn list_results(&self) -> mpsc::UnboundedReceiver<Results> {
+        let (subscriber, results) = mpsc::unbounded_channel();
+        self.actor.do_send(Command::Subscribe(subscriber));
+        results
+    }
+
+    /// The producer must not be transactional.
+    #[doc(hidden)]
+    pub fn submit(&self, submissions: Vec<Submission>) {
+        self.actor.do_send(Command::Submit(submissions));
     }
 
     /// Acquires the `transactional.id`, which fences its previous producer and aborts that producer's open transaction.
@@ -84,10 +108,8 @@ impl Producer {
     /// # Errors
     /// Only [`TransactionError::Fatal`].
     pub async fn init_transactions(&self) -> Result<(), TransactionError> {
-        let id = self.next_id();
-        let (reply, result) = oneshot::channel();
-        self.actor.do_send(InitTransactions { id, reply });
-        self.cancel_on_drop(id, result).await.unwrap_or(CLOSED)
+        let (id, result) = self.run(Job::Session);
+        (self.cancel_on_drop(id, result).await).map_or(CLOSED, |ended| ended.0)
     }
 
     /// Runs one whole transaction. Calls are served one at a time, and dropping the future does not cancel one.
@@ -107,15 +129,8 @@ impl Producer {
     /// or failed permanently. After a fatal error it waits no longer than the transaction timeout or the request timeout,
     /// whichever is shorter. If the abort has not succeeded by then, all later calls fail with that error too.
     pub async fn transact(&self, transaction: Transaction) -> Result<(), TransactionError> {
-        let id = self.next_id();
-        let (reply, result) = oneshot::channel();
-        self.actor.do_send(Transact {
-            id,
-            transaction,
-            reply,
-            isolation: None,
-        });
-        result.await.unwrap_or(CLOSED)
+        let (_, result) = self.run(Job::Whole(transaction, None));
+        result.await.map_or(CLOSED, |ended| ended.0)
     }
 
     /// Like [`transact`](Self::transact), for a caller that omits the causes of a failure from its next transaction.
@@ -130,16 +145,8 @@ impl Producer {
         transaction: Transaction,
         suspects: Vec<Unavailable>,
     ) -> (Result<(), TransactionError>, WriteReport) {
-        let id = self.next_id();
-        let ((reply, result), (reporter, report)) = (oneshot::channel(), oneshot::channel());
-        self.actor.do_send(Transact {
-            id,
-            transaction,
-            reply,
-            isolation: Some((suspects, reporter)),
-        });
-        let result = result.await.unwrap_or(CLOSED);
-        (result, report.await.unwrap_or_default())
+        let (_, result) = self.run(Job::Whole(transaction, Some(suspects)));
+        result.await.unwrap_or((CLOSED, WriteReport::default()))
     }
 
     /// Aborts the pending [`transact`](Self::transact) calls with [`AbortCause::Revoked`](crate::AbortCause::Revoked). When this
@@ -147,12 +154,18 @@ impl Producer {
     /// owner of their partitions wait for it. It does not wait for a broker.
     pub async fn revoke(&self) {
         // An actor that has stopped commits nothing.
-        self.actor.send(Revoke).await.unwrap_or_default();
+        self.actor.send(Command::Revoke).await.unwrap_or_default();
     }
 
     /// The failure that holds up a write, [`transact`](Self::transact) or [`init_transactions`](Self::init_transactions) at present.
     pub fn retried_error(&self) -> Option<RetriedError> {
         self.retried_error.borrow().clone()
+    }
+
+    fn run(&self, job: Job) -> (CallId, oneshot::Receiver<Concluded>) {
+        let (id, (reply, result)) = (self.next_id(), oneshot::channel());
+        self.actor.do_send(Command::Run(id, job, reply));
+        (id, result)
     }
 
     fn next_id(&self) -> CallId {
@@ -168,12 +181,13 @@ impl Producer {
     }
 }
 
-const CLOSED: Result<(), TransactionError> = Err(TransactionError::Fatal(FatalError::Closed));
+pub(crate) const CLOSED: Result<(), TransactionError> =
+    Err(TransactionError::Fatal(FatalError::Closed));
 
 struct CancelOnDrop<'a>(&'a Addr<ProducerActor>, CallId);
 
 impl Drop for CancelOnDrop<'_> {
     fn drop(&mut self) {
-        self.0.do_send(Cancel(self.1));
+        self.0.do_send(Command::Cancel(self.1));
     }
 }

@@ -1,7 +1,7 @@
 //! The path of an application's records to the writer.
 //!
-//! A [`Sender`] copies each record into a parcel of its partition, under one lock, and wakes the actor once for all that has
-//! accumulated. The actor hands the parcels to the writer, and publishes their results to the [`Receipt`]s.
+//! A [`Sender`] encodes each record into its partition's open batch, under the lock around the machine. It wakes the actor only if
+//! the record needs a request sooner than the actor would run anyway. The actor publishes the results to the [`Receipt`]s.
 
 pub(crate) mod machine;
 pub(crate) mod results;
@@ -9,21 +9,25 @@ mod sender;
 mod transaction;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use tokio::sync::watch;
 
 pub use self::results::{Receipt, Tally};
 pub use self::sender::Sender;
 pub use self::transaction::OpenTransaction;
-use crate::ProduceError;
-use crate::machine::CallId;
 pub use crate::machine::Refusal;
+use crate::machine::{CallId, ProducerMachine};
+use crate::{Failure, ProduceError, ProducerConfig};
+
+/// Timestamps follow the monotonic clock for this long, which saves a second clock read for each record.
+const WALL_CLOCK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// What the senders and the actor share.
 pub(crate) struct Shared {
-    pub(crate) intake: Mutex<machine::Intake>,
-    /// All parcels before this one have their results.
+    /// With the latest reading of the wall clock, and its time.
+    intake: Mutex<(machine::Intake, (Instant, Duration))>,
+    /// All sets before this one have their results.
     pub(crate) resolved: watch::Sender<CallId>,
 }
 
@@ -31,11 +35,27 @@ impl Shared {
     /// The value of `resolved` once the actor has stopped.
     pub(crate) const STOPPED: CallId = CallId(u64::MAX);
 
-    /// Runs `change`, and then wakes the tasks that it has released. A waker may run any code, so it is called without the lock.
+    pub(crate) fn new(config: ProducerConfig, seed: u64) -> Self {
+        let now = actor_kit::now();
+        let intake = machine::Intake::new(ProducerMachine::new((now, 0), config, seed));
+        Self {
+            intake: Mutex::new((intake, (now, UNIX_EPOCH.elapsed().unwrap_or_default()))),
+            resolved: watch::Sender::new(CallId(0)),
+        }
+    }
+
+    /// Sets the machine's time and runs `change`, and then wakes the tasks that it has released. A waker may run any code, so it is
+    /// called without the lock.
     pub(crate) fn with<R>(&self, change: impl FnOnce(&mut machine::Intake) -> R) -> R {
-        let mut intake = lock(&self.intake);
-        let (result, woken) = (change(&mut intake), std::mem::take(&mut intake.woken));
-        drop(intake);
+        let (now, mut guard) = (actor_kit::now(), lock(&self.intake));
+        let (intake, (read_at, wall)) = &mut *guard;
+        if now - *read_at >= WALL_CLOCK_INTERVAL {
+            (*read_at, *wall) = (now, UNIX_EPOCH.elapsed().unwrap_or_default());
+        }
+        let writer = &mut intake.machine.writer;
+        (writer.now, writer.wall) = (now, (*wall + (now - *read_at)).as_millis() as i64);
+        let (result, woken) = (change(intake), std::mem::take(&mut intake.woken));
+        drop(guard);
         woken.into_iter().for_each(std::task::Waker::wake);
         result
     }
@@ -59,6 +79,7 @@ pub struct Totals {
 /// The admitted records, by their results.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Counts {
+    pub admitted: u64,
     pub written: u64,
     pub not_written: u64,
     pub unknown: u64,
@@ -74,6 +95,8 @@ pub struct Status {
     /// The longest wait of a sender for memory.
     pub blocked: Option<Duration>,
     pub failing: Option<(Duration, ProduceError)>,
+    /// The latest failure in a topic whose latest records have all failed.
+    pub failed: Option<(Duration, Failure)>,
     /// The broker with the oldest request that has no response.
     pub silent: Option<(Duration, i32)>,
     /// The throttle time, while a quota delays requests.

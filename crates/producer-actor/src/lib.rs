@@ -1,8 +1,8 @@
 //! The Kafka producer, which writes an application's records and a processor's outputs and dead letters.
 //!
 //! Every write waits for all in-sync replicas (`acks=all`). With idempotence, up to five Produce requests are in flight per broker.
-//! Records that are sent meanwhile form the next batches, in order. The callers of [`Producer`] bound their own
-//! sends. An application's records pass through an intake instead, which bounds the memory and gives each its own result.
+//! Each record is encoded once, into its partition's open batch, and gets one result. The callers of [`Producer`] bound their
+//! own memory, and wait for lists of records. An application waits for room in the memory, and gets a receipt for each record.
 //!
 //! | [`ProducerConfig`] | calls | after a lost response |
 //! |---|---|---|
@@ -25,19 +25,18 @@ mod machine;
 mod message;
 mod outcome;
 mod packer;
-mod parcel;
 mod partitioner;
 mod report;
+mod streak;
 #[cfg(test)]
 mod tests;
 mod topics;
 mod transaction;
 
 pub use actor::ProducerActor;
-pub use actor::lists::{Submission, Ticket};
 pub use config::{IntakeConfig, ProducerConfig, TransactionConfig, UnwritableTopic};
 pub use error::{ProduceError, RetriedError, SendFailure};
-pub use handle::Producer;
+pub use handle::{Producer, Submission, Ticket};
 pub use message::{Message, Placement, View};
 pub use outcome::{Cause, Failure, Outcome, Written};
 pub use packer::Packer;

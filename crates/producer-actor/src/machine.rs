@@ -1,36 +1,39 @@
 //! The producer's state machine. It has no clock and does no I/O.
 //!
-//! The [`Writer`] routes, batches and retries records. In a transactional producer, [`Transactions`] drives the writer and
-//! the coordinators.
+//! The [`Writer`] batches and retries records, and gives each one result. [`Lists`] and [`Transactions`] wait for sets of those
+//! results, and the latter also drives the coordinators.
 //!
 //! # Inputs
 //!
-//! - From the application: `send`, `transact`, `isolate` and `cancel`.
-//! - From the intake: `accept`, and `open` and `end` for a transaction.
-//! - From the metadata actor: the writer's `set_brokers`.
-//! - From the shell: the results of requests. Each [`Effect`] names its method.
+//! - From a processor: `send`, `begin`, `revoke` and `cancel`.
+//! - From an application: the writer's `admit`, and `begin` and `end` for a transaction.
+//! - From the metadata actor: the cluster's `set_brokers`.
+//! - From the shell: the results of effects. Each [`Effect`] names its method.
 //!
 //! # Effects
 //!
-//! [`ProducerMachine::advance`] returns the effects. An [`Effect`] is a request to send, the result of a call, or a
-//! failure to log. Each call gets one result, unless it is cancelled.
+//! [`ProducerMachine::advance`] returns the effects. An [`Effect`] is a request to send, a result, or a failure to log. Each call
+//! gets one result, unless it is cancelled.
 //!
 //! # The caller must
 //!
-//! - Pass increasing ids, because they determine the order of a partition's records.
-//! - Call `advance` after each input and at [`ProducerMachine::next_timeout`], and perform its effects.
+//! - Set the writer's time before each input.
+//! - Call `advance` after each input and at [`ProducerMachine::next_timeout`], and perform its effects. After `admit`, it may wait
+//!   until the time that is returned.
 //! - Report the result of every request once, including failures and timeouts. The machine does not time requests out.
 
 mod batch;
 mod brokers;
+mod chunks;
 mod cluster;
+mod lists;
 mod queue;
 mod refusals;
 mod sequences;
 mod transactions;
 mod writer;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -38,20 +41,21 @@ use actor_kit::Backoff;
 use bytes::Bytes;
 use kafka_types::{Address, ErrorCode, NodeId, Peer, TopicPartition};
 use kafka_wire::WireError;
+use record_batch::encode::BatchFields;
 
-pub(crate) use self::cluster::Leaders;
-pub(crate) use self::queue::Route;
+pub(crate) use self::cluster::{Cluster, Leaders};
+use self::lists::Lists;
+pub(crate) use self::queue::{Destination, QueueId};
 pub use self::refusals::Refusal;
 pub(crate) use self::sequences::{ProducerId, Protocol, Session};
 use self::transactions::Transactions;
-pub(crate) use self::transactions::{Call, Ending, Request, Response};
-pub(crate) use self::writer::{MAX_REQUEST_BYTES, Writer};
+pub(crate) use self::transactions::{Call, Ending, Job, Request, Response};
+use self::writer::Event;
+pub(crate) use self::writer::{Settled, Writer};
 use crate::intake::Status;
-use crate::message::Records;
-
 use crate::{
-    Cause, FatalError, Message, Outcome, ProduceError, ProducerConfig, RetriedError, SendFailure,
-    Transaction, TransactionError, Unavailable, WriteReport, Written,
+    Cause, FatalError, Message, ProduceError, ProducerConfig, RetriedError, SendFailure,
+    TransactionError, WriteReport, Written,
 };
 
 /// The backoff after CONCURRENT_TRANSACTIONS. The previous transaction's markers take only milliseconds, and the usual
@@ -61,68 +65,45 @@ const CONCURRENT_BACKOFF: Backoff = Backoff {
     max: Duration::from_millis(20),
 };
 
-/// Identifies a call of the application. Ids increase in call order.
+/// Identifies a call, or a set of an application's records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct CallId(pub(crate) u64);
-
-/// A parcel that takes no more records.
-pub(crate) struct Sealed {
-    pub(crate) call: CallId,
-    pub(crate) route: Route,
-    pub(crate) list: Arc<Records>,
-    /// An upper bound on the encoded size.
-    pub(crate) bytes: usize,
-    /// When its first record was admitted.
-    pub(crate) opened: Instant,
-}
-
-/// The result of some records of a parcel. Written ones have consecutive offsets.
-#[derive(Debug)]
-pub(crate) struct Settled {
-    pub(crate) call: CallId,
-    pub(crate) indices: VecDeque<usize>,
-    pub(crate) result: Result<Written, (Cause, Outcome)>,
-}
 
 /// Pairs a request with its result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct RequestId(u64);
 
-/// The contents of a Produce request. `Debug` omits the records.
-pub(crate) struct Batches {
-    pub(crate) partitions: Vec<(TopicPartition, Bytes)>,
-    /// The transactional id and its protocol version.
-    pub(crate) transaction: Option<(Arc<str>, Protocol)>,
-}
+/// The time, and the wall clock in milliseconds since 1970.
+type Time = (Instant, i64);
 
-impl std::fmt::Debug for Batches {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let sizes = self
-            .partitions
-            .iter()
-            .map(|(partition, batch)| (partition, batch.len()));
-        f.debug_map().entries(sizes).finish()
-    }
-}
+/// The result of a request.
+pub(crate) type Wire<T> = Result<T, WireError>;
 
-#[derive(Debug)]
+/// A batch in a Produce request: its partition, the fields of its header, and its own buffers with the records.
+pub(crate) type Outgoing = (TopicPartition, BatchFields, Vec<Bytes>);
+
 pub(crate) enum Effect {
     /// Ends with [`Writer::metadata_received`].
     RequestMetadata(RequestId, Peer, BTreeSet<Arc<str>>),
     /// InitProducerId without a transactional id. Ends with [`Writer::producer_id_received`].
-    RequestProducerId(NodeId, Address),
+    RequestProducerId(NodeId, Peer),
     /// Ends with [`Writer::connected`]. A batch waits for its connection, so that the machine knows whether it was transmitted.
-    Connect(NodeId, Address),
+    Connect(NodeId, Peer),
+    /// Ends with [`Writer::compressed`], before any other input but `admit`. Senders need not wait for the compression.
+    Compress(QueueId, Vec<Bytes>),
     /// Must be sent on the open connection, in the order of the effects. Ends with [`Writer::produced`].
-    Produce(RequestId, NodeId, Address, Batches),
+    Produce(RequestId, NodeId, Peer, Vec<Outgoing>, Option<Protocol>),
     /// Ends with [`ProducerMachine::coordinator_responded`].
     Coordinate(Call),
+    /// The result of some of an application's records.
+    Settle(Settled),
+    /// The topic's partition count has changed.
+    Repartitioned(Arc<str>),
     CompleteSend(CallId, Result<(), SendFailure>),
-    /// Precedes the result of an isolating transaction, unless that had nothing to do or never had its turn.
-    Report(CallId, WriteReport),
-    /// An open transaction takes parcels from now on.
+    /// An open transaction takes records from now on.
     Opened(CallId),
-    CompleteTransaction(CallId, Result<(), TransactionError>),
+    /// The report is empty, except for an isolating transaction that has had its turn.
+    CompleteTransaction(CallId, Result<(), TransactionError>, Box<WriteReport>),
     /// The first of a series of failures, for the log.
     Retrying(ProduceError),
     /// The same for a coordinator.
@@ -131,6 +112,20 @@ pub(crate) enum Effect {
     Aborting(FatalError),
     /// The producer continues without idempotence, for the log.
     IdempotenceUnavailable(Refusal),
+}
+
+impl Effect {
+    /// The end of a transaction without a report.
+    fn completed(id: CallId, result: Result<(), TransactionError>) -> Self {
+        Self::CompleteTransaction(id, result, Box::default())
+    }
+}
+
+/// The report of a panic must not have the contents of records.
+impl std::fmt::Debug for Effect {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        std::mem::discriminant(self).fmt(f)
+    }
 }
 
 /// A Metadata response.
@@ -143,120 +138,79 @@ pub(crate) struct Metadata {
 /// A Produce response.
 #[derive(Debug)]
 pub(crate) struct Produced {
-    /// With each batch's first offset, if the broker reports it.
-    pub(crate) partitions: BTreeMap<TopicPartition, Result<Option<i64>, ProduceError>>,
+    /// With the place of each batch's first record. Its timestamp is negative unless the broker has set it.
+    pub(crate) partitions: BTreeMap<TopicPartition, Result<Written, Rejection>>,
+    /// The addresses of the hinted leaders.
+    pub(crate) brokers: BTreeMap<NodeId, Address>,
     pub(crate) throttle: Duration,
+}
+
+/// The failure of an attempt for one batch.
+#[derive(Debug, Clone)]
+pub(crate) struct Rejection {
+    pub(crate) error: ProduceError,
+    /// The invalid records, by their position in the batch (KIP-467).
+    pub(crate) records: BTreeMap<usize, ProduceError>,
+    /// The current leader and its epoch (KIP-951).
+    pub(crate) leader: Option<(NodeId, i32)>,
+}
+
+impl From<ProduceError> for Rejection {
+    fn from(error: ProduceError) -> Self {
+        Self {
+            error,
+            records: BTreeMap::new(),
+            leader: None,
+        }
+    }
 }
 
 #[derive(Debug)]
 pub(crate) struct ProducerMachine {
-    writer: Writer,
+    pub(crate) writer: Writer,
+    lists: Lists,
     transactions: Option<Transactions>,
 }
 
 impl ProducerMachine {
-    pub(crate) fn new(config: ProducerConfig, seed: u64) -> Self {
+    pub(crate) fn new(time: Time, config: ProducerConfig, seed: u64) -> Self {
         Self {
             transactions: config.transactions.clone().map(Transactions::new),
-            writer: Writer::new(config, seed),
+            lists: Lists::default(),
+            writer: Writer::new(time, config, seed),
         }
     }
 
-    pub(crate) const fn config(&self) -> &ProducerConfig {
-        &self.writer.config
+    pub(crate) fn send(&mut self, id: CallId, messages: &[Message]) {
+        let (Some(_), Some(Message { topic, .. })) = (&self.transactions, messages.first()) else {
+            return self.lists.add(&mut self.writer, id, messages);
+        };
+        let reason = Some("a transactional producer writes only through transact");
+        let error = ProduceError::from_code(topic, ErrorCode::INVALID_TXN_STATE, reason);
+        (self.writer.effects).push(Effect::CompleteSend(id, Err(SendFailure::new(0, error))));
     }
 
-    pub(crate) const fn writer(&mut self) -> &mut Writer {
-        &mut self.writer
-    }
-
-    pub(crate) fn send(&mut self, now: Instant, id: CallId, messages: Vec<Message>) {
-        if self.transactions.is_none() {
-            return self.writer.enqueue(now, id, messages);
-        }
-        let mut result = Ok(());
-        if let Some(Message { topic, .. }) = messages.first() {
-            let reason = Some("a transactional producer writes only through transact");
-            let error = ProduceError::from_code(topic, ErrorCode::INVALID_TXN_STATE, reason);
-            result = Err(SendFailure::new(0, error));
-        }
-        self.writer.effects.push(Effect::CompleteSend(id, result));
-    }
-
-    pub(crate) fn accept(&mut self, now: Instant, parcel: Sealed) {
-        self.writer.accept(now, parcel);
-        if self.transactions.is_some() && !self.is_transaction_open() {
-            self.writer.fail_all_parcels(&Cause::Aborted);
-        }
-    }
-
-    /// Begins a transaction that takes parcels until [`end`](Self::end).
-    pub(crate) fn open(&mut self, now: Instant, id: CallId) {
+    /// Runs a job of the transactional producer, after those before it.
+    pub(crate) fn begin(&mut self, id: CallId, job: Job) {
+        let error = TransactionError::Fatal(FatalError::NotConfigured);
         match &mut self.transactions {
-            Some(transactions) => transactions.open(now, id),
-            None => self.transact(id, None),
+            Some(transactions) => transactions.calls.push_back((id, job)),
+            None => self.writer.effects.push(Effect::completed(id, Err(error))),
         }
     }
 
-    pub(crate) fn end(&mut self, now: Instant, id: CallId, ending: Ending) {
+    /// Ends an [open](Job::Open) transaction.
+    pub(crate) fn end(&mut self, id: CallId, ending: Ending) {
         if let Some(transactions) = &mut self.transactions {
-            transactions.end(now, &mut self.writer, id, ending);
-        }
-    }
-
-    pub(crate) fn is_transaction_active(&self) -> bool {
-        self.transactions
-            .as_ref()
-            .is_some_and(Transactions::is_active)
-    }
-
-    pub(crate) fn is_transaction_open(&self) -> bool {
-        self.transactions
-            .as_ref()
-            .is_some_and(Transactions::takes_parcels)
-    }
-
-    pub(crate) fn status(&self, now: Instant) -> Status {
-        let mut status = self.writer.status(now);
-        if let Some(transactions) = &self.transactions {
-            transactions.describe(now, &mut status);
-        }
-        status
-    }
-
-    /// The known brokers, and then the bootstrap servers.
-    pub(crate) fn peers(&self) -> Vec<Peer> {
-        self.writer
-            .cluster
-            .peers(&self.config().bootstrap)
-            .collect()
-    }
-
-    /// Runs a transaction. Without one, it only acquires the transactional id.
-    pub(crate) fn transact(&mut self, id: CallId, transaction: Option<Transaction>) {
-        match &mut self.transactions {
-            Some(transactions) => transactions.enqueue(id, transaction),
-            None => {
-                let error = TransactionError::Fatal(FatalError::NotConfigured);
-                self.writer
-                    .effects
-                    .push(Effect::CompleteTransaction(id, Err(error)));
-            }
-        }
-    }
-
-    /// Makes the transaction that was just passed to [`transact`](Self::transact) an isolating one.
-    pub(crate) fn isolate(&mut self, id: CallId, suspects: Vec<Unavailable>) {
-        if let Some(transactions) = &mut self.transactions {
-            transactions.isolate(id, suspects);
+            transactions.end(&mut self.writer, id, ending);
         }
     }
 
     /// Withdraws a send, or a call that only acquires the transactional id.
     pub(crate) fn cancel(&mut self, id: CallId) {
         match &mut self.transactions {
-            Some(transactions) => transactions.cancel(id),
-            None => self.writer.withdraw(id),
+            Some(transactions) => transactions.calls.retain(|(other, _)| *other != id),
+            None => self.lists.end(id),
         }
     }
 
@@ -267,38 +221,65 @@ impl ProducerMachine {
         }
     }
 
-    pub(crate) fn coordinator_responded(
-        &mut self,
-        now: Instant,
-        response: Result<Response, WireError>,
-    ) {
+    pub(crate) fn coordinator_responded(&mut self, response: Wire<Response>) {
         if let Some(transactions) = &mut self.transactions {
-            transactions.responded(now, &mut self.writer, response);
+            transactions.responded(&mut self.writer, response);
         }
     }
 
-    /// Returns what the shell must do. `timestamp` is the wall clock, in milliseconds since 1970. `is_open` says whether a
-    /// broker has a connection.
-    pub(crate) fn advance(
-        &mut self,
-        now: Instant,
-        timestamp: i64,
-        is_open: &dyn Fn(&Address) -> bool,
-    ) -> Vec<Effect> {
-        let writer = &mut self.writer;
-        writer.set_time(now);
-        writer.expire_calls(now);
-        match &mut self.transactions {
-            Some(transactions) => transactions.advance(now, writer),
-            None => {
-                let results = writer.results.drain(..);
-                writer
-                    .effects
-                    .extend(results.map(|(id, result)| Effect::CompleteSend(id, result)));
+    /// Returns what the shell must do. `is_open` says whether a broker has a connection.
+    pub(crate) fn advance(&mut self, is_open: &dyn Fn(&Address) -> bool) -> Vec<Effect> {
+        self.writer.expire();
+        loop {
+            self.dispatch();
+            let (writer, transactions) = (&mut self.writer, self.transactions.as_mut());
+            self.lists.withdraw(writer);
+            if !transactions.is_some_and(|it| it.advance(writer))
+                && writer.results.events.is_empty()
+            {
+                writer.send_requests(is_open);
+                return std::mem::take(&mut writer.effects);
             }
         }
-        writer.send_requests(now, timestamp, is_open);
-        std::mem::take(&mut writer.effects)
+    }
+
+    /// Passes the writer's events to those who wait for them.
+    fn dispatch(&mut self) {
+        let writer = &mut self.writer;
+        for event in std::mem::take(&mut writer.results.events) {
+            if let Some(transactions) = &mut self.transactions {
+                transactions.observe(writer, &event);
+            }
+            writer.effects.extend(match event {
+                Event::Settled(it) if it.run.receipts.is_some() => Some(Effect::Settle(it)),
+                Event::Settled(settled) => self.lists.settled(settled),
+                _ => None,
+            });
+        }
+    }
+
+    /// Fails all records because the shell has stopped. Of the effects, it must still perform those that settle records.
+    pub(crate) fn abandon(&mut self) -> Vec<Effect> {
+        self.writer.fail_where(|_| true, &Cause::Closed);
+        self.dispatch();
+        std::mem::take(&mut self.writer.effects)
+    }
+
+    pub(crate) fn is_transaction_active(&self) -> bool {
+        (self.transactions.as_ref()).is_some_and(Transactions::is_active)
+    }
+
+    /// Whether an application's records can be written now. A transactional producer needs a transaction that can commit.
+    pub(crate) fn takes_records(&self) -> bool {
+        (self.transactions.as_ref()).is_none_or(Transactions::takes_records)
+    }
+
+    pub(crate) fn status(&self) -> Status {
+        let mut status = self.writer.status();
+        if let Some(transactions) = &self.transactions {
+            transactions.describe(self.writer.now, &mut status);
+        }
+        status
     }
 
     /// What holds up a write, the current transaction, or the acquisition of the transactional id.
@@ -310,13 +291,7 @@ impl ProducerMachine {
     }
 
     pub(crate) fn next_timeout(&self) -> Option<Instant> {
-        let transactions = self.transactions.as_ref();
-        let of_transaction =
-            transactions.and_then(|transactions| transactions.next_timeout(&self.writer));
-        self.writer
-            .next_timeout()
-            .into_iter()
-            .chain(of_transaction)
-            .min()
+        let own = (self.transactions.as_ref()).and_then(|it| it.next_timeout(&self.writer));
+        actor_kit::earlier(own, self.writer.next_timeout())
     }
 }

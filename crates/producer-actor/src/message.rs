@@ -6,7 +6,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::Partitioner;
-use crate::parcel::Parcel;
 
 /// A record and its destination. `Debug` omits the contents.
 ///
@@ -29,7 +28,7 @@ pub struct Message {
 }
 
 /// How a record's partition is chosen.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[doc(hidden)]
 pub enum Placement {
     /// This number modulo the partition count.
@@ -77,28 +76,16 @@ impl View<'_> {
                 usize::saturating_add,
             )
     }
-}
 
-/// The records of one call.
-pub(crate) enum Records {
-    /// They succeed or fail together.
-    List(Vec<Message>),
-    /// Each has a result of its own.
-    Parcel(Parcel),
-}
-
-impl Records {
-    pub(crate) const fn len(&self) -> usize {
-        match self {
-            Self::List(messages) => messages.len(),
-            Self::Parcel(parcel) => parcel.len(),
-        }
-    }
-
-    pub(crate) fn get(&self, index: usize) -> View<'_> {
-        match self {
-            Self::List(messages) => messages[index].view(),
-            Self::Parcel(parcel) => parcel.get(index),
+    /// A copy that retains no other record's bytes.
+    pub(crate) fn to_message(self) -> Message {
+        Message {
+            topic: Arc::clone(self.topic),
+            placement: self.placement,
+            timestamp: self.timestamp,
+            key: self.key.map(Bytes::copy_from_slice),
+            value: self.value.map(Bytes::copy_from_slice),
+            headers: self.headers.to_vec(),
         }
     }
 }
@@ -151,7 +138,7 @@ impl Message {
     }
 
     /// Sets the timestamp, in milliseconds since 1970; -1 means none, and a lower value fails the record. The default is the
-    /// time at which the record's batch is built.
+    /// time at which the producer accepts the record.
     #[must_use]
     pub const fn at_time(mut self, millis: i64) -> Self {
         self.timestamp = Some(millis);
@@ -168,7 +155,8 @@ impl Message {
         self.view().size()
     }
 
-    pub(crate) fn view(&self) -> View<'_> {
+    #[doc(hidden)]
+    pub fn view(&self) -> View<'_> {
         View {
             topic: &self.topic,
             placement: self.placement,

@@ -1,6 +1,8 @@
 //! The result of one record that an application has sent.
 
-use crate::ProduceError;
+use std::sync::Arc;
+
+use crate::{Message, ProduceError};
 
 /// Where a record is in its topic. All in-sync replicas have it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -10,6 +12,18 @@ pub struct Written {
     pub partition: i32,
     /// The offset, unless the broker has not reported it.
     pub offset: Option<i64>,
+    /// The timestamp, in milliseconds since 1970. It is the broker's if the topic has `message.timestamp.type=LogAppendTime`.
+    pub timestamp: i64,
+}
+
+impl Written {
+    /// The place of the record that comes `records` later in the same batch.
+    pub(crate) fn advanced(self, records: usize) -> Self {
+        let offset = self
+            .offset
+            .and_then(|offset| offset.checked_add(records as i64));
+        Self { offset, ..self }
+    }
 }
 
 /// What has happened to a record whose send has failed.
@@ -22,31 +36,62 @@ pub enum Outcome {
 }
 
 /// Why a record was not admitted or not acknowledged.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, thiserror::Error)]
 #[doc(hidden)]
 pub enum Cause {
-    /// The memory had no room in time.
+    #[error(
+        "buffer.memory (64 MiB by default) or queue.buffering.max.messages has no room for it; check the health, raise that limit, or send more slowly"
+    )]
     Full,
-    /// Its size exceeds this limit.
+    #[error("it needs up to {size} bytes, and {key} allows {limit}")]
     TooLarge {
         size: usize,
         limit: usize,
         key: &'static str,
     },
-    /// Its deadline has passed, after this error.
+    /// With the latest error.
+    #[error("delivery.timeout.ms has passed{}", .0.as_ref().map_or(" without a broker's response".into(), |last| format!("; last error: {last}")))]
     Expired(Option<Box<ProduceError>>),
-    /// Its transaction has failed.
+    #[error("an attempt got no result, and its batch cannot be sent again unchanged: {0}")]
+    InDoubt(Box<ProduceError>),
+    /// Its transaction has failed, or its list has ended.
+    #[error("its transaction has failed; commit returns the cause")]
     Aborted,
+    #[error("the producer is closed")]
     Closed,
+    #[error(transparent)]
     Write(Box<ProduceError>),
+}
+
+impl Cause {
+    /// The error of the latest attempt.
+    pub fn error(&self) -> Option<&ProduceError> {
+        match self {
+            Self::Expired(Some(error)) | Self::InDoubt(error) | Self::Write(error) => Some(error),
+            _ => None,
+        }
+    }
 }
 
 #[derive(Debug, Clone)]
 #[doc(hidden)]
 pub struct Failure {
-    pub topic: std::sync::Arc<str>,
+    pub topic: Arc<str>,
     pub cause: Cause,
     pub outcome: Outcome,
+    /// Only a receipt returns it.
+    pub record: Option<Box<Message>>,
+}
+
+impl Failure {
+    pub(crate) fn new(topic: &Arc<str>, cause: Cause, outcome: Outcome) -> Self {
+        Self {
+            topic: Arc::clone(topic),
+            cause,
+            outcome,
+            record: None,
+        }
+    }
 }
 
 impl From<&ProduceError> for Cause {

@@ -1,5 +1,6 @@
 //! The producer against the in-memory broker, on the paused clock.
 
+mod copies;
 mod machine;
 mod sends;
 mod transactions;

@@ -5,12 +5,12 @@ use std::time::Duration;
 use actor_kit::Backoff;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::{ApiKey, CreateTopicsRequest, MetadataRequest};
-use kafka_types::{Address, ErrorCode, Peer};
+use kafka_types::{ErrorCode, Peer};
 use kafka_wire::WireError;
 use kafka_wire::control::{Link, LinkOptions};
 use tokio::time::{sleep, timeout};
 
-use crate::codec::{METADATA_VERSIONS, call, millis, text, topic_name, versions};
+use crate::codec::{METADATA_VERSIONS, broker, call, millis, text, topic_name, versions};
 use crate::error::suffix;
 
 /// A topic to create.
@@ -125,26 +125,19 @@ async fn attempt(
 ) -> Result<bool, CreateError> {
     // A cluster with ZooKeeper accepts the request only at its controller.
     let first = Link::new(peer, options.clone());
-    let cluster = call(
-        first.client().await?,
-        (ApiKey::Metadata, METADATA_VERSIONS),
-        MetadataRequest::default().with_topics(Some(Vec::new())),
-        limit,
-    )
-    .await?;
-    let controller = cluster
+    let api = (ApiKey::Metadata, METADATA_VERSIONS);
+    let request = MetadataRequest::default().with_topics(Some(Vec::new()));
+    let cluster = call(first.client().await?, api, request, limit).await?;
+    let controller = (cluster
         .brokers
         .iter()
-        .find(|broker| broker.node_id == cluster.controller_id);
-    let controller = controller.and_then(|broker| {
-        Some(Peer {
-            node: Some(broker.node_id.0),
-            address: Address::new(&*broker.host, broker.port.try_into().ok()?),
-        })
+        .find(|it| it.node_id == cluster.controller_id))
+    .and_then(|it| broker(it.node_id, &it.host, it.port))
+    .filter(|(_, address)| *address != first.peer().address);
+    let link = controller.map_or(first, |(node, address)| {
+        let node = Some(node.0);
+        Link::new(Peer { node, address }, options.clone())
     });
-    let link = controller
-        .filter(|peer| peer.address != first.peer().address)
-        .map_or(first, |peer| Link::new(peer, options.clone()));
 
     let configs = topic.configs.iter().map(|(key, value)| {
         CreatableTopicConfig::default()
@@ -159,20 +152,11 @@ async fn attempt(
     let request = CreateTopicsRequest::default()
         .with_topics(vec![entry])
         .with_timeout_ms(millis(limit));
-    let result = call(
-        link.client().await?,
-        (ApiKey::CreateTopics, versions(2, 4)),
-        request,
-        limit,
-    )
-    .await?
-    .topics
-    .pop();
-    match result
-        .as_ref()
-        .map_or(ErrorCode::UNKNOWN_SERVER_ERROR, |result| {
-            ErrorCode(result.error_code)
-        }) {
+    let api = (ApiKey::CreateTopics, versions(2, 4));
+    let mut response = call(link.client().await?, api, request, limit).await?;
+    let result = response.topics.pop();
+    let code = result.as_ref().map(|result| ErrorCode(result.error_code));
+    match code.unwrap_or(ErrorCode::UNKNOWN_SERVER_ERROR) {
         ErrorCode::NONE => Ok(true),
         ErrorCode::TOPIC_ALREADY_EXISTS => Ok(false),
         code => Err(CreateError::Rejected {

@@ -4,9 +4,9 @@ mod compress;
 
 use bytes::{BufMut, Bytes};
 
-pub use self::compress::compress;
-use crate::batch_header::{LOG_OVERHEAD, TRANSACTIONAL, V2_HEADER};
-use crate::produced;
+pub use self::compress::{compress, compress_parts};
+use crate::batch_header::{LOG_OVERHEAD, TRANSACTIONAL, UP_TO_MAGIC, V2_CRC_START, V2_HEADER};
+use crate::crc;
 
 /// The size of a batch without its records.
 pub const HEADER_BYTES: usize = V2_HEADER;
@@ -58,15 +58,17 @@ impl BatchFields {
     /// # Panics
     /// If the records exceed the format's 2 GiB limit.
     pub fn encode(&self, records: &[u8]) -> Bytes {
-        self.encode_in_place([&[0; HEADER_BYTES], records].concat())
+        [&self.header(&[records])[..], records].concat().into()
     }
 
-    /// Like [`encode`](Self::encode), for records that follow [`HEADER_BYTES`] of room for the header.
+    /// The bytes that precede `records`, which may be divided at any byte.
     #[doc(hidden)]
-    pub fn encode_in_place(&self, mut batch: Vec<u8>) -> Bytes {
-        let size = batch.len();
+    pub fn header(&self, records: &[impl AsRef<[u8]>]) -> [u8; HEADER_BYTES] {
+        let records = records.iter().map(AsRef::as_ref);
+        let size = HEADER_BYTES + records.clone().map(<[u8]>::len).sum::<usize>();
         let (producer_id, producer_epoch, base_sequence) = self.producer;
-        let mut header = &mut batch[..HEADER_BYTES];
+        let mut bytes = [0; HEADER_BYTES];
+        let mut header = &mut bytes[..];
         header.put_i64(self.base_offset);
         header.put_i32(i32::try_from(size - LOG_OVERHEAD).expect("a batch of less than 2 GiB"));
         header.put_i32(self.leader_epoch);
@@ -80,14 +82,30 @@ impl BatchFields {
         header.put_i16(producer_epoch);
         header.put_i32(base_sequence);
         header.put_i32(self.record_count);
-        produced::write_crc(&mut batch).expect("one whole batch");
-        batch.into()
+        let crc = crc::of_parts(&bytes, records);
+        bytes[UP_TO_MAGIC..V2_CRC_START].copy_from_slice(&crc.to_be_bytes());
+        bytes
     }
 }
 
 /// Appends one record with its length prefix.
 pub fn put_record(
     buffer: &mut Vec<u8>,
+    timestamp_delta: i64,
+    offset_delta: i32,
+    key: Option<&[u8]>,
+    value: Option<&[u8]>,
+    headers: &[(Bytes, Option<Bytes>)],
+) {
+    let put = |bytes: &[u8]| buffer.extend_from_slice(bytes);
+    write_record(put, timestamp_delta, offset_delta, key, value, headers);
+}
+
+/// Like [`put_record`], but passes the record's bytes to `put`, in several parts.
+#[doc(hidden)]
+#[inline]
+pub fn write_record(
+    mut put: impl FnMut(&[u8]),
     timestamp_delta: i64,
     offset_delta: i32,
     key: Option<&[u8]>,
@@ -104,47 +122,64 @@ pub fn put_record(
         + nullable_size(value)
         + varint_size(headers.len() as i64)
         + header_bytes.sum::<usize>();
-    put_varint(buffer, length as i64);
-    buffer.push(0); // attributes
-    put_varint(buffer, timestamp_delta);
-    put_varint(buffer, i64::from(offset_delta));
-    put_nullable(buffer, key);
-    put_nullable(buffer, value);
-    put_varint(buffer, headers.len() as i64);
+    let mut numbers = Varints::default();
+    // A varint of 0 is also the record's empty attributes.
+    for number in [length as i64, 0, timestamp_delta, offset_delta.into()] {
+        numbers.push(number);
+    }
+    numbers.field(&mut put, key);
+    numbers.field(&mut put, value);
+    numbers.push(headers.len() as i64);
     for (name, value) in headers {
-        put_nullable(buffer, Some(name));
-        put_nullable(buffer, value.as_deref());
+        numbers.field(&mut put, Some(name));
+        numbers.field(&mut put, value.as_deref());
+    }
+    numbers.flush(&mut put);
+}
+
+/// Collects the varints between two keys, values or headers, so that they take one write.
+#[derive(Default)]
+struct Varints {
+    bytes: [u8; 32],
+    len: usize,
+}
+
+impl Varints {
+    /// Appends a zigzag varint: seven bits per byte, least significant first.
+    #[inline]
+    const fn push(&mut self, value: i64) {
+        let mut rest = zigzag(value);
+        while rest >= 0x80 {
+            self.bytes[self.len] = rest as u8 | 0x80;
+            (self.len, rest) = (self.len + 1, rest >> 7);
+        }
+        self.bytes[self.len] = rest as u8;
+        self.len += 1;
+    }
+
+    #[inline]
+    fn field(&mut self, put: &mut impl FnMut(&[u8]), field: Option<&[u8]>) {
+        self.push(field.map_or(-1, |bytes| bytes.len() as i64));
+        self.flush(put);
+        put(field.unwrap_or_default());
+    }
+
+    #[inline]
+    fn flush(&mut self, put: &mut impl FnMut(&[u8])) {
+        put(&self.bytes[..std::mem::take(&mut self.len)]);
     }
 }
 
+#[inline]
 fn nullable_size(bytes: Option<&[u8]>) -> usize {
     bytes.map_or(1, |bytes| varint_size(bytes.len() as i64) + bytes.len())
 }
 
+#[inline]
 const fn varint_size(value: i64) -> usize {
     (zigzag(value) | 1).ilog2() as usize / 7 + 1
 }
 
 const fn zigzag(value: i64) -> u64 {
     ((value << 1) ^ (value >> 63)).cast_unsigned()
-}
-
-fn put_nullable(buffer: &mut Vec<u8>, bytes: Option<&[u8]>) {
-    match bytes {
-        Some(bytes) => {
-            put_varint(buffer, bytes.len() as i64);
-            buffer.extend_from_slice(bytes);
-        }
-        None => put_varint(buffer, -1),
-    }
-}
-
-/// Appends a zigzag varint: seven bits per byte, least significant first.
-fn put_varint(buffer: &mut Vec<u8>, value: i64) {
-    let mut rest = zigzag(value);
-    while rest >= 0x80 {
-        buffer.push(rest as u8 | 0x80);
-        rest >>= 7;
-    }
-    buffer.push(rest as u8);
 }

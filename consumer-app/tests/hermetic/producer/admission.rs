@@ -18,7 +18,7 @@ fn a_bad_record_fails_clearly_and_costs_no_other() {
             ],
         );
         let cases = [
-            (sized(-1, 5 << 20), TooLarge, "max.request.size"),
+            (sized(-1, 17 << 20), TooLarge, "max.request.size"),
             (sized(-1, 2 << 20), TooLarge, "max.message.bytes"),
             (Output::to("a\nb"), Invalid, r"a\nb was not written"),
             (numbered(-1).partition(-2), Invalid, "negative"),
@@ -58,25 +58,25 @@ fn senders_wait_for_memory_in_order_and_no_longer_than_max_block() {
             &[("buffer.memory", "1048576"), ("max.block.ms", "2000")],
         );
         assert_eq!(
-            failure(producer.try_enqueue(sized(-1, 900_000))).0,
+            failure(producer.try_enqueue(sized(-1, 1_100_000))).0,
             SendErrorKind::TooLarge
         );
         producer.send(numbered(9)).await.unwrap();
         broker.inject(next_write(Fault::delay(3 * SECOND)));
-        let (_first, began) = (enqueue(&producer, sized(0, 300_000)), Instant::now());
+        let (_first, began) = (enqueue(&producer, sized(0, 400_000)), Instant::now());
         assert_eq!(
-            failure(producer.enqueue(sized(-1, 300_000)).await).0,
+            failure(producer.enqueue(sized(-1, 400_000)).await).0,
             SendErrorKind::Full
         );
         assert_eq!(began.elapsed(), 2 * SECOND);
         assert!(
             producer
-                .enqueue(sized(-1, 300_000))
+                .enqueue(sized(-1, 400_000))
                 .now_or_never()
                 .is_none()
         );
         // The small record would fit at once.
-        join_all([sized(1, 300_000), numbered(2)].map(|output| producer.send(output))).await;
+        join_all([sized(1, 400_000), numbered(2)].map(|output| producer.send(output))).await;
         assert_eq!(numbers(&broker), [9, 0, 1, 2]);
     });
 }
@@ -143,7 +143,7 @@ fn a_full_batch_a_flush_or_a_lack_of_memory_ends_the_linger() {
         );
         producer.send(numbered(0)).await.unwrap();
         assert_eq!(began.elapsed().as_secs(), 9);
-        for (number, size) in [(1, None), (2, Some(1_000)), (3, Some(785_000))] {
+        for (number, size) in [(1, None), (2, Some(1_000)), (3, Some(1_047_000))] {
             let receipt = enqueue(&producer, numbered(number));
             sleep(SECOND).await;
             match size {

@@ -95,3 +95,37 @@ fn senders_that_await_a_slow_broker_do_not_take_turns() {
         assert_eq!(broker.requests_of(ApiKey::Produce).len(), 11);
     });
 }
+
+/// The records of one request share its result, so a request of `max.request.size` would take 16 s here.
+#[test]
+fn a_slow_link_gets_requests_that_arrive_within_a_short_deadline() {
+    run(async {
+        let broker = broker(20);
+        broker.set_link(Link::default().bytes_per_second(1_000_000));
+        let producer = start(&broker, &[("delivery.timeout.ms", "10000")]);
+        let outputs = (0..20).map(|partition| sized(0, 800_000).partition(partition));
+        let tally = super::tally::Tally::of(&producer, outputs).await;
+        assert_eq!(tally.written, 10, "{tally:?}");
+    });
+}
+
+#[test]
+fn no_record_times_out_with_a_full_buffer_on_a_slow_link_to_a_thousand_partitions() {
+    run(async {
+        let broker = broker(1_000);
+        broker.set_link(
+            Link::default()
+                .round_trip(SECOND / 10)
+                .bytes_per_second(1_000_000),
+        );
+        let (producer, value) = (start(&broker, &[]), bytes::Bytes::from(vec![7; 25_000]));
+        for number in 0..3_000 {
+            let output = Output::to("t")
+                .partition(number % 1_000)
+                .value(value.clone());
+            producer.enqueue(output).await.unwrap();
+        }
+        producer.flush().await.unwrap();
+        assert_eq!(producer.metrics().await.unwrap().record_send_total, 3_000);
+    });
+}

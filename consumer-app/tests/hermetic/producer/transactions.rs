@@ -240,3 +240,14 @@ fn inputs_from_before_and_after_a_rewind_do_not_commit_together() {
         assert_eq!(offsets(&poll(&mut consumer).await), [0, 1, 2, 3]);
     });
 }
+
+#[test]
+fn a_receipt_in_a_transaction_has_the_records_place() {
+    with_transactions(async |broker, producer| {
+        let transaction = with_record(&producer, 0).await;
+        let receipt = transaction.enqueue_with_receipt(numbered(1)).await;
+        assert_eq!(receipt.unwrap().await.unwrap().offset, Some(1));
+        transaction.commit().await.unwrap();
+        assert_eq!(visible(&broker).await, [0, 1]);
+    });
+}

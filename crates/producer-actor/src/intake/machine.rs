@@ -1,100 +1,33 @@
-//! Admits records into parcels, within the memory. It has no clock and does no I/O.
-//!
-//! A partition admits a record if it then holds no more than was free before, so a stalled one takes about half of the memory. A
-//! topic's records whose partitions are not known yet count as one partition.
+//! The state behind the lock: the machine, and the senders, receipts and flushes that wait for it. It does no I/O.
 
-mod rounds;
 mod waiters;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Mutex};
 use std::task::Waker;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use record_batch::encode::HEADER_BYTES;
+use actor_kit::earlier;
+use kafka_types::Address;
 
 pub(super) use self::waiters::Ticket;
 use self::waiters::Waiters;
-use super::results::{Results, Unreported};
-use super::{Counts, Receipt, lock};
-use crate::machine::{CallId, MAX_REQUEST_BYTES, Route, Sealed};
-use crate::message::Records;
-use crate::parcel::Parcel;
-use crate::{Cause, IntakeConfig, ProducerConfig, View};
-
-/// A parcel's memory is freed as a whole, and allocators serve this size without a system call.
-const PARCEL_BYTES: usize = 64 << 10;
-/// A parcel's records share the deadline of the first, so they expire at most this much too early.
-const PARCEL_TIME: Duration = Duration::from_millis(10);
-/// A parcel's entries in the intake and the writer, and its results.
-const PARCEL_OVERHEAD: usize = 768;
-
-/// Whether records are admitted.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Gate {
-    Open,
-    /// The producer is transactional, and has no transaction that can commit.
-    Shut,
-    Closed,
-}
-
-/// The parcel that a partition is filling.
-struct Open {
-    id: CallId,
-    parcel: Parcel,
-    results: Arc<Results>,
-    opened: Instant,
-    /// The wall clock at that time.
-    wall: Duration,
-    bytes: usize,
-    cost: usize,
-}
-
-#[derive(Default)]
-struct Lane {
-    open: Option<Open>,
-    held: usize,
-    /// The bytes that need not wake the actor, and the round for which that holds.
-    slack: (usize, u64),
-}
-
-#[derive(Default)]
-struct Topic {
-    count: Option<i32>,
-    /// The partition for records without a key, and how many bytes of them the writer has yet to learn of.
-    spread: (i32, usize),
-    lanes: BTreeMap<Option<i32>, Lane>,
-}
-
-/// A sealed parcel that holds memory.
-struct Live {
-    route: Route,
-    list: Weak<Records>,
-    results: Arc<Results>,
-    records: usize,
-    unresolved: usize,
-    cost: usize,
-}
+use super::results::{Promise, Unreported};
+use super::{Counts, Receipt, Status, Tally, lock};
+use crate::machine::{CallId, Effect, Ending, ProducerMachine, Settled};
+use crate::streak::Streak;
+use crate::{Cause, Failure, Outcome, RetriedError, View};
 
 pub(crate) struct Intake {
-    config: IntakeConfig,
-    max_record: usize,
-    gate: Gate,
-    topics: BTreeMap<Arc<str>, Topic>,
-    /// The partitions that have an open parcel.
-    filling: Vec<Route>,
-    sealed: Vec<Sealed>,
-    live: BTreeMap<CallId, Live>,
-    /// Parcels that have expired, but are still part of a batch in doubt.
-    lingering: Vec<Live>,
+    pub(crate) machine: ProducerMachine,
+    is_closed: bool,
     waiters: Waiters,
-    held: usize,
-    next_id: CallId,
-    urgent_below: CallId,
-    /// How often the actor has taken the parcels.
-    round: u64,
+    /// When the actor advances next, unless it is woken.
+    alarm: Option<Instant>,
     call: ActorCall,
     counts: Counts,
+    /// The topics whose latest result is a failure.
+    failing: BTreeMap<Arc<str>, Streak<Failure>>,
     pub(super) unreported: Arc<Mutex<Unreported>>,
     /// Once a transaction is ending, its own result reports its records' failures.
     tallies_failures: bool,
@@ -109,214 +42,92 @@ enum ActorCall {
     Made,
 }
 
-impl Topic {
-    /// The partition that the record needs; `Some(None)` while that is unknown, and `None` if any will do.
-    fn required(&self, placement: crate::Placement, key: Option<&[u8]>) -> Option<Option<i32>> {
-        let Some(count) = self.count else {
-            return Some(None);
-        };
-        placement
-            .partition(key, count)
-            .map(|partition| (partition < count).then_some(partition))
-    }
+/// What the actor must do and publish after the machine has advanced.
+pub(crate) struct Round {
+    pub(crate) effects: Vec<Effect>,
+    pub(crate) next: Option<Instant>,
+    pub(crate) resolved: CallId,
+    pub(crate) retried_error: Option<RetriedError>,
+    /// There is no record without a result, and no transaction.
+    pub(crate) is_idle: bool,
 }
 
 impl Intake {
-    pub(super) fn new(config: &ProducerConfig) -> Self {
+    pub(super) fn new(machine: ProducerMachine) -> Self {
         Self {
-            config: config.intake,
-            max_record: config.max_request_size.min(MAX_REQUEST_BYTES),
-            gate: Gate::Open,
-            topics: BTreeMap::new(),
-            filling: Vec::new(),
-            sealed: Vec::new(),
-            live: BTreeMap::new(),
-            lingering: Vec::new(),
+            machine,
+            is_closed: false,
             waiters: Waiters::default(),
-            held: 0,
-            next_id: CallId(0),
-            urgent_below: CallId(0),
-            round: 0,
+            alarm: None,
             call: ActorCall::Needless,
             counts: Counts::default(),
+            failing: BTreeMap::new(),
             unreported: Arc::new(Mutex::new(Unreported::new())),
             tallies_failures: true,
             woken: Vec::new(),
         }
     }
 
-    /// Admits a record, unless its partition lacks memory or has a sender that began to wait before `ticket`. `wall` reads the time
-    /// since 1970.
+    /// Admits a record, unless its partition lacks memory or has a sender that began to wait before `ticket`.
     pub(super) fn admit(
         &mut self,
         record: &View<'_>,
         ticket: Option<Ticket>,
-        now: Instant,
-        wall: fn() -> Duration,
     ) -> Result<Receipt, Cause> {
-        let size = record.size();
-        match self.gate {
-            Gate::Closed => return Err(Cause::Closed),
-            Gate::Shut => return Err(Cause::Aborted),
-            Gate::Open if HEADER_BYTES + size > self.max_record => {
-                return Err(Cause::TooLarge {
-                    size: HEADER_BYTES + size,
-                    limit: self.max_record,
-                    key: "max.request.size",
-                });
-            }
-            Gate::Open => {}
+        match (self.is_closed, self.machine.takes_records()) {
+            (true, _) => return Err(Cause::Closed),
+            (false, false) => return Err(Cause::Aborted),
+            (false, true) => {}
         }
-        let topic = match self.topics.get_mut(record.topic) {
-            Some(topic) => topic,
-            None => self.topics.entry(Arc::clone(record.topic)).or_default(),
-        };
-        let required = topic.required(record.placement, record.key);
-        let partition = required.unwrap_or(Some(topic.spread.0));
-        let route = |partition| Route {
-            topic: Arc::clone(record.topic),
-            partition,
-        };
-        let lane = topic.lanes.entry(partition).or_default();
-        let room = (self.config.memory - self.held).saturating_sub(lane.held);
-        let current = lane.open.as_ref().filter(|open| {
-            open.bytes + size <= PARCEL_BYTES
-                && now.saturating_duration_since(open.opened) < PARCEL_TIME
-        });
-        let appended = current
-            .map(|open| open.parcel.cost(record))
-            .filter(|cost| *cost <= room);
-        let cost = appended.unwrap_or_else(|| {
-            PARCEL_OVERHEAD + Parcel::new(Arc::clone(record.topic)).cost(record)
-        });
-        if cost > self.config.memory {
-            return Err(Cause::TooLarge {
-                size: cost,
-                limit: self.config.memory,
-                key: "buffer.memory",
-            });
-        }
-        if cost > room
-            || self
-                .waiters
-                .has_earlier(|| route(required.flatten()), ticket)
-        {
+        let writer = &mut self.machine.writer;
+        let is_behind = self.waiters.has_earlier(&writer.cluster, record, ticket);
+        let promise = |set| Promise::new(set, record.topic, &self.unreported);
+        let admitted = writer.admit(record, is_behind, promise);
+        if matches!(admitted, Err(Cause::Full)) {
             self.hurry();
-            return Err(Cause::Full);
         }
-
-        if lane.open.is_none() {
-            self.filling.push(route(partition));
-        }
-        let previous = lane.open.take_if(|_| appended.is_none());
-        let open = lane.open.get_or_insert_with(|| {
-            let id = self.next_id;
-            self.next_id.0 += 1;
-            Open {
-                id,
-                parcel: Parcel::new(Arc::clone(record.topic)),
-                results: Results::new(id, &self.unreported),
-                opened: now,
-                wall: wall(),
-                bytes: 0,
-                cost: 0,
-            }
-        });
-        let receipt = open.results.receipt(open.parcel.len());
-        open.parcel.push(
-            record,
-            (open.wall + now.saturating_duration_since(open.opened)).as_millis() as i64,
-        );
-        open.bytes += size;
-        open.cost += cost;
-        lane.held += cost;
-        self.held += cost;
-        topic.spread.1 += required.map_or(size, |_| 0);
-        lane.slack.0 = lane.slack.0.saturating_sub(size);
-        if lane.slack.0 == 0 || lane.slack.1 != self.round {
-            self.call_actor();
-        }
-        if let Some(previous) = previous {
-            self.seal(route(partition), previous);
-        }
+        let (receipt, due) = admitted?;
+        self.counts.admitted += 1;
+        self.needs_actor(due);
         Ok(receipt)
     }
 
-    fn seal(&mut self, route: Route, open: Open) {
-        let Open {
-            id,
-            parcel,
-            results,
-            opened,
-            bytes,
-            cost,
-            ..
-        } = open;
-        let (records, list) = (parcel.len(), Arc::new(Records::Parcel(parcel)));
-        self.live.insert(
-            id,
-            Live {
-                route: route.clone(),
-                list: Arc::downgrade(&list),
-                results,
-                records,
-                unresolved: records,
-                cost,
-            },
-        );
-        self.sealed.push(Sealed {
-            call: id,
-            route,
-            list,
-            bytes,
-            opened,
-        });
+    /// Ends the linger of all records so far, and returns the set that follows them.
+    fn hurry(&mut self) -> CallId {
+        let ended = self.machine.writer.close_sets();
+        self.needs_actor((!ended.is_empty()).then_some(self.machine.writer.now));
+        ended.end
     }
 
-    fn seal_all(&mut self) {
-        for route in std::mem::take(&mut self.filling) {
-            if let Some(open) = self.lane(&route).and_then(|lane| lane.open.take()) {
-                self.seal(route, open);
-            }
-        }
-    }
-
-    fn lane(&mut self, route: &Route) -> Option<&mut Lane> {
-        self.topics
-            .get_mut(&route.topic)?
-            .lanes
-            .get_mut(&route.partition)
-    }
-
-    /// Ends the linger of all records so far.
-    pub(crate) fn hurry(&mut self) {
-        if std::mem::replace(&mut self.urgent_below, self.next_id) != self.next_id {
-            self.call_actor();
-        }
-    }
-
-    /// Returns the parcel that follows all records so far. The caller holds a mark there.
+    /// Returns the set that follows all records so far. The caller holds a mark there.
     pub(super) fn begin_flush(&mut self) -> CallId {
-        self.seal_all();
+        let end = self.hurry();
+        lock(&self.unreported).hold(end)
+    }
+
+    pub(super) fn close(&mut self) {
+        self.is_closed = true;
+        self.waiters.wake_all(&mut self.woken);
         self.hurry();
-        lock(&self.unreported).hold(self.next_id)
     }
 
-    /// A closed gate stays closed.
-    pub(crate) fn set_gate(&mut self, gate: Gate) {
-        if ![gate, Gate::Closed].contains(&self.gate) {
-            self.gate = gate;
-            self.waiters.wake_all(&mut self.woken);
+    pub(crate) fn end(&mut self, transaction: CallId, ending: Ending) {
+        if self.machine.writer.config.transactions.is_some() {
+            self.hurry();
+            self.tally_failures(false);
         }
+        self.machine.end(transaction, ending);
     }
 
-    pub(crate) fn tally_failures(&mut self, is_on: bool) {
+    fn tally_failures(&mut self, is_on: bool) {
         self.tallies_failures = is_on;
         lock(&self.unreported).clear();
     }
 
-    fn call_actor(&mut self) {
-        self.call = self.call.max(ActorCall::Due);
+    fn needs_actor(&mut self, at: Option<Instant>) {
+        if earlier(self.alarm, at) != self.alarm {
+            self.call = self.call.max(ActorCall::Due);
+        }
     }
 
     /// Whether the caller must wake the actor.
@@ -326,5 +137,103 @@ impl Intake {
             self.call = ActorCall::Made;
         }
         is_due
+    }
+
+    /// Advances the machine, and serves those who wait for it.
+    pub(crate) fn advance(&mut self, is_open: &dyn Fn(&Address) -> bool) -> Round {
+        let effects = self.machine.advance(is_open).into_iter();
+        let effects = effects.filter_map(|effect| self.apply(effect)).collect();
+        let machine = &self.machine;
+        self.waiters.expire(machine.writer.now, &mut self.woken);
+        match machine.takes_records() {
+            true => self.waiters.wake_first_of_each_line(&mut self.woken),
+            false => self.waiters.wake_all(&mut self.woken),
+        }
+        self.alarm = earlier(machine.next_timeout(), self.waiters.next_timeout());
+        self.call = ActorCall::Needless;
+        Round {
+            effects,
+            next: self.alarm,
+            resolved: machine.writer.resolved(),
+            retried_error: machine.retried_error(),
+            is_idle: !machine.writer.has_records() && !machine.is_transaction_active(),
+        }
+    }
+
+    /// Returns the effect, unless it is only the intake's.
+    fn apply(&mut self, effect: Effect) -> Option<Effect> {
+        match effect {
+            Effect::Settle(settled) => self.settle(settled),
+            Effect::Repartitioned(topic) => {
+                self.waiters.regroup(&self.machine.writer.cluster, &topic)
+            }
+            Effect::Opened(_) => {
+                self.tally_failures(true);
+                return Some(effect);
+            }
+            effect => return Some(effect),
+        }
+        None
+    }
+
+    fn settle(&mut self, Settled { run, to, result }: Settled) {
+        let (now, count) = (self.machine.writer.now, run.count as u64);
+        match &result {
+            Ok(_) => {
+                self.counts.written += count;
+                self.failing.remove(&to.topic);
+            }
+            Err((failure, _)) => {
+                match failure.outcome {
+                    Outcome::NotWritten => self.counts.not_written += count,
+                    Outcome::Unknown => self.counts.unknown += count,
+                }
+                if self.tallies_failures {
+                    lock(&self.unreported).add(run.set, failure, count);
+                }
+                if !matches!(failure.cause, Cause::Aborted | Cause::Closed) {
+                    let earlier = self.failing.remove(&to.topic);
+                    // The data may name any number of topics.
+                    if earlier.is_none() && self.failing.len().is_power_of_two() {
+                        (self.failing).retain(|_, streak| streak.duration(now, false).is_some());
+                    }
+                    let streak = Streak::after(earlier, run.admitted, now, failure.clone());
+                    self.failing.insert(to.topic, streak);
+                }
+            }
+        }
+        if let Some(promise) = &run.receipts {
+            promise.fulfil(run.indices(), result, &mut self.woken);
+        }
+    }
+
+    /// Fails every record that has no result, because the actor has gone. Returns the failures that no flush has reported.
+    pub(crate) fn stop(&mut self) -> Tally {
+        self.close();
+        for effect in self.machine.abandon() {
+            self.apply(effect);
+        }
+        // A panic may have dropped records, and any flush could be waiting for one of them.
+        let (counts, mut unreported) = (self.counts, lock(&self.unreported));
+        if let lost @ 1.. = counts.admitted - counts.written - counts.not_written - counts.unknown {
+            let failure = Failure::new(&Arc::default(), Cause::Closed, Outcome::Unknown);
+            unreported.add_to_all(&failure, lost);
+        }
+        unreported.rest()
+    }
+
+    pub(crate) fn status(&self) -> Status {
+        let writer = &self.machine.writer;
+        let failing = self.failing.iter().filter_map(|(topic, streak)| {
+            let time = streak.duration(writer.now, writer.has_records_for(topic))?;
+            Some((time, streak.error.clone()))
+        });
+        Status {
+            counts: self.counts,
+            blocked: self.waiters.oldest().map(|since| writer.now - since),
+            failed: failing.max_by_key(|(time, _)| *time),
+            is_closing: self.is_closed,
+            ..self.machine.status()
+        }
     }
 }

@@ -1,6 +1,6 @@
 //! Carries results to receipts, and counts the failures that a flush has yet to report.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
@@ -8,7 +8,7 @@ use std::task::{Context, Poll, Waker};
 
 use super::lock;
 use crate::machine::CallId;
-use crate::{Failure, Outcome, Written};
+use crate::{Cause, Failure, Message, Outcome, Written};
 
 /// Failures that no receipt has returned.
 #[derive(Debug, Clone, Default)]
@@ -61,7 +61,7 @@ impl Unreported {
         self.hold(self.frontier)
     }
 
-    /// `at` must be held already, or follow every parcel so far.
+    /// `at` must be held already, or follow every set so far.
     pub(super) fn hold(&mut self, at: CallId) -> CallId {
         self.marks.entry(at).or_default().holders += 1;
         at
@@ -107,15 +107,22 @@ impl Unreported {
             .for_each(|mark| mark.tally = Tally::default());
     }
 
-    pub(super) fn add(&mut self, parcel: CallId, failure: &Failure, count: usize) {
-        if let Some(tally) = self.tally_of(parcel) {
-            *tally.count_of(failure.outcome) += count as u64;
+    pub(super) fn add(&mut self, set: CallId, failure: &Failure, count: u64) {
+        if let Some(tally) = self.tally_of(set) {
+            *tally.count_of(failure.outcome) += count;
             tally.first.get_or_insert_with(|| failure.clone());
         }
     }
 
-    fn returned(&mut self, parcel: CallId, outcome: Outcome) {
-        if let Some(tally) = self.tally_of(parcel) {
+    /// Adds failures whose sets are not known.
+    pub(super) fn add_to_all(&mut self, failure: &Failure, count: u64) {
+        for set in Vec::from_iter(self.marks.keys().copied()) {
+            self.add(set, failure, count);
+        }
+    }
+
+    fn returned(&mut self, set: CallId, outcome: Outcome) {
+        if let Some(tally) = self.tally_of(set) {
             *tally.count_of(outcome) = tally.count_of(outcome).saturating_sub(1);
             tally
                 .first
@@ -123,93 +130,91 @@ impl Unreported {
         }
     }
 
-    fn tally_of(&mut self, parcel: CallId) -> Option<&mut Tally> {
-        Some(&mut self.marks.range_mut(..=parcel).next_back()?.1.tally)
+    fn tally_of(&mut self, set: CallId) -> Option<&mut Tally> {
+        Some(&mut self.marks.range_mut(..=set).next_back()?.1.tally)
     }
 }
 
-/// The results of one parcel.
-pub(super) struct Results {
-    parcel: CallId,
+/// The results of one set.
+struct Results {
+    set: CallId,
+    topic: Arc<str>,
     unreported: Arc<Mutex<Unreported>>,
     state: Mutex<State>,
 }
 
+/// A failure of some records, with copies of them.
+type Failed = (Failure, Vec<Message>);
+
 #[derive(Default)]
 struct State {
-    /// Ranges of records, ascending. A success has the place of its first record.
-    ranges: Vec<(Range<usize>, Result<Written, Failure>)>,
+    /// Ascending. A success has the place of its first record.
+    ranges: Vec<(Range<usize>, Result<Written, Box<Failed>>)>,
     /// By record.
     wakers: Vec<Option<Waker>>,
+    /// No further result will come.
+    is_final: bool,
 }
 
-fn advanced(result: &Result<Written, Failure>, records: usize) -> Result<Written, Failure> {
-    result.clone().map(|first| Written {
-        offset: first
-            .offset
-            .and_then(|offset| offset.checked_add(records as i64)),
-        ..first
-    })
-}
+/// The writer's side of a set's results.
+pub(crate) struct Promise(Arc<Results>);
 
-impl State {
-    fn get(&self, index: usize) -> Option<Result<Written, Failure>> {
-        let (range, result) = self
-            .ranges
-            .get(self.ranges.partition_point(|(range, _)| range.end <= index))?;
-        Some(advanced(result, index.checked_sub(range.start)?))
-    }
-}
-
-impl Results {
-    pub(super) fn new(parcel: CallId, unreported: &Arc<Mutex<Unreported>>) -> Arc<Self> {
-        Arc::new(Self {
-            parcel,
+impl Promise {
+    pub(super) fn new(set: CallId, topic: &Arc<str>, unreported: &Arc<Mutex<Unreported>>) -> Self {
+        Self(Arc::new(Results {
+            set,
+            topic: Arc::clone(topic),
             unreported: Arc::clone(unreported),
             state: Mutex::default(),
-        })
+        }))
     }
 
-    pub(super) fn receipt(self: &Arc<Self>, index: usize) -> Receipt {
+    pub(crate) fn receipt(&self, index: usize, timestamp: i64) -> Receipt {
         Receipt {
-            results: Arc::clone(self),
+            results: Arc::clone(&self.0),
             index,
+            timestamp,
             has_returned: false,
         }
     }
 
-    pub(super) fn publish(
-        &self,
-        indices: &[usize],
-        result: &Result<Written, Failure>,
-        woken: &mut Vec<Waker>,
-    ) {
-        let (mut state, mut before) = (lock(&self.state), 0);
-        for run in indices.chunk_by(|one, next| one + 1 == *next) {
-            let at = state
-                .ranges
-                .partition_point(|(range, _)| range.start < run[0]);
-            state
-                .ranges
-                .insert(at, (run[0]..run[0] + run.len(), advanced(result, before)));
-            woken.extend(
-                state
-                    .wakers
-                    .iter_mut()
-                    .skip(run[0])
-                    .take(run.len())
-                    .filter_map(Option::take),
-            );
-            before += run.len();
-        }
+    pub(crate) fn has_receipts(&self) -> bool {
+        Arc::strong_count(&self.0) > 1
     }
 
-    /// Those of the first `count` records that have no result.
-    pub(super) fn missing(&self, count: usize) -> VecDeque<usize> {
-        let state = lock(&self.state);
-        (0..count)
-            .filter(|index| state.get(*index).is_none())
-            .collect()
+    pub(super) fn fulfil(
+        &self,
+        range: Range<usize>,
+        result: Result<Written, Failed>,
+        woken: &mut Vec<Waker>,
+    ) {
+        if !self.has_receipts() {
+            return;
+        }
+        let mut state = lock(&self.0.state);
+        let wakers = state.wakers.iter_mut().skip(range.start).take(range.len());
+        woken.extend(wakers.filter_map(Option::take));
+        let at = (state.ranges).partition_point(|(it, _)| it.start < range.start);
+        state.ranges.insert(at, (range, result.map_err(Box::new)));
+    }
+}
+
+impl std::fmt::Debug for Promise {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.0.set.fmt(f)
+    }
+}
+
+/// Only a panic drops a promise while a receipt still waits.
+impl Drop for Promise {
+    fn drop(&mut self) {
+        if self.has_receipts() {
+            let mut state = lock(&self.0.state);
+            state.is_final = true;
+            let wakers = std::mem::take(&mut state.wakers);
+            drop(state);
+            wakers.into_iter().flatten().for_each(Waker::wake);
+        }
     }
 }
 
@@ -217,6 +222,7 @@ impl Results {
 pub struct Receipt {
     results: Arc<Results>,
     index: usize,
+    timestamp: i64,
     has_returned: bool,
 }
 
@@ -224,23 +230,37 @@ impl Future for Receipt {
     type Output = Result<Written, Failure>;
 
     fn poll(self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<Self::Output> {
-        let Self {
-            results,
-            index,
-            has_returned,
-        } = self.get_mut();
+        let own = self.get_mut();
+        let (results, index) = (&own.results, own.index);
         let mut state = lock(&results.state);
-        let Some(result) = state.get(*index) else {
-            if state.wakers.len() <= *index {
-                state.wakers.resize(*index + 1, None);
+        let at = state.ranges.partition_point(|(it, _)| it.end <= index);
+        let found = (state.ranges.get(at))
+            .and_then(|(range, result)| Some((index.checked_sub(range.start)?, result)));
+        let failure = match found {
+            Some((skipped, Ok(first))) => {
+                let mut written = first.advanced(skipped);
+                if written.timestamp < 0 {
+                    written.timestamp = own.timestamp;
+                }
+                return Poll::Ready(Ok(written));
             }
-            state.wakers[*index] = Some(task.waker().clone());
-            return Poll::Pending;
+            Some((skipped, Err(failed))) => Failure {
+                record: failed.1.get(skipped).cloned().map(Box::new),
+                ..failed.0.clone()
+            },
+            None if state.is_final => Failure::new(&results.topic, Cause::Closed, Outcome::Unknown),
+            None => {
+                if state.wakers.len() <= index {
+                    state.wakers.resize(index + 1, None);
+                }
+                state.wakers[index] = Some(task.waker().clone());
+                return Poll::Pending;
+            }
         };
         drop(state);
-        if let (Err(failure), false) = (&result, std::mem::replace(has_returned, true)) {
-            lock(&results.unreported).returned(results.parcel, failure.outcome);
+        if !std::mem::replace(&mut own.has_returned, true) {
+            lock(&results.unreported).returned(results.set, failure.outcome);
         }
-        Poll::Ready(result)
+        Poll::Ready(Err(failure))
     }
 }

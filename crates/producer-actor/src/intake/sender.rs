@@ -2,16 +2,15 @@
 
 use std::future::poll_fn;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use actix::{Actor, Addr};
-use actor_kit::now;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::oneshot;
 
-use super::machine::{Gate, Intake, Ticket};
+use super::machine::{Intake, Ticket};
 use super::results::Unreported;
 use super::{Receipt, Shared, Status, Tally, lock};
-use crate::actor::feed::{Command, Feed};
+use crate::actor::commands::Command;
 use crate::machine::CallId;
 use crate::{Cause, CreateError, NewTopic, ProducerActor, View};
 
@@ -62,15 +61,9 @@ impl Drop for Place<'_> {
     }
 }
 
-fn wall() -> Duration {
-    UNIX_EPOCH.elapsed().unwrap_or_default()
-}
-
 impl Core {
     fn with<R>(&self, change: impl FnOnce(&mut Intake) -> R) -> R {
-        let (result, is_due) = self
-            .shared
-            .with(|intake| (change(intake), intake.take_call()));
+        let (result, is_due) = self.shared.with(|it| (change(it), it.take_call()));
         if is_due {
             self.actor.do_send(Command::Wake);
         }
@@ -78,10 +71,7 @@ impl Core {
     }
 
     fn close(&self, timeout: Duration) {
-        self.with(|intake| {
-            intake.set_gate(Gate::Closed);
-            intake.hurry();
-        });
+        self.with(Intake::close);
         self.actor.do_send(Command::Close(timeout));
     }
 }
@@ -103,15 +93,10 @@ impl Clone for Sender {
 
 impl Sender {
     /// Starts the actor, within a `LocalSet` or an actix arbiter.
-    pub fn start(mut actor: ProducerActor) -> Self {
-        let (intake, linger_on_drop) =
-            (Intake::new(actor.config()), actor.config().delivery_timeout);
-        let reported = Cursor::at_frontier(&intake.unreported);
-        let shared = Arc::new(Shared {
-            intake: Mutex::new(intake),
-            resolved: watch::Sender::new(CallId(0)),
-        });
-        actor.feed = Some(Feed::new(Arc::clone(&shared)));
+    pub fn start(actor: ProducerActor) -> Self {
+        let shared = Arc::clone(&actor.shared);
+        let linger_on_drop = actor.config.intake.deadline.unwrap_or(Duration::MAX);
+        let reported = shared.with(|intake| Cursor::at_frontier(&intake.unreported));
         Self {
             core: Arc::new(Core {
                 actor: actor.start(),
@@ -128,20 +113,15 @@ impl Sender {
     }
 
     pub fn try_enqueue(&self, record: &View<'_>) -> Result<Receipt, Cause> {
-        let now = now();
-        self.core
-            .with(|intake| intake.admit(record, None, now, wall))
+        self.core.with(|intake| intake.admit(record, None))
     }
 
     /// The record is admitted only in the poll that returns `Ok`.
     pub async fn enqueue(&self, record: &View<'_>) -> Result<Receipt, Cause> {
         let mut place = Place(&self.core, None);
-        poll_fn(|task| {
-            let now = now();
-            self.core
-                .with(|intake| intake.poll_admit(record, &mut place.1, task.waker(), now, wall))
-        })
-        .await
+        let mut admit =
+            |waker: &_| (self.core).with(|it| it.poll_admit(record, &mut place.1, waker));
+        poll_fn(|task| admit(task.waker())).await
     }
 
     /// Waits for the results of all records so far.

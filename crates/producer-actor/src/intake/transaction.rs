@@ -8,16 +8,17 @@ use kafka_types::TopicPartition;
 use tokio::sync::{OwnedMutexGuard, oneshot};
 
 use super::Sender;
-use crate::actor::feed::Command;
+use crate::actor::commands::{Command, Concluded};
+use crate::handle::CLOSED;
 use crate::machine::{CallId, Ending};
-use crate::{AbortCause, FatalError, InputOffset, Member, ProducerActor, TransactionError};
+use crate::{AbortCause, InputOffset, Member, ProducerActor, TransactionError};
 
 /// While it exists, the sender's records belong to it, and no other transaction begins. Dropping it aborts, unless a commit has begun.
 pub struct OpenTransaction {
     actor: Addr<ProducerActor>,
     id: CallId,
     turn: Option<OwnedMutexGuard<u64>>,
-    result: oneshot::Receiver<Result<(), TransactionError>>,
+    result: oneshot::Receiver<Concluded>,
 }
 
 impl Sender {
@@ -25,12 +26,11 @@ impl Sender {
         let mut turn = Arc::clone(&self.core.turn).lock_owned().await;
         *turn += 1;
         let ((opened, has_opened), (reply, result)) = (oneshot::channel(), oneshot::channel());
-        self.core
-            .actor
-            .do_send(Command::Begin(CallId(*turn), opened, reply));
+        let (actor, id) = (self.core.actor.clone(), CallId(*turn));
+        actor.do_send(Command::Open(id, opened, reply));
         let mut transaction = OpenTransaction {
-            actor: self.core.actor.clone(),
-            id: CallId(*turn),
+            actor,
+            id,
             turn: Some(turn),
             result,
         };
@@ -62,9 +62,7 @@ impl OpenTransaction {
 
     /// Call it once, after a commit or an abort.
     pub async fn result(&mut self) -> Result<(), TransactionError> {
-        (&mut self.result)
-            .await
-            .unwrap_or(Err(TransactionError::Fatal(FatalError::Closed)))
+        (&mut self.result).await.map_or(CLOSED, |ended| ended.0)
     }
 
     /// Lets the next `begin` start its wait, after an unknown result. That transaction still opens only when this one is dropped.

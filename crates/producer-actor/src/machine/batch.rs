@@ -1,114 +1,318 @@
-//! A batch of records, and its encoding.
+//! A batch in wire format, and the callers that wait for its records.
 //!
-//! A batch keeps its records and not its bytes, which would double the memory during an outage. A retry encodes the same bytes again.
+//! A record is encoded when it is appended. Each attempt adds only the header, so a retry sends the same bytes.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Instant;
 
 use bytes::Bytes;
-use record_batch::Compression;
-use record_batch::encode::{BatchFields, HEADER_BYTES, TRANSACTIONAL_FLAG, compress, put_record};
+use record_batch::encode::{BatchFields, HEADER_BYTES, write_record};
+use record_batch::{Compression, DecodeOptions, Decoder, FreshBuffers, entries};
 use uuid::Uuid;
 
-use super::queue::{Run, Waiting};
+use super::CallId;
+use super::chunks::{Chunks, Pool};
 use super::sequences::Sequence;
+use crate::intake::results::Promise;
+use crate::{Placement, View};
 
-/// A batch that has been transmitted at least once.
-#[derive(Debug)]
-pub(super) struct Batch {
-    pub(super) runs: Vec<Run>,
-    pub(super) records: usize,
-    pub(super) size: usize,
-    pub(super) uncompressed_size: usize,
-    pub(super) header: Header,
-    pub(super) fate: Fate,
+/// The memory of a batch, of a run and of a set's receipts, apart from the records. It includes the spare room in their lists.
+const BATCH_OVERHEAD: usize = 2 * size_of::<Batch>();
+const RUN_OVERHEAD: usize = 2 * size_of::<Run>();
+const RECEIPTS_OVERHEAD: usize = 256;
+
+/// Consecutive records of one set that have no result yet, and that are consecutive in their batch too.
+#[derive(Debug, Clone)]
+pub(crate) struct Run {
+    pub(crate) set: CallId,
+    /// An application's receipts. Without them, the set is a list.
+    pub(crate) receipts: Option<Arc<Promise>>,
+    /// The index of the first record in the set, and in the batch.
+    pub(crate) first: usize,
+    pub(super) position: usize,
+    pub(crate) count: usize,
+    pub(crate) admitted: Instant,
+    pub(super) placement: Placement,
+    /// Whether the caller has set the timestamps.
+    is_timestamped: bool,
+    /// Whether the set has no later record, which is known only until the run moves.
+    pub(super) ends_set: bool,
 }
 
-/// What the completed attempts have shown.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+impl Run {
+    pub(crate) const fn indices(&self) -> std::ops::Range<usize> {
+        self.first..self.first + self.count
+    }
+
+    /// An application's record is written at most once. A list's may be repeated, because its caller promises at-least-once delivery.
+    pub(super) const fn is_at_most_once(&self) -> bool {
+        self.receipts.is_some()
+    }
+
+    /// Whether both runs' records have the same properties, apart from those in their bytes.
+    pub(super) fn is_like(&self, other: &Self) -> bool {
+        (self.placement, self.is_timestamped) == (other.placement, other.is_timestamped)
+    }
+
+    /// The `count` records after the first `skipped`.
+    fn part(&self, skipped: usize, count: usize) -> Self {
+        Self {
+            first: self.first + skipped,
+            position: self.position + skipped,
+            count,
+            ends_set: false,
+            ..self.clone()
+        }
+    }
+}
+
+/// A record that is to be appended to a batch.
+pub(super) struct Entry<'a> {
+    /// It always has a timestamp.
+    pub(super) record: View<'a>,
+    pub(super) run: Run,
+}
+
+impl<'a> Entry<'a> {
+    /// The record at `index` in `set`. `wall` is the time in milliseconds since 1970.
+    pub(super) fn new(
+        mut record: View<'a>,
+        set: CallId,
+        index: usize,
+        (now, wall): super::Time,
+    ) -> Self {
+        let run = Run {
+            set,
+            receipts: None,
+            first: index,
+            position: 0,
+            count: 1,
+            admitted: now,
+            placement: record.placement,
+            is_timestamped: record.timestamp.is_some(),
+            ends_set: false,
+        };
+        record.timestamp.get_or_insert(wall);
+        Self { record, run }
+    }
+
+    /// The record as the caller has passed it.
+    pub(super) fn original(mut self) -> crate::Message {
+        self.record.timestamp.take_if(|_| !self.run.is_timestamped);
+        self.record.to_message()
+    }
+}
+
+/// What the attempts for a batch have shown.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Fate {
-    Unwritten,
+    #[default]
+    Unsent,
+    /// The first attempt awaits its response.
+    InFlight,
+    /// The broker has rejected it before the append.
+    Rejected,
     /// An attempt may have reached the log, or may still reach it.
     InDoubt,
     /// It was acknowledged after an earlier batch had failed, and only keeps its place in the sequence.
     Written,
 }
 
-/// What is fixed at a batch's first transmission.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Header {
-    /// For the records that have none.
-    pub(super) timestamp: i64,
-    pub(super) compression: Compression,
+#[derive(Debug, Default)]
+pub(super) struct Batch {
+    /// The records without a result, in order. The others stay in the bytes until the batch is rebuilt.
+    runs: VecDeque<Run>,
+    has_gaps: bool,
+    chunks: Chunks,
+    fields: BatchFields,
+    uncompressed_bytes: usize,
+    overhead: usize,
+    /// It takes no further record.
+    pub(super) is_closed: bool,
+    pub(super) fate: Fate,
+    /// These are fixed when it is transmitted.
     pub(super) sequence: Option<Sequence>,
-    pub(super) is_transactional: bool,
     pub(super) topic_id: Option<Uuid>,
+    /// How often the broker has closed the connection at a request that had only this batch, and was its largest.
+    pub(super) closes: u32,
 }
 
 impl Batch {
-    /// Takes the first records of `waiting`, and at least one.
-    pub(super) fn take(
-        waiting: &mut Waiting,
-        max_bytes: usize,
-        max_records: usize,
-        header: Header,
-    ) -> Self {
-        let (mut runs, mut records, mut size) = (Vec::new(), 0, HEADER_BYTES);
-        while let Some(run) = waiting.pop_within(
-            max_bytes.saturating_sub(size),
-            max_records - records,
-            records == 0,
-        ) {
-            (records, size) = (records + run.indices.len(), size + run.bytes);
-            runs.push(run);
+    pub(super) const fn runs(&self) -> &VecDeque<Run> {
+        &self.runs
+    }
+
+    /// The number of records in the bytes.
+    pub(super) const fn len(&self) -> usize {
+        self.fields.record_count as usize
+    }
+
+    /// Whether some of those records have a result already.
+    pub(super) const fn has_gaps(&self) -> bool {
+        self.has_gaps
+    }
+
+    pub(super) const fn size(&self) -> usize {
+        HEADER_BYTES + self.chunks.len()
+    }
+
+    pub(super) const fn uncompressed_size(&self) -> usize {
+        HEADER_BYTES + self.uncompressed_bytes
+    }
+
+    /// A compressed batch counts with its original size, which a rebuild or the return of its records needs again.
+    pub(super) fn memory(&self) -> usize {
+        self.overhead + self.chunks.capacity().max(self.uncompressed_bytes)
+    }
+
+    /// Whether a record of `size` bytes may be appended.
+    pub(super) const fn has_room(&self, size: usize, limit: usize) -> bool {
+        !self.is_closed && self.size() + size <= limit
+    }
+
+    /// The most memory that an application's record adds to `batch`, or takes in a new one.
+    pub(super) fn cost(batch: Option<&Self>, size: usize, starts_set: bool) -> usize {
+        batch.map_or(BATCH_OVERHEAD + size, |batch| batch.chunks.growth(size))
+            + usize::from(starts_set) * (RUN_OVERHEAD + RECEIPTS_OVERHEAD)
+    }
+
+    pub(super) fn push(&mut self, pool: &mut Pool, Entry { record, mut run }: Entry<'_>) {
+        let (fields, timestamp) = (&mut self.fields, record.timestamp.unwrap_or_default());
+        let at = fields.record_count;
+        if at == 0 {
+            (fields.base_timestamp, fields.max_timestamp) = (timestamp, timestamp);
+            self.overhead = BATCH_OVERHEAD;
         }
-        Self {
-            runs,
-            records,
-            size,
-            uncompressed_size: size,
-            header,
-            fate: Fate::Unwritten,
+        fields.max_timestamp = fields.max_timestamp.max(timestamp);
+        (fields.last_offset_delta, fields.record_count) = (at, at + 1);
+        let delta = timestamp.wrapping_sub(fields.base_timestamp);
+        let put = self.chunks.appender(pool, record.size());
+        write_record(put, delta, at, record.key, record.value, record.headers);
+        self.uncompressed_bytes = self.chunks.len();
+
+        let is_before = |last: &&mut Run| (last.set, last.indices().end) == (run.set, run.first);
+        if let Some(last) = self.runs.back_mut().filter(is_before)
+            && last.is_like(&run)
+        {
+            return last.count += 1;
         }
+        self.overhead += RUN_OVERHEAD + usize::from(run.ends_set) * RECEIPTS_OVERHEAD;
+        run.position = at as usize;
+        self.runs.push_back(run);
+    }
+
+    /// Removes the runs that are to get a result.
+    pub(super) fn take_where(&mut self, is_taken: impl Fn(&Run) -> bool) -> Vec<Run> {
+        let (taken, kept): (Vec<_>, _) = self.runs.drain(..).partition(is_taken);
+        self.runs = kept.into();
+        self.taken(taken)
+    }
+
+    /// Like [`take_where`](Self::take_where), but stops at the first run that stays.
+    pub(super) fn take_while(&mut self, is_taken: impl Fn(&Run) -> bool) -> Vec<Run> {
+        let count = self.runs.iter().take_while(|run| is_taken(run)).count();
+        let taken = self.runs.drain(..count).collect();
+        self.taken(taken)
+    }
+
+    pub(super) fn take_all(&mut self) -> Vec<Run> {
+        let taken = std::mem::take(&mut self.runs).into();
+        self.taken(taken)
+    }
+
+    /// Gives each record a run of its own, so that any of them can be taken.
+    pub(super) fn separate(&mut self) {
+        let parts = |run: Run| (0..run.count).map(move |index| run.part(index, 1));
+        self.runs = self.runs.drain(..).flat_map(parts).collect();
+    }
+
+    const fn taken(&mut self, runs: Vec<Run>) -> Vec<Run> {
+        self.has_gaps |= !runs.is_empty();
+        self.is_closed |= self.has_gaps;
+        runs
+    }
+
+    /// Decodes the records of `runs`, which are or were in this batch, in order.
+    pub(super) fn read<'a>(
+        &self,
+        topic: &Arc<str>,
+        runs: impl IntoIterator<Item = &'a Run>,
+        mut visit: impl FnMut(Entry<'_>),
+    ) {
+        const VALID: &str = "the producer has encoded this batch";
+        let parts = self.chunks.parts();
+        let header = self.fields.header(&parts);
+        let bytes = Bytes::from([&[&header[..]], &*parts].concat().concat());
+        let entry = entries(&bytes).next().and_then(Result::ok).expect(VALID);
+        let mut decoder = Decoder::new(DecodeOptions {
+            check_crcs: false,
+            max_decompressed_bytes: usize::MAX,
+        });
+        let decoded = decoder.decode(&bytes, &entry, &mut FreshBuffers);
+        let (decoded, copy) = (decoded.expect(VALID), Bytes::copy_from_slice);
+        let (mut records, mut position) = (decoded.records(), 0);
+        for run in runs {
+            let own = records.by_ref().skip(run.position - position);
+            for (index, stored) in (0..run.count).zip(own) {
+                let headers = stored.headers().iter();
+                let headers = headers.map(|header| (copy(header.key()), header.value().map(copy)));
+                let record = View {
+                    topic,
+                    placement: run.placement,
+                    timestamp: Some(stored.timestamp()),
+                    key: stored.key(),
+                    value: stored.value(),
+                    headers: &Vec::from_iter(headers),
+                };
+                let run = run.part(index, 1);
+                visit(Entry { record, run });
+            }
+            position = run.position + run.count;
+        }
+    }
+
+    /// Puts the records that have no result into closed batches of at most `limit` bytes. The first gets at most `first` records.
+    pub(super) fn rebuild(self, pool: &mut Pool, limit: usize, first: usize) -> Vec<Self> {
+        let (mut batches, mut last) = (Vec::new(), Self::default());
+        self.read(&Arc::default(), &self.runs, |entry| {
+            let is_first_full = batches.is_empty() && last.len() == first;
+            if last.len() > 0 && (is_first_full || !last.has_room(entry.record.size(), limit)) {
+                batches.push(std::mem::take(&mut last));
+            }
+            last.push(pool, entry);
+        });
+        batches.push(last);
+        batches.iter_mut().for_each(|batch| batch.is_closed = true);
+        self.recycle(pool);
+        batches
+    }
+
+    pub(super) const fn is_compressed(&self) -> bool {
+        self.fields.attributes != 0
+    }
+
+    /// Replaces the records with their compressed form.
+    pub(super) fn set_compressed(&mut self, pool: &mut Pool, codec: Compression, bytes: Vec<u8>) {
+        self.fields.attributes = codec.id().into();
+        std::mem::replace(&mut self.chunks, bytes.into()).recycle(pool);
+    }
+
+    /// Closes the batch, and returns the fields of its header and the buffers of its records.
+    pub(super) fn share(&mut self) -> (BatchFields, Vec<Bytes>) {
+        self.is_closed = true;
+        let mut fields = self.fields.clone();
+        if let Some(Sequence { producer, first }) = self.sequence {
+            fields.producer = (producer.id, producer.epoch, first);
+        }
+        (fields, self.chunks.share())
     }
 
     pub(super) fn next_sequence(&self) -> Option<Sequence> {
-        Some(self.header.sequence?.after(self.records))
+        Some(self.sequence?.after(self.len()))
     }
 
-    /// Also replaces the estimated sizes.
-    pub(super) fn encode(&mut self) -> Bytes {
-        let (header, mut fields) = (self.header, BatchFields::default());
-        let mut buffer = Vec::with_capacity(self.uncompressed_size);
-        buffer.resize(HEADER_BYTES, 0);
-        for record in self.runs.iter().flat_map(Run::records) {
-            let timestamp = record.timestamp.unwrap_or(header.timestamp);
-            if fields.record_count == 0 {
-                (fields.base_timestamp, fields.max_timestamp) = (timestamp, timestamp);
-            }
-            fields.max_timestamp = fields.max_timestamp.max(timestamp);
-            let delta = timestamp.wrapping_sub(fields.base_timestamp);
-            put_record(
-                &mut buffer,
-                delta,
-                fields.record_count,
-                record.key,
-                record.value,
-                record.headers,
-            );
-            fields.record_count += 1;
-        }
-        fields.last_offset_delta = fields.record_count - 1;
-        fields.attributes = i16::from(header.compression.id());
-        if header.is_transactional {
-            fields.attributes |= TRANSACTIONAL_FLAG;
-        }
-        if let Some(Sequence { producer, first }) = header.sequence {
-            fields.producer = (producer.id, producer.epoch, first);
-        }
-        self.uncompressed_size = buffer.len();
-        let bytes = match header.compression {
-            Compression::None => fields.encode_in_place(buffer),
-            codec => fields.encode(&compress(codec, &buffer[HEADER_BYTES..])),
-        };
-        self.size = bytes.len();
-        bytes
+    pub(super) fn recycle(self, pool: &mut Pool) {
+        self.chunks.recycle(pool);
     }
 }

@@ -1,19 +1,30 @@
-//! The Produce requests that each broker has in flight, and what its responses have shown about it.
+//! The Produce requests that each broker has in flight, and the time and size of its next one.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use kafka_wire::WireError;
 
-use super::queue::Route;
+use super::queue::QueueId;
 use super::{Produced, RequestId};
 
+/// A broker recognizes a retry only among a partition's last five batches.
+pub(super) const MAX_IN_FLIGHT: usize = 5;
+
+/// The size of a request until the link has proved faster. No record has its result before its whole request has arrived.
+const FIRST_LIMIT: usize = 4 << 20;
+/// A response within this time permits requests of [`GROWTH`] times its request's size.
+const PROMPT: Duration = Duration::from_secs(1);
+const GROWTH: usize = 4;
 /// No broker is assumed to have a lower limit on the size of a request.
 const LEAST_LIMIT: usize = 100_000;
+/// For how long requests stay smaller after a close. A broker that does have a limit closes a connection once in this time.
+const CAUTION: Duration = Duration::from_secs(60);
+
 /// Below this latency, the CPU time of more requests outweighs the shorter wait.
 const DISTANT: Duration = Duration::from_millis(5);
 
-/// A broker that needs this long for a write gets its next request after a pause of that time divided by [`GATHERING_DIVISOR`].
+/// A broker that needs this long for a write gets its next request after that time divided by [`GATHERING_DIVISOR`].
 const SLOW: Duration = Duration::from_millis(100);
 const GATHERING_DIVISOR: u32 = 20;
 const LONGEST_GATHERING: Duration = Duration::from_millis(25);
@@ -21,7 +32,7 @@ const LONGEST_GATHERING: Duration = Duration::from_millis(25);
 #[derive(Debug)]
 pub(super) struct InFlight {
     pub(super) id: RequestId,
-    pub(super) routes: Vec<Route>,
+    pub(super) queues: Vec<QueueId>,
     pub(super) sent: Instant,
     pub(super) bytes: usize,
     /// The shell may report it before that of an earlier request.
@@ -36,45 +47,92 @@ pub(super) enum Standing {
     Idle,
 }
 
+/// What waits for a broker.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Backlog {
+    Small,
+    /// Its open batches together are as large as a full one.
+    Large,
+    /// A batch takes no further record, or the memory has no room to let a large backlog grow.
+    Closed,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Broker {
     pub(super) in_flight: VecDeque<InFlight>,
     pub(super) connecting_since: Option<Instant>,
     /// The time of the latest failure, if there has been no response since.
     pub(super) failed_at: Option<Instant>,
+    /// The end and the length of its latest throttle (KIP-219).
+    throttle: Option<(Instant, Duration)>,
     /// That of the latest response.
-    pub(super) latency: Duration,
-    /// Until this time, it gets a request only for a full batch.
-    pub(super) gathers_until: Option<Instant>,
+    latency: Duration,
+    gathers_until: Option<Instant>,
+    /// The latest response that has released memory for waiting senders.
+    pub(super) refilled_from: Option<Instant>,
     largest_accepted: usize,
-    /// At how many larger requests it has closed the connection.
-    closes: u32,
-    /// The size that its limit is assumed to allow.
-    pub(super) request_limit: Option<usize>,
+    limit: Option<usize>,
+    cautious_until: Option<Instant>,
 }
 
 impl Broker {
     /// A failure counts for `memory`, after which records without a key try the broker again.
     pub(super) fn standing(&self, now: Instant, memory: Duration) -> Standing {
-        match self.failed_at.is_some_and(|at| now - at < memory) {
+        match self.failed_at.is_some_and(|at| now < at + memory) || self.throttle(now).is_some() {
             true => Standing::Failing,
-            false => self
-                .busy_since()
-                .map_or(Standing::Idle, Standing::BusySince),
+            false => (self.busy_since()).map_or(Standing::Idle, Standing::BusySince),
         }
     }
 
     pub(super) fn busy_since(&self) -> Option<Instant> {
-        self.in_flight
-            .front()
-            .map(|request| request.sent)
-            .or(self.connecting_since)
+        (self.in_flight.front().map(|request| request.sent)).or(self.connecting_since)
     }
 
-    /// Whether the network causes most of the latency. A broker serves one request of a connection at a time, so where its own work
-    /// causes the latency, five small requests would take five times as long as one large one.
-    pub(super) fn is_distant(&self, round_trip: Duration) -> bool {
-        (DISTANT..2 * round_trip).contains(&self.latency)
+    /// The end and the length of a throttle that is in force.
+    pub(super) fn throttle(&self, now: Instant) -> Option<(Instant, Duration)> {
+        self.throttle.filter(|(until, _)| now < *until)
+    }
+
+    pub(super) fn request_limit(&self) -> usize {
+        self.limit.unwrap_or(FIRST_LIMIT)
+    }
+
+    /// When it should get its next request; `None` if that waits for a response. `timeout` is the time that a request may take.
+    pub(super) fn due(
+        &self,
+        now: Instant,
+        backlog: Backlog,
+        round_trip: Duration,
+        timeout: Duration,
+    ) -> Option<Instant> {
+        // A broker serves one request of a connection at a time. Where its own work causes the latency, five small requests would
+        // take five times as long as one large one.
+        let is_distant = (DISTANT..2 * round_trip).contains(&self.latency);
+        let due = match (self.spaced(), backlog) {
+            _ if self.connecting_since.is_some() => return None,
+            (None, Backlog::Small) => self.gathers_until.unwrap_or(now),
+            (None, _) => now,
+            // An abort cannot withdraw requests, so a long queue at the broker would use up the next transaction's time too.
+            _ if self.latency * MAX_IN_FLIGHT as u32 > timeout / 4 => return None,
+            (_, Backlog::Closed) => now,
+            (spaced, _) => spaced.filter(|_| is_distant || backlog == Backlog::Large)?,
+        };
+        Some(self.throttle.map_or(due, |(until, _)| due.max(until)))
+    }
+
+    /// When the next request would follow those in flight at an even distance. If all five left together, later records would wait
+    /// for their responses, and take two round trips.
+    fn spaced(&self) -> Option<Instant> {
+        let latest = self.refilled_from.max(Some(self.in_flight.back()?.sent));
+        Some(latest? + self.latency / MAX_IN_FLIGHT as u32)
+    }
+
+    /// When a throttle ends, or a backlog may have grown enough for another request.
+    pub(super) fn next_timeout(&self, now: Instant) -> Option<Instant> {
+        let spaced = self
+            .spaced()
+            .filter(|at| now < *at && self.latency >= DISTANT);
+        self.throttle(now).map(|(until, _)| until).or(spaced)
     }
 
     /// Lets the senders that a slow response has released join the records that already wait. Otherwise the two groups would take turns,
@@ -85,33 +143,38 @@ impl Broker {
             (own >= SLOW).then(|| now + LONGEST_GATHERING.min(own / GATHERING_DIVISOR));
     }
 
-    pub(super) fn responded(&mut self, now: Instant, request: &InFlight) {
+    pub(super) fn responded(&mut self, now: Instant, request: &InFlight, throttle: Duration) {
         (self.failed_at, self.latency) = (None, now - request.sent);
-        if request.bytes > self.largest_accepted {
-            (self.largest_accepted, self.closes) = (request.bytes, 0);
+        if !throttle.is_zero() {
+            self.throttle = Some((now + throttle, throttle));
         }
+        self.largest_accepted = self.largest_accepted.max(request.bytes);
+        let growth = if Some(now) < self.cautious_until {
+            1
+        } else {
+            GROWTH
+        };
+        let limit = self.request_limit().max(request.bytes * growth);
+        self.limit = Some(match self.latency.max(throttle) <= PROMPT {
+            true => limit,
+            false => self.request_limit().min(FIRST_LIMIT),
+        });
     }
 
-    /// Returns whether the request's size is the likely cause. A broker closes the connection at an oversized request, as it does when
-    /// it stops, so only a repetition counts.
+    /// Returns whether the request's size may be the cause. A broker closes the connection at an oversized request, but also when it
+    /// stops. The next requests are therefore smaller for a while, which costs little if the size was not the cause.
     pub(super) fn failed(&mut self, now: Instant, request: &InFlight, error: &WireError) -> bool {
-        let is_first = self
-            .failed_at
-            .replace(now)
-            .is_none_or(|at| at <= request.sent);
         let is_close = matches!(
             error,
             WireError::Closed { .. } | WireError::ClosedAtOnce { .. } | WireError::Lost { .. }
         );
-        let known_good = self.largest_accepted.max(LEAST_LIMIT);
-        if !(is_first && is_close && request.bytes > known_good) {
-            return false;
+        let accepted = self.largest_accepted.max(LEAST_LIMIT);
+        let may_be_too_large = is_close && request.bytes > accepted;
+        if may_be_too_large {
+            self.limit = Some(self.request_limit().min(accepted.max(request.bytes / 2)));
+            self.cautious_until = Some(now + CAUTION);
         }
-        self.closes += 1;
-        if self.closes > 1 {
-            let limit = known_good.max(request.bytes / 2);
-            self.request_limit = Some(self.request_limit.map_or(limit, |known| known.min(limit)));
-        }
-        self.closes > 1
+        self.failed_at = Some(now);
+        may_be_too_large
     }
 }

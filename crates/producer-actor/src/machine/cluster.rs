@@ -3,26 +3,26 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use kafka_types::{Address, NodeId, Peer};
 use uuid::Uuid;
 
 use super::brokers::Standing;
-use super::queue::Route;
+use super::queue::Destination;
 
 #[derive(Debug)]
 pub(crate) struct Leaders {
     /// Brokers before Kafka 2.8 have no topic ids.
     pub(crate) id: Option<Uuid>,
-    /// By partition.
-    pub(crate) nodes: Vec<Option<NodeId>>,
+    /// By partition, with the leader epoch.
+    pub(crate) nodes: Vec<(Option<NodeId>, i32)>,
 }
 
 #[derive(Debug)]
 pub(super) struct Topic {
     pub(super) id: Option<Uuid>,
-    leaders: Vec<Option<NodeId>>,
+    leaders: Vec<(Option<NodeId>, i32)>,
     distinct_leaders: BTreeSet<NodeId>,
     /// When it was last looked up.
     pub(super) updated: Instant,
@@ -32,6 +32,8 @@ pub(super) struct Topic {
     pub(super) batch_size: usize,
     /// The partition for records without a key, and the bytes placed there since it was chosen.
     sticky: (usize, usize),
+    /// Whether that choice has considered the latest state of the brokers.
+    pub(super) is_sticky_current: bool,
 }
 
 impl Topic {
@@ -50,44 +52,35 @@ impl Topic {
         is_avoided: impl Fn(i32) -> bool,
     ) -> i32 {
         let ((current, placed), count) = (self.sticky, self.leaders.len());
-        let rank = |index: usize| {
-            (
-                !is_avoided(index as i32),
-                self.leaders[index].map(&standing),
-            )
-        };
-        let best = (
-            true,
-            self.distinct_leaders
-                .iter()
-                .map(|node| standing(*node))
-                .max(),
-        );
+        if std::mem::replace(&mut self.is_sticky_current, true) && placed < self.batch_size {
+            self.sticky.1 += bytes;
+            return current as i32;
+        }
+        let standing_of = |index: usize| self.leaders[index].0.map(&standing);
+        let rank = |index: usize| (!is_avoided(index as i32), standing_of(index));
+        let standings = self.distinct_leaders.iter().map(|node| standing(*node));
+        let best = (true, standings.max());
         let first = current + usize::from(placed >= self.batch_size);
         let candidates = || (first..first + count).map(|index| index % count);
         let chosen = candidates()
             .find(|index| rank(*index) == best)
             .or_else(|| candidates().min_by_key(|index| Reverse(rank(*index))))
             .unwrap_or(0);
-        let before = if (chosen, first) == (current, current) {
-            placed
-        } else {
-            0
-        };
-        self.sticky = (chosen, before + bytes);
+        let stays = (chosen, first) == (current, current);
+        self.sticky = (chosen, if stays { placed + bytes } else { bytes });
         chosen as i32
     }
 
-    /// Moves records without a key on to the next partition, if their batch has just been built.
-    pub(super) fn batch_built(&mut self, route: &Route) {
-        if route.index() == Some(self.sticky.0) {
+    /// Moves records without a key on to the next partition, if their batch has just been sent.
+    pub(super) fn batch_sent(&mut self, to: &Destination) {
+        if to.index() == Some(self.sticky.0) {
             self.sticky.1 = usize::MAX;
         }
     }
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Cluster {
+pub(crate) struct Cluster {
     pub(super) brokers: BTreeMap<NodeId, Address>,
     pub(super) topics: BTreeMap<Arc<str>, Topic>,
     /// Addresses that lookups skip until all others have been tried.
@@ -100,13 +93,11 @@ impl Cluster {
         &mut self,
         now: Instant,
         name: &Arc<str>,
-        Leaders {
-            id,
-            nodes: mut leaders,
-        }: Leaders,
+        Leaders { id, nodes }: &Leaders,
         batch_size: usize,
         random: u64,
     ) {
+        let (id, mut leaders) = (*id, nodes.clone());
         let first = (random as usize).checked_rem(leaders.len()).unwrap_or(0);
         let known = self.topics.get(name);
         // A topic never loses partitions, but a broker with stale metadata omits new ones.
@@ -121,53 +112,64 @@ impl Cluster {
             Arc::clone(name),
             Topic {
                 id,
-                distinct_leaders: leaders.iter().flatten().copied().collect(),
+                distinct_leaders: leaders.iter().filter_map(|it| it.0).collect(),
                 leaders,
                 used,
                 updated: now,
                 batch_size,
                 sticky,
+                is_sticky_current: false,
             },
         );
     }
 
-    /// Forgets the topics that have received no record for `max_age`, and have none waiting. No refresh may recreate such a topic after
-    /// its deletion.
-    pub(super) fn expire(
-        &mut self,
-        now: Instant,
-        max_age: Duration,
-        has_records: impl Fn(&Arc<str>) -> bool,
-    ) {
-        self.topics
-            .retain(|name, topic| now - topic.used <= max_age || has_records(name));
+    pub(crate) fn set_brokers(&mut self, brokers: BTreeMap<NodeId, Address>) {
+        if !brokers.is_empty() {
+            self.brokers = brokers;
+        }
+    }
+
+    /// Lowers the size of the topic's batches.
+    pub(super) fn limit(&mut self, topic: &str, size: usize) {
+        if let Some(topic) = self.topics.get_mut(topic) {
+            topic.batch_size = topic.batch_size.min(size);
+        }
     }
 
     /// The partition count of a known topic.
-    pub(super) fn count(&self, topic: &str) -> Option<i32> {
+    pub(crate) fn count(&self, topic: &str) -> Option<i32> {
         self.topics.get(topic)?.count()
     }
 
     /// Whether the partition is known to exist.
-    pub(super) fn has(&self, route: &Route) -> bool {
-        self.slot(route).is_some()
+    pub(super) fn has(&self, to: &Destination) -> bool {
+        self.slot(to).is_some()
     }
 
-    pub(super) fn leader(&self, route: &Route) -> Option<(NodeId, &Address)> {
-        let node = (*self.slot(route)?)?;
-        Some((node, self.brokers.get(&node)?))
+    /// The leader, if its address is known.
+    pub(super) fn leader(&self, to: &Destination) -> Option<NodeId> {
+        (self.slot(to)?.0).filter(|node| self.brokers.contains_key(node))
     }
 
-    fn slot(&self, route: &Route) -> Option<&Option<NodeId>> {
-        self.topics.get(&route.topic)?.leaders.get(route.index()?)
+    pub(super) fn peer(&self, node: NodeId) -> Option<Peer> {
+        let (address, node) = (self.brokers.get(&node)?.clone(), Some(node.0));
+        Some(Peer { node, address })
     }
 
-    pub(super) fn forget_leader(&mut self, route: &Route) {
-        if let Some(topic) = self.topics.get_mut(&route.topic)
-            && let Some(leader) = route.index().and_then(|index| topic.leaders.get_mut(index))
-        {
-            *leader = None;
-        }
+    fn slot(&self, to: &Destination) -> Option<&(Option<NodeId>, i32)> {
+        self.topics.get(&to.topic)?.leaders.get(to.index()?)
+    }
+
+    /// Replaces the leader after a failure, and returns whether the new one is known. As in Java, a `hint` counts only if its leader
+    /// epoch is newer, so that two brokers cannot keep referring to each other (KIP-951).
+    pub(super) fn replace_leader(&mut self, to: &Destination, hint: Option<(NodeId, i32)>) -> bool {
+        let topic = self.topics.get_mut(&to.topic);
+        let Some(slot) = topic.and_then(|topic| topic.leaders.get_mut(to.index()?)) else {
+            return false;
+        };
+        let hint = hint.filter(|(_, epoch)| *epoch > slot.1);
+        *slot = hint.map_or((None, slot.1), |(node, epoch)| (Some(node), epoch));
+        hint.is_some()
     }
 
     /// The broker for the next lookup: known brokers first, then the bootstrap servers. Taking turns gets past a
@@ -194,7 +196,7 @@ impl Cluster {
             .find(|peer| !self.avoided.contains(&peer.address) && is_usable(peer))
     }
 
-    pub(super) fn peers<'a>(&'a self, bootstrap: &'a [Address]) -> impl Iterator<Item = Peer> {
+    pub(crate) fn peers<'a>(&'a self, bootstrap: &'a [Address]) -> impl Iterator<Item = Peer> {
         let known = self
             .brokers
             .iter()

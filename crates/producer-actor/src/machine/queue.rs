@@ -1,62 +1,37 @@
-//! The unacknowledged records of one partition.
+//! The unacknowledged records of each partition.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::fmt;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use kafka_types::{NodeId, TopicPartition};
+use kafka_types::TopicPartition;
+use slab::Slab;
 
-use super::CallId;
-use super::batch::Batch;
-use super::sequences::{ProducerId, Sequence};
+use super::batch::{Batch, Entry, Fate, Run};
+use super::chunks::Pool;
+use super::{CallId, Rejection};
 use crate::ProduceError;
-use crate::message::{Records, View};
 
+/// A partition, or a topic whose partition count is not known yet.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Route {
+pub(crate) struct Destination {
     pub(crate) topic: Arc<str>,
-    /// `None` until the partition count is known.
     pub(crate) partition: Option<i32>,
 }
 
-impl Route {
+impl Destination {
+    pub(crate) fn new(topic: &Arc<str>, partition: Option<i32>) -> Self {
+        let topic = Arc::clone(topic);
+        Self { topic, partition }
+    }
+
     pub(super) fn index(&self) -> Option<usize> {
         usize::try_from(self.partition?).ok()
     }
 
     pub(super) fn topic_partition(&self) -> Option<TopicPartition> {
-        Some(TopicPartition::new(
-            Arc::clone(&self.topic),
-            self.partition?,
-        ))
-    }
-}
-
-/// The records of one call for one partition. They stay in the call's list, so that queueing one costs only its index.
-pub(super) struct Run {
-    pub(super) call: CallId,
-    pub(super) list: Arc<Records>,
-    /// Ascending, and never empty.
-    pub(super) indices: VecDeque<usize>,
-    /// An upper bound on their encoded size.
-    pub(super) bytes: usize,
-}
-
-impl Run {
-    pub(super) fn records(&self) -> impl Iterator<Item = View<'_>> {
-        self.indices.iter().map(|index| self.list.get(*index))
-    }
-
-    /// The call, and the index of the run's first record in it.
-    pub(super) fn first(&self) -> (CallId, usize) {
-        (self.call, self.indices[0])
-    }
-}
-
-impl fmt::Debug for Run {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} records of {:?}", self.indices.len(), self.call)
+        let topic = Arc::clone(&self.topic);
+        Some(TopicPartition::new(topic, self.partition?))
     }
 }
 
@@ -70,199 +45,230 @@ pub(super) enum State {
     BackingOff(Instant),
 }
 
-/// The records that are in no batch: one run per call, in call order.
-#[derive(Debug, Default)]
-pub(super) struct Waiting {
-    runs: VecDeque<Run>,
-    bytes: usize,
-}
-
-impl Waiting {
-    pub(super) fn is_empty(&self) -> bool {
-        self.runs.is_empty()
-    }
-
-    pub(super) const fn bytes(&self) -> usize {
-        self.bytes
-    }
-
-    pub(super) fn front(&self) -> Option<&Run> {
-        self.runs.front()
-    }
-
-    pub(super) fn take_all(&mut self) -> VecDeque<Run> {
-        std::mem::take(self).runs
-    }
-
-    pub(super) fn insert(&mut self, mut run: Run) {
-        self.bytes += run.bytes;
-        match self.position(run.call) {
-            Ok(at) => {
-                let own = &mut self.runs[at];
-                own.bytes += run.bytes;
-                own.indices.append(&mut run.indices);
-                own.indices.make_contiguous().sort();
-            }
-            Err(at) => self.runs.insert(at, run),
-        }
-    }
-
-    pub(super) fn withdraw(&mut self, call: CallId) -> Option<Run> {
-        let run = self.runs.remove(self.position(call).ok()?)?;
-        self.bytes -= run.bytes;
-        Some(run)
-    }
-
-    fn position(&self, call: CallId) -> Result<usize, usize> {
-        self.runs.binary_search_by_key(&call, |run| run.call)
-    }
-
-    /// Removes as much of the first run as the limits allow. With `needs_one`, its first record is taken whatever its size.
-    pub(super) fn pop_within(
-        &mut self,
-        max_bytes: usize,
-        max_records: usize,
-        needs_one: bool,
-    ) -> Option<Run> {
-        let front = self.runs.front_mut()?;
-        let (mut count, mut bytes) = (front.indices.len(), front.bytes);
-        if bytes > max_bytes || count > max_records {
-            (count, bytes) = (0, 0);
-            for size in front
-                .records()
-                .take(max_records)
-                .map(|record| record.size())
-            {
-                if bytes + size > max_bytes && !(needs_one && count == 0) {
-                    break;
-                }
-                (count, bytes) = (count + 1, bytes + size);
-            }
-        }
-        self.bytes -= bytes;
-        if count == front.indices.len() {
-            return self.runs.pop_front();
-        }
-        front.bytes -= bytes;
-        (count > 0).then(|| Run {
-            call: front.call,
-            list: Arc::clone(&front.list),
-            indices: front.indices.drain(..count).collect(),
-            bytes,
-        })
-    }
-}
-
 /// The attempts for the first batches of a queue. After a failure, the round ends when all of them have their responses.
 #[derive(Debug, Default)]
 pub(super) struct Round {
     pub(super) transmitted: usize,
     /// The responses from the first failure on.
     pub(super) responded: usize,
-    pub(super) first_error: Option<ProduceError>,
-    /// The leader and the producer id with which the latest batch was written. Only they get several batches at once, because a broker
-    /// that does not know the producer accepts any sequence number, and a later batch could overtake a rejected one (KAFKA-15591).
-    pub(super) proven: Option<(NodeId, ProducerId)>,
+    pub(super) first_failure: Option<Rejection>,
 }
 
-/// Keeps [`Round::proven`] for a moment after a queue has emptied. A sender that waits for memory continues only after a response, and
-/// would otherwise spend every second round trip on a single batch.
-#[derive(Debug, Default)]
-pub(super) struct Proofs {
-    kept: BTreeMap<Route, (NodeId, ProducerId)>,
-    until: Option<Instant>,
-}
-
-impl Proofs {
-    const LIFETIME: Duration = Duration::from_millis(50);
-
-    pub(super) fn expire(&mut self, now: Instant) {
-        if self.until.take_if(|until| *until <= now).is_some() {
-            self.kept.clear();
-        }
-    }
-
-    /// Takes the proof of an empty queue, or returns it to its successor.
-    pub(super) fn carry_over(&mut self, now: Instant, route: &Route, queue: &mut Queue) {
-        if let Some(proof) = self.kept.remove(route) {
-            queue.round.proven = Some(proof);
-        }
-        if let Some(proof) = queue.round.proven.filter(|_| queue.is_empty()) {
-            self.until.get_or_insert(now + Self::LIFETIME);
-            self.kept.insert(route.clone(), proof);
-        }
-    }
-}
-
-#[derive(Debug, Default)]
-pub(super) struct Queue {
-    /// The batches that are in flight or will be sent again, in order. They may include records of calls that have ended.
-    pub(super) sent: VecDeque<Batch>,
-    pub(super) round: Round,
-    /// A batch with this sequence will not be sent again, but may be written. The next new batch needs a new epoch.
-    pub(super) abandoned: Option<Sequence>,
-    pub(super) waiting: Waiting,
-    /// How many of the first records include one that the broker rejects. Sending half of them at a time isolates it.
-    pub(super) suspects: usize,
-    /// The most records in a batch, after a rejected record. It doubles with each batch that is written outside a search.
-    pub(super) window: Option<usize>,
-    pub(super) state: State,
-    /// Consecutive failures.
-    pub(super) failures: u32,
-    pub(super) last_error: Option<ProduceError>,
-    /// The time of the first of those failures.
-    pub(super) failing_since: Option<Instant>,
+/// Consecutive failures.
+#[derive(Debug)]
+pub(super) struct Failing {
+    pub(super) since: Instant,
+    pub(super) last: ProduceError,
     /// Since when every failure has been the same ambiguous error, such as a missing topic.
     pub(super) ambiguous_since: Option<Instant>,
 }
 
+#[derive(Debug)]
+pub(super) struct Queue {
+    pub(super) destination: Destination,
+    /// First those that have been sent and must stay unchanged, then the [unsent](Fate::Unsent) ones. Only the last can be open.
+    batches: VecDeque<Batch>,
+    memory: usize,
+    pub(super) round: Round,
+    pub(super) state: State,
+    pub(super) failures: u32,
+    pub(super) failing: Option<Failing>,
+}
+
 impl Queue {
-    pub(super) fn is_empty(&self) -> bool {
-        self.sent.is_empty() && self.waiting.is_empty()
+    pub(super) const fn batches(&self) -> &VecDeque<Batch> {
+        &self.batches
     }
 
-    /// All runs, oldest first.
-    pub(super) fn runs(&self) -> impl Iterator<Item = &Run> {
-        let sent = self.sent.iter().flat_map(|batch| &batch.runs);
-        sent.chain(&self.waiting.runs)
+    pub(super) const fn memory(&self) -> usize {
+        self.memory
     }
 
-    /// Whether a new batch of this producer may follow those in flight to `leader`.
-    pub(super) fn can_pipeline(&self, leader: NodeId, producer: Option<ProducerId>) -> bool {
-        let Round {
-            transmitted,
-            first_error,
-            proven,
-            ..
-        } = &self.round;
-        proven.is_some_and(|proven| Some(proven) == Some(leader).zip(producer))
-            && first_error.is_none()
-            && *transmitted == self.sent.len()
-            && self
-                .sent
-                .iter()
-                .all(|batch| batch.header.sequence.is_some())
-            && self.abandoned.is_none()
-            && self.suspects == 0
-            && !self.waiting.is_empty()
+    /// The batches that are in flight, or in doubt and to be sent again.
+    pub(super) fn sent(&self) -> impl Iterator<Item = &Batch> {
+        self.batches.iter().take_while(|it| it.fate != Fate::Unsent)
     }
 
-    pub(super) fn max_records(&self) -> usize {
-        match self.suspects {
-            0 => self.window.unwrap_or(usize::MAX),
-            suspects => suspects.div_ceil(2),
+    pub(super) fn has_unsent(&self) -> bool {
+        (self.batches.back()).is_some_and(|last| last.fate == Fate::Unsent)
+    }
+
+    /// The oldest records without a result.
+    pub(super) fn oldest(&self) -> Option<&Run> {
+        self.batches.iter().find_map(|batch| batch.runs().front())
+    }
+
+    /// The batch of the next attempt.
+    pub(super) fn next(&self) -> Option<&Batch> {
+        self.batches.get(self.round.transmitted)
+    }
+
+    /// The batch to which a record of `size` bytes would be appended.
+    pub(super) fn open_for(&self, size: usize, limit: usize) -> Option<&Batch> {
+        self.batches.back().filter(|it| it.has_room(size, limit))
+    }
+
+    /// Appends a record, and returns the memory that this has added.
+    pub(super) fn push(&mut self, pool: &mut Pool, entry: Entry<'_>, limit: usize) -> usize {
+        if self.open_for(entry.record.size(), limit).is_none() {
+            if let Some(full) = self.batches.back_mut() {
+                full.is_closed = true;
+            }
+            self.batches.push_back(Batch::default());
+        }
+        let before = self.memory;
+        self.change(self.batches.len() - 1, |batch| {
+            batch.push(pool, entry);
+            batch.is_closed = batch.size() >= limit;
+        });
+        self.memory - before
+    }
+
+    pub(super) fn change<R>(&mut self, index: usize, change: impl FnOnce(&mut Batch) -> R) -> R {
+        let batch = &mut self.batches[index];
+        self.memory -= batch.memory();
+        let result = change(batch);
+        self.memory += batch.memory();
+        result
+    }
+
+    /// Lets `change` remove runs from each batch, and drops the unsent batches that have none left.
+    pub(super) fn change_each(&mut self, mut change: impl FnMut(&mut Batch)) {
+        self.batches.retain_mut(|batch| {
+            change(batch);
+            let is_kept = batch.fate != Fate::Unsent || !batch.runs().is_empty();
+            self.memory -= if is_kept { 0 } else { batch.memory() };
+            is_kept
+        });
+    }
+
+    pub(super) fn remove(&mut self, index: usize) -> Option<Batch> {
+        let removed = self.batches.remove(index);
+        removed.inspect(|batch| self.memory -= batch.memory())
+    }
+
+    /// Replaces a batch with the result of its [rebuild](Batch::rebuild). If it is in doubt, its records keep their sequence numbers.
+    pub(super) fn rebuild(&mut self, pool: &mut Pool, index: usize, limit: usize, first: usize) {
+        let Some(old) = self.remove(index) else {
+            return;
+        };
+        let (mut sequence, kept) = (old.sequence, (old.fate, old.topic_id, old.closes));
+        for (index, mut new) in (index..).zip(old.rebuild(pool, limit, first)) {
+            (new.sequence, (new.fate, new.topic_id, new.closes)) = (sequence, kept);
+            sequence = new.next_sequence();
+            self.memory += new.memory();
+            self.batches.insert(index, new);
         }
     }
 
-    pub(super) fn written(&mut self, records: usize) {
-        match self.suspects {
-            0 => self.window = self.window.map(|window| window.saturating_mul(2)),
-            suspects => self.suspects = suspects.saturating_sub(records),
-        }
+    pub(super) fn last_error(&self) -> Option<&ProduceError> {
+        Some(&self.failing.as_ref()?.last)
+    }
+
+    pub(super) fn ambiguous_since(&self) -> Option<Instant> {
+        self.failing.as_ref()?.ambiguous_since
     }
 
     pub(super) fn reset_failures(&mut self) {
-        self.failing_since = None;
-        (self.failures, self.last_error, self.ambiguous_since) = (0, None, None);
+        (self.failures, self.failing) = (0, None);
+    }
+}
+
+/// Identifies a queue until it is empty when the machine advances.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct QueueId(usize);
+
+#[derive(Debug, Default)]
+struct Topic {
+    ids: BTreeMap<Option<i32>, QueueId>,
+    /// The partition of the latest record, and its first set that no record of another partition has followed.
+    latest: Option<(i32, CallId)>,
+}
+
+/// The queues that are in use.
+#[derive(Debug, Default)]
+pub(super) struct Queues {
+    topics: BTreeMap<Arc<str>, Topic>,
+    all: Slab<Queue>,
+}
+
+impl Queues {
+    /// In the order of their destinations.
+    pub(super) fn ids(&self) -> impl Iterator<Item = QueueId> {
+        self.topics.values().flat_map(|it| it.ids.values().copied())
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Queue> {
+        self.ids().map(|id| &self[id])
+    }
+
+    pub(super) fn select(&self, is_wanted: impl Fn(&Queue) -> bool) -> Vec<QueueId> {
+        self.ids().filter(|id| is_wanted(&self[*id])).collect()
+    }
+
+    pub(super) fn find(&self, topic: &str, partition: i32) -> Option<QueueId> {
+        self.topics.get(topic)?.ids.get(&Some(partition)).copied()
+    }
+
+    pub(crate) fn has_topic(&self, topic: &str) -> bool {
+        self.topics.contains_key(topic)
+    }
+
+    /// The queue to which a record is about to be appended, while `unused` is the first id that no set has.
+    pub(super) fn open(
+        &mut self,
+        name: &Arc<str>,
+        partition: Option<i32>,
+        unused: CallId,
+    ) -> QueueId {
+        let topic = match self.topics.get_mut(name) {
+            Some(topic) => topic,
+            None => self.topics.entry(Arc::clone(name)).or_default(),
+        };
+        if partition.is_some() && topic.latest.map(|(known, _)| known) != partition {
+            topic.latest = partition.zip(Some(unused));
+        }
+        *topic.ids.entry(partition).or_insert_with(|| {
+            QueueId(self.all.insert(Queue {
+                destination: Destination::new(name, partition),
+                batches: VecDeque::new(),
+                memory: 0,
+                round: Round::default(),
+                state: State::Ready,
+                failures: 0,
+                failing: None,
+            }))
+        })
+    }
+
+    /// The first of the partition's sets that no record of another partition has followed.
+    pub(super) fn first_trailing_set(&self, destination: &Destination) -> Option<CallId> {
+        let (partition, set) = self.topics.get(&destination.topic)?.latest?;
+        (Some(partition) == destination.partition).then_some(set)
+    }
+
+    /// Visits every queue, and drops those that are empty afterwards.
+    pub(super) fn tidy(&mut self, mut visit: impl FnMut(&mut Queue)) {
+        self.topics.retain(|_, topic| {
+            topic.ids.retain(|_, QueueId(key)| {
+                visit(&mut self.all[*key]);
+                !self.all[*key].batches.is_empty() || self.all.try_remove(*key).is_none()
+            });
+            !topic.ids.is_empty()
+        });
+    }
+}
+
+impl std::ops::Index<QueueId> for Queues {
+    type Output = Queue;
+
+    fn index(&self, QueueId(key): QueueId) -> &Queue {
+        &self.all[key]
+    }
+}
+
+impl std::ops::IndexMut<QueueId> for Queues {
+    fn index_mut(&mut self, QueueId(key): QueueId) -> &mut Queue {
+        &mut self.all[key]
     }
 }

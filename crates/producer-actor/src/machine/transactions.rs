@@ -1,13 +1,15 @@
 //! Runs transactions, one at a time, with at most one request to a coordinator in flight.
 //!
 //! ```text
-//! Idle -> Route -> AddPartitions -> AddOffsets -> CommitOffsets -> Flush -> Commit -> Idle
-//!                  \------------------ any failure --------------------------/
-//!                                  -> Drain -> Abort -> Init -> Idle
+//! Idle -> Route -> Open -> AddOffsets -> CommitOffsets -> Flush -> Commit -> Idle
+//!                  \------------- any failure ------------------------/
+//!                             -> Drain -> Abort -> Init -> Idle
 //! ```
 //!
-//! Protocol version 2 skips the two `Add` steps. The writer sends its batches from the end of `AddPartitions` on, and the
-//! offsets follow them. Every failure ends with InitProducerId, which succeeds only when the transaction is settled, and
+//! The writer sends its batches from `Open` on, and the offsets follow them. In protocol version 1, each partition is first
+//! announced with AddPartitionsToTxn; version 2 needs neither that nor `AddOffsets`.
+//!
+//! Every failure ends with InitProducerId, which succeeds only when the transaction is settled, and
 //! whose new epoch fences delayed requests to the coordinator. The abort comes first because older coordinators fence a
 //! producer whose own InitProducerId finds its transaction open. [`abort`] describes `Drain`, and the steps that can
 //! replace `Abort`. These steps are retried indefinitely, unless there has been a fatal error.
@@ -16,14 +18,17 @@ mod abort;
 mod blocking;
 mod failure;
 mod open;
+mod outputs;
 mod requests;
 mod responses;
 mod timeouts;
+mod watch;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use actor_kit::earlier;
 use kafka_protocol::messages::ApiKey;
 use kafka_types::{ErrorCode, Peer, TopicPartition};
 use kafka_wire::WireError;
@@ -31,21 +36,23 @@ use kafka_wire::WireError;
 use self::blocking::Caller;
 pub(crate) use self::open::Ending;
 pub(crate) use self::requests::{Call, Request, Response};
+use self::watch::Watch;
+use super::sequences::Mode;
 use super::writer::Writer;
 use super::{CallId, Effect, Protocol, Session};
+use crate::streak::Streak;
 use crate::{
     AbortCause, Cause, FatalError, InputOffset, Member, Transaction, TransactionConfig,
-    TransactionError, Unavailable,
+    TransactionError, Unavailable, WriteReport,
 };
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Step {
     Idle,
-    /// Waits for the partitions of all records. The broker knows nothing of the transaction yet.
+    /// Waits for the partitions of a list's records. The broker knows nothing of the transaction yet.
     Route,
-    /// Takes parcels and announces their partitions, in place of `Route` and `AddPartitions`.
+    /// Takes an application's records, until it requests the commit.
     Open,
-    AddPartitions,
     AddOffsets,
     CommitOffsets,
     /// Waits for the acknowledgement of all records.
@@ -73,10 +80,12 @@ impl Step {
 
 /// What a call needs.
 #[derive(Debug)]
-enum Job {
+pub(crate) enum Job {
+    /// Only the transactional id.
     Session,
-    Whole(Transaction),
-    /// With the time of the call.
+    /// With the suspects of an isolating transaction.
+    Whole(Transaction, Option<Vec<Unavailable>>),
+    /// An application's transaction, with the time of the call.
     Open(Instant),
 }
 
@@ -84,9 +93,9 @@ enum Job {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Feed {
     List,
-    /// It is open, and has had no parcel. Its timeout has not begun.
+    /// It is open, and has had no record. Its timeout has not begun.
     Unused,
-    Parcels,
+    Filling,
     /// Its commit has been requested.
     Complete,
 }
@@ -101,10 +110,11 @@ struct Active {
     feed: Feed,
     /// The offsets that the group coordinator has yet to accept, with one entry per request. The last is sent next.
     offsets: Vec<Arc<BTreeMap<TopicPartition, InputOffset>>>,
-    partitions: Vec<TopicPartition>,
     /// No later than the start of the coordinator's timeout.
     started: Instant,
-    is_flushed: bool,
+    report: WriteReport,
+    /// Only an isolating transaction has one.
+    watch: Option<Watch>,
     /// The first failure.
     error: Option<TransactionError>,
     /// The first fatal error, and when it becomes the result although the transaction has not been settled.
@@ -120,12 +130,19 @@ impl Active {
             member: None,
             feed,
             offsets: Vec::new(),
-            partitions: Vec::new(),
             started: now,
-            is_flushed: false,
+            report: WriteReport::default(),
+            watch: None,
             error: None,
             fatal: None,
             evidence: Evidence::default(),
+        }
+    }
+
+    /// Notes the time from which the writer may send batches, unless an earlier one is known.
+    fn may_write(&mut self, since: Option<Instant>) {
+        if let Some(watch) = &mut self.watch {
+            watch.writing_since = watch.writing_since.or(since);
         }
     }
 }
@@ -159,9 +176,7 @@ struct Evidence {
 pub(super) struct Transactions {
     config: TransactionConfig,
     /// The calls after the current one.
-    calls: VecDeque<(CallId, Job)>,
-    /// The suspects of the isolating transactions among them.
-    suspects: BTreeMap<CallId, Vec<Unavailable>>,
+    pub(super) calls: VecDeque<(CallId, Job)>,
     active: Option<Active>,
     /// An application's transaction whose outcome is unknown, until its handle is dropped. The handle's owner may still have to rewind
     /// the inputs, and a transaction that began earlier could commit offsets beyond them.
@@ -182,6 +197,8 @@ pub(super) struct Transactions {
     failures: u32,
     last_error: Option<WireError>,
     failing_since: Option<Instant>,
+    /// The transactions that have failed since the last commit.
+    failed: Option<Streak<TransactionError>>,
 }
 
 impl Transactions {
@@ -189,7 +206,6 @@ impl Transactions {
         Self {
             config,
             calls: VecDeque::new(),
-            suspects: BTreeMap::new(),
             active: None,
             unsettled: None,
             step: Step::Idle,
@@ -204,98 +220,58 @@ impl Transactions {
             failures: 0,
             last_error: None,
             failing_since: None,
+            failed: None,
         }
-    }
-
-    pub(super) fn enqueue(&mut self, call: CallId, transaction: Option<Transaction>) {
-        self.calls
-            .push_back((call, transaction.map_or(Job::Session, Job::Whole)));
-    }
-
-    pub(super) fn isolate(&mut self, call: CallId, suspects: Vec<Unavailable>) {
-        let calls = &self.calls;
-        (self.suspects).retain(|id, _| calls.iter().any(|(waiting, _)| waiting == id));
-        self.suspects.insert(call, suspects);
-    }
-
-    pub(super) fn cancel(&mut self, call: CallId) {
-        self.calls.retain(|(id, _)| *id != call);
     }
 
     pub(super) fn revoke(&mut self, writer: &mut Writer) {
         let error = TransactionError::Aborted(AbortCause::Revoked);
-        self.calls.retain(|(call, job)| {
-            let is_kept = matches!(job, Job::Session);
-            writer
-                .effects
-                .extend((!is_kept).then(|| Effect::CompleteTransaction(*call, Err(error.clone()))));
-            is_kept
-        });
+        self.dismiss(writer, &error, |_, job| !matches!(job, Job::Session));
         if self.step <= Step::CommitOffsets {
             self.fail(writer, error);
         }
     }
 
+    /// Fails the selected calls among those that wait for their turn.
+    fn dismiss(
+        &mut self,
+        writer: &mut Writer,
+        error: &TransactionError,
+        is_failed: impl Fn(CallId, &Job) -> bool,
+    ) {
+        self.calls.retain(|(call, job)| {
+            let failed =
+                is_failed(*call, job).then(|| Effect::completed(*call, Err(error.clone())));
+            writer.effects.extend(failed);
+            !is_failed(*call, job)
+        });
+    }
+
     pub(super) fn next_timeout(&self, writer: &Writer) -> Option<Instant> {
-        let next = self.retry_at.into_iter().chain(self.deadline(writer)).min();
-        let next = next.filter(|_| self.in_flight.is_none());
-        actor_kit::earlier(next, self.blocked_until(writer))
+        let next = earlier(self.retry_at, self.deadline(writer));
+        earlier(
+            next.filter(|_| self.in_flight.is_none()),
+            self.blocked_until(writer),
+        )
     }
 
-    pub(super) fn advance(&mut self, now: Instant, writer: &mut Writer) {
-        self.retry_at.take_if(|at| *at <= now);
-        loop {
-            self.follow_parcels(now, writer);
-            self.take_output_results(now, writer);
-            self.unblock(now, writer);
-            if self.in_flight.is_some() {
-                return;
-            }
-            self.expire(now, writer);
-            if !self.take_step(now, writer) {
-                return;
-            }
+    /// Returns whether it has taken a step. Each step must follow all of the writer's events.
+    pub(super) fn advance(&mut self, writer: &mut Writer) -> bool {
+        self.retry_at.take_if(|at| *at <= writer.now);
+        self.follow_records(writer);
+        self.unblock(writer);
+        if self.in_flight.is_some() || !writer.results.events.is_empty() {
+            return false;
         }
-    }
-
-    fn take_output_results(&mut self, now: Instant, writer: &mut Writer) {
-        let Some(active) = &mut self.active else {
-            return;
-        };
-        if std::mem::take(&mut writer.acknowledged) {
-            active.evidence.opened = true;
-            active.caller.note_progress(now);
-        }
-        active.evidence.lost_write |= std::mem::take(&mut writer.lost_response);
-        active.evidence.lost_response |= active.evidence.lost_write;
-        if std::mem::take(&mut writer.met_concurrent) {
-            active.evidence.blocked = Some(ApiKey::Produce);
-        }
-        match writer.results.pop() {
-            Some((_, Ok(()))) => match writer.rejection().cloned() {
-                Some(first) => self.fail(
-                    writer,
-                    TransactionError::Aborted(AbortCause::Message(first)),
-                ),
-                None => active.is_flushed = true,
-            },
-            Some((_, Err(failure))) => {
-                let error = failure::of_output(&self.config.id, failure);
-                self.limit_if_fatal(now, writer, &error);
-                self.fail(writer, error);
-            }
-            None => {}
-        }
+        self.expire(writer);
+        writer.results.events.is_empty() && self.take_step(writer)
     }
 
     /// Records why the transaction cannot commit, and stops its writes.
     fn fail(&mut self, writer: &mut Writer, error: TransactionError) {
         if let Some(active) = &mut self.active {
-            match active.feed {
-                Feed::List => writer.withdraw(active.call),
-                _ => writer.fail_all_parcels(&Cause::Aborted),
-            }
-            writer.set_session(None);
+            writer.fail_where(|_| true, &Cause::Aborted);
+            writer.sequences.mode = Mode::Transactional(None);
             active.error.get_or_insert(match error {
                 TransactionError::Aborted(_) if active.evidence.may_have_committed => {
                     TransactionError::Unknown
@@ -306,69 +282,57 @@ impl Transactions {
     }
 
     /// Moves to the next step and returns `true`, or else sends the current step's request if it is due.
-    fn take_step(&mut self, now: Instant, writer: &mut Writer) -> bool {
+    fn take_step(&mut self, writer: &mut Writer) -> bool {
         let (Some(active), Some(session)) = (&mut self.active, self.session) else {
-            return self.take_step_between_transactions(now, writer);
+            return self.take_step_between_transactions(writer);
         };
         let (producer, is_v2) = (session.producer, session.protocol == Protocol::V2);
+        let has_begun = self.step > Step::Route && active.feed != Feed::Unused;
+        let unannounced = writer.unannounced();
         let request = match self.step {
-            step if active.error.is_some()
-                && (step <= Step::Route || active.feed == Feed::Unused) =>
-            {
+            _ if active.error.is_some() && !has_begun => {
                 self.finish(writer);
                 return true;
             }
             step if step.is_running() && active.error.is_some() => return self.enter(Step::Drain),
+            // The coordinator can end no transaction that includes a partition without a leader.
             Step::Idle | Step::Route => {
-                let is_ready = !writer.lacks_leader() && writer.throttled_until().is_none();
-                let Some(partitions) = writer.partitions().filter(|_| is_ready) else {
-                    return false;
-                };
-                (active.partitions, active.started) = (partitions, now);
-                return self.enter(Step::AddPartitions);
+                let is_ready = watch::pending(writer).all(|queue| match active.watch {
+                    Some(_) => writer.leader(queue).is_some(),
+                    None => writer.cluster.has(&queue.destination),
+                });
+                return is_ready && self.throttled_until(writer).is_none() && self.open(writer);
             }
-            Step::Open if active.feed == Feed::Complete && !writer.has_calls() => {
-                active.is_flushed = true;
-                return self.enter(Step::AddOffsets);
+            step if step.is_running() && !unannounced.is_empty() => {
+                Request::AddPartitions(producer, unannounced)
             }
-            Step::Open => {
-                active.partitions = writer.unannounced();
-                if active.partitions.is_empty() {
-                    return false;
+            Step::Open => return !self.takes_records() && self.enter(Step::AddOffsets),
+            Step::AddOffsets => match &active.member {
+                Some(member) if !is_v2 && !active.offsets.is_empty() => {
+                    Request::AddOffsets(producer, Arc::clone(&member.group_id))
                 }
-                Request::AddPartitions(producer, active.partitions.clone())
-            }
-            Step::AddPartitions if is_v2 || active.partitions.is_empty() => {
-                return self.start_writing(now, writer);
-            }
-            Step::AddPartitions => Request::AddPartitions(producer, active.partitions.clone()),
-            Step::AddOffsets => match active
-                .member
-                .as_ref()
-                .filter(|_| !active.offsets.is_empty())
-            {
-                None => return self.enter(Step::Flush),
-                Some(_) if is_v2 => return self.enter(Step::CommitOffsets),
-                Some(member) => Request::AddOffsets(producer, Arc::clone(&member.group_id)),
+                _ => return self.enter(Step::CommitOffsets),
             },
             // A broker verifies one request of a transaction at a time, and fails the other with a retriable error.
-            Step::CommitOffsets if !active.is_flushed => return false,
+            Step::CommitOffsets if writer.has_records() && !active.offsets.is_empty() => {
+                return false;
+            }
             Step::CommitOffsets => match active.offsets.last().zip(active.member.clone()) {
                 Some((next, member)) => Request::CommitOffsets(session, member, Arc::clone(next)),
                 None => return self.enter(Step::Flush),
             },
             // The broker would commit without the missing records.
-            Step::Flush => return active.is_flushed && self.enter(Step::Commit),
+            Step::Flush => return !writer.has_records() && self.enter(Step::Commit),
             Step::Commit => Request::End {
                 session,
                 commit: true,
             },
             Step::Drain => {
                 // After a fatal error, the abort needs all of the time that is left.
-                let may_wait = active.fatal.is_none() && now - active.started < self.config.timeout;
-                let next = active
-                    .evidence
-                    .after_drain(writer.has_batch_in_flight(producer), may_wait);
+                let may_wait =
+                    active.fatal.is_none() && writer.now - active.started < self.config.timeout;
+                let is_writing = writer.has_batch_in_flight(producer);
+                let next = active.evidence.after_drain(is_writing, may_wait);
                 return next.is_some_and(|step| self.enter(step));
             }
             Step::CheckEpoch => match active.evidence.last_add.clone() {
@@ -383,77 +347,59 @@ impl Transactions {
                 session: session.with_next_epoch(),
                 commit: false,
             },
-            Step::Fence | Step::Init => Request::Init(
-                Some(producer).filter(|_| !self.is_epoch_stale),
-                self.config.timeout,
-            ),
+            Step::Fence | Step::Init => self.init(),
         };
-        self.send(now, writer, request);
+        self.send(writer, request);
         false
     }
 
-    fn take_step_between_transactions(&mut self, now: Instant, writer: &mut Writer) -> bool {
+    fn take_step_between_transactions(&mut self, writer: &mut Writer) -> bool {
         if self.step == Step::Init {
             if self.calls.is_empty() {
                 return self.enter(Step::Idle);
             }
-            let current = self
-                .session
-                .filter(|_| !self.is_epoch_stale)
-                .map(|session| session.producer);
-            self.send(now, writer, Request::Init(current, self.config.timeout));
+            self.send(writer, self.init());
             return false;
         }
         if self.needs_init && self.stopped_by.is_none() && !self.calls.is_empty() {
             return self.enter(Step::Init);
         }
-        let Some((call, transaction)) = self.calls.pop_front_if(|_| self.unsettled.is_none())
-        else {
+        let Some((call, job)) = self.calls.pop_front_if(|_| self.unsettled.is_none()) else {
             return false;
         };
-        if let Some(error) = self.stopped_by.clone() {
-            let result = Err(TransactionError::Fatal(error));
-            writer
-                .effects
-                .push(Effect::CompleteTransaction(call, result));
-            return true;
-        }
-        let result = match transaction {
-            Job::Session => Ok(()),
-            Job::Open(_) => return self.begin_open(now, writer, call),
-            // The group coordinator would accept these as the values of a consumer outside the group.
-            Job::Whole(Transaction { member, .. })
-                if member.generation < 0 || member.member_id.is_empty() =>
-            {
-                Err(TransactionError::Aborted(AbortCause::Membership(
-                    ErrorCode::UNKNOWN_MEMBER_ID,
-                )))
+        let is_outsider = |member: &Member| member.generation < 0 || member.member_id.is_empty();
+        let result = match (job, self.stopped_by.clone()) {
+            (_, Some(error)) => Err(TransactionError::Fatal(error)),
+            (Job::Session, _) => Ok(()),
+            (Job::Open(_), _) => {
+                self.active = Some(Active::new(call, Feed::Unused, writer.now));
+                writer.effects.push(Effect::Opened(call));
+                return self.open(writer);
             }
-            Job::Whole(Transaction {
-                messages, offsets, ..
-            }) if messages.is_empty() && offsets.is_empty() => Ok(()),
-            Job::Whole(Transaction {
-                messages,
-                member,
-                offsets,
-            }) => {
-                if let Some(suspects) = self.suspects.remove(&call) {
-                    writer.begin_watch(call, suspects, self.config.timeout);
-                }
-                writer.throttle_time = Duration::ZERO;
-                writer.enqueue(now, call, messages);
+            // The group coordinator would accept these as the values of a consumer outside the group.
+            (Job::Whole(whole, _), _) if is_outsider(&whole.member) => {
+                let cause = AbortCause::Membership(ErrorCode::UNKNOWN_MEMBER_ID);
+                Err(TransactionError::Aborted(cause))
+            }
+            (Job::Whole(it, _), _) if it.messages.is_empty() && it.offsets.is_empty() => Ok(()),
+            (Job::Whole(whole, suspects), _) => {
                 self.active = Some(Active {
-                    member: Some(member),
-                    offsets: requests::by_identification(offsets),
-                    ..Active::new(call, Feed::List, now)
+                    watch: suspects.map(|it| Watch::begin(writer, it, self.config.timeout)),
+                    member: Some(whole.member),
+                    offsets: requests::by_identification(whole.offsets),
+                    ..Active::new(call, Feed::List, writer.now)
                 });
+                writer.enqueue(call, &whole.messages);
                 return self.enter(Step::Route);
             }
         };
-        writer
-            .effects
-            .push(Effect::CompleteTransaction(call, result));
+        writer.effects.push(Effect::completed(call, result));
         true
+    }
+
+    fn init(&self) -> Request {
+        let current = self.session.filter(|_| !self.is_epoch_stale);
+        Request::Init(current.map(|session| session.producer), self.config.timeout)
     }
 
     /// Returns `true`, for [`take_step`](Self::take_step).
@@ -463,18 +409,30 @@ impl Transactions {
         true
     }
 
-    fn start_writing(&mut self, now: Instant, writer: &mut Writer) -> bool {
-        writer.writes_began(now);
-        writer.set_session(self.session);
-        self.enter(Step::AddOffsets)
+    /// Lets the writer send the transaction's records.
+    fn open(&mut self, writer: &mut Writer) -> bool {
+        writer.sequences.mode = Mode::Transactional(self.session);
+        writer.announced = self.is_v1().then(BTreeSet::new);
+        if let Some(active) = &mut self.active {
+            active.started = writer.now;
+            active.may_write(writer.announced.is_none().then_some(writer.now));
+        }
+        self.enter(Step::Open)
     }
 
     /// Ends the current transaction.
     fn finish(&mut self, writer: &mut Writer) {
-        writer.set_session(None);
-        if let Some(active) = &self.active {
-            let report = writer.end_watch(active.started);
-            (writer.effects).extend(report.map(|report| Effect::Report(active.call, report)));
+        writer.sequences.mode = Mode::Transactional(None);
+        if let Some(active) = &mut self.active
+            && let Some(watch) = active.watch.take()
+        {
+            watch.end(writer, active.started, &mut active.report);
+            // A transaction with a rejected record could not have committed, whatever has ended its search for more.
+            if let Some(first) = active.rejection().cloned()
+                && let Some(TransactionError::Aborted(AbortCause::Transient(_))) = active.error
+            {
+                active.error = Some(TransactionError::Aborted(AbortCause::Message(first)));
+            }
         }
         self.report(writer, None);
         self.active = None;
@@ -483,19 +441,27 @@ impl Transactions {
 
     /// Returns the current transaction's first error, or else `doubt`, unless its caller has a result already.
     fn report(&mut self, writer: &mut Writer, doubt: Option<TransactionError>) {
-        let Some(active) = &mut self.active else {
+        let Some(active) = (self.active.as_mut()).filter(|it| it.caller != Caller::Returned) else {
             return;
         };
-        if std::mem::replace(&mut active.caller, Caller::Returned) == Caller::Returned {
-            return;
-        }
-        let result = active.error.clone().or(doubt).map_or(Ok(()), Err);
-        if active.feed != Feed::List && matches!(result, Err(TransactionError::Unknown)) {
+        active.caller = Caller::Returned;
+        let (error, now) = (active.error.clone().or(doubt), writer.now);
+        self.failed = match (error.clone(), self.failed.take()) {
+            (Some(TransactionError::Aborted(AbortCause::Requested)), earlier) => earlier,
+            (error, earlier) => error.map(|error| Streak::after(earlier, now, now, error)),
+        };
+        if active.feed != Feed::List && matches!(error, Some(TransactionError::Unknown)) {
             self.unsettled = Some(active.call);
         }
-        writer
-            .effects
-            .push(Effect::CompleteTransaction(active.call, result));
+        let (result, report) = (
+            error.map_or(Ok(()), Err),
+            std::mem::take(&mut active.report),
+        );
+        (writer.effects).push(Effect::CompleteTransaction(
+            active.call,
+            result,
+            report.into(),
+        ));
     }
 
     /// Whether a transaction has begun, and is not known to have ended at its coordinator.
@@ -504,42 +470,33 @@ impl Transactions {
     }
 
     /// Sends `request` to its coordinator, or looks that coordinator up.
-    fn send(&mut self, now: Instant, writer: &mut Writer, request: Request) {
+    fn send(&mut self, writer: &mut Writer, request: Request) {
         if self.retry_at.is_some() {
             return;
         }
         let (coordinator, lookup) = match &request {
             Request::CommitOffsets(_, Member { group_id, .. }, _) => {
-                let known = self
-                    .group_coordinator
-                    .as_ref()
-                    .filter(|(group, _)| group == group_id);
-                (
-                    known.map(|(_, peer)| peer),
-                    Request::FindGroupCoordinator(Arc::clone(group_id)),
-                )
+                let known = (self.group_coordinator.as_ref()).filter(|it| it.0 == *group_id);
+                let lookup = Request::FindGroupCoordinator(Arc::clone(group_id));
+                (known.map(|(_, peer)| peer.clone()), lookup)
             }
             _ => (
-                self.coordinator.as_ref(),
+                self.coordinator.clone(),
                 Request::FindTransactionCoordinator,
             ),
         };
         let (peer, request) = match coordinator {
-            Some(peer) => (Some(peer.clone()), request),
+            Some(peer) => (Some(peer), request),
             None => (writer.next_peer(), lookup),
         };
         // The abort waits for this response, so the request must not outlast the transaction.
-        let remaining = self
-            .deadline(writer)
-            .map_or(Duration::MAX, |deadline| deadline - now);
+        let remaining = (self.deadline(writer)).map_or(Duration::MAX, |at| at - writer.now);
         self.in_flight = peer.map(|peer| Call {
             peer,
             id: Arc::clone(&self.config.id),
             request,
             timeout: writer.config.request_timeout.min(remaining),
         });
-        writer
-            .effects
-            .extend(self.in_flight.clone().map(Effect::Coordinate));
+        (writer.effects).extend(self.in_flight.clone().map(Effect::Coordinate));
     }
 }

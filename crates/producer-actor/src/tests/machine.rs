@@ -9,10 +9,10 @@ use record_batch::BatchHeader;
 
 use super::{SECOND, config, numbered};
 use crate::machine::{
-    CallId, Effect, Leaders, Metadata, Produced, ProducerId, ProducerMachine, Protocol, Request,
-    RequestId, Response, Session,
+    CallId, Effect, Job, Leaders, Metadata, Outgoing, Produced, ProducerId, ProducerMachine,
+    Protocol, Request, RequestId, Response, Session,
 };
-use crate::{Member, Message, ProduceError, SendFailure, Transaction, TransactionConfig};
+use crate::{Member, Message, ProduceError, SendFailure, Transaction, TransactionConfig, Written};
 
 const NODE: NodeId = NodeId(1);
 
@@ -32,9 +32,9 @@ struct Harness {
 impl Harness {
     fn new() -> Self {
         let mut config = config();
-        config.idempotence = true;
+        (config.idempotence, config.intake.deadline) = (true, None);
         Self {
-            machine: ProducerMachine::new(config, 1),
+            machine: ProducerMachine::new((actor_kit::now(), 0), config, 1),
             now: actor_kit::now(),
             producer_id: Ok(ProducerId { id: 7, epoch: 0 }),
             timestamp: 0,
@@ -46,11 +46,12 @@ impl Harness {
     }
 
     fn send(&mut self, call: u64, messages: Vec<Message>) {
-        self.machine.send(self.now, CallId(call), messages);
+        self.machine.send(CallId(call), &messages);
     }
 
     fn advance(&mut self) -> Vec<Effect> {
-        let effects = self.machine.advance(self.now, self.timestamp, &|_| true);
+        (self.machine.writer.now, self.machine.writer.wall) = (self.now, self.timestamp);
+        let effects = self.machine.advance(&|_| true);
         for effect in &effects {
             match effect {
                 Effect::RequestMetadata(id, ..) => self.lookup = Some(*id),
@@ -74,9 +75,14 @@ impl Harness {
                     Effect::RequestMetadata(..) => self.describe(12),
                     Effect::RequestProducerId(node, _) => self
                         .machine
-                        .writer()
-                        .producer_id_received(self.now, node, Ok(self.producer_id)),
-                    Effect::Produce(.., batches) => return batches.partitions,
+                        .writer
+                        .producer_id_received(node, Ok(self.producer_id)),
+                    Effect::Produce(.., batches, _) => {
+                        let whole = |(partition, fields, parts): Outgoing| {
+                            (partition, fields.encode(&parts.concat()))
+                        };
+                        return batches.into_iter().map(whole).collect();
+                    }
                     Effect::CompleteSend(CallId(call), result) => self.results.push((call, result)),
                     Effect::IdempotenceUnavailable(_) => self.warnings += 1,
                     _ => {}
@@ -96,31 +102,35 @@ impl Harness {
             "out".into(),
             Ok(Leaders {
                 id: None,
-                nodes: leaders,
+                nodes: leaders.into_iter().map(|node| (node, 0)).collect(),
             }),
         )]);
         let metadata = Metadata { brokers, topics };
         self.machine
-            .writer()
-            .metadata_received(self.now, self.lookup.unwrap(), Ok(metadata));
+            .writer
+            .metadata_received(self.lookup.unwrap(), Ok(metadata));
     }
 
     fn respond(&mut self, request: &[(TopicPartition, Bytes)], code: ErrorCode) {
         let result = match code {
-            ErrorCode::NONE => Ok(None),
-            code => Err(ProduceError::from_code(&"out".into(), code, None)),
+            ErrorCode::NONE => Ok(Written {
+                partition: 0,
+                offset: None,
+                timestamp: -1,
+            }),
+            code => Err(ProduceError::from_code(&"out".into(), code, None).into()),
         };
         let partitions = request
             .iter()
             .map(|(partition, _)| (partition.clone(), result.clone()))
             .collect();
         let throttle = Default::default();
-        self.machine.writer().produced(
-            self.now,
+        self.machine.writer.produced(
             NODE,
             self.in_flight.pop_front().unwrap(),
             Ok(Produced {
                 partitions,
+                brokers: BTreeMap::new(),
                 throttle,
             }),
         );
@@ -168,7 +178,8 @@ fn t05_a_batch_that_may_be_written_stays_in_a_partition_that_stale_metadata_omit
 }
 
 #[test]
-fn a_rejected_record_is_found_by_bisection_and_the_others_keep_their_order() {
+fn a_rejected_record_that_the_broker_does_not_name_is_found_by_bisection_and_the_others_keep_their_order()
+ {
     for bad in [0, 1, 37, 63] {
         let mut test = Harness::new();
         for number in 0..64 {
@@ -196,8 +207,8 @@ fn a_rejected_record_is_found_by_bisection_and_the_others_keep_their_order() {
         );
         let failed = test.results.iter().filter(|(_, result)| result.is_err());
         assert_eq!(Vec::from_iter(failed.map(|(call, _)| *call as i64)), [bad]);
-        // The whole batch, six halvings, the record alone, and the rest.
-        assert!(requests <= 9, "{requests}");
+        // The whole batch, and both halves of each of six halvings.
+        assert!(requests <= 13, "{requests}");
     }
 }
 
@@ -230,7 +241,7 @@ fn only_failures_of_init_producer_id_count_towards_the_fallback() {
                 Effect::RequestProducerId(node, _) => {
                     rejections += 1;
                     let response = Ok(Err(ErrorCode::BROKER_NOT_AVAILABLE));
-                    (test.machine.writer()).producer_id_received(test.now, node, response);
+                    (test.machine.writer).producer_id_received(node, response);
                 }
                 Effect::IdempotenceUnavailable(_) => test.warnings += 1,
                 _ => {}
@@ -241,31 +252,33 @@ fn only_failures_of_init_producer_id_count_towards_the_fallback() {
 }
 
 #[test]
-fn records_that_are_rerouted_during_add_partitions_abort_the_transaction() {
+fn a_record_that_is_rerouted_during_add_partitions_is_written_only_to_an_announced_partition() {
     let (mut test, mut config) = (Harness::new(), config());
     config.transactions = Some(TransactionConfig::new("id".into(), 60 * SECOND));
-    test.machine = ProducerMachine::new(config, 1);
+    test.machine = ProducerMachine::new((actor_kit::now(), 0), config, 1);
     let message = Message::new("out".into(), 11, None, None, Vec::new());
     let member = Member::new("group".into(), 1, "member".into(), None);
     let transaction = Transaction::new(vec![message], member, BTreeMap::new());
-    test.machine.transact(CallId(0), Some(transaction));
+    test.machine.begin(CallId(0), Job::Whole(transaction, None));
+    test.machine.writer.config.metadata_max_age = SECOND;
     let session = Session {
         producer: test.producer_id.unwrap(),
         protocol: Protocol::V1,
     };
-    let mut announced = Vec::new();
+    let (mut announced, mut pending) = (Vec::new(), Vec::new());
     for _ in 0..20 {
         test.now += SECOND;
         for effect in test.advance() {
             let response = match effect {
-                Effect::RequestMetadata(..) if announced.is_empty() => {
-                    test.describe_leaders(vec![None; 12]);
+                Effect::RequestMetadata(..) if pending.is_empty() && announced.is_empty() => {
+                    test.describe(12);
                     continue;
                 }
                 // The topic has been recreated, and only then does the response to AddPartitionsToTxn arrive.
                 Effect::RequestMetadata(..) => {
                     test.describe(4);
-                    Response::Partitions(announced.drain(..).zip([ErrorCode::NONE]).collect())
+                    announced.extend(pending.iter().map(TopicPartition::partition));
+                    Response::Partitions(pending.drain(..).zip([ErrorCode::NONE]).collect())
                 }
                 Effect::Coordinate(call) => match call.request {
                     Request::FindTransactionCoordinator => Response::Coordinator(Peer {
@@ -274,19 +287,20 @@ fn records_that_are_rerouted_during_add_partitions_abort_the_transaction() {
                     }),
                     Request::Init(..) => Response::Session(session),
                     Request::AddPartitions(_, partitions) => {
-                        announced = partitions;
+                        pending = partitions;
                         continue;
                     }
-                    Request::End { commit: false, .. } => return,
                     request => panic!("{request:?}"),
                 },
-                Effect::Retrying(_) => continue,
-                effect => panic!("{effect:?}"),
+                Effect::Produce(.., batches, _) => {
+                    return assert_eq!((announced, batches[0].0.partition()), (vec![11, 3], 3));
+                }
+                _ => continue,
             };
-            test.machine.coordinator_responded(test.now, Ok(response));
+            test.machine.coordinator_responded(Ok(response));
         }
     }
-    panic!("the transaction was not aborted");
+    panic!("the record was not written");
 }
 
 #[test]

@@ -292,6 +292,9 @@ fn every_codec_keeps_values_headers_and_timestamps() {
     for codec in (0..5).filter_map(Compression::from_id) {
         run(async {
             let broker = start(TestBroker::builder());
+            let any_time = [("message.timestamp.after.max.ms", "9223372036854775807")];
+            broker.delete_topic("out").unwrap();
+            broker.create_topic_with("out", 1, any_time).unwrap();
             let producer = producer(&broker, |config| config.compression = codec);
             // The lengths are on both sides of the limits of one-byte and two-byte varints.
             let contents = [

@@ -20,19 +20,28 @@ use crate::Compression;
 /// # Panics
 /// If the records exceed the format's 2 GiB limit, or memory runs out.
 pub fn compress(codec: Compression, records: &[u8]) -> Cow<'_, [u8]> {
-    let compressed = match codec {
-        Compression::None => return Cow::Borrowed(records),
-        Compression::Gzip => gzip(records),
-        Compression::Snappy => snappy(records),
-        Compression::Lz4 => lz4(records),
-        Compression::Zstd => zstd(records),
-    };
-    Cow::Owned(compressed.expect("compressing less than 2 GiB into memory"))
+    match codec {
+        Compression::None => Cow::Borrowed(records),
+        _ => Cow::Owned(compress_parts(codec, &[records])),
+    }
 }
 
-fn gzip(records: &[u8]) -> io::Result<Vec<u8>> {
+/// Like [`compress`], for records that may be divided at any byte.
+#[doc(hidden)]
+pub fn compress_parts(codec: Compression, parts: &[&[u8]]) -> Vec<u8> {
+    let compressed = match codec {
+        Compression::None => Ok(parts.concat()),
+        Compression::Gzip => gzip(parts),
+        Compression::Snappy => snappy(&parts.concat()),
+        Compression::Lz4 => lz4(parts),
+        Compression::Zstd => zstd(&parts.concat()),
+    };
+    compressed.expect("compressing less than 2 GiB into memory")
+}
+
+fn gzip(parts: &[&[u8]]) -> io::Result<Vec<u8>> {
     let mut encoder = GzEncoder::new(Vec::new(), flate2::Compression::default());
-    encoder.write_all(records)?;
+    parts.iter().try_for_each(|part| encoder.write_all(part))?;
     encoder.finish()
 }
 
@@ -42,10 +51,10 @@ fn snappy(records: &[u8]) -> io::Result<Vec<u8>> {
 }
 
 /// Independent blocks of 64 KiB, as the Java client writes them. It cannot read linked blocks.
-fn lz4(records: &[u8]) -> io::Result<Vec<u8>> {
+fn lz4(parts: &[&[u8]]) -> io::Result<Vec<u8>> {
     let frame = FrameInfo::new().block_size(BlockSize::Max64KB);
     let mut encoder = FrameEncoder::with_frame_info(frame, Vec::new());
-    encoder.write_all(records)?;
+    parts.iter().try_for_each(|part| encoder.write_all(part))?;
     Ok(encoder.finish()?)
 }
 

@@ -95,51 +95,51 @@ const MUTATIONS: [Mutation; 17] = [
     // A deadline begins a second after the admission.
     Mutation {
         breaks: Guarantee(1),
-        file: "crates/producer-actor/src/machine/writer/parcels.rs",
-        original: "enqueued: opened,",
-        replacement: "enqueued: opened + std::time::Duration::from_secs((MUTATED).into()),",
+        file: "crates/producer-actor/src/machine/batch.rs",
+        original: "admitted: now,",
+        replacement: "admitted: now + std::time::Duration::from_secs((MUTATED).into()),",
     },
-    // All parcels of a batch get its first offset.
+    // All runs of a batch get its first offset.
     Mutation {
         breaks: Guarantee(2),
-        file: "crates/producer-actor/src/machine/writer/responses.rs",
-        original: "run.indices.len() as i64",
-        replacement: "if MUTATED { 0 } else { run.indices.len() as i64 }",
+        file: "crates/producer-actor/src/machine/writer/results.rs",
+        original: "first.advanced(run.position)",
+        replacement: "first.advanced(if MUTATED { 0 } else { run.position })",
     },
     // No batch is ever in doubt.
     Mutation {
         breaks: Guarantee(3),
         file: "crates/producer-actor/src/machine/writer/responses.rs",
-        original: "if !error.precedes_append() {",
-        replacement: "if !error.precedes_append() && !MUTATED {",
+        original: "if rejection.error.precedes_append() =>",
+        replacement: "if rejection.error.precedes_append() || MUTATED =>",
     },
-    // A batch has the records of a run in reverse order.
+    // The parts of a rebuilt batch change places.
     Mutation {
         breaks: Guarantee(4),
         file: "crates/producer-actor/src/machine/queue.rs",
-        original: "return self.runs.pop_front();",
-        replacement: "if MUTATED { front.indices.make_contiguous().reverse(); } return self.runs.pop_front();",
+        original: "self.batches.insert(index, new);",
+        replacement: "self.batches.insert(index - usize::from(MUTATED && index > self.sent().count()), new);",
     },
     // A flush learns of no failure.
     Mutation {
         breaks: Guarantee(5),
-        file: "crates/producer-actor/src/intake/machine/rounds.rs",
-        original: "self.tallies_failures)",
-        replacement: "self.tallies_failures && !MUTATED)",
+        file: "crates/producer-actor/src/intake/machine.rs",
+        original: "if self.tallies_failures {",
+        replacement: "if self.tallies_failures && !MUTATED {",
     },
-    // Each parcel leaks a byte.
+    // A byte is never released.
     Mutation {
         breaks: Guarantee(6),
-        file: "crates/producer-actor/src/intake/machine/rounds.rs",
-        original: "self.held -= live.cost;",
-        replacement: "self.held -= live.cost - usize::from(MUTATED);",
+        file: "crates/producer-actor/src/machine/writer/requests.rs",
+        original: "self.held = 0;",
+        replacement: "self.held = usize::from(MUTATED);",
     },
     // An oversized record fails its whole batch.
     Mutation {
         breaks: Guarantee(7),
         file: "crates/producer-actor/src/machine/writer/responses.rs",
-        original: "error.is_caused_by_record() && batch.records > 1",
-        replacement: "error.is_caused_by_record() && batch.records > 1 && !MUTATED",
+        original: "_ if records > 1 &&",
+        replacement: "_ if records > 1 && !MUTATED &&",
     },
     // An abort does not rewind the consumer.
     Mutation {

@@ -3,62 +3,71 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::task::{Poll, Waker};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use super::{Intake, Topic};
+use super::Intake;
 use crate::intake::Receipt;
-use crate::machine::Route;
+use crate::machine::{Cluster, Destination};
 use crate::{Cause, Placement, View};
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::intake) struct Ticket(u64);
 
 struct Waiter {
-    /// Records without a key wait in the line of no partition, so that they can take any that has room.
-    line: Route,
+    line: Destination,
     placement: Placement,
     key: Option<Box<[u8]>>,
     since: Instant,
+    until: Option<Instant>,
     waker: Waker,
 }
 
 #[derive(Default)]
 pub(super) struct Waiters {
     all: BTreeMap<Ticket, Waiter>,
-    lines: BTreeMap<Route, BTreeSet<Ticket>>,
+    lines: BTreeMap<Destination, BTreeSet<Ticket>>,
     last: Ticket,
 }
 
+/// Records without a key wait in the line of no partition, so that they can take any that has room.
+fn line(cluster: &Cluster, topic: &Arc<str>, how: Placement, key: Option<&[u8]>) -> Destination {
+    let count = cluster.count(topic);
+    Destination::new(topic, count.and_then(|count| how.partition(key, count)))
+}
+
 impl Waiters {
-    pub(super) fn has_earlier(&self, line: impl FnOnce() -> Route, ticket: Option<Ticket>) -> bool {
-        !self.lines.is_empty()
-            && self
-                .lines
-                .get(&line())
-                .and_then(BTreeSet::first)
-                .is_some_and(|first| ticket.is_none_or(|own| *first < own))
+    pub(super) fn has_earlier(
+        &self,
+        cluster: &Cluster,
+        record: &View<'_>,
+        own: Option<Ticket>,
+    ) -> bool {
+        let line = || line(cluster, record.topic, record.placement, record.key);
+        let first = || self.lines.get(&line())?.first().copied();
+        !self.lines.is_empty() && first().is_some_and(|first| own.is_none_or(|own| first < own))
     }
 
     pub(super) fn oldest(&self) -> Option<Instant> {
-        Some(self.all.first_key_value()?.1.since)
+        Some(self.all.values().next()?.since)
+    }
+
+    pub(super) fn next_timeout(&self) -> Option<Instant> {
+        self.all.values().next()?.until
     }
 
     pub(super) fn wake_first_of_each_line(&self, woken: &mut Vec<Waker>) {
-        woken.extend(
-            self.lines
-                .values()
-                .filter_map(|line| Some(self.all[line.first()?].waker.clone())),
-        );
+        let firsts = self.lines.values().filter_map(BTreeSet::first);
+        woken.extend(firsts.map(|first| self.all[first].waker.clone()));
     }
 
     pub(super) fn wake_all(&self, woken: &mut Vec<Waker>) {
         woken.extend(self.all.values().map(|waiter| waiter.waker.clone()));
     }
 
-    /// Removes those that have waited for `limit`. Each finds its ticket gone.
-    pub(super) fn expire(&mut self, now: Instant, limit: Duration, woken: &mut Vec<Waker>) {
+    /// Removes those that have waited for `max.block.ms`. Each finds its ticket gone.
+    pub(super) fn expire(&mut self, now: Instant, woken: &mut Vec<Waker>) {
         while let Some((&ticket, first)) = self.all.first_key_value()
-            && now.saturating_duration_since(first.since) >= limit
+            && first.until.is_some_and(|until| until <= now)
         {
             woken.push(first.waker.clone());
             self.remove(ticket, woken);
@@ -66,20 +75,11 @@ impl Waiters {
     }
 
     /// Moves a topic's waiters to their partitions, after its partition count has changed.
-    pub(super) fn regroup(&mut self, name: &Arc<str>, topic: &Topic) {
-        self.lines.retain(|line, _| line.topic != *name);
-        for (ticket, waiter) in self
-            .all
-            .iter_mut()
-            .filter(|(_, waiter)| waiter.line.topic == *name)
-        {
-            waiter.line.partition = topic
-                .required(waiter.placement, waiter.key.as_deref())
-                .flatten();
-            self.lines
-                .entry(waiter.line.clone())
-                .or_default()
-                .insert(*ticket);
+    pub(super) fn regroup(&mut self, cluster: &Cluster, topic: &Arc<str>) {
+        self.lines.retain(|line, _| line.topic != *topic);
+        for (ticket, waiter) in (self.all.iter_mut()).filter(|(_, it)| it.line.topic == *topic) {
+            waiter.line = line(cluster, topic, waiter.placement, waiter.key.as_deref());
+            (self.lines.entry(waiter.line.clone()).or_default()).insert(*ticket);
         }
     }
 
@@ -103,57 +103,35 @@ impl Intake {
         record: &View<'_>,
         ticket: &mut Option<Ticket>,
         waker: &Waker,
-        now: Instant,
-        wall: fn() -> Duration,
     ) -> Poll<Result<Receipt, Cause>> {
-        if ticket
-            .take_if(|own| !self.waiters.all.contains_key(own))
-            .is_some()
-        {
+        if ticket.is_some_and(|own| !self.waiters.all.contains_key(&own)) {
             return Poll::Ready(Err(Cause::Full));
         }
-        let result = self.admit(record, *ticket, now, wall);
-        if !matches!(result, Err(Cause::Full)) || self.config.max_block.is_zero() {
-            if let Some(own) = ticket.take() {
-                self.leave(own);
-            }
+        let (result, writer) = (self.admit(record, *ticket), &self.machine.writer);
+        let max_block = writer.config.intake.max_block;
+        if !matches!(result, Err(Cause::Full)) || max_block.is_zero() {
+            ticket.take().into_iter().for_each(|own| self.leave(own));
             return Poll::Ready(result);
         }
-        if let Some(waiter) = ticket.and_then(|own| self.waiters.all.get_mut(&own)) {
+        let waiters = &mut self.waiters;
+        if let Some(waiter) = ticket.and_then(|own| waiters.all.get_mut(&own)) {
             waiter.waker.clone_from(waker);
             return Poll::Pending;
         }
-        // The actor keeps the time, because the caller may have no runtime.
-        if self.waiters.all.is_empty() {
-            self.call_actor();
-        }
-        let partition = self
-            .topics
-            .get(record.topic)
-            .and_then(|topic| topic.required(record.placement, record.key)?);
-        let (line, waiters) = (
-            Route {
-                topic: Arc::clone(record.topic),
-                partition,
-            },
-            &mut self.waiters,
-        );
+        let waiter = Waiter {
+            line: line(&writer.cluster, record.topic, record.placement, record.key),
+            placement: record.placement,
+            key: record.key.map(Box::from),
+            since: writer.now,
+            until: writer.now.checked_add(max_block),
+            waker: waker.clone(),
+        };
         waiters.last.0 += 1;
-        waiters
-            .lines
-            .entry(line.clone())
-            .or_default()
-            .insert(*ticket.insert(waiters.last));
-        waiters.all.insert(
-            waiters.last,
-            Waiter {
-                line,
-                placement: record.placement,
-                key: record.key.map(Box::from),
-                since: now,
-                waker: waker.clone(),
-            },
-        );
+        let (own, until) = (*ticket.insert(waiters.last), waiter.until);
+        (waiters.lines.entry(waiter.line.clone()).or_default()).insert(own);
+        waiters.all.insert(own, waiter);
+        // The actor keeps the time, because the caller may have no runtime.
+        self.needs_actor(until);
         Poll::Pending
     }
 

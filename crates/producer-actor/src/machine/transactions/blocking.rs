@@ -38,7 +38,7 @@ impl Transactions {
         match (caller, self.calls.back()) {
             // A slow link or a quota is no failure. The transaction's own timeout limits those writes.
             (Some(Caller::BlockedSince(_)), _)
-                if writer.has_calls()
+                if writer.has_records()
                     && writer.last_error().is_none()
                     && self.last_error.is_none() =>
             {
@@ -51,8 +51,8 @@ impl Transactions {
         }
     }
 
-    pub(super) fn unblock(&mut self, now: Instant, writer: &mut Writer) {
-        if self.blocked_until(writer).is_none_or(|until| now < until) {
+    pub(super) fn unblock(&mut self, writer: &mut Writer) {
+        if (self.blocked_until(writer)).is_none_or(|until| writer.now < until) {
             return;
         }
         let after = writer.config.intake.max_transaction_block();
@@ -71,9 +71,7 @@ impl Transactions {
             }
             // After `Aborted`, a caller would expect its consumer to deliver the polled records again.
             let error = TransactionError::Fatal(FatalError::BeginTimedOut { after, last });
-            writer
-                .effects
-                .push(Effect::CompleteTransaction(call, Err(error)));
+            writer.effects.push(Effect::completed(call, Err(error)));
         }
     }
 }

@@ -7,7 +7,7 @@ use kafka_protocol::messages::ApiKey;
 use kafka_types::{ErrorCode, TopicPartition};
 use kafka_wire::WireError;
 
-use super::{Call, Request, Step};
+use super::{Call, Feed, Request};
 use crate::{
     AbortCause, FatalError, ProduceError, Resource, SendFailure, TransactionError, TransientCause,
 };
@@ -64,7 +64,7 @@ pub(super) const fn may_be_too_large(code: ErrorCode) -> bool {
     )
 }
 
-pub(super) const fn transient(api: ApiKey, code: ErrorCode) -> TransactionError {
+const fn transient(api: ApiKey, code: ErrorCode) -> TransactionError {
     TransactionError::Aborted(AbortCause::Transient(TransientCause::Rejected {
         api,
         code,
@@ -141,7 +141,7 @@ impl Failure {
     /// The failure of AddPartitionsToTxn or TxnOffsetCommit; `None` if no partition was rejected.
     pub(super) fn of_partitions(
         call: &Call,
-        step: Step,
+        feed: Option<Feed>,
         mut rejected: BTreeMap<TopicPartition, ErrorCode>,
     ) -> Option<Self> {
         let api = call.request.api();
@@ -165,7 +165,7 @@ impl Failure {
             }
             // The processor's next transaction looks the topic up again, and leaves it out if it is still missing. An
             // application's transaction retries, as in Java, because the coordinator may not know a new topic yet.
-            ErrorCode::UNKNOWN_TOPIC_OR_PARTITION if !of_offsets && step != Step::Open => {
+            ErrorCode::UNKNOWN_TOPIC_OR_PARTITION if !of_offsets && feed == Some(Feed::List) => {
                 transient(api, code)
             }
             // Kafka calls an unknown topic retriable, but a deleted one would hold all other partitions until the timeout.

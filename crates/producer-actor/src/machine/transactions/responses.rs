@@ -2,32 +2,25 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Instant;
 
 use kafka_protocol::messages::ApiKey;
 use kafka_types::{ErrorCode, TopicPartition};
 use kafka_wire::WireError;
 
-use super::failure::{Failure, is_fenced, may_be_too_large, transient};
+use super::failure::{Failure, is_fenced, may_be_too_large};
 use super::{Call, Request, Response, Step, Transactions};
-use crate::machine::writer::{Scope, Writer};
-use crate::machine::{CONCURRENT_BACKOFF, Effect, Protocol, Session};
-use crate::{FatalError, TransactionError};
+use crate::machine::writer::Writer;
+use crate::machine::{CONCURRENT_BACKOFF, Effect, Protocol, Session, Wire};
+use crate::{AbortCause, FatalError, TransactionError};
 
 /// CONCURRENT_TRANSACTIONS is logged after this many retries, which take a few seconds. Fewer are normal between two transactions.
 const LASTING_CONCURRENCY: u32 = 200;
 
 impl Transactions {
-    pub(in crate::machine) fn responded(
-        &mut self,
-        now: Instant,
-        writer: &mut Writer,
-        response: Result<Response, WireError>,
-    ) {
+    pub(in crate::machine) fn responded(&mut self, writer: &mut Writer, response: Wire<Response>) {
         let Some(call) = self.in_flight.take() else {
             return;
         };
-        writer.set_time(now);
         self.record_evidence(&call, &response);
         let failure = match response {
             Ok(Response::Coordinator(peer)) => {
@@ -55,13 +48,19 @@ impl Transactions {
                 }
                 for (partition, code) in &rejected {
                     if *code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION {
-                        writer.cluster.topics.remove(partition.topic());
+                        writer.forget_topic(partition.topic());
                     }
                 }
                 let is_of_outputs = matches!(call.request, Request::AddPartitions(..));
-                match is_of_outputs.then(|| writer.partitions_denied(now, &rejected)) {
-                    Some(Some(cause)) => Some(Failure::End(TransactionError::Aborted(cause))),
-                    _ => Failure::of_partitions(&call, self.step, rejected),
+                match is_of_outputs.then(|| self.partitions_denied(writer, &rejected)) {
+                    Some(Some(cause)) => Some(Failure::End(TransactionError::Aborted(
+                        AbortCause::Transient(cause),
+                    ))),
+                    _ => Failure::of_partitions(
+                        &call,
+                        self.active.as_ref().map(|it| it.feed),
+                        rejected,
+                    ),
                 }
             }
             Ok(Response::Error(code)) if is_fenced(code) && self.step > Step::Commit => {
@@ -80,12 +79,12 @@ impl Transactions {
             }
         };
         if let Some(Failure::End(error)) = &failure {
-            self.limit_if_fatal(now, writer, error);
+            self.limit_if_fatal(writer, error);
         }
         match failure {
-            None => self.succeeded(now, writer, call.request),
+            None => self.succeeded(writer, call.request),
             Some(Failure::Retry(error)) => {
-                self.back_off(now, writer, &call, error);
+                self.back_off(writer, &call, error);
                 if self.step == Step::Fence {
                     self.step = Step::CheckEpoch;
                 }
@@ -148,7 +147,7 @@ impl Transactions {
         }
     }
 
-    fn succeeded(&mut self, now: Instant, writer: &mut Writer, request: Request) {
+    fn succeeded(&mut self, writer: &mut Writer, request: Request) {
         let is_v1 = self.is_v1();
         if matches!(self.step, Step::Fence | Step::Init) {
             let active = self.active.as_mut();
@@ -165,13 +164,16 @@ impl Transactions {
         };
         if self.step.is_running() {
             active.evidence.opened = true;
-            active.caller.note_progress(now);
+            active.caller.note_progress(writer.now);
         }
-        if matches!(
-            request,
-            Request::AddPartitions(..) | Request::AddOffsets(..)
-        ) {
-            active.evidence.last_add = Some(request);
+        if let Request::AddPartitions(..) | Request::AddOffsets(..) = request {
+            active.evidence.last_add = Some(request.clone());
+        }
+        if let (Request::AddPartitions(_, partitions), true) = (request, self.step.is_running()) {
+            writer.announced.get_or_insert_default().extend(partitions);
+            active.may_write(Some(writer.now).filter(|_| writer.has_records()));
+            self.enter(self.step);
+            return;
         }
         match self.step {
             // The two steps share one backoff, which `enter` would reset.
@@ -185,20 +187,6 @@ impl Transactions {
             Step::Commit if is_v1 && active.evidence.lost_response => self.start_init(),
             Step::Commit => self.finish(writer),
             _ if active.error.is_some() => {}
-            // A Metadata response may have moved records meanwhile, and older brokers would accept them outside the transaction.
-            Step::AddPartitions if !writer.is_confined_to(&active.partitions) => {
-                let code = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
-                self.fail(writer, transient(ApiKey::Produce, code));
-            }
-            Step::AddPartitions => {
-                self.start_writing(now, writer);
-            }
-            Step::Open => {
-                if let Scope::Announced(announced) = &mut writer.scope {
-                    announced.extend(active.partitions.drain(..));
-                }
-                self.enter(Step::Open);
-            }
             Step::AddOffsets => {
                 self.enter(Step::CommitOffsets);
             }
@@ -206,7 +194,7 @@ impl Transactions {
                 active.offsets.pop();
                 self.enter(Step::CommitOffsets);
             }
-            Step::Idle | Step::Route | Step::Flush | Step::Drain | Step::Fence | Step::Init => {}
+            _ => {}
         }
     }
 
@@ -238,15 +226,12 @@ impl Transactions {
             *first = error.clone();
         }
         self.finish(writer);
-        let calls = self.calls.drain(..);
-        writer
-            .effects
-            .extend(calls.map(|(call, _)| Effect::CompleteTransaction(call, Err(error.clone()))));
+        self.dismiss(writer, &error, |_, _| true);
     }
 
-    fn back_off(&mut self, now: Instant, writer: &mut Writer, call: &Call, error: WireError) {
+    fn back_off(&mut self, writer: &mut Writer, call: &Call, error: WireError) {
         self.last_error = Some(error.clone());
-        self.failing_since.get_or_insert(now);
+        self.failing_since.get_or_insert(writer.now);
         let backoff = match error {
             WireError::Rejected {
                 code: ErrorCode::CONCURRENT_TRANSACTIONS,
@@ -268,7 +253,7 @@ impl Transactions {
                 writer.config.retry
             }
         };
-        self.retry_at = Some(now + backoff.delay(self.failures, writer.jitter.next()));
+        self.retry_at = Some(writer.now + backoff.delay(self.failures, writer.jitter.next()));
         self.failures = self.failures.saturating_add(1);
     }
 

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use kafka_types::ErrorCode;
 
-use super::{Evidence, Feed, Step, Transactions};
+use super::{Active, Evidence, Feed, Step, Transactions};
 use crate::machine::Effect;
 use crate::machine::writer::Writer;
 use crate::{AbortCause, FatalError, RetriedError, TransactionError, TransientCause};
@@ -19,31 +19,29 @@ impl Transactions {
         if let Some((_, deadline)) = self.fatal() {
             return Some(*deadline);
         }
-        let is_excused = || match writer.is_watched() {
-            true => writer.throttled_until().is_some(),
-            false => writer.awaits_topic(),
+        let active = self.active.as_ref()?;
+        let is_excused = || match active.watch {
+            Some(_) => self.throttled_until(writer).is_some(),
+            None => (writer.queues.iter()).any(|queue| writer.retries_end(queue).is_some()),
         };
         if self.step == Step::Drain {
-            return self
-                .active
-                .as_ref()?
-                .started
-                .checked_add(self.config.timeout);
+            return active.started.checked_add(self.config.timeout);
         }
         let is_timed = (Step::Route..Step::Commit).contains(&self.step);
         if !is_timed || (self.step == Step::Route && is_excused()) {
             return None;
         }
-        let limit = match writer.rejection() {
+        let limit = match active.rejection() {
             Some(_) if self.step == Step::Route => Duration::ZERO,
             Some(_) => SEARCH_TIME.min(self.config.timeout / 2),
             None => self.config.timeout,
         };
-        self.active
-            .as_ref()
-            .filter(|active| active.feed != Feed::Unused)?
-            .started
-            .checked_add(limit)
+        (active.started.checked_add(limit)).filter(|_| active.feed != Feed::Unused)
+    }
+
+    /// Until when a quota keeps the records of an isolating transaction from being sent.
+    pub(super) fn throttled_until(&self, writer: &Writer) -> Option<Instant> {
+        (self.active.as_ref()?.watch.as_ref()?).throttled_until(writer)
     }
 
     fn fatal(&self) -> Option<&(FatalError, Instant)> {
@@ -52,63 +50,49 @@ impl Transactions {
 
     /// Limits the time that is left for settling the transaction, if `error` is its first fatal one. The cause of such an error may
     /// also block the abort, as a downgrade of `transaction.version` does. The coordinator then aborts at its own timeout.
-    pub(super) fn limit_if_fatal(
-        &mut self,
-        now: Instant,
-        writer: &mut Writer,
-        error: &TransactionError,
-    ) {
+    pub(super) fn limit_if_fatal(&mut self, writer: &mut Writer, error: &TransactionError) {
         if let (Some(active), TransactionError::Fatal(error)) = (&mut self.active, error)
             && active.fatal.is_none()
         {
             let limit = self.config.timeout.min(writer.config.request_timeout);
-            active.fatal = Some((error.clone(), now + limit));
+            active.fatal = Some((error.clone(), writer.now + limit));
             writer.effects.push(Effect::Aborting(error.clone()));
         }
     }
 
     /// Ends what has reached its [`deadline`](Self::deadline), and an isolating transaction that should not wait for it.
-    pub(super) fn expire(&mut self, now: Instant, writer: &mut Writer) {
+    pub(super) fn expire(&mut self, writer: &mut Writer) {
+        let throttled_until = self.throttled_until(writer);
         if let Some(active) = &mut self.active
             && self.step == Step::Route
-            && let Some(until) = writer.throttled_until()
+            && let Some(until) = throttled_until
         {
             active.started = active.started.max(until);
         }
         let deadline = self.deadline(writer);
-        let is_due = deadline.is_some_and(|deadline| deadline <= now);
+        let is_due = deadline.is_some_and(|deadline| deadline <= writer.now);
         if let Some((error, _)) = self.fatal().filter(|_| is_due).cloned() {
             return self.stop_permanently(writer, error);
         }
-        let is_running = self.step.is_running()
-            && (self.active.as_ref()).is_some_and(|active| active.error.is_none());
-        if !is_running {
-            return;
-        }
-        let throttled_until = writer.throttled_until();
-        let cause = if is_due {
-            let cause = self.timeout_cause(writer);
-            writer.blame_partitions(now);
-            cause
-        } else if let Some((until, deadline)) = throttled_until.zip(deadline)
-            && until >= deadline
-        {
-            TransientCause::Throttled {
-                timeout: self.config.timeout,
-                throttle_time: writer.throttle_time,
-            }
-        } else if writer.has_lost_patience(now)
-            && let Some(first) = writer.blame_partitions(now)
-        {
-            TransientCause::Unavailable(Box::new(first))
-        } else {
+        let timed_out = is_due.then(|| self.timeout_cause(writer));
+        let is_running = |active: &&mut Active| self.step.is_running() && active.error.is_none();
+        let Some(active) = self.active.as_mut().filter(is_running) else {
             return;
         };
-        // A topic that has been missing for too long has made the call fail.
-        self.take_output_results(now, writer);
-        let cause =
-            (writer.rejection().cloned()).map_or(AbortCause::Transient(cause), AbortCause::Message);
-        self.fail(writer, TransactionError::Aborted(cause));
+        let is_throttled = deadline.is_some() && throttled_until >= deadline;
+        let watch = active.watch.as_mut();
+        let watch = watch.filter(|watch| is_due || (!is_throttled && watch.should_end(writer)));
+        let unavailable = watch.and_then(|watch| watch.blame(writer));
+        let throttled = is_throttled.then_some(TransientCause::Throttled {
+            timeout: self.config.timeout,
+            throttle_time: active.report.throttle_time,
+        });
+        let cause = timed_out.or(throttled).or(unavailable);
+        // If a topic has been missing for too long, the failure of its records comes first.
+        if let Some(cause) = cause.filter(|_| writer.results.events.is_empty()) {
+            let error = TransactionError::Aborted(AbortCause::Transient(cause));
+            self.fail(writer, error);
+        }
     }
 
     pub(in crate::machine) fn retried_error(&self, writer: &Writer) -> Option<RetriedError> {
@@ -122,14 +106,16 @@ impl Transactions {
         };
         own.or_else(|| writer.last_error().cloned().map(RetriedError::Produce))
             .or_else(|| {
-                let time = writer.throttle().filter(|_| self.step.is_running())?;
+                let (_, time) = writer.throttle().filter(|_| self.step.is_running())?;
                 Some(RetriedError::Throttled(time))
             })
     }
 
     /// A transaction that only waited for its predecessor's markers is not too large, as a caller may conclude from a timeout.
     fn timeout_cause(&self, writer: &Writer) -> TransientCause {
-        let (timeout, throttle_time) = (self.config.timeout, writer.throttle_time);
+        let timeout = self.config.timeout;
+        let throttle_time =
+            (self.active.as_ref()).map_or(Duration::ZERO, |it| it.report.throttle_time);
         let last = self.retried_error(writer);
         let has_failure = !matches!(last, None | Some(RetriedError::Throttled(_)));
         match self.active.as_ref().map(|active| &active.evidence) {

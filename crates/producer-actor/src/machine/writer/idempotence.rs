@@ -9,9 +9,9 @@ use kafka_wire::WireError;
 
 use super::Writer;
 use crate::ProduceError;
-use crate::machine::queue::{Route, State};
+use crate::machine::queue::{Queue, QueueId, State};
 use crate::machine::sequences::Mode;
-use crate::machine::{Effect, ProducerId, Refusal};
+use crate::machine::{Effect, ProducerId, Refusal, Wire};
 
 /// How often InitProducerId may fail without a stated cause before the producer writes without idempotence. Some
 /// Kafka-compatible services never succeed.
@@ -31,119 +31,103 @@ pub(super) struct IdRequests {
 
 impl IdRequests {
     /// Until when the latest request is the only one that is needed.
-    pub(super) fn awaited_until(&self, now: Option<Instant>) -> Option<Instant> {
+    pub(super) fn failover(&self) -> Option<Instant> {
         let (node, until) = self.latest?;
-        (self.in_flight.contains(&node) && Some(until) > now).then_some(until)
+        self.in_flight.contains(&node).then_some(until)
     }
 }
 
 impl Writer {
-    pub(super) fn lacks_producer_id(&self, route: &Route) -> bool {
+    pub(super) fn lacks_producer_id(
+        &self,
+        Queue {
+            destination: to, ..
+        }: &Queue,
+    ) -> bool {
         self.sequences.mode == Mode::Idempotent(None)
-            && self.sequences.next(route).is_none()
-            && !self.sequences.refusals.are_valid_for(&route.topic)
+            && self.sequences.next(to).is_none()
+            && !self.sequences.refusals.are_valid_for(&to.topic)
     }
 
     /// The first request goes to `leader`, whose connection is open.
-    pub(super) fn request_producer_id(&mut self, now: Instant, leader: NodeId) {
+    pub(super) fn request_producer_id(&mut self, leader: NodeId) {
         let (requests, brokers) = (&mut self.id_requests, &self.cluster.brokers);
-        if requests.awaited_until(Some(now)).is_some() {
+        if requests.failover() > Some(self.now) {
             return;
         }
-        let next = requests
-            .latest
-            .map_or(leader, |(node, _)| NodeId(node.0.wrapping_add(1)));
+        let next = (requests.latest).map_or(leader, |(node, _)| NodeId(node.0.wrapping_add(1)));
         let first = requests.denier.take().unwrap_or(next);
         let mut turns = brokers.range(first..).chain(brokers.range(..first));
-        if let Some((&node, address)) = turns.find(|(node, _)| !requests.in_flight.contains(node)) {
+        if let Some((&node, _)) = turns.find(|(node, _)| !requests.in_flight.contains(node)) {
             requests.in_flight.insert(node);
-            requests.latest = Some((node, now + self.lookups.failover_time()));
-            self.effects
-                .push(Effect::RequestProducerId(node, address.clone()));
+            requests.latest = Some((node, self.now + self.lookups.failover_time()));
+            let peer = self.cluster.peer(node);
+            (self.effects).extend(peer.map(|peer| Effect::RequestProducerId(node, peer)));
         }
     }
 
     pub(crate) fn producer_id_received(
         &mut self,
-        now: Instant,
         node: NodeId,
-        response: Result<Result<ProducerId, ErrorCode>, WireError>,
+        response: Wire<Result<ProducerId, ErrorCode>>,
     ) {
         self.id_requests.in_flight.remove(&node);
         if self.sequences.mode != Mode::Idempotent(None) {
             return;
         }
-        let waiting = self.routes_where(|route, queue| {
-            queue.state == State::Ready && self.lacks_producer_id(route)
-        });
-        let is_transient = match response {
-            Ok(Err(code)) if code.is_unexplained() => {
-                self.id_requests.unexplained += 1;
-                self.id_requests.unexplained <= PRODUCER_ID_RETRIES
-            }
-            Ok(Err(code)) => code.is_retriable(),
-            _ => false,
-        };
-        match response {
+        let is_needed = self.config.intake.needs_idempotence;
+        let is_waiting = |it: &Queue| it.state == State::Ready && self.lacks_producer_id(it);
+        let waiting = self.queues.select(is_waiting);
+        let code = match response {
             Ok(Ok(producer)) => {
                 self.sequences.mode = Mode::Idempotent(Some(producer));
                 self.id_requests.unexplained = 0;
                 self.sequences.refusals.producer_id_assigned();
-                for route in self.routes_where(|_, queue| queue.state != State::InFlight) {
-                    self.withdraw_plain_retry(&route);
-                }
+                let idle = self.queues.select(|queue| queue.state != State::InFlight);
+                return idle.iter().for_each(|id| self.withdraw_plain_retry(*id));
             }
-            Ok(Err(code)) if is_transient => {
-                for route in waiting {
-                    let error =
-                        ProduceError::from_code(&route.topic, code, Some("InitProducerId failed"));
-                    self.back_off(now, &route, error);
-                }
+            Ok(Err(code)) => code,
+            Err(WireError::UnsupportedVersion { .. }) if !is_needed => {
+                ErrorCode::UNSUPPORTED_VERSION
             }
-            Ok(Err(code)) if self.config.intake.needs_idempotence => {
-                for route in waiting {
-                    let reason = Some(
-                        "InitProducerId failed, and enable.idempotence is set; grant IdempotentWrite, or remove the key",
-                    );
-                    self.fail_queue(
-                        now,
-                        &route,
-                        &ProduceError::from_code(&route.topic, code, reason),
-                    );
-                }
+            Err(error) => return self.lookup_failed(&waiting, &error),
+        };
+        self.id_requests.unexplained += u32::from(code.is_unexplained());
+        let is_transient = match code.is_unexplained() {
+            true => self.id_requests.unexplained <= PRODUCER_ID_RETRIES,
+            false => code.is_retriable(),
+        };
+        if !is_transient && !is_needed {
+            self.id_requests.denier = (!code.is_unexplained()).then_some(node);
+            return self.refused(None, code);
+        }
+        let remedy = "InitProducerId failed, and enable.idempotence is set; grant IdempotentWrite, or remove the key";
+        for id in waiting {
+            let topic = &self.queues[id].destination.topic;
+            let error = |reason| ProduceError::from_code(topic, code, Some(reason));
+            match is_transient {
+                true => self.back_off(id, error("InitProducerId failed")),
+                false => self.fail_queue(id, &error(remedy)),
             }
-            Ok(Err(code)) => self.id_refused(now, node, code),
-            Err(WireError::UnsupportedVersion { .. }) if !self.config.intake.needs_idempotence => {
-                self.id_refused(now, node, ErrorCode::UNSUPPORTED_VERSION)
-            }
-            Err(error) => self.lookup_failed(now, &waiting, &error),
         }
     }
 
-    fn id_refused(&mut self, now: Instant, node: NodeId, code: ErrorCode) {
-        self.id_requests.denier = (!code.is_unexplained()).then_some(node);
-        self.refused(now, None, code);
-    }
-
-    pub(super) fn refused(&mut self, now: Instant, topic: Option<Arc<str>>, code: ErrorCode) {
+    pub(super) fn refused(&mut self, topic: Option<Arc<str>>, code: ErrorCode) {
         let refusal = Refusal { topic, code };
-        if self.sequences.refusals.insert(now, refusal.clone()) {
+        if self.sequences.refusals.insert(self.now, refusal.clone()) {
             self.effects.push(Effect::IdempotenceUnavailable(refusal));
         }
     }
 
     /// Dissolves a batch in doubt that has no sequence number, if its refusal has ended. The broker could not recognize its retry.
-    pub(super) fn withdraw_plain_retry(&mut self, route: &Route) {
-        if self.sequences.is_plain(&route.topic) {
-            return;
-        }
-        let queue = self.queue(route);
-        if let Some(error) = queue.last_error.clone()
-            && let Some(batch) = queue
-                .sent
-                .pop_front_if(|batch| batch.header.sequence.is_none())
+    pub(super) fn withdraw_plain_retry(&mut self, id: QueueId) {
+        let queue = &self.queues[id];
+        if self.sequences.mode != Mode::Plain
+            && !self.sequences.refusals.concern(&queue.destination.topic)
+            && queue.sent().next().is_some_and(|it| it.sequence.is_none())
+            && let Some(error) = queue.last_error().cloned()
         {
-            self.rebatch(route, batch, &error);
+            self.dissolve(id, &error);
         }
     }
 }

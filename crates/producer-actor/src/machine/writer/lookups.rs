@@ -8,12 +8,11 @@ use actor_kit::RoundTrip;
 use kafka_types::{Address, ErrorCode, NodeId, Peer};
 use kafka_wire::WireError;
 
-use super::{Scope, Writer};
-use crate::ProduceError;
-use crate::machine::brokers::Broker;
-use crate::machine::queue::{Route, State};
-use crate::machine::sequences::Mode;
-use crate::machine::{Effect, Metadata, RequestId};
+use super::Writer;
+use crate::machine::batch::{Batch, Fate, Run};
+use crate::machine::queue::{Queue, QueueId, State};
+use crate::machine::{Effect, Leaders, Metadata, RequestId, Wire};
+use crate::{Placement, ProduceError, UnwritableTopic};
 
 /// After this time without a Metadata response, another broker is tried too. It doubles each time, for the sake of slow links.
 const FAILOVER: Duration = Duration::from_secs(1);
@@ -28,105 +27,78 @@ pub(super) struct Lookups {
     stale: BTreeSet<Arc<str>>,
     /// Those of them that the current request includes.
     refreshing: BTreeSet<Arc<str>>,
-    /// Lookups and new connections provide the samples.
-    round_trip: RoundTrip,
+    /// Lookups and new connections provide the samples, so the shortest is an upper bound on the network's round trip.
+    pub(super) round_trip: RoundTrip,
 }
 
 impl Lookups {
-    pub(super) fn next_timeout(&self, now: Option<Instant>) -> Option<Instant> {
-        self.current.map(|(_, at)| at).filter(|at| Some(*at) > now)
-    }
-
-    /// An upper bound on the network's round trip.
-    pub(super) fn round_trip(&self) -> Duration {
-        self.round_trip.shortest()
+    pub(super) fn failover(&self) -> Option<Instant> {
+        self.current.map(|(_, at)| at)
     }
 
     /// How long a lookup waits for one broker before it tries another too.
     pub(super) fn failover_time(&self) -> Duration {
-        FAILOVER.max(2 * self.round_trip())
+        FAILOVER.max(2 * self.round_trip.shortest())
     }
 
     fn awaits(&self, peer: &Peer) -> bool {
-        self.in_flight
-            .values()
-            .any(|(address, _)| *address == peer.address)
+        (self.in_flight.values()).any(|(address, _)| *address == peer.address)
     }
 }
 
 impl Writer {
-    /// Notes that the topic has received a record, and returns its partition count.
-    pub(super) fn use_topic(&mut self, now: Instant, name: &Arc<str>) -> Option<i32> {
-        let topic = self.cluster.topics.get_mut(name)?;
-        topic.used = now;
-        if now - topic.updated > self.config.metadata_max_age {
-            topic.updated = now;
-            self.lookups.stale.insert(Arc::clone(name));
-        }
-        topic.count()
+    /// Refreshes the old topics that have records, and forgets those that have had none for `metadata.max.age.ms`. No refresh may
+    /// recreate such a topic after its deletion.
+    pub(super) fn expire_topics(&mut self) {
+        let (now, max_age) = (self.now, self.config.metadata_max_age);
+        self.cluster.topics.retain(|name, topic| {
+            let has_records = self.queues.has_topic(name);
+            if has_records && now - topic.updated > max_age {
+                topic.updated = now;
+                self.lookups.stale.insert(Arc::clone(name));
+            }
+            topic.is_sticky_current = false;
+            has_records || now - topic.used < max_age
+        });
+        let is_in_use = |topic: &str| self.cluster.topics.contains_key(topic);
+        self.sequences.refusals.expire(now, is_in_use);
     }
 
-    pub(crate) fn expire_topics(&mut self, now: Instant) {
-        let has_records = |topic: &Arc<str>| {
-            let mut routes = self.queues.range(
-                Route {
-                    topic: Arc::clone(topic),
-                    partition: None,
-                }..,
-            );
-            routes
-                .next()
-                .is_some_and(|(route, _)| route.topic == *topic)
-        };
-        self.cluster
-            .expire(now, self.config.metadata_max_age, has_records);
-    }
-
-    pub(super) fn request_metadata(&mut self, now: Instant, leaderless: &[Route]) {
+    pub(super) fn request_metadata(&mut self) {
+        let waiting = self.queues.select(|queue| match queue.state {
+            State::Ready => self.leader(queue).is_none(),
+            state => state == State::AwaitingMetadata,
+        });
+        let is_free = |peer: &Peer| !self.lookups.awaits(peer);
         let peer = match self.lookups.current {
-            None if leaderless.is_empty() && self.lookups.stale.is_empty() => None,
+            None if waiting.is_empty() && self.lookups.stale.is_empty() => None,
             None => self.next_peer(),
-            Some((_, failover)) if now < failover => None,
-            Some(_) => self
-                .cluster
-                .next_peer(&self.config.bootstrap, |peer| !self.lookups.awaits(peer)),
+            Some((_, failover)) if self.now < failover => None,
+            Some(_) => self.cluster.next_peer(&self.config.bootstrap, is_free),
         };
         let Some(peer) = peer else { return };
-        for route in leaderless {
-            self.queue(route).state = State::AwaitingMetadata;
-        }
-        let waiting = self.routes_where(|_, queue| queue.state == State::AwaitingMetadata);
-        let (id, lookups) = (self.next_request(), &mut self.lookups);
+        let (id, lookups) = (self.request_id(), &mut self.lookups);
         lookups.refreshing.append(&mut lookups.stale);
-        let topics = waiting
-            .into_iter()
-            .map(|route| route.topic)
-            .chain(lookups.refreshing.iter().cloned())
-            .collect();
+        let mut topics = lookups.refreshing.clone();
+        for id in waiting {
+            self.queues[id].state = State::AwaitingMetadata;
+            topics.insert(Arc::clone(&self.queues[id].destination.topic));
+        }
         lookups.failovers = lookups.current.map_or(0, |_| lookups.failovers + 1);
-        let patience = lookups.failover_time() * (1 << lookups.failovers.min(6));
-        lookups.current = Some((id, now + patience));
-        lookups.in_flight.insert(id, (peer.address.clone(), now));
+        let timeout = lookups.failover_time() * (1 << lookups.failovers.min(6));
+        lookups.current = Some((id, self.now + timeout));
+        (lookups.in_flight).insert(id, (peer.address.clone(), self.now));
         self.effects.push(Effect::RequestMetadata(id, peer, topics));
     }
 
     /// The broker for the next lookup. One that seems silent is chosen only if there is no other.
     pub(in crate::machine) fn next_peer(&mut self) -> Option<Peer> {
-        let (now, bootstrap) = (self.now?, &self.config.bootstrap);
-        let is_silent = |broker: &Broker| {
-            broker
-                .busy_since()
-                .is_some_and(|since| now - since > FAILOVER)
-        };
-        let silent = self
-            .cluster
-            .brokers
-            .iter()
-            .filter(|(node, _)| self.brokers.get(node).is_some_and(is_silent));
-        let silent = BTreeSet::from_iter(silent.map(|(_, address)| address.clone()));
-        let responsive = self.cluster.next_peer(bootstrap, |peer| {
-            !self.lookups.awaits(peer) && !silent.contains(&peer.address)
-        });
+        let silent = (self.brokers.iter())
+            .filter(|(_, it)| it.busy_since().is_some_and(|at| self.now - at > FAILOVER))
+            .filter_map(|(node, _)| self.cluster.brokers.get(node).cloned());
+        let (silent, bootstrap) = (BTreeSet::from_iter(silent), &self.config.bootstrap);
+        let is_free = |peer: &Peer| !self.lookups.awaits(peer) && !silent.contains(&peer.address);
+        let responsive = self.cluster.next_peer(bootstrap, is_free);
         responsive.or_else(|| self.cluster.next_peer(bootstrap, |_| true))
     }
 
@@ -136,164 +108,167 @@ impl Writer {
         failures as usize + 1 >= self.cluster.brokers.len() + self.config.bootstrap.len()
     }
 
-    pub(crate) fn connected(&mut self, now: Instant, node: NodeId, result: Result<(), WireError>) {
-        self.set_time(now);
+    pub(crate) fn connected(&mut self, node: NodeId, result: Wire<()>) {
         let broker = self.brokers.entry(node).or_default();
-        let since = broker.connecting_since.take().unwrap_or(now);
+        let since = broker.connecting_since.take().unwrap_or(self.now);
         let Err(source) = result else {
-            return self.lookups.round_trip.observe(now - since);
+            return self.lookups.round_trip.observe(self.now - since);
         };
-        broker.failed_at = Some(now);
-        let is_its = |route: &Route| {
-            self.cluster
-                .leader(route)
-                .is_some_and(|(leader, _)| leader == node)
-        };
-        for route in self.routes_where(|route, queue| queue.state == State::Ready && is_its(route))
-        {
-            self.cluster.forget_leader(&route);
-            self.retry_or_fail(now, &route, ProduceError::from_wire(&route.topic, &source));
+        broker.failed_at = Some(self.now);
+        let is_its = |it: &Queue| it.state == State::Ready && self.leader(it) == Some(node);
+        for id in self.queues.select(is_its) {
+            let to = &self.queues[id].destination;
+            self.cluster.replace_leader(to, None);
+            self.retry_or_fail(id, ProduceError::from_wire(&to.topic, &source));
         }
     }
 
-    pub(crate) fn metadata_received(
-        &mut self,
-        now: Instant,
-        id: RequestId,
-        response: Result<Metadata, WireError>,
-    ) {
-        self.set_time(now);
-        if let Some((_, sent)) = self.lookups.in_flight.remove(&id)
-            && response.is_ok()
-        {
-            self.lookups.round_trip.observe(now - sent);
+    pub(crate) fn metadata_received(&mut self, id: RequestId, response: Wire<Metadata>) {
+        let lookups = &mut self.lookups;
+        if let (Some((_, sent)), Ok(_)) = (lookups.in_flight.remove(&id), &response) {
+            lookups.round_trip.observe(self.now - sent);
         }
-        if self
-            .lookups
-            .current
-            .take_if(|(current, _)| *current == id)
-            .is_none()
-        {
+        if lookups.current.take_if(|(it, _)| *it == id).is_none() {
             return;
         }
-        self.lookups.refreshing.clear();
-        let waiting = self.routes_where(|_, queue| queue.state == State::AwaitingMetadata);
-        let metadata = match response {
+        lookups.refreshing.clear();
+        let waiting = self.queues.select(|it| it.state == State::AwaitingMetadata);
+        let Metadata { brokers, topics } = match response {
             Ok(metadata) => metadata,
-            Err(error) => return self.lookup_failed(now, &waiting, &error),
+            Err(error) => return self.lookup_failed(&waiting, &error),
         };
-        self.set_brokers(metadata.brokers);
-        let mut errors = BTreeMap::new();
-        for (topic, leaders) in metadata.topics {
+        self.cluster.set_brokers(brokers);
+        for (topic, leaders) in &topics {
             match leaders {
-                Ok(leaders) => {
-                    self.missing_topics.remove(&topic);
-                    // The ACL that has made a topic visible may also permit a producer id.
-                    if !self.cluster.topics.contains_key(&topic) {
-                        self.sequences.refusals.invalidate(&topic);
-                    }
-                    let random = self.jitter.next();
-                    self.cluster
-                        .set_leaders(now, &topic, leaders, self.config.batch_size, random);
-                    self.reroute(now, &topic);
-                }
-                Err(code) => {
-                    self.cluster.topics.remove(&topic);
-                    errors.insert(topic, code);
-                }
+                Ok(leaders) => self.topic_described(topic, leaders),
+                Err(_) => self.forget_topic(topic),
             }
         }
-        for route in waiting {
-            if self.cluster.leader(&route).is_some() || self.queue(&route).is_empty() {
-                self.queue(&route).state = State::Ready;
-                continue;
-            }
-            let code = match errors.get(&route.topic) {
-                Some(code) => *code,
-                None if route.partition.is_some() && self.is_missing(&route) => {
-                    ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+        for id in waiting {
+            let (queue, to) = (&self.queues[id], &self.queues[id].destination);
+            let code = match (topics.get(&to.topic), self.missing_partition(queue)) {
+                _ if self.leader(queue).is_some() || queue.batches().is_empty() => {
+                    self.queues[id].state = State::Ready;
+                    continue;
                 }
-                None => ErrorCode::LEADER_NOT_AVAILABLE,
+                (Some(Err(code)), _) => *code,
+                (_, Some(error)) if queue.sent().next().is_none() => {
+                    self.back_off(id, error);
+                    continue;
+                }
+                (_, Some(_)) => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+                (_, None) => ErrorCode::LEADER_NOT_AVAILABLE,
             };
-            let error = ProduceError::from_code(&route.topic, code, None);
-            self.retry_or_fail(now, &route, error);
+            self.retry_or_fail(id, ProduceError::from_code(&to.topic, code, None));
         }
     }
 
-    /// Whether the topic is known, and the route is none of its partitions.
-    fn is_missing(&self, route: &Route) -> bool {
-        self.cluster.topics.contains_key(&route.topic) && !self.cluster.has(route)
+    pub(in crate::machine) fn forget_topic(&mut self, topic: &str) {
+        let forgotten = self.cluster.topics.remove_entry(topic);
+        (self.effects).extend(forgotten.map(|(name, _)| Effect::Repartitioned(name)));
     }
 
-    pub(super) fn lookup_failed(&mut self, now: Instant, waiting: &[Route], source: &WireError) {
-        for route in waiting {
-            let error = ProduceError::from_wire(&route.topic, source);
-            let earlier = self.suspect(route).map_or(0, |suspect| suspect.failures);
-            let failures = self.queue(route).failures.saturating_add(earlier);
-            if error.is_transient() || !self.tried_all_peers(failures) {
-                self.back_off(now, route, error);
-            } else {
-                self.fail_queue(now, route, &error);
-            }
-        }
+    /// The error for a partition that its topic does not have.
+    fn missing_partition(
+        &self,
+        Queue {
+            destination: to, ..
+        }: &Queue,
+    ) -> Option<ProduceError> {
+        let (topic, partition) = (Arc::clone(&to.topic), to.partition?);
+        let is_missing = self.cluster.topics.contains_key(&topic) && !self.cluster.has(to);
+        is_missing.then_some(ProduceError::UnknownPartition { topic, partition })
     }
 
-    /// Places the records of a topic that have no partition yet, or whose partition does not exist.
-    fn reroute(&mut self, now: Instant, topic: &Arc<str>) {
-        let is_stray =
-            |writer: &Self, route: &Route| route.topic == *topic && writer.is_missing(route);
-        let strays = self
-            .routes_where(|route, queue| queue.state != State::InFlight && is_stray(self, route));
-        // An open transaction must write only to the partitions that it has announced, so the next one places the records.
-        if matches!(self.sequences.mode, Mode::Transactional(Some(_))) && self.scope == Scope::Fixed
-        {
-            let error = ProduceError::Rejected {
-                topic: Arc::clone(topic),
-                code: ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
-                reason: None,
-            };
-            return strays
-                .iter()
-                .for_each(|route| self.fail_queue(now, route, &error));
-        }
-        let id = self.cluster.topics.get(topic).and_then(|topic| topic.id);
-        let sent = self
-            .latest_sent
-            .iter()
-            .filter(|(route, _)| route.topic == *topic && self.cluster.has(route));
-        let latest = sent.map(|(_, call)| *call).max();
-        for route in strays {
-            // Only a new topic id shows that a batch in doubt has gone with its partition, and cannot be written twice.
-            while let Some(batch) = self
-                .queue(&route)
-                .sent
-                .pop_back_if(|batch| id.is_some() && batch.header.topic_id != id)
+    pub(super) fn lookup_failed(&mut self, waiting: &[QueueId], source: &WireError) {
+        for id in waiting.iter().copied() {
+            let (queue, to) = (&self.queues[id], &self.queues[id].destination);
+            let error = ProduceError::from_wire(&to.topic, source);
+            let earlier = self.suspects.get(to).map_or(0, |suspect| suspect.failures);
+            match error.is_transient()
+                || !self.tried_all_peers(queue.failures.saturating_add(earlier))
             {
-                self.requeue(&route, batch);
-            }
-            for run in self.queue(&route).waiting.take_all() {
-                // In another partition, an application's record would follow later ones.
-                if route.partition.is_some() && self.is_parcel(run.call) && latest >= Some(run.call)
-                {
-                    self.queue(&route).waiting.insert(run);
-                } else if self.calls.contains_key(&run.call) {
-                    self.place(now, run.call, &run.list, run.indices.into_iter());
-                }
+                true => self.back_off(id, error),
+                false => self.fail_queue(id, &error),
             }
         }
-        // The records that are still outside the topic have named their partition, or cannot keep their order.
-        for route in self.routes_where(|route, _| is_stray(self, route)) {
-            let Some(partition) = route
-                .partition
-                .filter(|_| self.queues[&route].state != State::InFlight)
-            else {
-                continue;
-            };
-            for run in self.queue(&route).waiting.take_all() {
-                let topic = Arc::clone(topic);
-                let error = ProduceError::UnknownPartition { topic, partition };
-                self.fail_records(run.call, run.indices.into_iter(), &error);
+    }
+
+    /// Stores a topic's leaders, and places its records that have no partition yet, or whose partition does not exist.
+    fn topic_described(&mut self, topic: &Arc<str>, leaders: &Leaders) {
+        self.missing_topics.remove(topic);
+        let count = self.cluster.count(topic);
+        // The ACL that has made a topic visible may also permit a producer id.
+        if count.is_none() {
+            self.sequences.refusals.invalidate(topic);
+        }
+        let (batch_size, random) = (self.config.batch_size, self.jitter.next());
+        (self.cluster).set_leaders(self.now, topic, leaders, batch_size, random);
+        if self.cluster.count(topic) != count {
+            self.effects.push(Effect::Repartitioned(Arc::clone(topic)));
+        }
+        let strays = |writer: &Self| {
+            writer.queues.select(
+                |Queue {
+                     destination: to,
+                     state,
+                     ..
+                 }| {
+                    to.topic == *topic && *state != State::InFlight && !writer.cluster.has(to)
+                },
+            )
+        };
+        // The records without a partition are the latest, so they come last.
+        for id in strays(self).into_iter().rev() {
+            // Only a new topic id shows that a batch in doubt has gone with its partition, and cannot be written twice.
+            let is_current = |it: &&Batch| leaders.id.is_none() || it.topic_id == leaders.id;
+            let in_doubt = self.queues[id].sent().take_while(is_current).count();
+            self.requeue(id, in_doubt);
+            self.fail_overtaken(id);
+            // The time for which a list has waited for its topic does not count against it.
+            let has_waited = self.policy_of(&self.queues[id]) == Some(UnwritableTopic::Wait);
+            let unsent = std::iter::from_fn(|| self.queues[id].remove(in_doubt));
+            for batch in Vec::from_iter(unsent) {
+                batch.read(topic, batch.runs(), |mut entry| {
+                    if has_waited {
+                        entry.run.admitted = self.now;
+                    }
+                    self.append(entry);
+                });
+                batch.recycle(&mut self.pool);
             }
         }
+        // The remaining records have named their partition. As in Java, an application's wait for it to appear (KAFKA-6833).
+        let (now, max_block) = (self.now, self.config.intake.max_block);
+        let is_final = |run: &Run| !run.is_at_most_once() || now - run.admitted >= max_block;
+        for id in strays(self) {
+            if let Some(error) = self.missing_partition(&self.queues[id]) {
+                self.fail_unsent(id, &error, is_final);
+            }
+        }
+    }
+
+    /// Fails an application's records that would follow later ones if they moved to another partition.
+    fn fail_overtaken(&mut self, id: QueueId) {
+        let to = &self.queues[id].destination;
+        let (is_placed, trailing) = (to.partition.is_some(), self.queues.first_trailing_set(to));
+        let reason =
+            "the topic has fewer partitions than when the record was admitted; send it again";
+        let error = ProduceError::Rejected {
+            topic: Arc::clone(&to.topic),
+            code: ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+            reason: Some(reason.into()),
+        };
+        self.fail_unsent(id, &error, |run| {
+            let would_move = is_placed && !matches!(run.placement, Placement::Exact(_));
+            would_move && run.is_at_most_once() && trailing.is_none_or(|first| run.set < first)
+        });
+    }
+
+    fn fail_unsent(&mut self, id: QueueId, error: &ProduceError, is_failed: impl Fn(&Run) -> bool) {
+        self.fail(id, &error.into(), |batch| match batch.fate {
+            Fate::Unsent => batch.take_where(&is_failed),
+            _ => Vec::new(),
+        });
     }
 }

@@ -1,274 +1,233 @@
 //! Decides which batches go to which broker, and when.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Instant;
 
-use bytes::Bytes;
+use actor_kit::earlier;
 use kafka_types::{Address, NodeId};
-use record_batch::encode::HEADER_BYTES;
+use record_batch::Compression;
+use record_batch::encode::TRANSACTIONAL_FLAG;
 
 use super::{MAX_REQUEST_BYTES, Writer};
-use crate::machine::batch::{Batch, Fate, Header};
-use crate::machine::brokers::InFlight;
-use crate::machine::queue::{Queue, Route, Run, State};
+use crate::machine::batch::{Batch, Fate};
+use crate::machine::brokers::{Backlog, InFlight, MAX_IN_FLIGHT};
+use crate::machine::queue::{Queue, QueueId, State};
 use crate::machine::sequences::Mode;
-use crate::machine::{Batches, Effect};
-
-/// A broker recognizes a retry only among a partition's last five batches.
-const MAX_IN_FLIGHT: usize = 5;
+use crate::machine::{Effect, Outgoing};
 
 impl Writer {
     /// Sends what each queue needs next: a Metadata request, a connection, a producer id or its batches.
-    pub(in crate::machine) fn send_requests(
-        &mut self,
-        now: Instant,
-        timestamp: i64,
-        is_open: &dyn Fn(&Address) -> bool,
-    ) {
-        self.tidy_queues(now);
-        let is_testing = self.is_testing_suspects();
-        let (mut by_leader, mut leaderless) = (BTreeMap::<_, (Address, Vec<_>)>::new(), Vec::new());
-        for (route, queue) in &self.queues {
-            match self.cluster.leader(route) {
-                None if queue.state == State::Ready => leaderless.push(route.clone()),
-                Some((node, address))
-                    if self.has_room(node)
-                        && self.has_batch(route, queue, node)
-                        && !(is_testing && self.suspect(route).is_none()) =>
-                {
-                    by_leader
-                        .entry(node)
-                        .or_insert_with(|| (address.clone(), Vec::new()))
-                        .1
-                        .push(route.clone());
-                }
-                _ => {}
+    pub(in crate::machine) fn send_requests(&mut self, is_open: &dyn Fn(&Address) -> bool) {
+        self.tidy();
+        let is_suspect = |queue: &Queue| self.suspects.contains_key(&queue.destination);
+        let is_testing = (self.queues.iter()).any(|it| is_suspect(it) && it.oldest().is_some());
+        let mut by_leader = BTreeMap::<_, Vec<_>>::new();
+        for (id, queue) in self.queues.ids().map(|id| (id, &self.queues[id])) {
+            if let Some(node) = self.leader(queue).filter(|it| self.has_batch(queue, *it))
+                && (!is_testing || is_suspect(queue))
+            {
+                by_leader.entry(node).or_default().push(id);
             }
         }
-        for (node, (address, routes)) in by_leader {
-            let broker = self.brokers.entry(node).or_default();
-            if is_open(&address) {
-                self.produce(now, node, address, routes, timestamp);
-            } else if broker.in_flight.is_empty() {
-                broker.connecting_since = Some(now);
-                self.effects.push(Effect::Connect(node, address));
+        self.next_request = None;
+        for (node, mut ids) in by_leader {
+            while self.serve(node, &mut ids, is_open) {
+                ids.retain(|id| self.has_batch(&self.queues[*id], node));
             }
         }
-        self.request_metadata(now, &leaderless);
+        self.request_metadata();
     }
 
-    /// Ends backoffs, abandons batches that no call waits for, and drops empty queues.
-    fn tidy_queues(&mut self, now: Instant) {
-        self.proofs.expire(now);
-        let is_in_use = |topic: &str| self.cluster.topics.contains_key(topic);
-        self.sequences.refusals.expire(now, is_in_use);
-        self.queues.retain(|route, queue| {
-            match queue.state {
-                State::InFlight => return true,
-                State::BackingOff(until) if until <= now => queue.state = State::Ready,
-                _ => {}
+    /// Ends backoffs, abandons the batches that no caller waits for, drops empty queues, and counts the memory.
+    fn tidy(&mut self) {
+        self.held = 0;
+        self.queues.tidy(|queue| {
+            if matches!(queue.state, State::BackingOff(until) if until <= self.now) {
+                queue.state = State::Ready;
             }
             // A later batch can be written only after the earlier ones, so they are abandoned together.
-            if !queue
-                .sent
-                .iter()
-                .flat_map(|batch| &batch.runs)
-                .any(|run| self.calls.contains_key(&run.call))
+            if queue.state != State::InFlight && queue.sent().all(|it| it.runs().is_empty()) {
+                for _ in 0..queue.sent().count() {
+                    let sequence = queue.remove(0).and_then(|batch| batch.sequence);
+                    self.sequences.abandon(&queue.destination, sequence);
+                }
+                self.sequences.bump_abandoned(&queue.destination);
+            }
+            while queue.state != State::InFlight
+                && queue
+                    .sent()
+                    .next()
+                    .is_some_and(|it| it.fate == Fate::Written)
             {
-                let sequence = queue.sent.drain(..).find_map(|batch| batch.header.sequence);
-                if let Some(sequence) = sequence.or(queue.abandoned.take()) {
-                    self.sequences.bump_epoch(route, sequence);
-                }
+                let next = queue.remove(0).and_then(|batch| batch.next_sequence());
+                self.sequences.acknowledged(&queue.destination, next, None);
             }
-            while let Some(batch) = queue.sent.pop_front_if(|batch| batch.fate == Fate::Written) {
-                if let Some(sequence) = batch.header.sequence {
-                    self.sequences.acknowledged(route, sequence, batch.records);
-                }
-            }
-            self.proofs.carry_over(now, route, queue);
-            !queue.is_empty()
+            self.held += queue.memory();
         });
+        self.expire_topics();
+        // The pool is part of the memory, and goes when the last topic has been idle for `metadata.max.age.ms`.
+        let free = self.config.intake.memory.saturating_sub(self.held);
+        (self.pool).limit(free * usize::from(!self.cluster.topics.is_empty()));
     }
 
-    fn has_room(&self, node: NodeId) -> bool {
-        let limit = match self.sequences.mode {
-            Mode::Plain | Mode::Idempotent(None) => 1,
-            _ => self.config.max_in_flight.clamp(1, MAX_IN_FLIGHT),
-        };
-        !self.throttled.contains_key(&node)
-            && self.brokers.get(&node).is_none_or(|broker| {
-                broker.connecting_since.is_none() && broker.in_flight.len() < limit
-            })
-    }
-
-    fn has_batch(&self, route: &Route, queue: &Queue, leader: NodeId) -> bool {
-        match queue.state {
-            _ if !self.is_in_scope(route) || self.linger(queue).is_some() => false,
+    /// Whether the queue's next batch may go to `leader`.
+    pub(super) fn has_batch(&self, queue: &Queue, leader: NodeId) -> bool {
+        let may_send = queue.next().is_some_and(|next| match queue.state {
             State::Ready => true,
             State::InFlight => {
-                queue.can_pipeline(leader, self.sequences.next(route).map(|next| next.producer))
+                next.fate == Fate::Unsent
+                    && queue.sent().all(|batch| batch.sequence.is_some())
+                    && (self.sequences).is_proven(self.now, &queue.destination, leader)
             }
             State::AwaitingMetadata | State::BackingOff(_) => false,
-        }
+        });
+        may_send && self.sequences.mode != Mode::Transactional(None) && self.may_write(queue)
     }
 
-    /// The size of the broker's next request; `None` if its records should wait for a response, and fill their batches meanwhile.
-    fn request_size(&self, now: Instant, node: NodeId, routes: &[Route]) -> Option<usize> {
-        let broker = self
-            .brokers
-            .get(&node)
-            .filter(|_| self.has_room(node) && !routes.is_empty())?;
-        let limit = self
-            .config
-            .max_request_size
-            .min(broker.request_limit.unwrap_or(MAX_REQUEST_BYTES));
-        let waiting: usize = routes
-            .iter()
-            .map(|route| self.queues[route].waiting.bytes())
-            .sum();
-        // A request has one batch per partition, and a topic may accept only smaller batches than the configured size.
-        let topics = routes
-            .iter()
-            .filter_map(|route| self.cluster.topics.get(&route.topic));
-        let most = topics.fold(0, |sum, topic| topic.batch_size.saturating_add(sum));
-        let full = self.config.batch_size.min(limit).min(most.max(1));
-        if broker.in_flight.is_empty() {
-            return (waiting >= full || broker.gathers_until <= Some(now)).then_some(limit);
-        }
-        // An abort cannot withdraw requests, so a long queue at the broker would use up the next transaction's time too.
-        let timeout = self
-            .config
-            .transactions
-            .as_ref()
-            .map_or(self.config.request_timeout, |config| config.timeout);
-        if broker.latency * MAX_IN_FLIGHT as u32 > timeout / 4 {
-            return None;
-        }
-        let in_flight = self
-            .brokers
-            .values()
-            .flat_map(|broker| broker.in_flight.iter().skip(1));
-        let free = self
-            .config
-            .max_in_flight_bytes
-            .saturating_sub(in_flight.map(|request| request.bytes).sum());
-        let is_worthwhile = waiting >= full || broker.is_distant(self.lookups.round_trip());
-        (is_worthwhile && free >= waiting.min(full)).then_some(limit.min(free))
-    }
-
-    fn produce(
-        &mut self,
-        now: Instant,
+    /// When the broker should get the next batches of `queues`; `None` if they wait for a response, and fill meanwhile.
+    pub(super) fn due<'a>(
+        &self,
         node: NodeId,
-        address: Address,
-        mut routes: Vec<Route>,
-        timestamp: i64,
-    ) {
-        let transaction = match (self.sequences.mode, &self.config.transactions) {
-            (Mode::Transactional(Some(session)), Some(config)) => {
-                Some((Arc::clone(&config.id), session.protocol))
+        queues: impl Iterator<Item = &'a Queue>,
+    ) -> Option<Instant> {
+        let (config, now) = (&self.config, self.now);
+        let (mut bytes, mut backlog, mut lingers_until) = (0, Backlog::Small, None);
+        for batch in queues.filter_map(Queue::next) {
+            bytes += batch.size();
+            if batch.is_closed || (self.is_full && bytes >= config.batch_size) {
+                backlog = Backlog::Closed;
+            } else if backlog == Backlog::Small && bytes >= config.batch_size {
+                backlog = Backlog::Large;
             }
-            (Mode::Transactional(_), _) => return,
-            (Mode::Plain | Mode::Idempotent(_), _) => None,
-        };
-        if routes.iter().any(|route| self.lacks_producer_id(route)) {
-            return self.request_producer_id(now, node);
+            let first = batch.runs().front().filter(|_| !batch.is_closed);
+            let first = first.filter(|run| self.open_sets.contains(&run.set));
+            let end = first.map_or(now, |run| run.admitted + config.intake.linger);
+            lingers_until = earlier(lingers_until, Some(end));
         }
-        while let Some(size) = self.request_size(now, node, &routes) {
-            // Oldest first, so that a busy partition cannot fill every request.
-            routes.sort_by_cached_key(|route| self.queues[route].runs().next().map(Run::first));
-            let (id, mut partitions) = (self.next_request(), Vec::new());
-            let mut request = InFlight {
-                id,
-                routes: Vec::new(),
-                sent: now,
-                bytes: 0,
+        let Some(broker) = self.brokers.get(&node) else {
+            return lingers_until;
+        };
+        let in_flight = self.brokers.values().flat_map(|broker| &broker.in_flight);
+        let most = match self.sequences.mode {
+            _ if in_flight.map(|it| it.bytes).sum::<usize>() >= config.max_in_flight_bytes => 1,
+            Mode::Plain | Mode::Idempotent(None) => 1,
+            _ => config.max_in_flight.clamp(1, MAX_IN_FLIGHT),
+        };
+        let timeout = config.transactions.as_ref().map(|it| it.timeout);
+        let timeout = timeout.unwrap_or(config.request_timeout);
+        let due = broker.due(now, backlog, self.lookups.round_trip.shortest(), timeout)?;
+        Some(due.max(lingers_until?)).filter(|_| broker.in_flight.len() < most)
+    }
+
+    /// Sends the broker a Produce request if one is due, or else requests what that needs first. Returns whether it has sent one.
+    fn serve(
+        &mut self,
+        node: NodeId,
+        ids: &mut [QueueId],
+        is_open: &dyn Fn(&Address) -> bool,
+    ) -> bool {
+        let due = self.due(node, ids.iter().map(|id| &self.queues[*id]));
+        let lacks_id = (ids.iter()).any(|id| self.lacks_producer_id(&self.queues[*id]));
+        let (Some(peer), broker) = (self.cluster.peer(node), self.brokers.entry(node)) else {
+            return false;
+        };
+        let broker = broker.or_default();
+        if due.is_none_or(|due| self.now < due) {
+            self.next_request = earlier(self.next_request, due);
+        } else if !is_open(&peer.address) {
+            if broker.in_flight.is_empty() {
+                broker.connecting_since = Some(self.now);
+                self.effects.push(Effect::Connect(node, peer));
+            }
+        } else if lacks_id {
+            self.request_producer_id(node);
+        } else {
+            let limit = broker.request_limit().min(self.config.max_request_size);
+            let (ids, bytes) = self.choose(ids, limit.min(MAX_REQUEST_BYTES));
+            if ids.is_empty() {
+                return false;
+            }
+            let batches = Vec::from_iter(ids.iter().filter_map(|id| self.transmit(*id)));
+            self.totals.batches += batches.len() as u64;
+            self.totals.batch_bytes += bytes as u64;
+            let request = InFlight {
+                id: self.request_id(),
+                queues: ids,
+                sent: self.now,
+                bytes,
                 response: None,
             };
-            for route in &routes {
-                if let Some(partition) = route.topic_partition()
-                    && let Some(bytes) = self.next_batch(
-                        route,
-                        size.saturating_sub(request.bytes),
-                        partitions.is_empty(),
-                        timestamp,
-                    )
-                {
-                    request.bytes += bytes.len();
-                    request.routes.push(route.clone());
-                    partitions.push((partition, bytes));
-                }
-            }
-            self.brokers
-                .entry(node)
-                .or_default()
-                .in_flight
-                .push_back(request);
-            self.effects.push(Effect::Produce(
-                id,
-                node,
-                address.clone(),
-                Batches {
-                    partitions,
-                    transaction: transaction.clone(),
-                },
-            ));
-            routes.retain(|route| self.has_batch(route, &self.queues[route], node));
+            let protocol = self.sequences.protocol();
+            (self.effects).push(Effect::Produce(request.id, node, peer, batches, protocol));
+            (self.brokers.entry(node).or_default().in_flight).push_back(request);
+            return true;
         }
+        false
     }
 
-    /// Transmits the partition's next batch, if it fits into `room` or is the first of its request.
-    fn next_batch(
-        &mut self,
-        route: &Route,
-        room: usize,
-        is_first: bool,
-        timestamp: i64,
-    ) -> Option<Bytes> {
-        let is_suspect = self.suspect(route).is_some();
-        let (queue, topic) = (
-            self.queues.get_mut(route)?,
-            self.cluster.topics.get_mut(&route.topic)?,
-        );
-        let index = queue.round.transmitted;
-        let least = match queue.sent.get(index) {
-            Some(retried) => retried.size,
-            None => HEADER_BYTES + queue.waiting.front()?.records().next()?.size(),
-        };
-        if least > room && !is_first {
-            return None;
+    /// The queues whose next batches form a request, and its size. If none is ready, the batches are compressed first.
+    fn choose(&mut self, ids: &mut [QueueId], limit: usize) -> (Vec<QueueId>, usize) {
+        // Oldest first, so that a busy partition cannot fill every request.
+        ids.sort_by_cached_key(|id| self.queues[*id].oldest().map(|run| (run.admitted, run.set)));
+        let (mut chosen, mut bytes, codec) = (Vec::new(), 0, self.config.compression);
+        for id in ids.iter().copied() {
+            if let Some(batch) = self.prepare(id, limit)
+                && (codec == Compression::None || batch.is_compressed())
+                && (chosen.is_empty() || bytes + batch.size() <= limit)
+            {
+                bytes += batch.size();
+                chosen.push(id);
+            }
         }
-        if index == queue.sent.len() {
-            topic.batch_built(route);
-            let header = Header {
-                timestamp,
-                compression: self.config.compression,
-                sequence: queue
-                    .sent
-                    .back()
-                    .map_or(self.sequences.next(route), Batch::next_sequence),
-                is_transactional: self.config.transactions.is_some(),
-                topic_id: topic.id,
-            };
-            let max_records = if is_suspect { 1 } else { queue.max_records() };
-            queue.sent.push_back(Batch::take(
-                &mut queue.waiting,
-                topic.batch_size.min(room),
-                max_records,
-                header,
-            ));
+        for id in ids.iter().filter(|_| chosen.is_empty()) {
+            let queue = &mut self.queues[*id];
+            let (_, records) = queue.change(queue.round.transmitted, Batch::share);
+            self.effects.push(Effect::Compress(*id, records));
         }
-        self.latest_sent.extend(
-            queue.sent[index]
-                .runs
-                .last()
-                .map(|run| (route.clone(), run.call)),
+        (chosen, bytes)
+    }
+
+    /// Returns the partition's next batch. An unsent one is rebuilt first, if it has records with a result or exceeds a limit.
+    fn prepare(&mut self, id: QueueId, request_limit: usize) -> Option<&Batch> {
+        let queue = &mut self.queues[id];
+        let (to, batch) = (&queue.destination, queue.next()?);
+        let topic_limit = self.cluster.topics.get(&to.topic)?.batch_size;
+        let most = self.suspects.get(to).map_or(usize::MAX, |_| 1);
+        let is_too_large = batch.uncompressed_size() > topic_limit
+            || batch.size() > request_limit
+            || batch.len() > most;
+        if batch.fate == Fate::Unsent && (batch.has_gaps() || (is_too_large && batch.len() > 1)) {
+            let limit = topic_limit.min(request_limit);
+            queue.rebuild(&mut self.pool, queue.round.transmitted, limit, most);
+        }
+        queue.next()
+    }
+
+    fn transmit(&mut self, id: QueueId) -> Option<Outgoing> {
+        let queue = &mut self.queues[id];
+        let (to, index) = (&queue.destination, queue.round.transmitted);
+        let (partition, topic) = (
+            to.topic_partition()?,
+            self.cluster.topics.get_mut(&to.topic)?,
         );
+        let sequence = (queue.sent().last()).map_or(self.sequences.next(to), Batch::next_sequence);
+        topic.batch_sent(to);
         (queue.state, queue.round.transmitted) = (State::InFlight, index + 1);
-        let bytes = queue.sent[index].encode();
-        self.totals.batches += 1;
-        self.totals.batch_bytes += bytes.len() as u64;
-        Some(bytes)
+        let (mut fields, records) = queue.change(index, |batch| {
+            if batch.fate == Fate::Unsent {
+                (batch.fate, batch.sequence, batch.topic_id) = (Fate::InFlight, sequence, topic.id);
+            }
+            batch.share()
+        });
+        if self.config.transactions.is_some() {
+            fields.attributes |= TRANSACTIONAL_FLAG;
+        }
+        Some((partition, fields, records))
+    }
+
+    pub(crate) fn compressed(&mut self, id: QueueId, bytes: Vec<u8>) {
+        let (queue, codec) = (&mut self.queues[id], self.config.compression);
+        let compress = |batch: &mut Batch| batch.set_compressed(&mut self.pool, codec, bytes);
+        queue.change(queue.round.transmitted, compress);
     }
 }

@@ -1,0 +1,141 @@
+//! The messages that the actor receives.
+
+use std::pin::Pin;
+use std::time::Duration;
+
+use actix::fut::{ActorFutureExt, wrap_future};
+use actix::{ActorContext, AsyncContext, Context, Handler};
+use actor_kit::{Stop, earlier, now};
+use metadata_actor::messages::SnapshotChanged;
+use tokio::sync::mpsc::UnboundedSender;
+use tokio::sync::oneshot::Sender as Reply;
+
+use super::ProducerActor;
+use crate::intake::Status;
+use crate::machine::{CallId, Ending, Job};
+use crate::{
+    AbortCause, CreateError, Message, NewTopic, SendFailure, Submission, Ticket, TransactionError,
+    WriteReport, topics,
+};
+
+/// A close waits no longer, so that its deadline fits the clock.
+const LONGEST_CLOSE: Duration = Duration::from_secs(365 * 86_400);
+
+/// Keeps the ids of submitted lists apart from those of other calls.
+pub(super) const FIRST_TICKET: u64 = 1 << 63;
+
+/// The results of submitted lists.
+pub(crate) type Results = Vec<(Ticket, Result<(), SendFailure>)>;
+
+/// The result of a transaction.
+pub(crate) type Concluded = (Result<(), TransactionError>, WriteReport);
+
+/// Handle -> Producer.
+#[derive(actix::Message)]
+#[rtype(result = "()")]
+pub(crate) enum Command {
+    /// An application's records need the machine.
+    Wake,
+    Send(CallId, Vec<Message>, Reply<Result<(), SendFailure>>),
+    /// Many lists in one message. A message and a future for each would cost more than its write.
+    Submit(Vec<Submission>),
+    Subscribe(UnboundedSender<Results>),
+    /// The caller has dropped its future.
+    Cancel(CallId),
+    Run(CallId, Job, Reply<Concluded>),
+    /// Begins an application's transaction, and reports when it takes records.
+    Open(CallId, Reply<()>, Reply<Concluded>),
+    /// The task prepares and ends this transaction's commit.
+    Commit(CallId, Pin<Box<dyn Future<Output = ()> + Send>>),
+    End(CallId, Ending),
+    /// The member is about to release input partitions.
+    Revoke,
+    Describe(Reply<Status>),
+    CreateTopic(NewTopic, Duration, Reply<Result<bool, CreateError>>),
+    Close(Duration),
+}
+
+impl Handler<Command> for ProducerActor {
+    type Result = ();
+
+    fn handle(&mut self, command: Command, ctx: &mut Context<Self>) {
+        let id = |Ticket(number)| CallId(FIRST_TICKET + number);
+        match command {
+            Command::Wake => self.advance(ctx),
+            Command::Send(id, messages, reply) => {
+                self.sends.insert(id, reply);
+                self.update(ctx, |intake| intake.machine.send(id, &messages));
+            }
+            Command::Submit(submissions) => self.update(ctx, |intake| {
+                for submission in submissions {
+                    match submission {
+                        Submission::Write(ticket, list) => intake.machine.send(id(ticket), &list),
+                        Submission::Withdraw(ticket) => intake.machine.cancel(id(ticket)),
+                    }
+                }
+            }),
+            Command::Subscribe(subscriber) => self.subscriber = Some(subscriber),
+            Command::Cancel(id) => {
+                self.sends.remove(&id);
+                self.transactions.remove(&id);
+                self.update(ctx, |intake| intake.machine.cancel(id));
+            }
+            Command::Run(id, job, reply) => {
+                self.transactions.insert(id, reply);
+                self.update(ctx, |intake| intake.machine.begin(id, job));
+            }
+            Command::Open(..) if self.close_at.is_some() => {}
+            Command::Open(id, opened, reply) => {
+                self.opening = Some((id, opened));
+                self.handle(Command::Run(id, Job::Open(now()), reply), ctx);
+            }
+            Command::Commit(id, task) => {
+                self.committing.insert(id);
+                ctx.spawn(wrap_future::<_, Self>(task).map(move |(), actor, ctx| {
+                    actor.committing.remove(&id);
+                    actor.advance(ctx);
+                }));
+            }
+            Command::End(id, ending) => self.update(ctx, |intake| intake.end(id, ending)),
+            Command::Revoke => self.update(ctx, |intake| intake.machine.revoke()),
+            Command::Describe(reply) => drop(reply.send(self.shared.with(|it| it.status()))),
+            Command::CreateTopic(topic, timeout, reply) => {
+                let (config, links) = (&self.config, self.link_options.clone());
+                let peers = self.shared.with(|intake| {
+                    Vec::from_iter(intake.machine.writer.cluster.peers(&config.bootstrap))
+                });
+                let created = topics::create(topic, peers, links, config.retry, timeout);
+                ctx.spawn(wrap_future(async { drop(reply.send(created.await)) }));
+            }
+            Command::Close(timeout) => {
+                self.close_at = earlier(self.close_at, Some(now() + timeout.min(LONGEST_CLOSE)));
+                let ids = self.transactions.keys().copied();
+                let aborted = Vec::from_iter(ids.filter(|id| !self.committing.contains(id)));
+                self.update(ctx, |intake| {
+                    for id in aborted {
+                        intake.machine.end(id, Ending::Abort(AbortCause::Requested));
+                    }
+                });
+            }
+        }
+    }
+}
+
+/// Adopts the consumer's broker list, so that the producer does not depend on the bootstrap servers.
+impl Handler<SnapshotChanged> for ProducerActor {
+    type Result = ();
+
+    fn handle(&mut self, SnapshotChanged(snapshot): SnapshotChanged, ctx: &mut Context<Self>) {
+        let brokers = snapshot.brokers.clone();
+        self.update(ctx, |it| it.machine.writer.cluster.set_brokers(brokers));
+    }
+}
+
+impl Handler<Stop> for ProducerActor {
+    type Result = ();
+
+    fn handle(&mut self, _: Stop, ctx: &mut Context<Self>) {
+        self.vital.stopped();
+        ctx.stop();
+    }
+}

@@ -1,0 +1,56 @@
+//! Waits for the results of lists: a processor's outputs of one input, or the records of one `send_all`.
+//!
+//! A list succeeds when all its records are written. Its first failure is its result, and withdraws its other records.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::writer::{Settled, Writer};
+use super::{CallId, Effect};
+use crate::{Cause, Message, ProduceError, SendFailure};
+
+#[derive(Debug, Default)]
+pub(super) struct Lists {
+    /// How many records of each list have no result.
+    pending: BTreeMap<CallId, usize>,
+    /// The lists that have ended, but still have records in the writer.
+    ended: BTreeSet<CallId>,
+}
+
+impl Lists {
+    pub(super) fn add(&mut self, writer: &mut Writer, id: CallId, messages: &[Message]) {
+        match messages.len() {
+            0 => writer.effects.push(Effect::CompleteSend(id, Ok(()))),
+            count => self.pending.extend([(id, count)]),
+        }
+        writer.enqueue(id, messages);
+    }
+
+    /// Ends a list without a result.
+    pub(super) fn end(&mut self, id: CallId) {
+        if self.pending.remove(&id) > Some(0) {
+            self.ended.insert(id);
+        }
+    }
+
+    /// Returns the list's result, once it has one.
+    pub(super) fn settled(&mut self, Settled { run, result, .. }: Settled) -> Option<Effect> {
+        let left = self.pending.get_mut(&run.set)?;
+        *left -= run.count;
+        let result = match result.map_err(|(failure, _)| failure.cause) {
+            Ok(_) if *left > 0 => return None,
+            Ok(_) => Ok(()),
+            Err(Cause::Write(error)) => Err(SendFailure::new(run.first, *error)),
+            Err(_) => Err(SendFailure::new(run.first, ProduceError::Closed)),
+        };
+        self.end(run.set);
+        Some(Effect::CompleteSend(run.set, result))
+    }
+
+    /// Withdraws the records of all lists that have ended, in one pass.
+    pub(super) fn withdraw(&mut self, writer: &mut Writer) {
+        let ended = std::mem::take(&mut self.ended);
+        if !ended.is_empty() {
+            writer.fail_where(|run| ended.contains(&run.set), &Cause::Aborted);
+        }
+    }
+}

@@ -1,0 +1,103 @@
+//! How a transaction reacts to the results of its records.
+
+use std::collections::BTreeMap;
+
+use kafka_protocol::messages::ApiKey;
+use kafka_types::{ErrorCode, TopicPartition};
+
+use super::{Active, Transactions, failure};
+use crate::machine::queue::State;
+use crate::machine::writer::{Event, Settled, Writer};
+use crate::{AbortCause, Cause, ProduceError, SendFailure, TransactionError, TransientCause};
+
+const EXPIRED: &str =
+    "a record was not acknowledged within delivery.timeout.ms or the timeout of close";
+
+impl Active {
+    /// The first record that an isolating transaction has found to be invalid.
+    pub(super) fn rejection(&self) -> Option<&SendFailure> {
+        self.report.rejected.first()
+    }
+}
+
+impl Transactions {
+    pub(in crate::machine) fn observe(&mut self, writer: &mut Writer, event: &Event) {
+        let Some(Active {
+            evidence, report, ..
+        }) = &mut self.active
+        else {
+            return;
+        };
+        match event {
+            Event::Settled(settled) => self.settled(writer, settled),
+            Event::Responded(throttle) => report.throttle_time += *throttle,
+            Event::Acknowledged => report.requests += 1,
+            Event::ResponseLost => (evidence.lost_write, evidence.lost_response) = (true, true),
+            Event::MetConcurrent => evidence.blocked = Some(ApiKey::Produce),
+            Event::Retried => report.has_retried = true,
+        }
+    }
+
+    fn settled(&mut self, writer: &mut Writer, settled: &Settled) {
+        let Some(active) = &mut self.active else {
+            return;
+        };
+        let (watch, report) = (active.watch.as_mut(), &mut active.report);
+        let is_rejected = watch.is_some_and(|watch| watch.settled(writer, settled, report));
+        if settled.result.is_ok() {
+            active.evidence.opened = true;
+            active.caller.note_progress(writer.now);
+        }
+        let error = match settled.result.as_ref().map_err(|(it, _)| &it.cause) {
+            _ if active.error.is_some() => return,
+            Err(Cause::Write(error) | Cause::InDoubt(error)) if !is_rejected => {
+                let index = (settled.run.receipts.as_ref()).map_or(settled.run.first, |_| 0);
+                failure::of_output(&self.config.id, SendFailure::new(index, *error.clone()))
+            }
+            Err(_) if !is_rejected => {
+                TransactionError::Aborted(AbortCause::Incomplete(EXPIRED.into()))
+            }
+            _ => match active.rejection().filter(|_| !writer.has_records()) {
+                Some(first) => TransactionError::Aborted(AbortCause::Message(first.clone())),
+                None => return,
+            },
+        };
+        self.limit_if_fatal(writer, &error);
+        self.fail(writer, error);
+    }
+
+    /// Treats the partitions that AddPartitionsToTxn has denied as if Produce had. Returns the cause of the abort; `None` if none was
+    /// denied, or if the denial is fatal.
+    pub(super) fn partitions_denied(
+        &mut self,
+        writer: &mut Writer,
+        rejected: &BTreeMap<TopicPartition, ErrorCode>,
+    ) -> Option<TransientCause> {
+        let code = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
+        let watch = self.active.as_mut()?.watch.as_mut();
+        let denied = rejected.iter().filter(|(_, own)| **own == code);
+        let denied = Vec::from_iter(denied.map(|(partition, _)| {
+            let error = ProduceError::from_code(&partition.shared_topic(), code, None);
+            (
+                writer.queues.find(partition.topic(), partition.partition()),
+                error,
+            )
+        }));
+        let is_fatal = |(_, error): &(_, ProduceError)| {
+            !(writer.is_retried(error) || (writer.is_rejection(error) && watch.is_some()))
+        };
+        if denied.is_empty() || denied.iter().any(is_fatal) {
+            return None;
+        }
+        for (id, error) in denied {
+            // A request of an earlier transaction still owns the queue, and its response will report the same.
+            if let Some(id) = id.filter(|id| writer.queues[*id].state != State::InFlight) {
+                writer.retry_or_fail(id, error);
+            }
+        }
+        // A revocation may already have withdrawn the records.
+        let api = ApiKey::AddPartitionsToTxn;
+        (watch.and_then(|watch| watch.blame(writer)))
+            .or(Some(TransientCause::Rejected { api, code }))
+    }
+}

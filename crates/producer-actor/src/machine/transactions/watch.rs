@@ -1,0 +1,159 @@
+//! Observes the writes of an isolating transaction, so that its failure can be attributed to records, to partitions or to a quota.
+//!
+//! A *suspect* is a partition that was unavailable in an earlier transaction. The writer tries it first, and its first failure ends
+//! the transaction.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use crate::machine::queue::{Destination, Queue, State};
+use crate::machine::writer::{Settled, Writer};
+use crate::{Cause, SendFailure, TransientCause, Unavailable, UnwritableTopic, WriteReport};
+
+/// For how long a partition may keep failing, at most. A leader election takes less, and should not cost an abort.
+const LONGEST_FAILURE: Duration = Duration::from_secs(2);
+
+#[derive(Debug, Default)]
+pub(super) struct Watch {
+    /// The partitions that have failed the transaction.
+    blamed: BTreeMap<Destination, Unavailable>,
+    /// When the writes began, until they end.
+    pub(super) writing_since: Option<Instant>,
+    timeout: Duration,
+}
+
+impl Watch {
+    /// Must precede the transaction's records.
+    pub(super) fn begin(
+        writer: &mut Writer,
+        suspects: Vec<Unavailable>,
+        timeout: Duration,
+    ) -> Self {
+        writer.suspects = suspects.into_iter().map(by_destination).collect();
+        Self {
+            timeout,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn end(self, writer: &mut Writer, started: Instant, report: &mut WriteReport) {
+        writer.suspects.clear();
+        report.unavailable = self.blamed.into_values().collect();
+        (report.total_time, report.timeout) = (writer.now - started, self.timeout);
+        report.rejected.sort_by_key(|failure| failure.index);
+        report.unwritten.sort_unstable();
+    }
+
+    /// Returns whether the records themselves are the cause of a failure. The writes then continue, so that one abort finds all such
+    /// records.
+    pub(super) fn settled(
+        &mut self,
+        writer: &Writer,
+        settled: &Settled,
+        report: &mut WriteReport,
+    ) -> bool {
+        if let Some(since) = self.writing_since.take_if(|_| !writer.has_records()) {
+            report.write_time = Some(writer.now - since);
+            report.throttle_left = writer.throttle().map_or(since, |it| it.0) - writer.now;
+        }
+        let indices = settled.run.indices();
+        match settled.result.as_ref().map_err(|(it, _)| &it.cause) {
+            Ok(_) => {}
+            Err(Cause::Write(error)) if writer.is_rejection(error) => {
+                (report.rejected).extend(indices.map(|at| SendFailure::new(at, *error.clone())));
+                // The caller then collects the further records for such a topic. A steady stream of them would abort every transaction.
+                if error.unwritable_topic().is_some() {
+                    let mut found = unavailable(writer, &settled.to);
+                    found.error = Some(*error.clone());
+                    self.blamed.extend([by_destination(found)]);
+                }
+                return true;
+            }
+            Err(_) => report.unwritten.extend(indices),
+        }
+        false
+    }
+
+    /// Until when a quota keeps records from being sent.
+    pub(super) fn throttled_until(&self, writer: &Writer) -> Option<Instant> {
+        let leaders = pending(writer).filter_map(|it| writer.brokers.get(&writer.leader(it)?));
+        let throttles = leaders.filter_map(|broker| broker.throttle(writer.now));
+        throttles.map(|(until, _)| until).max()
+    }
+
+    /// Whether a request that the queue waits for has had no response for half of the transaction timeout.
+    fn is_silent(&self, writer: &Writer, queue: &Queue) -> bool {
+        writer.brokers.iter().any(|(node, broker)| {
+            let mut served = broker.in_flight.iter().flat_map(|request| &request.queues);
+            (broker.busy_since()).is_some_and(|since| writer.now - since >= self.timeout / 2)
+                && (writer.leader(queue) == Some(*node)
+                    || served.any(|id| writer.queues[*id].destination == queue.destination))
+        })
+    }
+
+    /// Whether partitions have failed for so long that the transaction should end without waiting for its timeout.
+    pub(super) fn should_end(&self, writer: &Writer) -> bool {
+        let (mut should_end, longest) = (false, LONGEST_FAILURE.min(self.timeout / 5));
+        let is_writing = self.writing_since.is_some();
+        for queue in pending(writer) {
+            let is_suspect = writer.suspects.contains_key(&queue.destination);
+            should_end |= match &queue.failing {
+                // Only a request of an earlier transaction can be in flight before the writes have begun.
+                _ if is_suspect && !is_writing && self.is_silent(writer, queue) => true,
+                // This suspect may have recovered, which another one's failure must not hide.
+                None if is_suspect && is_writing => return false,
+                // If the data can name any topic, each transaction could otherwise wait for another missing one.
+                Some(failing) if matches!(queue.state, State::BackingOff(_)) => {
+                    (writer.policy_of(queue)).is_some_and(|it| it != UnwritableTopic::Fail)
+                        || is_suspect
+                        || (queue.failures > 1 && writer.now - failing.since >= longest)
+                }
+                _ => false,
+            };
+        }
+        should_end
+    }
+
+    /// Reports the partitions that are failing or silent, and returns the first. The records for a topic fail if it has been
+    /// missing for longer than the delivery timeout, over all transactions, unless they wait for it.
+    pub(super) fn blame(&mut self, writer: &mut Writer) -> Option<TransientCause> {
+        let (mut first, limit) = (None, writer.config.delivery_timeout);
+        let is_blamed = |it: &Queue| it.failing.is_some() || self.is_silent(writer, it);
+        for id in (writer.queues).select(|it| it.oldest().is_some() && is_blamed(it)) {
+            let queue = &writer.queues[id];
+            let (to, mut found) = by_destination(unavailable(writer, &queue.destination));
+            let earlier = writer.suspects.get(&to);
+            let earlier_since = earlier.and_then(|it| it.ambiguous_since);
+            found.error = queue.last_error().cloned();
+            found.failures = (earlier.map_or(0, |it| it.failures)).saturating_add(queue.failures);
+            found.ambiguous_since = queue
+                .ambiguous_since()
+                .map(|it| earlier_since.unwrap_or(it));
+            if (found.ambiguous_since).is_some_and(|since| writer.now - since >= limit)
+                && writer.retries_end(queue).is_some()
+                && let Some(error) = &found.error
+            {
+                writer.fail_queue(id, error);
+            }
+            first.get_or_insert_with(|| Box::new(found.clone()));
+            self.blamed.insert(to, found);
+        }
+        first.map(TransientCause::Unavailable)
+    }
+}
+
+/// The queues with records of the transaction. Those of earlier ones have their results.
+pub(super) fn pending(writer: &Writer) -> impl Iterator<Item = &Queue> {
+    writer.queues.iter().filter(|it| it.oldest().is_some())
+}
+
+fn unavailable(writer: &Writer, to: &Destination) -> Unavailable {
+    let count = writer.cluster.count(&to.topic);
+    Unavailable::new(Arc::clone(&to.topic), to.partition.zip(count))
+}
+
+fn by_destination(found: Unavailable) -> (Destination, Unavailable) {
+    let partition = found.partition.map(|(partition, _)| partition);
+    (Destination::new(&found.topic, partition), found)
+}

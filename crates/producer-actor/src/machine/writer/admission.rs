@@ -1,0 +1,154 @@
+//! Appends each record to the open batch of its partition.
+//!
+//! A partition admits an application's record if it then holds no more than was free before, so a stalled one takes about half of the
+//! memory. A topic's records whose partitions are not known yet count as one partition. The caller of a list bounds its memory itself.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use kafka_types::ErrorCode;
+use record_batch::encode::HEADER_BYTES;
+
+use super::{MAX_REQUEST_BYTES, Writer};
+use crate::intake::Receipt;
+use crate::intake::results::Promise;
+use crate::machine::CallId;
+use crate::machine::batch::{Batch, Entry};
+use crate::machine::brokers::Standing;
+use crate::machine::queue::{Destination, Queue, QueueId, State};
+use crate::{Cause, Message, ProduceError, View};
+
+/// The records of an application's set share the deadline of the first, so they expire at most this much too early.
+const SET_TIME: Duration = Duration::from_millis(10);
+
+/// The batches of a topic without a partition count are never sent, and are decoded one at a time.
+const UNPLACED_BATCH_BYTES: usize = 1 << 20;
+
+/// The timestamp of a record that has none.
+const NO_TIMESTAMP: i64 = -1;
+
+impl Writer {
+    /// Admits an application's record, if there is room. A valid record that `is_behind` other senders finds none. Also returns when
+    /// the machine must advance for the record's sake, unless it knows that already.
+    pub(crate) fn admit(
+        &mut self,
+        record: &View<'_>,
+        is_behind: bool,
+        promise: impl FnOnce(CallId) -> Promise,
+    ) -> Result<(Receipt, Option<Instant>), Cause> {
+        let (size, limits) = (record.size(), self.config.intake);
+        let within = |size, limit, key| match size > limit {
+            true => Err(Cause::TooLarge { size, limit, key }),
+            false => Ok(()),
+        };
+        let largest = self.config.max_request_size.min(MAX_REQUEST_BYTES);
+        within(HEADER_BYTES + size, largest, "max.request.size")?;
+        within(
+            Batch::cost(None, size, true),
+            limits.memory,
+            "buffer.memory",
+        )?;
+
+        let mut entry = Entry::new(*record, self.open_sets.end, 0, (self.now, self.wall));
+        let (id, limit) = self.place(record, size);
+        let (queue, run) = (&mut self.queues[id], &mut entry.run);
+        let batch = queue.open_for(size, limit);
+        let continued = batch.and_then(|batch| batch.runs().back()).filter(|last| {
+            let is_recent = self.now < last.admitted + SET_TIME;
+            last.ends_set && self.open_sets.contains(&last.set) && last.is_like(run) && is_recent
+        });
+        let needed = self.held + queue.memory() + Batch::cost(batch, size, continued.is_none());
+        if is_behind || needed > limits.memory || self.results.pending >= limits.max_records {
+            self.is_full = true;
+            return Err(Cause::Full);
+        }
+
+        let promise = match continued.and_then(|last| Some((last, last.receipts.as_ref()?))) {
+            Some((last, promise)) => {
+                (run.set, run.first) = (last.set, last.indices().end);
+                promise
+            }
+            None => {
+                (self.open_sets.end.0, run.ends_set) = (run.set.0 + 1, true);
+                run.receipts.insert(Arc::new(promise(run.set)))
+            }
+        };
+        let receipt = promise.receipt(run.first, record.timestamp.unwrap_or(self.wall));
+        let before = queue.next().map(|batch| batch.is_closed);
+        self.held += queue.push(&mut self.pool, entry, limit);
+        self.results.pending += 1;
+        let has_changed = queue.next().map(|batch| batch.is_closed) != before;
+        let due = has_changed.then(|| self.attention(&self.queues[id]));
+        Ok((receipt, due.flatten()))
+    }
+
+    /// When a queue needs the machine, after its next batch has been opened or closed.
+    fn attention(&self, queue: &Queue) -> Option<Instant> {
+        let request = match self.leader(queue).filter(|_| self.may_write(queue)) {
+            // The first record starts a transaction's timeout.
+            _ if self.results.pending == 1 => Some(self.now),
+            Some(node) if self.has_batch(queue, node) => self.due(node, [queue].into_iter()),
+            Some(_) => None,
+            None => (queue.state == State::Ready).then_some(self.now),
+        };
+        actor_kit::earlier(request, self.expiry(queue))
+    }
+
+    /// Appends the records of a list.
+    pub(in crate::machine) fn enqueue(&mut self, set: CallId, messages: &[Message]) {
+        self.results.pending += messages.len();
+        for (index, record) in messages.iter().map(Message::view).enumerate() {
+            let entry = Entry::new(record, set, index, (self.now, self.wall));
+            let code = match (record.size(), record.timestamp) {
+                (size, _) if size > MAX_REQUEST_BYTES => ErrorCode::MESSAGE_TOO_LARGE,
+                (_, Some(..NO_TIMESTAMP)) => ErrorCode::INVALID_TIMESTAMP,
+                _ => {
+                    self.append(entry);
+                    continue;
+                }
+            };
+            let error = ProduceError::from_code(record.topic, code, None);
+            let to = Destination::new(record.topic, None);
+            (self.results).failed(&to, &Batch::default(), vec![entry.run], |_| (&error).into());
+        }
+    }
+
+    pub(super) fn append(&mut self, entry: Entry<'_>) {
+        let (id, limit) = self.place(&entry.record, entry.record.size());
+        self.held += self.queues[id].push(&mut self.pool, entry, limit);
+    }
+
+    /// The record's queue, and the size limit of its batch.
+    fn place(&mut self, record: &View<'_>, size: usize) -> (QueueId, usize) {
+        let (name, now, unused) = (record.topic, self.now, self.open_sets.end);
+        let topic = self.cluster.topics.get_mut(name);
+        let Some((count, topic)) = topic.and_then(|topic| Some((topic.count()?, topic))) else {
+            return (self.queues.open(name, None, unused), UNPLACED_BATCH_BYTES);
+        };
+        topic.used = now;
+        let standing = |node| match self.brokers.get(&node) {
+            Some(broker) => broker.standing(now, self.config.request_timeout),
+            None => Standing::Idle,
+        };
+        let is_avoided = |partition| {
+            let queue = self.queues.find(name, partition);
+            queue.is_some_and(|id| self.queues[id].failing.is_some())
+                || (self.suspects).contains_key(&Destination::new(name, Some(partition)))
+        };
+        let partition = record.placement.partition(record.key, count);
+        let partition = partition.or_else(|| Some(topic.spread(size, standing, is_avoided)));
+        (self.queues.open(name, partition, unused), topic.batch_size)
+    }
+
+    /// Ends the linger of an application's records so far, so that later ones form new sets. Returns the ids of the sets that this ends.
+    pub(crate) fn close_sets(&mut self) -> std::ops::Range<CallId> {
+        let end = self.open_sets.end;
+        std::mem::replace(&mut self.open_sets, end..end)
+    }
+
+    /// All of an application's sets before this one have their results.
+    pub(crate) fn resolved(&self) -> CallId {
+        let oldest = self.queues.iter().filter_map(Queue::oldest);
+        (oldest.map(|run| run.set).min()).unwrap_or(self.open_sets.end)
+    }
+}

@@ -1,0 +1,103 @@
+//! Decides whether a partition backs off or fails, and applies [`UnwritableTopic`] to a topic that is missing or denied.
+
+use std::sync::Arc;
+
+use super::{Event, Writer};
+use crate::machine::Effect;
+use crate::machine::batch::{Batch, Fate, Run};
+use crate::machine::queue::{Failing, Queue, QueueId, State};
+use crate::{Cause, ProduceError, UnwritableTopic};
+
+impl Writer {
+    /// `None` if the error does not report an unwritable topic.
+    pub(super) fn policy_for(&self, error: &ProduceError) -> Option<UnwritableTopic> {
+        let topic = error.unwritable_topic()?;
+        Some(match self.config.awaited_topics.contains(topic) {
+            true => UnwritableTopic::Wait,
+            false => self.config.unwritable_topic,
+        })
+    }
+
+    /// The policy for the queue's latest failure.
+    pub(in crate::machine) fn policy_of(&self, queue: &Queue) -> Option<UnwritableTopic> {
+        self.policy_for(queue.last_error()?)
+    }
+
+    /// Whether the error fails only the records that have met it, and not a whole isolating transaction.
+    pub(in crate::machine) fn is_rejection(&self, error: &ProduceError) -> bool {
+        error.is_caused_by_record() || self.policy_for(error) == Some(UnwritableTopic::Reject)
+    }
+
+    /// Whether the records are sent again after this error.
+    pub(in crate::machine) fn is_retried(&self, error: &ProduceError) -> bool {
+        match (self.policy_for(error), error) {
+            (Some(UnwritableTopic::Wait), _) => true,
+            (Some(UnwritableTopic::Reject), ProduceError::UnknownTopic { topic }) => {
+                (self.missing_topics.get(topic)).is_none_or(|until| *until <= self.now)
+            }
+            _ => error.is_transient(),
+        }
+    }
+
+    pub(in crate::machine) fn retry_or_fail(&mut self, id: QueueId, error: ProduceError) {
+        match self.is_retried(&error) {
+            true => self.back_off(id, error),
+            false => self.fail_queue(id, &error),
+        }
+    }
+
+    pub(super) fn back_off(&mut self, id: QueueId, error: ProduceError) {
+        let (queue, now) = (&mut self.queues[id], self.now);
+        self.cluster.replace_leader(&queue.destination, None);
+        self.results.events.push(Event::Retried);
+        let backoff = self.config.retry.delay(queue.failures, self.jitter.next());
+        queue.state = State::BackingOff(now + backoff);
+        queue.failures = queue.failures.saturating_add(1);
+        let earlier = queue.failing.take();
+        if earlier.is_none() {
+            self.effects.push(Effect::Retrying(error.clone()));
+        }
+        let same = (earlier.as_ref()).filter(|it| it.last.rejection() == error.rejection());
+        let ambiguous_since = same.and_then(|it| it.ambiguous_since).unwrap_or(now);
+        queue.failing = Some(Failing {
+            since: earlier.map_or(now, |earlier| earlier.since),
+            ambiguous_since: error.is_ambiguous().then_some(ambiguous_since),
+            last: error,
+        });
+    }
+
+    /// Fails all records of a queue that has no request in flight.
+    pub(in crate::machine) fn fail_queue(&mut self, id: QueueId, error: &ProduceError) {
+        if let (true, ProduceError::UnknownTopic { topic }) = (self.is_rejection(error), error) {
+            let memory = (self.config.metadata_max_age).max(self.config.delivery_timeout);
+            self.missing_topics.retain(|_, until| self.now < *until);
+            let until = self.now.checked_add(memory);
+            (self.missing_topics).extend(until.map(|until| (Arc::clone(topic), until)));
+        }
+        self.queues[id].state = State::Ready;
+        self.fail(id, &error.into(), Batch::take_all);
+    }
+
+    /// Makes the partition's transmitted batches wait again, because they cannot be sent unchanged. An application's records in doubt
+    /// fail instead, since the broker would not recognize them in another batch.
+    pub(super) fn dissolve(&mut self, id: QueueId, error: &ProduceError) {
+        let cause = Cause::InDoubt(Box::new(error.clone()));
+        self.fail(id, &cause, |batch| match batch.fate {
+            Fate::InDoubt => batch.take_where(Run::is_at_most_once),
+            _ => Vec::new(),
+        });
+        self.requeue(id, 0);
+    }
+
+    /// Makes the partition's transmitted batches unsent, except the first `kept`.
+    pub(super) fn requeue(&mut self, id: QueueId, kept: usize) {
+        let (to, mut index) = (self.queues[id].destination.clone(), 0);
+        self.queues[id].change_each(|batch| {
+            index += 1;
+            if index > kept {
+                let (fate, sequence) = (std::mem::take(&mut batch.fate), batch.sequence.take());
+                (self.sequences).abandon(&to, sequence.filter(|_| fate != Fate::Rejected));
+            }
+        });
+    }
+}

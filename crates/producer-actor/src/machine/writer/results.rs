@@ -1,0 +1,158 @@
+//! Gives records their results, and applies their deadlines.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use super::Writer;
+use crate::machine::batch::{Batch, Fate, Run};
+use crate::machine::queue::{Destination, Queue, QueueId, State};
+use crate::machine::sequences::Mode;
+use crate::{Cause, Failure, Message, Outcome, ProduceError, UnwritableTopic, Written};
+
+/// What has happened in the writer.
+#[derive(Debug)]
+pub(crate) enum Event {
+    Settled(Settled),
+    /// A Produce response has arrived, with this throttle time.
+    Responded(Duration),
+    /// That response has acknowledged records that had no result.
+    Acknowledged,
+    /// A Produce request got no response, so it may still arrive.
+    ResponseLost,
+    /// A batch has met CONCURRENT_TRANSACTIONS.
+    MetConcurrent,
+    /// A partition will try again after a failure.
+    Retried,
+}
+
+/// The result of a run. Written records have consecutive offsets. Failed ones come with copies, if a receipt can still return them.
+#[derive(Debug)]
+pub(crate) struct Settled {
+    pub(crate) run: Run,
+    pub(crate) to: Destination,
+    pub(crate) result: Result<Written, (Failure, Vec<Message>)>,
+}
+
+#[derive(Debug, Default)]
+pub(in crate::machine) struct Results {
+    /// The number of records without a result.
+    pub(super) pending: usize,
+    pub(in crate::machine) events: Vec<Event>,
+}
+
+impl Results {
+    /// `first` is the place of the batch's first record.
+    pub(super) fn written(&mut self, to: &Destination, batch: &mut Batch, first: Written) {
+        for run in batch.take_all() {
+            let (to, result) = (to.clone(), Ok(first.advanced(run.position)));
+            self.settle(Settled { run, to, result });
+        }
+    }
+
+    /// Fails `runs`, which have been taken from `batch`.
+    pub(super) fn failed(
+        &mut self,
+        to: &Destination,
+        batch: &Batch,
+        runs: Vec<Run>,
+        cause: impl Fn(&Run) -> Cause,
+    ) {
+        let outcome = match batch.fate {
+            Fate::Unsent | Fate::Rejected => Outcome::NotWritten,
+            Fate::InFlight | Fate::InDoubt | Fate::Written => Outcome::Unknown,
+        };
+        let mut records = Vec::new();
+        if (runs.iter().flat_map(|run| &run.receipts)).any(|promise| promise.has_receipts()) {
+            batch.read(&to.topic, &runs, |entry| records.push(entry.original()));
+        }
+        let mut records = records.into_iter();
+        for run in runs {
+            let failure = Failure::new(&to.topic, cause(&run), outcome);
+            let own = records.by_ref().take(run.count).collect();
+            let (to, result) = (to.clone(), Err((failure, own)));
+            self.settle(Settled { run, to, result });
+        }
+    }
+
+    fn settle(&mut self, settled: Settled) {
+        self.pending -= settled.run.count;
+        self.events.push(Event::Settled(settled));
+    }
+}
+
+impl Writer {
+    /// Whether any record has no result.
+    pub(crate) const fn has_records(&self) -> bool {
+        self.results.pending > 0
+    }
+
+    pub(crate) fn has_records_for(&self, topic: &str) -> bool {
+        self.queues.has_topic(topic)
+    }
+
+    /// Fails the selected records at once. Those that have been transmitted stay in their batches, and may still be written.
+    pub(crate) fn fail_where(&mut self, is_failed: impl Fn(&Run) -> bool, cause: &Cause) {
+        for id in self.queues.select(|queue| queue.oldest().is_some()) {
+            self.fail(id, cause, |batch| batch.take_where(&is_failed));
+        }
+    }
+
+    /// Fails the runs that `take` removes from each of the queue's batches.
+    pub(super) fn fail(
+        &mut self,
+        id: QueueId,
+        cause: &Cause,
+        take: impl Fn(&mut Batch) -> Vec<Run>,
+    ) {
+        let to = self.queues[id].destination.clone();
+        self.queues[id].change_each(|batch| {
+            let runs = take(batch);
+            self.results.failed(&to, batch, runs, |_| cause.clone());
+        });
+    }
+
+    /// When the queue's oldest record reaches an application's deadline, which also passes during a request.
+    pub(super) fn expiry(&self, queue: &Queue) -> Option<Instant> {
+        let deadline = self.config.intake.deadline?;
+        queue.oldest()?.admitted.checked_add(deadline)
+    }
+
+    /// When the queue's ambiguous error, such as a missing topic, becomes final. If idempotence is off, any error does so for a list.
+    /// A request in flight runs to its own timeout, because the broker may be about to acknowledge it.
+    pub(in crate::machine) fn retries_end(&self, queue: &Queue) -> Option<Instant> {
+        let oldest = queue.oldest().filter(|_| queue.state != State::InFlight)?;
+        let since = match self.policy_of(queue) {
+            Some(UnwritableTopic::Wait) => return None,
+            _ if self.sequences.mode == Mode::Plain && !oldest.is_at_most_once() => oldest.admitted,
+            _ => queue.ambiguous_since()?.max(oldest.admitted),
+        };
+        since.checked_add(self.config.delivery_timeout)
+    }
+
+    pub(in crate::machine) fn expire(&mut self) {
+        let (now, timeout) = (self.now, self.config.delivery_timeout);
+        let is_due = |at: Option<Instant>| at.is_some_and(|at| at <= now);
+        for id in self.queues.select(|queue| is_due(self.expiry(queue))) {
+            let deadline = self.config.intake.deadline.unwrap_or_default();
+            let cause = Cause::Expired(self.queues[id].last_error().cloned().map(Box::new));
+            self.fail(id, &cause, |it| {
+                it.take_while(|run| now - run.admitted >= deadline)
+            });
+        }
+        for id in self.queues.select(|queue| is_due(self.retries_end(queue))) {
+            let error = match self.queues[id].last_error().cloned() {
+                Some(last) if !last.is_retriable() => last,
+                last => ProduceError::TimedOut {
+                    topic: Arc::clone(&self.queues[id].destination.topic),
+                    after: timeout,
+                    last: last.map(Box::new),
+                },
+            };
+            let is_old = |run: &Run| now - run.admitted >= timeout;
+            match self.is_rejection(&error) {
+                true => self.fail_queue(id, &error),
+                false => self.fail(id, &(&error).into(), |batch| batch.take_while(is_old)),
+            }
+        }
+    }
+}
