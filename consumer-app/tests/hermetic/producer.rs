@@ -6,8 +6,10 @@ mod blocking;
 mod flushes;
 mod idempotence;
 mod keys;
+mod rejections;
 mod reports;
 mod requests;
+mod tally;
 mod transactions;
 
 use std::time::Duration;

@@ -1,0 +1,178 @@
+//! A rejected record fails alone, and costs little traffic.
+
+use super::tally::{Tally, produced_bytes};
+use super::*;
+
+const COMPACTED: (&str, &str) = ("cleanup.policy", "compact");
+const VALUE_BYTES: usize = 100;
+
+/// A broker at a round trip of 10 ms, with these configs for its topic `t`.
+fn broker_with(builder: test_broker::Builder, configs: &[(&str, &str)]) -> TestBroker {
+    let broker = builder.start_in_memory().unwrap();
+    broker
+        .create_topic_with("t", 1, configs.iter().copied())
+        .unwrap();
+    broker.set_link(Link::default().round_trip(SECOND / 100));
+    broker
+}
+
+fn compacted() -> TestBroker {
+    broker_with(TestBroker::builder(), &[COMPACTED])
+}
+
+fn keyless() -> Output {
+    Output::to("t").partition(0).value(vec![0; VALUE_BYTES])
+}
+
+/// Sends `count` records, of which those that `is_valid` accepts have their number as their key. Fails as soon as the
+/// traffic exceeds `factor` times their values.
+async fn send_within(
+    factor: usize,
+    broker: &TestBroker,
+    keys: &[(&str, &str)],
+    count: i32,
+    is_valid: fn(&i32) -> bool,
+) -> Tally {
+    let producer = start(broker, keys);
+    let outputs = (0..count).map(|number| match is_valid(&number) {
+        true => sized(number, VALUE_BYTES),
+        false => keyless(),
+    });
+    let mut tally = std::pin::pin!(Tally::of(&producer, outputs));
+    let (values, mut step) = (count as usize * VALUE_BYTES, SECOND / 100);
+    loop {
+        let result = tokio::time::timeout(step, &mut tally).await;
+        let sent = produced_bytes(broker);
+        assert!(
+            sent <= factor * values,
+            "{sent} bytes were sent for {values} bytes of values"
+        );
+        match result {
+            Ok(tally) => return tally,
+            Err(_) => step += step / 4,
+        }
+    }
+}
+
+#[test]
+fn rejecting_a_tenth_of_the_records_at_most_triples_the_bytes_and_fails_no_other() {
+    for keys in [&[][..], &[("batch.size", "16384")]] {
+        run(async {
+            let (broker, is_valid) = (compacted(), |number: &i32| number % 10 != 5);
+            assert_eq!(
+                send_within(3, &broker, keys, 20_000, is_valid).await,
+                Tally::new(18_000, 2_000)
+            );
+            assert!(
+                numbers(&broker)
+                    .into_iter()
+                    .eq((0..20_000).filter(is_valid))
+            );
+        });
+    }
+}
+
+#[test]
+fn records_that_the_response_names_are_not_sent_again() {
+    run(async {
+        assert_eq!(
+            send_within(2, &compacted(), &[], 20_000, |_| false).await,
+            Tally::new(0, 20_000)
+        );
+    });
+}
+
+#[test]
+fn rejections_that_name_no_record_cause_no_quadratic_traffic() {
+    run(async {
+        let broker = compacted();
+        broker.inject(Fault::error(ResponseError::InvalidRecord).on(ApiKey::Produce));
+        assert_eq!(
+            send_within(50, &broker, &[], 2_000, |_| true).await,
+            Tally::new(0, 2_000)
+        );
+    });
+}
+
+#[test]
+fn an_invalid_record_fails_alone_before_produce_version_8() {
+    run(async {
+        let builder = TestBroker::builder().api_versions(ApiKey::Produce, 3..=7);
+        let (broker, is_valid) = (broker_with(builder, &[COMPACTED]), |number: &i32| {
+            number % 100 != 5
+        });
+        assert_eq!(
+            send_within(50, &broker, &[], 300, is_valid).await,
+            Tally::new(297, 3)
+        );
+        assert!(numbers(&broker).into_iter().eq((0..300).filter(is_valid)));
+    });
+}
+
+#[test]
+fn a_batch_is_split_if_it_exceeds_a_segment_or_grows_by_recompression() {
+    for (codec, configs) in [
+        ("none", &[("segment.bytes", "5000")][..]),
+        (
+            "lz4",
+            &[
+                ("compression.type", "uncompressed"),
+                ("max.message.bytes", "5000"),
+            ],
+        ),
+    ] {
+        run(async {
+            let broker = broker_with(TestBroker::builder(), configs);
+            let producer = start(&broker, &[("compression.type", codec)]);
+            let large = enqueue(&producer, sized(-1, 6_000));
+            let outputs = (0..300).map(|number| sized(number, VALUE_BYTES));
+            assert_eq!(Tally::of(&producer, outputs).await, Tally::new(300, 0));
+            assert_eq!(
+                failure(large.await),
+                (SendErrorKind::TooLarge, Outcome::NotWritten)
+            );
+            assert_eq!(numbers(&broker), Vec::from_iter(0..300));
+        });
+    }
+}
+
+/// KAFKA-12548.
+#[test]
+fn each_rejected_record_of_a_batch_reports_its_own_reason() {
+    run(async {
+        let broker = compacted();
+        let producer = start(&broker, &[("linger.ms", "100")]);
+        let microseconds = 1_700_000_000_000_000;
+        let outputs = [
+            numbered(0),
+            keyless(),
+            numbered(-1).timestamp(microseconds),
+            numbered(1),
+        ];
+        let results = join_all(outputs.map(|output| producer.send(output))).await;
+        for (index, reason) in [(1, "without a key"), (2, "is out of the range")] {
+            let error = results[index].clone().unwrap_err();
+            assert!(error.to_string().contains(reason), "{error}");
+        }
+        assert_eq!(
+            (numbers(&broker), broker.requests_of(ApiKey::Produce).len()),
+            (vec![0, 1], 2)
+        );
+    });
+}
+
+/// KAFKA-14034.
+#[test]
+fn a_rejected_batch_does_not_duplicate_the_batch_in_doubt_before_it() {
+    run(async {
+        let broker = compacted();
+        let producer = start(&broker, &[("batch.size", "0")]);
+        producer.send(numbered(0)).await.unwrap();
+        broker.inject(next_write(
+            Fault::error(ResponseError::RequestTimedOut).after_applying(),
+        ));
+        let outputs = [numbered(1), keyless(), numbered(2)];
+        assert_eq!(Tally::of(&producer, outputs).await, Tally::new(2, 1));
+        assert_eq!(numbers(&broker), [0, 1, 2]);
+    });
+}
