@@ -3,6 +3,7 @@
 mod aborts;
 mod admission;
 mod blocking;
+mod connections;
 mod flushes;
 mod idempotence;
 mod keys;
