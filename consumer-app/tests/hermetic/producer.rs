@@ -5,6 +5,7 @@ mod admission;
 mod blocking;
 mod connections;
 mod flushes;
+mod health;
 mod idempotence;
 mod keys;
 mod rejections;
