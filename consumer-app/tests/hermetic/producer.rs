@@ -8,6 +8,7 @@ mod flushes;
 mod health;
 mod idempotence;
 mod keys;
+mod partitions;
 mod rejections;
 mod reports;
 mod requests;
