@@ -13,6 +13,7 @@ mod rejections;
 mod reports;
 mod requests;
 mod tally;
+mod throttles;
 mod transactions;
 
 use std::time::Duration;
