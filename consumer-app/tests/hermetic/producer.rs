@@ -4,6 +4,7 @@ mod aborts;
 mod admission;
 mod blocking;
 mod connections;
+mod failures;
 mod flushes;
 mod health;
 mod idempotence;

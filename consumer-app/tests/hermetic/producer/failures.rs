@@ -1,0 +1,91 @@
+//! When the producer gives up a record, and what it then returns.
+
+use super::*;
+
+#[test]
+fn a_dropped_producer_without_a_deadline_keeps_sending() {
+    run(async {
+        let broker = broker(1);
+        broker.kill_node(1).await.unwrap();
+        let receipt = enqueue(&start(&broker, &[("message.timeout.ms", "0")]), numbered(0));
+        sleep(400 * SECOND).await;
+        broker.restart_node(1).await.unwrap();
+        assert_eq!(receipt.await.unwrap().offset, Some(0));
+    });
+}
+
+/// Records for this partition, with each kind of field.
+fn varied(partition: i32) -> [Output; 3] {
+    let plain = Output::to("t").partition(partition).timestamp(7);
+    [
+        plain
+            .clone()
+            .key("k")
+            .value("v")
+            .header("h", "1")
+            .null_header("h"),
+        plain.clone().key("").value("").timestamp(5),
+        plain,
+    ]
+}
+
+async fn assert_returned(producer: &Producer, outputs: &[Output], outcome: Outcome) {
+    let results = join_all(outputs.iter().map(|output| producer.send(output.clone()))).await;
+    for (result, output) in results.into_iter().zip(outputs) {
+        let error = result.unwrap_err();
+        assert_eq!(
+            (error.outcome(), error.into_output().as_ref()),
+            (outcome, Some(output))
+        );
+    }
+}
+
+#[test]
+fn a_failed_send_returns_its_record() {
+    for codec in ["none", "lz4"] {
+        for (fault, outcome) in [
+            (Fault::close(), Outcome::NotWritten),
+            (Fault::silence().on(ApiKey::Produce), Outcome::Unknown),
+            (
+                Fault::error(ResponseError::TopicAuthorizationFailed).on(ApiKey::Produce),
+                Outcome::NotWritten,
+            ),
+        ] {
+            run(async {
+                let broker = broker(1);
+                broker.inject(fault);
+                let keys = [
+                    ("delivery.timeout.ms", "3000"),
+                    ("linger.ms", "100"),
+                    ("compression.type", codec),
+                ];
+                assert_returned(&start(&broker, &keys), &varied(0), outcome).await;
+            });
+        }
+    }
+}
+
+#[test]
+fn a_send_to_a_missing_partition_returns_its_record() {
+    run(async {
+        let broker = broker(3);
+        let producer = start(&broker, &[("delivery.timeout.ms", "3000")]);
+        assert_returned(&producer, &varied(100), Outcome::NotWritten).await;
+    });
+}
+
+#[test]
+fn a_returned_record_names_no_partition_that_the_producer_has_chosen() {
+    run(async {
+        let broker = broker(3);
+        broker.inject(Fault::error(ResponseError::NotEnoughReplicas).on(ApiKey::Produce));
+        let producer = start(&broker, &[("delivery.timeout.ms", "3000")]);
+        let keyless = Output::to("t").value("v").timestamp(7);
+        assert_returned(
+            &producer,
+            &[keyless.clone().key("k"), keyless],
+            Outcome::NotWritten,
+        )
+        .await;
+    });
+}
