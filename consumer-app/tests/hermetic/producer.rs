@@ -10,6 +10,7 @@ mod health;
 mod idempotence;
 mod keys;
 mod partitions;
+mod queue;
 mod rejections;
 mod reports;
 mod requests;
