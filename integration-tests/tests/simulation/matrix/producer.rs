@@ -8,6 +8,7 @@ mod run;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use actor_kit::{Sweep, sweep};
+use consumer_app::producer::{Outcome, SendErrorKind};
 
 use self::axes::{AXES, Scenario};
 use super::scenario;
@@ -43,6 +44,50 @@ fn a_key_keeps_its_order_when_its_partition_disappears() {
 fn aborts_hold_on_a_slow_leader_that_does_not_verify_partitions() {
     let scenario = "caller=Transactions,placement=Explicit,cluster=Old,link=Zone,first=SlowRequest,length=BeyondShortDeadline,seed=1";
     check_all(&[scenario.parse().unwrap()]);
+}
+
+/// Checks that a scenario causes the trouble that it is pinned for, and keeps the guarantees.
+fn check_pinned(line: &str, has_trouble: impl Fn(&run::History) -> bool) {
+    let history = run::run(line.parse().unwrap());
+    assert!(has_trouble(&history), "{line} lacks its trouble");
+    assert_eq!(guarantees::check(&history), [""; 0], "{line}");
+}
+
+#[test]
+fn many_invalid_records_of_a_batch_fail_no_other() {
+    let line =
+        "tasks=Sixteen,placement=Explicit,validity=ManyInvalid,linger=Long,deadline=Short,seed=1";
+    check_pinned(line, |history| {
+        let rejected = Some((SendErrorKind::Invalid, Outcome::NotWritten));
+        let sends = history.sends.iter();
+        sends.filter(|send| send.failure() == rejected).count() >= run::RECORDS / 6
+    });
+}
+
+#[test]
+fn three_resets_fail_no_large_record() {
+    for seed in 1..=4 {
+        let line =
+            format!("placement=Explicit,sizes=Growing,deadline=Short,connection=Reset,seed={seed}");
+        check_pinned(&line, |history| history.connection_hits == 3);
+    }
+}
+
+#[test]
+fn writes_resume_once_the_records_of_a_dropped_connection_have_expired() {
+    let line = "placement=Explicit,deadline=Short,connection=Dropped,length=Stall,seed=1";
+    check_pinned(line, |history| {
+        let last = history.sends.last().unwrap();
+        history.connection_hits == 1 && last.called > history.calm_since
+    });
+}
+
+#[test]
+fn the_health_names_a_problem_while_all_sends_are_denied() {
+    let line = "caller=Send,neighbour=None,link=Zone,first=Denial,length=Stall,seed=1";
+    check_pinned(line, |history| {
+        history.all_sends_fail_at(20 * super::world::SECOND)
+    });
 }
 
 #[test]

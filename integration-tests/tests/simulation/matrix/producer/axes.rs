@@ -27,6 +27,19 @@ macro_rules! with_faults {
                 /// Null values, and records above the topic's limit and above `max.request.size`.
                 Mixed,
                 Large,
+                /// Every fourth record has over 100 kB, and is the largest so far. The limits allow that.
+                Growing,
+            }
+            validity: Validity {
+                Valid,
+                /// A fifth of the records have a timestamp that the broker rejects, and it names them (KIP-467).
+                ManyInvalid,
+            }
+            neighbour: Neighbour {
+                /// The application also writes to a topic that no fault concerns.
+                CalmTopic,
+                /// It does not, so a fault can fail all its sends.
+                None,
             }
             codec: Codec { None, Lz4, Snappy, }
             memory: Memory { Ample, Tight, }
@@ -47,6 +60,13 @@ macro_rules! with_faults {
                 NoProducerIds,
             }
             link: Link { Region, Zone, }
+            connection: Connection {
+                Stable,
+                /// Three Produce requests in a row lose their connection.
+                Reset,
+                /// One connection stops passing data, and `request.timeout.ms` is far above the deadline.
+                Dropped,
+            }
             first: Fault { $($(#[$doc])* $fault,)+ }
             second: SecondFault { $($fault,)+ }
             stage: Stage { AfterAppend, BeforeAppend, }
@@ -105,9 +125,22 @@ pub(super) fn rules() -> Vec<Rule> {
         // A deletion takes a part of a transaction with it.
         Rule::meaningless(of(transactions), of([Fault::Recreation])),
         Rule::meaningless(of(transactions), of([SecondFault::Recreation])),
-        // The loop would retry an oversized record indefinitely.
+        // The loop would retry an oversized or invalid record indefinitely.
         Rule::meaningless(of([Caller::PollLoop]), of([Sizes::Mixed])),
+        Rule::meaningless(of([Caller::PollLoop]), of([Validity::ManyInvalid])),
         Rule::meaningless(of([Caller::PollLoop]), of([Tasks::Sixteen])),
+        // Such a record exceeds the memory.
+        Rule::meaningless(of([Sizes::Growing]), of([Memory::Tight])),
+        // A transactional producer has no calm topic anyway.
+        Rule::meaningless(of(transactions), of([Neighbour::None])),
+        // If the request times out before its records do, `Fault::Silence` is the same trouble.
+        Rule::meaningless(of([Connection::Dropped]), of([Deadline::Long])),
+        // These faults are defined by outlasting a short `request.timeout.ms`.
+        Rule::meaningless(of([Connection::Dropped]), of([Fault::Silence, Fault::LateRequest, Fault::Freeze, Fault::Coordinator])),
+        Rule::meaningless(
+            of([Connection::Dropped]),
+            of([SecondFault::Silence, SecondFault::LateRequest, SecondFault::Freeze, SecondFault::Coordinator]),
+        ),
     ]
 }
 
@@ -150,6 +183,14 @@ impl Scenario {
             Length::BeyondShortDeadline => 7,
             Length::Stall => 34,
         })
+    }
+
+    /// `max.message.bytes` of the main topic.
+    pub(super) const fn topic_limit(&self) -> usize {
+        match self.sizes {
+            Sizes::Growing => 1_000_000,
+            Sizes::Small | Sizes::Mixed | Sizes::Large => 25_000,
+        }
     }
 
     pub(super) const fn memory_bytes(&self) -> usize {

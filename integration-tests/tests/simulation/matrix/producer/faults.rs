@@ -1,9 +1,9 @@
 //! The faults. They concern the topic [`MAIN`], or the broker that leads its last partition and nothing else.
 
 use test_broker::{ApiKey, Fault as Injected, ResponseError};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
-use super::axes::{Fault, Length, Refusal, Stage};
+use super::axes::{Connection, Fault, Length, Refusal, Stage};
 use super::run::{ID, MAIN, REQUEST_TIMEOUT, Run, create_main};
 use crate::matrix::world::{SECOND, TROUBLED_NODE, millis, one_of};
 
@@ -96,12 +96,43 @@ pub(super) async fn inflict(run: &Run, fault: Fault) {
         Fault::Recreation => {
             run.read_log(MAIN);
             broker.delete_topic(MAIN).unwrap();
-            create_main(broker, fastrand::i32(3..=4));
+            create_main(broker, scenario, fastrand::i32(3..=4));
             run.place_leaders();
         }
         Fault::MorePartitions => drop(broker.add_partitions(MAIN, 4)),
         Fault::Fencing => drop(run.start_producer().begin().await),
     }
+}
+
+/// Resets or drops the connection, and returns how many requests that has hit.
+pub(super) async fn disturb_connection(run: &Run) -> u64 {
+    let (broker, scenario) = (&run.broker, run.scenario);
+    let (fault, times) = match scenario.connection {
+        Connection::Stable => return 0,
+        Connection::Reset => (Injected::close(), 3),
+        Connection::Dropped => (Injected::silence(), 1),
+    };
+    let fault = match scenario.stage {
+        Stage::AfterAppend => fault.after_applying(),
+        Stage::BeforeAppend => fault,
+    };
+    sleep(millis(0..1_500)).await;
+    let fault = broker.inject(fault.on(ApiKey::Produce).node(TROUBLED_NODE).times(times));
+    let hits = || broker.fault_hits(fault);
+    // The application may have nothing more to send to that broker.
+    let all_hits = async {
+        while hits() < times.into() {
+            sleep(SECOND / 10).await;
+        }
+    };
+    drop(timeout(5 * SECOND, all_hits).await);
+    let hits = hits();
+    broker.remove_fault(fault);
+    if scenario.connection == Connection::Dropped {
+        // The request has failed once its records have expired.
+        sleep(scenario.delivery_timeout()).await;
+    }
+    hits
 }
 
 /// Refuses producer ids from the start, for the length of the faults.

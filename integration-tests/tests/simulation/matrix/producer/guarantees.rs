@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use consumer_app::producer::{AbortCause, Outcome, SendErrorKind, TransactionError};
 
-use super::axes::{Caller, Ending, Fault, Memory, Refusal};
-use super::run::{CALM, CLOSE_TIMEOUT, CLOSED_COMMIT, History, Logged, RECORDS, Send, TOPIC_LIMIT};
+use super::axes::{Caller, Connection, Ending, Fault, Memory, Refusal};
+use super::run::{CALM, CLOSE_TIMEOUT, CLOSED_COMMIT, History, Logged, RECORDS, Send};
 use crate::matrix::world::SECOND;
 
 /// The resolution of Tokio's timer.
@@ -50,6 +50,35 @@ impl History {
         ))
     }
 
+    /// Whether sends or commits have been failing for longer than the health may wait, and none has succeeded meanwhile.
+    pub(super) fn all_sends_fail_at(&self, time: Duration) -> bool {
+        /// The health reports a failure that has lasted this long.
+        const GRACE: Duration = Duration::from_secs(5);
+        /// After a longer gap, the application has stopped sending. A sender that awaits the short deadline stays within it.
+        const GAP: Duration = Duration::from_secs(7);
+        let sends = self.sends.iter().filter(|send| send.admitted.is_some());
+        let sends = sends.filter_map(|send| {
+            send.result
+                .as_ref()
+                .map(|(at, result)| (*at, result.is_ok()))
+        });
+        let mut results = Vec::from_iter(
+            sends
+                .chain(self.commits.iter().copied())
+                .filter(|(at, _)| *at <= time),
+        );
+        results.sort_unstable();
+        let (mut since, mut latest) = (time, None);
+        for (at, is_ok) in results.into_iter().rev() {
+            if is_ok || since - at > GAP {
+                break;
+            }
+            since = at;
+            latest.get_or_insert(at);
+        }
+        latest.is_some_and(|latest| latest - since > GRACE)
+    }
+
     /// From its admission to its result, for a record whose receipt was awaited.
     fn wait(&self, send: &Send) -> Option<std::ops::Range<Duration>> {
         let is_awaited = send.transaction.is_none()
@@ -62,7 +91,7 @@ impl History {
 }
 
 impl Send {
-    fn failure(&self) -> Option<(SendErrorKind, Outcome)> {
+    pub(super) fn failure(&self) -> Option<(SendErrorKind, Outcome)> {
         self.result
             .as_ref()?
             .1
@@ -162,14 +191,20 @@ fn bounds_memory(history: &History) -> Option<String> {
 fn isolates(history: &History) -> Option<String> {
     let scenario = history.scenario;
     let is_undisturbed = scenario.refusal != Refusal::LateAcl
+        && scenario.connection != Connection::Dropped
         && scenario
             .faults()
             .iter()
             .all(|fault| matches!(fault, Fault::None | Fault::MorePartitions));
+    let fits = |send: &Send| send.size <= Some(scenario.topic_limit());
     history.first(|_, send| match send.failure() {
         Some((SendErrorKind::Closed, _)) if history.closed.is_some() => false,
         Some((SendErrorKind::Full, _)) => scenario.memory == Memory::Ample || send.topic == CALM,
-        Some(_) => send.topic == CALM || is_undisturbed && send.size <= Some(TOPIC_LIMIT),
+        // No fault makes a record too large, and neither does another record.
+        Some((SendErrorKind::TooLarge, _)) => fits(send),
+        Some(_) => {
+            send.topic == CALM || is_undisturbed && fits(send) && !send.has_invalid_timestamp
+        }
         // The first record needs a lookup, which may try a silent broker first, a connection and a producer id.
         None => {
             send.topic == CALM
@@ -246,6 +281,15 @@ fn recovers(history: &History) -> Option<String> {
             history.committed_input
         ));
     }
+    if let Some(at) = history
+        .healthy
+        .iter()
+        .find(|at| history.all_sends_fail_at(**at))
+    {
+        return Some(format!(
+            "the health names no problem at {at:?}, while all sends fail"
+        ));
+    }
     // One backoff with its jitter, and the round trips of a lookup, a connection and a search for the topic's limit.
     let limit = 3 * SECOND;
     let waits = Vec::from_iter(
@@ -262,7 +306,11 @@ fn recovers(history: &History) -> Option<String> {
                 && !waits.iter().any(|other| {
                     other.start <= wait.start && (from..from + limit).contains(&other.end)
                 });
+            // Records that expire one after the other would otherwise count as progress.
+            let expires_in_calm = wait.start > history.calm_since
+                && matches!(send.failure(), Some((SendErrorKind::TimedOut, _)));
             is_stalled
+                || expires_in_calm
                 || history
                     .healthy
                     .iter()

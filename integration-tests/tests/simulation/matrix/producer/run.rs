@@ -14,7 +14,10 @@ use test_broker::{ApiKey, TestBroker};
 use tokio::task::spawn_local;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::axes::{Caller, Cluster, Ending, InFlight, Linger, Placement, Scenario, Sizes, Tasks};
+use super::axes::{
+    Caller, Cluster, Connection, Ending, InFlight, Linger, Neighbour, Placement, Scenario, Sizes,
+    Tasks, Validity,
+};
 use super::faults;
 use crate::matrix::world::{SECOND, millis};
 
@@ -24,8 +27,8 @@ pub(super) const CALM: &str = "calm";
 pub(super) const ID: &str = "id";
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_millis(300);
-/// `max.message.bytes` of the main topic.
-pub(super) const TOPIC_LIMIT: usize = 25_000;
+/// A time in microseconds, which the broker rejects as a timestamp.
+const FAR_AHEAD: i64 = 1_700_000_000_000_000;
 pub(super) const RECORDS: usize = 96;
 /// The transaction during whose commit `Ending::CloseDuringCommit` closes the producer.
 pub(super) const CLOSED_COMMIT: usize = 3;
@@ -37,6 +40,7 @@ pub(super) struct Send {
     pub(super) topic: &'static str,
     /// The size of its value, each byte of which is its index.
     pub(super) size: Option<usize>,
+    pub(super) has_invalid_timestamp: bool,
     pub(super) called: Duration,
     /// The time, and its position among all admissions.
     pub(super) admitted: Option<(Duration, usize)>,
@@ -60,6 +64,8 @@ pub(super) struct History {
     pub(super) sends: Vec<Send>,
     /// The result of each commit; `None` for a transaction that was aborted or dropped.
     pub(super) transactions: Vec<Option<Result<(), TransactionError>>>,
+    /// When each commit has returned, and whether it has succeeded.
+    pub(super) commits: Vec<(Duration, bool)>,
     /// One for each topic, including deleted ones.
     pub(super) logs: Vec<Vec<Logged>>,
     pub(super) committed_input: i64,
@@ -67,6 +73,8 @@ pub(super) struct History {
     pub(super) has_open_transaction: bool,
     /// When the last request that a fault can have hit has ended.
     pub(super) calm_since: Duration,
+    /// How many requests have met a reset or dropped connection.
+    pub(super) connection_hits: u64,
     pub(super) closed: Option<Duration>,
     /// When the final flush or close has returned, and its result.
     pub(super) flushed: Option<(Duration, Result<(), FlushError>)>,
@@ -83,12 +91,12 @@ pub(super) struct Run {
     history: RefCell<History>,
 }
 
-pub(super) fn create_main(broker: &TestBroker, partitions: i32) {
+pub(super) fn create_main(broker: &TestBroker, scenario: Scenario, partitions: i32) {
     broker
         .create_topic_with(
             MAIN,
             partitions,
-            [("max.message.bytes", &*TOPIC_LIMIT.to_string())],
+            [("max.message.bytes", &*scenario.topic_limit().to_string())],
         )
         .unwrap();
 }
@@ -108,7 +116,7 @@ fn cluster(scenario: Scenario) -> TestBroker {
             .api_versions(ApiKey::Fetch, 4..=12);
     }
     let broker = builder.start_in_memory().unwrap();
-    create_main(&broker, 3);
+    create_main(&broker, scenario, 3);
     broker.produce("in", 0, ["input"; RECORDS / 2]).unwrap();
     broker.move_transaction_coordinator(ID, 1).unwrap();
     broker.move_coordinator("g", 1).unwrap();
@@ -148,7 +156,11 @@ impl Run {
 
     pub(super) fn start_producer(&self) -> Producer {
         let scenario = self.scenario;
-        self.builder()
+        let builder = match scenario.connection {
+            Connection::Dropped => self.builder().set("request.timeout.ms", "30000"),
+            Connection::Stable | Connection::Reset => self.builder(),
+        };
+        builder
             .set("compression.type", &format!("{:?}", scenario.codec))
             .set(
                 "queue.buffering.max.kbytes",
@@ -175,7 +187,10 @@ impl Run {
                 },
             )
             .set("max.block.ms", "3000")
-            .set("max.request.size", "40000")
+            .set(
+                "max.request.size",
+                &(scenario.topic_limit() + 15_000).to_string(),
+            )
             .set("transaction.timeout.ms", "6000")
             .set(
                 "transactional.id",
@@ -217,14 +232,20 @@ impl Run {
         let size = match (self.scenario.sizes, index % 19) {
             _ if topic == CALM => Some(10),
             (Sizes::Mixed, 3) => None,
-            (Sizes::Mixed, 7) => Some(TOPIC_LIMIT + 1),
+            (Sizes::Mixed, 7) => Some(self.scenario.topic_limit() + 1),
             (Sizes::Mixed, 9) => Some(50_000),
             (Sizes::Large, _) => Some(9_000),
-            (Sizes::Small | Sizes::Mixed, rest) => Some(rest),
+            (Sizes::Growing, _) if index.is_multiple_of(4) => Some(101_000 + 500 * index),
+            (Sizes::Small | Sizes::Mixed | Sizes::Growing, rest) => Some(rest),
         };
+        // The gap between the invalid records lets some transactions commit.
+        let has_invalid_timestamp = self.scenario.validity == Validity::ManyInvalid
+            && topic == MAIN
+            && matches!(index % 19, 1 | 2 | 4 | 6);
         sends.push(Send {
             topic,
             size,
+            has_invalid_timestamp,
             called: self.now(),
             admitted: None,
             result: None,
@@ -232,6 +253,10 @@ impl Run {
             input: None,
         });
         let output = Output::to(topic).header("index", index.to_be_bytes().to_vec());
+        let output = match has_invalid_timestamp {
+            true => output.timestamp(FAR_AHEAD),
+            false => output,
+        };
         let output = size
             .into_iter()
             .fold(output, |output, size| output.value(vec![index as u8; size]));
@@ -312,6 +337,10 @@ impl Run {
                 };
                 let (result, ()) = tokio::join!(biased; transaction.commit(), close);
                 self.history.borrow_mut().transactions[number] = Some(result.clone());
+                self.history
+                    .borrow_mut()
+                    .commits
+                    .push((self.now(), result.is_ok()));
                 result
             }
         };
@@ -386,7 +415,8 @@ impl Run {
 
     async fn observe(self: &Rc<Self>, producer: &Producer) {
         loop {
-            if !self.scenario.is_transactional() {
+            if !self.scenario.is_transactional() && self.scenario.neighbour == Neighbour::CalmTopic
+            {
                 self.send(producer, CALM, Caller::TryEnqueue).await;
             }
             sleep(2 * SECOND).await;
@@ -402,7 +432,8 @@ impl Run {
         let report = |result| self.history.borrow_mut().flushed = Some((self.now(), result));
         let faults = async {
             let inflicted = join_all(scenario.faults().map(|fault| faults::inflict(self, fault)));
-            tokio::join!(biased; faults::refuse_ids(self), inflicted);
+            let (.., hits) = tokio::join!(biased; faults::refuse_ids(self), inflicted, faults::disturb_connection(self));
+            self.history.borrow_mut().connection_hits = hits;
             self.history.borrow_mut().calm_since = self.now() + REQUEST_TIMEOUT;
         };
         let application = async move {
@@ -460,10 +491,12 @@ pub(super) fn run(scenario: Scenario) -> History {
             scenario,
             sends: Vec::new(),
             transactions: Vec::new(),
+            commits: Vec::new(),
             logs: Vec::new(),
             committed_input: 0,
             has_open_transaction: false,
             calm_since: Duration::ZERO,
+            connection_hits: 0,
             closed: None,
             flushed: None,
             held_after_flush: 0,
