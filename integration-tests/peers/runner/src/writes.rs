@@ -22,13 +22,16 @@ use crate::run::{self, Pass};
 use crate::setup::Setup;
 use crate::{Arguments, broker, output};
 
+/// This client's target for its peak memory, in MB: the default `buffer.memory`, plus 30 MB.
+pub(crate) const MOST_MEMORY: f64 = (64 << 20) as f64 / 1e6 + 30.0;
+
 const PARTITIONS: i32 = 4;
 const ROUND_TRIP: Duration = Duration::from_millis(100);
 const OUTAGE: Duration = Duration::from_secs(5);
 /// Far more than lz4's window, and little beside a client's memory.
 const INPUT_BYTES: u32 = 2_000_000;
 
-/// What a workload does, which also determines its figure and its target.
+/// What a workload does, which also determines its figures and their targets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Enqueue,
@@ -38,6 +41,38 @@ enum Kind {
     Distant,
     /// The broker refuses connections for a time, once the first records are written.
     Outage,
+}
+
+/// A figure that a pass yields.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Measure {
+    /// In ns per record.
+    Cpu,
+    /// The median latency, in µs.
+    Median,
+    /// The 99th percentile of the latency, in µs.
+    Tail,
+    /// The median latency, in ms.
+    DistantMedian,
+    /// In MB/s.
+    Rate,
+    /// The peak resident memory, in MB.
+    Memory,
+}
+
+impl Measure {
+    fn of(self, pass: &Pass) -> f64 {
+        let mut latencies = pass.latencies_s.clone();
+        latencies.sort_by(f64::total_cmp);
+        match self {
+            Self::Cpu => pass.cpu_s * 1e9 / pass.records as f64,
+            Self::Median => percentile(&latencies, 0.5) * 1e6,
+            Self::Tail => percentile(&latencies, 0.99) * 1e6,
+            Self::DistantMedian => percentile(&latencies, 0.5) * 1e3,
+            Self::Rate => pass.bytes as f64 / 1e6 / pass.wall_s,
+            Self::Memory => pass.max_rss as f64 / 1e6,
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -126,21 +161,21 @@ impl Kind {
 
     fn passes(self, program: Program, short: bool) -> Passes {
         match self {
-            Self::Enqueue | Self::Concurrent | Self::Single => program.passes(short),
+            Self::Enqueue | Self::Concurrent => program.passes(short),
+            // Latencies include the broker's own warm-up, so every client gets as many passes as Java.
+            Self::Single => Program::Java.passes(short),
             Self::Distant => Passes { all: 2, counted: 1 },
             Self::DistantSingle | Self::Outage => Passes { all: 1, counted: 1 },
         }
     }
 
-    fn figure(self, pass: &Pass) -> f64 {
-        let mut latencies = pass.latencies_s.clone();
-        latencies.sort_by(f64::total_cmp);
+    const fn measures(self) -> &'static [Measure] {
         match self {
-            Self::Enqueue | Self::Concurrent => pass.cpu_s * 1e9 / pass.records as f64,
-            Self::Single => percentile(&latencies, 0.99) * 1e6,
-            Self::DistantSingle => percentile(&latencies, 0.5) * 1e3,
-            Self::Distant => pass.bytes as f64 / 1e6 / pass.wall_s,
-            Self::Outage => pass.max_rss as f64 / 1e6,
+            Self::Enqueue | Self::Concurrent => &[Measure::Cpu],
+            Self::Single => &[Measure::Median, Measure::Tail],
+            Self::DistantSingle => &[Measure::DistantMedian],
+            Self::Distant => &[Measure::Rate, Measure::Memory],
+            Self::Outage => &[Measure::Memory],
         }
     }
 }
@@ -178,12 +213,12 @@ pub(crate) fn compare(arguments: &Arguments, only: &[&Workload]) -> Result<bool>
                 peers.len()
             }) {
                 let name = format!("{}-{}-{round}", workload.name, peer.name);
-                let (client, figure) = bench
+                let (client, figures) = bench
                     .run(peer, workload, &input, &name)
                     .with_context(|| name.clone())?;
-                eprintln!("{name}: {figure:.1}");
+                eprintln!("{name}: {figures:.1?}");
                 if round > 0 {
-                    report.add(workload, peer.program, client, figure);
+                    report.add(workload, peer.program, client, &figures);
                 }
             }
         }
@@ -197,14 +232,14 @@ pub(crate) fn compare(arguments: &Arguments, only: &[&Workload]) -> Result<bool>
 }
 
 impl Bench {
-    /// Returns the client's version and its figure.
+    /// Returns the client's version, and its figure for each of the workload's measures.
     fn run(
         &self,
         peer: &Peer,
         workload: &Workload,
         input: &[u8],
         topic: &str,
-    ) -> Result<(String, f64)> {
+    ) -> Result<(String, Vec<f64>)> {
         let (kafka, kind) = (&self.kafka, workload.kind);
         let (folder, file) = (
             kafka.log(1)?.with_file_name(topic),
@@ -248,9 +283,10 @@ impl Bench {
         ensure!(found == sent, "the log has {found} records of {sent}");
         kafka.delete_topic(topic)?;
         let counted = &results[passes.all - passes.counted..];
+        let figure = |measure: &Measure| median(counted.iter().map(|pass| measure.of(pass)));
         Ok((
             counted[0].client.clone(),
-            median(counted.iter().map(|pass| kind.figure(pass))),
+            kind.measures().iter().map(figure).collect(),
         ))
     }
 }

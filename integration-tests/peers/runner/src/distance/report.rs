@@ -11,6 +11,7 @@ use crate::chart::{self, Entry, Panel, Role};
 use crate::figures::{median, rounded};
 use crate::peer::Program;
 use crate::setup::Setup;
+use crate::writes::MOST_MEMORY;
 
 pub(super) const CHART: &str = "rates.svg";
 pub(super) const TITLE: &str = "Rate and peak memory at a distance, by workload and client";
@@ -78,7 +79,8 @@ impl<'a> Report<'a> {
     /// The row's target, and whether it is met; `None` if a figure that it needs was not measured.
     fn target(&self, row: Row) -> Option<(Target, bool)> {
         let (target, settings) = (row.target()?, Settings::Default);
-        let rate = |program| Some(self.cell(row, Column { settings, program })?.rate);
+        let cell = |program| self.cell(row, Column { settings, program });
+        let rate = |program| Some(cell(program)?.rate);
         let others = self
             .clients
             .keys()
@@ -87,8 +89,11 @@ impl<'a> Report<'a> {
         let least = match target {
             Target::TimesBest(times) => times * others.filter_map(rate).reduce(f64::max)?,
             Target::Franz => rate(Program::Franz)?,
+            Target::Producer(times) => times * rate(Program::Franz)?,
         };
-        Some((target, rate(Program::Ours)? >= least))
+        let ours = cell(Program::Ours)?;
+        let is_too_large = matches!(target, Target::Producer(_)) && ours.memory > MOST_MEMORY;
+        Some((target, ours.rate >= least && !is_too_large))
     }
 
     pub(super) fn meets_targets(&self) -> bool {
@@ -102,6 +107,9 @@ impl<'a> Report<'a> {
         Some(match target {
             Target::TimesBest(times) => format!("{times} × best: {outcome}"),
             Target::Franz => format!("franz-go: {outcome}"),
+            Target::Producer(times) => {
+                format!("{times} × franz-go, {MOST_MEMORY:.0} MB: {outcome}")
+            }
         })
     }
 
@@ -180,11 +188,21 @@ mod tests {
             ("busy-storage", 16_000.0),
             ("12-100ms", 4_000.0),
             ("200-100ms", 1_800.0),
+            ("produce-2ms", 1_000.0),
+            ("produce-100ms", 1_200.0),
+            ("produce-storage", 1_200.0),
             ("pipeline-2ms", 1_000.0),
         ] {
             let is_met = |ours| Report::of(&runs(row, ours)).meets_targets();
             assert!(is_met(least + 1.0) && !is_met(least - 1.0), "{row}");
         }
+    }
+
+    #[test]
+    fn a_fast_producer_misses_its_target_with_too_much_memory() {
+        let mut runs = runs("produce-100ms", 5_000.0);
+        runs[0].max_rss = 98_000_000;
+        assert!(!Report::of(&runs).meets_targets());
     }
 
     #[test]

@@ -153,6 +153,8 @@ pub(super) const KEY_BYTES: u32 = 10;
 pub(super) enum Target {
     TimesBest(f64),
     Franz,
+    /// A multiple of franz-go's rate, within the producer's target for its memory.
+    Producer(f64),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
@@ -183,10 +185,12 @@ impl Row {
 
     pub(super) const fn target(self) -> Option<Target> {
         match (self.workload, self.link) {
-            (Workload::Read(_), Link::Zone) | (Workload::Produce, _) => None,
+            (Workload::Read(_), Link::Zone) => None,
             (Workload::Read(Backlog::OneOfTwelve), _) => Some(Target::TimesBest(8.0)),
             (Workload::Read(Backlog::Twelve), _) => Some(Target::TimesBest(2.0)),
             (Workload::Read(Backlog::TwoHundred), _) => Some(Target::TimesBest(0.9)),
+            (Workload::Produce, Link::Zone) => Some(Target::Producer(1.0)),
+            (Workload::Produce, Link::Region | Link::Storage) => Some(Target::Producer(1.2)),
             (Workload::Pipeline, _) => Some(Target::Franz),
         }
     }

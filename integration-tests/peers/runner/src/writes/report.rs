@@ -2,57 +2,65 @@
 
 use std::collections::BTreeMap;
 
-use super::{Kind, ROUND_TRIP, WORKLOADS, Workload};
+use super::{Kind, MOST_MEMORY, Measure, ROUND_TRIP, WORKLOADS, Workload};
 use crate::figures::{median, rounded};
 use crate::peer::Program;
 use crate::setup::Setup;
 
-/// The default `buffer.memory`, in MB.
-const BUDGET: f64 = (64 << 20) as f64 / 1e6;
+type Row = (&'static Workload, Measure);
+
+fn rows() -> impl Iterator<Item = Row> {
+    WORKLOADS.iter().flat_map(|workload| {
+        let measures = workload.kind.measures().iter();
+        measures.map(move |measure| (workload, *measure))
+    })
+}
 
 #[derive(Default)]
 pub(super) struct Report {
     clients: BTreeMap<Program, String>,
-    figures: BTreeMap<(&'static str, Program), Vec<f64>>,
+    figures: BTreeMap<(&'static str, Measure, Program), Vec<f64>>,
 }
 
 impl Report {
+    /// Adds one run's figures, in the order of the workload's measures.
     pub(super) fn add(
         &mut self,
         workload: &Workload,
         program: Program,
         client: String,
-        figure: f64,
+        figures: &[f64],
     ) {
         self.clients.insert(program, client);
-        self.figures
-            .entry((workload.name, program))
-            .or_default()
-            .push(figure);
+        for (measure, figure) in workload.kind.measures().iter().zip(figures) {
+            let runs = self.figures.entry((workload.name, *measure, program));
+            runs.or_default().push(*figure);
+        }
     }
 
-    fn figure(&self, workload: &Workload, program: Program) -> Option<f64> {
-        Some(median(
-            self.figures.get(&(workload.name, program))?.iter().copied(),
-        ))
+    fn figure(&self, (workload, measure): Row, program: Program) -> Option<f64> {
+        let runs = self.figures.get(&(workload.name, measure, program))?;
+        Some(median(runs.iter().copied()))
     }
 
-    /// This client's bound, and whether it holds; `None` if a figure that it needs was not measured.
-    fn target(&self, workload: &Workload) -> Option<(f64, bool)> {
-        let ours = self.figure(workload, Program::Ours)?;
-        let others = self
-            .clients
-            .keys()
-            .filter(|program| **program != Program::Ours);
-        let others = others.filter_map(|program| self.figure(workload, *program));
-        let most = match workload.kind {
-            Kind::Enqueue => 0.6 * others.reduce(f64::min)?,
-            Kind::Concurrent => 3.0 * self.figure(&WORKLOADS[0], Program::Ours)?,
-            Kind::Single => others.reduce(f64::min)?,
-            Kind::DistantSingle => 1.1 * ROUND_TRIP.as_secs_f64() * 1e3,
-            Kind::Outage => BUDGET + 25.0,
-            Kind::Distant => {
-                let least = others.fold(60.0, f64::max);
+    /// This client's bound, and whether it holds; `None` if the row has none, or a figure that it needs was not measured.
+    fn target(&self, row @ (workload, measure): Row) -> Option<(f64, bool)> {
+        let (ours, franz) = (
+            self.figure(row, Program::Ours)?,
+            self.figure(row, Program::Franz),
+        );
+        let most = match measure {
+            Measure::Cpu if workload.kind == Kind::Concurrent => {
+                3.0 * self.figure((&WORKLOADS[0], measure), Program::Ours)?
+            }
+            Measure::Cpu if workload.codec != "none" => return None,
+            Measure::Cpu if workload.size <= 100 => 0.5 * franz?,
+            Measure::Cpu => 0.6 * franz?,
+            Measure::Median | Measure::Tail => franz?,
+            Measure::DistantMedian => 1.1 * ROUND_TRIP.as_secs_f64() * 1e3,
+            Measure::Memory => MOST_MEMORY,
+            Measure::Rate => {
+                let least = 1.2 * franz?;
                 return Some((least, ours >= least));
             }
         };
@@ -60,9 +68,8 @@ impl Report {
     }
 
     pub(super) fn meets_targets(&self) -> bool {
-        WORKLOADS
-            .iter()
-            .filter_map(|workload| self.target(workload))
+        rows()
+            .filter_map(|row| self.target(row))
             .all(|(_, is_met)| is_met)
     }
 
@@ -73,46 +80,50 @@ impl Report {
             labels.join(" | "),
             "--:|".repeat(labels.len())
         );
-        for workload in &WORKLOADS {
-            let cells = Vec::from_iter(self.clients.keys().map(|program| {
-                self.figure(workload, *program)
-                    .map(rounded)
-                    .unwrap_or_default()
-            }));
-            let target = match self.target(workload) {
+        for row in rows() {
+            let cells = Vec::from_iter(
+                self.clients
+                    .keys()
+                    .map(|program| self.figure(row, *program).map(rounded).unwrap_or_default()),
+            );
+            let target = match self.target(row) {
                 Some((bound, true)) => rounded(bound),
                 Some((bound, false)) => format!("{}, **missed**", rounded(bound)),
                 None => String::new(),
             };
             if cells.iter().any(|cell| !cell.is_empty()) {
-                text += &format!(
-                    "| {} | {} | {target} |\n",
-                    heading(workload),
-                    cells.join(" | ")
-                );
+                text += &format!("| {} | {} | {target} |\n", heading(row), cells.join(" | "));
             }
         }
         text + &setup.footer(self.clients.values().map(String::as_str))
     }
 }
 
-fn heading(
-    Workload {
+fn heading((workload, measure): Row) -> String {
+    let Workload {
         kind, size, codec, ..
-    }: &Workload,
-) -> String {
+    } = workload;
     let distance = ROUND_TRIP.as_millis();
-    match kind {
+    let what = match kind {
         Kind::Enqueue => format!(
-            "`enqueue`, {size} B, {} | CPU ns per record",
+            "`enqueue`, {size} B, {}",
             codec.replace("none", "uncompressed")
         ),
-        Kind::Concurrent => format!("20,000 concurrent sends, {size} B | CPU ns per record"),
-        Kind::Single => "one send at a time | p99 in µs".to_owned(),
-        Kind::DistantSingle => format!("one send at a time, at {distance} ms | median in ms"),
-        Kind::Distant => format!("`enqueue`, {} kB, at {distance} ms | MB/s", size / 1000),
-        Kind::Outage => "the broker is down | peak memory in MB".to_owned(),
-    }
+        Kind::Concurrent => format!("20,000 concurrent sends, {size} B"),
+        Kind::Single => "one send at a time".to_owned(),
+        Kind::DistantSingle => format!("one send at a time, at {distance} ms"),
+        Kind::Distant => format!("`enqueue`, {} kB, at {distance} ms", size / 1000),
+        Kind::Outage => "the broker is down".to_owned(),
+    };
+    let unit = match measure {
+        Measure::Cpu => "CPU ns per record",
+        Measure::Median => "median in µs",
+        Measure::Tail => "p99 in µs",
+        Measure::DistantMedian => "median in ms",
+        Measure::Rate => "MB/s",
+        Measure::Memory => "peak memory in MB",
+    };
+    format!("{what} | {unit}")
 }
 
 #[cfg(test)]
@@ -120,23 +131,34 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_target_follows_the_best_other_client() -> anyhow::Result<()> {
-        for (name, target) in [
-            ("100B-none", (60.0, false)),
-            ("single", (100.0, true)),
-            ("distant", (200.0, false)),
+    fn targets_follow_franz_go_although_another_client_is_better() -> anyhow::Result<()> {
+        for (name, targets) in [
+            ("100B-none", &[Some((50.0, false))][..]),
+            ("1KiB-none", &[Some((60.0, false))]),
+            ("100B-lz4", &[None]),
+            ("single", &[Some((100.0, true)), Some((200.0, true))]),
+            (
+                "distant",
+                &[Some((120.0, false)), Some((MOST_MEMORY, true))],
+            ),
         ] {
             let (workload, mut report) = (crate::writes::workload(name)?, Report::default());
-            for (program, figure) in [
-                (Program::Ours, 80.0),
-                (Program::Java, 200.0),
-                (Program::Franz, 100.0),
+            for (program, figures) in [
+                (Program::Ours, [80.0, 90.0]),
+                (Program::Java, [10.0, 20.0]),
+                (Program::Franz, [100.0, 200.0]),
             ] {
-                report.add(workload, program, String::new(), figure);
+                report.add(workload, program, String::new(), &figures);
             }
+            let measures = workload.kind.measures().iter();
             assert_eq!(
-                (report.target(workload), report.meets_targets()),
-                (Some(target), target.1)
+                Vec::from_iter(measures.map(|measure| report.target((workload, *measure)))),
+                targets,
+                "{name}"
+            );
+            assert_eq!(
+                report.meets_targets(),
+                targets.iter().flatten().all(|(_, is_met)| *is_met)
             );
         }
         Ok(())
