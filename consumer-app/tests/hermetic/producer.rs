@@ -127,9 +127,30 @@ fn a_record_is_written_unchanged_at_the_reported_place() {
         let metrics = producer.metrics().await.unwrap();
         assert_eq!(
             (metrics.record_send_total, metrics.buffer_available_bytes),
-            (2, 48 << 20)
+            (2, 64 << 20)
         );
     });
+}
+
+#[test]
+fn a_result_has_the_timestamp_that_is_in_the_log() {
+    for kind in ["CreateTime", "LogAppendTime"] {
+        run(async {
+            let broker = TestBroker::builder().start_in_memory().unwrap();
+            let configs = [("message.timestamp.type", kind)];
+            broker.create_topic_with("t", 1, configs).unwrap();
+            let producer = start(&broker, &[]);
+            let outputs = [numbered(0).timestamp(7), numbered(1)];
+            let results = join_all(outputs.map(|output| producer.send(output))).await;
+            let reported = Vec::from_iter(results.into_iter().map(|it| it.unwrap().timestamp));
+            let logged = broker.partition_records("t", 0).unwrap();
+            assert_eq!(
+                reported,
+                Vec::from_iter(logged.iter().map(|it| it.timestamp()))
+            );
+            assert_eq!(reported[0] == 7, kind == "CreateTime");
+        });
+    }
 }
 
 #[test]

@@ -125,3 +125,36 @@ fn a_lookup_does_not_end_an_upload_that_advances() {
         assert_eq!(tally.await, Tally::new(4_000, 0));
     });
 }
+
+#[test]
+fn a_batch_above_the_brokers_request_limit_is_written_once_in_parts() {
+    run(async {
+        let builder = TestBroker::builder().topic("t", 1);
+        let broker = builder
+            .max_request_bytes(300_000)
+            .start_in_memory()
+            .unwrap();
+        let outputs = (0..900).map(|number| sized(number, 1_000));
+        let producer = start(&broker, &[]);
+        assert_eq!(Tally::of(&producer, outputs).await, Tally::new(900, 0));
+        assert_eq!(numbers(&broker), Vec::from_iter(0..900));
+    });
+}
+
+#[test]
+fn the_halves_of_a_batch_that_was_written_before_its_connection_closed_are_no_duplicates() {
+    run(async {
+        let broker = broker(1);
+        broker.inject(Fault::close().after_applying().on(ApiKey::Produce).times(5));
+        let producer = start(&broker, &[]);
+        let results = join_all((0..4).map(|number| producer.send(sized(number, 100_000)))).await;
+        for error in results.into_iter().map(Result::unwrap_err) {
+            assert_eq!(
+                (error.outcome(), error.is_retriable()),
+                (Outcome::Unknown, true)
+            );
+        }
+        producer.send(numbered(4)).await.unwrap();
+        assert_eq!(numbers(&broker), [0, 1, 2, 3, 4]);
+    });
+}

@@ -89,3 +89,26 @@ fn a_returned_record_names_no_partition_that_the_producer_has_chosen() {
         .await;
     });
 }
+
+#[test]
+fn an_error_has_the_brokers_code_and_says_whether_another_send_may_succeed() {
+    use std::error::Error;
+    for (code, is_retriable) in [
+        (ResponseError::NotEnoughReplicas, true),
+        (ResponseError::TopicAuthorizationFailed, false),
+        (ResponseError::InvalidRecord, false),
+    ] {
+        run(async {
+            let broker = broker(1);
+            broker.inject(Fault::error(code).on(ApiKey::Produce));
+            let producer = start(&broker, &[("delivery.timeout.ms", "2000")]);
+            let error = producer.send(numbered(0)).await.unwrap_err();
+            assert_eq!(
+                (error.code().map(|it| it.0), error.is_retriable()),
+                (Some(code.code()), is_retriable)
+            );
+            let source = error.source().unwrap().to_string();
+            assert!(source.starts_with("Produce to t failed"), "{source}");
+        });
+    }
+}

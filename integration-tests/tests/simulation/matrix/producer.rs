@@ -41,6 +41,12 @@ fn a_key_keeps_its_order_when_its_partition_disappears() {
 }
 
 #[test]
+fn no_rejected_batch_follows_one_that_a_recreated_topic_has_accepted() {
+    let scenario = "caller=Enqueue,sizes=Mixed,first=Recreation,second=Kill,seed=120";
+    check_all(&[scenario.parse().unwrap()]);
+}
+
+#[test]
 fn aborts_hold_on_a_slow_leader_that_does_not_verify_partitions() {
     let scenario = "caller=Transactions,placement=Explicit,cluster=Old,link=Zone,first=SlowRequest,length=BeyondShortDeadline,seed=1";
     check_all(&[scenario.parse().unwrap()]);
