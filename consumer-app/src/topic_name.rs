@@ -6,7 +6,17 @@ const MAX_NAME_BYTES: usize = 249;
 
 /// Kafka's rule, from `Topic.validate`.
 pub(crate) fn is_topic_name(name: &str) -> bool {
-    let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+    // A producer checks the name of each record, and a table needs no branch.
+    static LEGAL: [bool; 256] = {
+        let (mut table, mut byte) = ([false; 256], 0_u8);
+        while byte.is_ascii() {
+            table[byte as usize] =
+                byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
+            byte += 1;
+        }
+        table
+    };
+    let is_legal = |byte: u8| LEGAL[usize::from(byte)];
     name.len() <= MAX_NAME_BYTES && !matches!(name, "" | "." | "..") && name.bytes().all(is_legal)
 }
 
