@@ -3,7 +3,7 @@
 //!
 //! The planner *offers* an idle lane (a fetch connection), and the machine *grants* a request for it, at once or during
 //! a later input. The same step gives the request *custody* of its partitions, so at most one request is in flight per
-//! partition and epoch (I1). `ARCHITECTURE.md` defines these terms and the invariants I1 to I9.
+//! partition and epoch (I1). `docs/glossary.md` has these terms, and `ARCHITECTURE.md` the invariants.
 //!
 //! # Inputs
 //!

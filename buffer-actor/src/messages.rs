@@ -5,7 +5,7 @@
 //!
 //! The *planner* chooses the broker for each partition. A *lane* is one of the two fetch connections to a broker, and a
 //! *session* is the actor that runs it. The *reader* runs inside `poll`, and a *handle* makes the application's other
-//! calls. `ARCHITECTURE.md` defines the other terms and the invariants I1 to I9.
+//! calls. `docs/glossary.md` has the other terms, and `ARCHITECTURE.md` the invariants I1 to I9.
 
 use std::time::Instant;
 
