@@ -176,3 +176,42 @@ fn a_rejected_batch_does_not_duplicate_the_batch_in_doubt_before_it() {
         assert_eq!(numbers(&broker), [0, 1, 2]);
     });
 }
+
+#[test]
+fn an_invalid_record_in_a_batch_in_doubt_fails_no_other() {
+    for batch_size in ["1000000", "600"] {
+        run(async {
+            let broker = compacted();
+            let producer = start(&broker, &[("batch.size", batch_size)]);
+            producer.send(numbered(-1)).await.unwrap();
+            broker.inject(next_write(Fault::close()));
+            let outputs = (0..20).map(|number| match number {
+                1 => keyless(),
+                _ => sized(number, VALUE_BYTES),
+            });
+            let tally = Tally::of(&producer, outputs).await;
+            assert_eq!(tally.written, 19, "{tally:?}");
+            let valid = (-1..20).filter(|number| *number != 1);
+            assert_eq!(numbers(&broker), Vec::from_iter(valid));
+        });
+    }
+}
+
+#[test]
+fn the_rest_of_a_written_batch_is_no_duplicate_after_a_record_has_become_too_old() {
+    const NOW: i64 = 1_700_000_000_000;
+    run(async {
+        let builder = TestBroker::builder().clock(test_broker::Clock::starting_at(NOW));
+        let broker = broker_with(builder, &[("message.timestamp.before.max.ms", "10000")]);
+        let producer = start(&broker, &[("retry.backoff.ms", "1000")]);
+        let aged = |number, age: i64| numbered(number).timestamp(NOW - age);
+        producer.send(aged(0, 0)).await.unwrap();
+        broker.inject(next_write(Fault::close().after_applying()));
+        let outputs = [aged(1, 0), aged(2, 9_500), aged(3, 0)];
+        for result in join_all(outputs.map(|output| producer.send(output))).await {
+            assert_eq!(failure(result).1, Outcome::Unknown);
+        }
+        producer.send(aged(4, 0)).await.unwrap();
+        assert_eq!(numbers(&broker), [0, 1, 2, 3, 4]);
+    });
+}

@@ -147,7 +147,7 @@ impl Queue {
         removed.inspect(|batch| self.memory -= batch.memory())
     }
 
-    /// Replaces a batch with the result of its [rebuild](Batch::rebuild). If it is in doubt, its records keep their sequence numbers.
+    /// Replaces a batch with the result of its [rebuild](Batch::rebuild). If it is in doubt, it keeps its first sequence number.
     pub(super) fn rebuild(&mut self, pool: &mut Pool, index: usize, limit: usize, first: usize) {
         let Some(old) = self.remove(index) else {
             return;

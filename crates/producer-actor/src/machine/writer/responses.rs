@@ -128,8 +128,13 @@ impl Writer {
             queue.reset_failures();
             (self.sequences).acknowledged(&to, batch.next_sequence(), Some((node, self.now)));
             self.suspects.remove(&to);
+            // The gap that its rejected records have left in the sequence has kept all later batches out of the log.
+            if (queue.sent().next()).is_some_and(|next| next.sequence != batch.next_sequence()) {
+                self.requeue(id, 0);
+            }
             batch.recycle(&mut self.pool);
         }
+        let queue = &mut self.queues[id];
         if queue.round.responded == queue.round.transmitted {
             queue.state = State::Ready;
             if let Some(rejection) = std::mem::take(&mut queue.round).first_failure {
@@ -158,11 +163,17 @@ impl Writer {
         let is_idempotent = batch.sequence.is_some() && !is_transactional;
         let at_most_once = batch.runs().front().filter(|run| run.is_at_most_once());
         let is_old = |run: &Run| self.now - run.admitted >= self.config.delivery_timeout / 2;
+        let has_rest_in_doubt =
+            batch.fate == Fate::InDoubt && !batch.runs().is_empty() && written.is_none();
         let is_oversized = matches!(error, ProduceError::RequestTooLarge { .. });
         match error.rejection() {
-            _ if !rejection.records.is_empty() => self.dissolve(id, &error),
-            // A size limit is not known, and a broker before Kafka 2.4 does not name the invalid records. The halves of a batch in doubt
-            // keep their sequence numbers, so the broker rejects them if it has the whole, and the whole once it has a half.
+            // A part of a batch in doubt keeps its place in the sequence. The broker rejects the part if it has the whole, and the whole
+            // once it has the part.
+            _ if !rejection.records.is_empty() => match is_idempotent && has_rest_in_doubt {
+                true => self.queues[id].rebuild(&mut self.pool, 0, usize::MAX, usize::MAX),
+                false => self.dissolve(id, &error),
+            },
+            // A size limit is not known, and a broker before Kafka 2.4 does not name the invalid records.
             _ if records > 1 && (is_oversized || error.is_caused_by_record()) => {
                 if batch.fate == Fate::Rejected || batch.has_gaps() {
                     self.dissolve(id, &error);
