@@ -202,7 +202,7 @@ fn result_of(
     topic: &Arc<str>,
     response: &PartitionProduceResponse,
     version: i16,
-) -> Result<Written, Rejection> {
+) -> Result<Written, Box<Rejection>> {
     let written = |offset| Written {
         partition: response.index,
         offset,
@@ -223,7 +223,7 @@ fn result_of(
         ),
         code => (code, response.error_message.as_deref()),
     };
-    let mut rejection = Rejection::from(ProduceError::from_code(topic, code, reason));
+    let mut rejection = Rejection::of(ProduceError::from_code(topic, code, reason));
     for record in (response.record_errors.iter()).filter(|_| rejection.error.is_caused_by_record())
     {
         let own = record.batch_index_error_message.as_deref();

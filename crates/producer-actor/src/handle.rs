@@ -109,7 +109,7 @@ impl Producer {
     /// Only [`TransactionError::Fatal`].
     pub async fn init_transactions(&self) -> Result<(), TransactionError> {
         let (id, result) = self.run(Job::Session);
-        (self.cancel_on_drop(id, result).await).map_or(CLOSED, |ended| ended.0)
+        or_closed(self.cancel_on_drop(id, result).await).0
     }
 
     /// Runs one whole transaction. Calls are served one at a time, and dropping the future does not cancel one.
@@ -130,7 +130,7 @@ impl Producer {
     /// whichever is shorter. If the abort has not succeeded by then, all later calls fail with that error too.
     pub async fn transact(&self, transaction: Transaction) -> Result<(), TransactionError> {
         let (_, result) = self.run(Job::Whole(transaction, None));
-        result.await.map_or(CLOSED, |ended| ended.0)
+        or_closed(result.await.ok()).0
     }
 
     /// Like [`transact`](Self::transact), for a caller that omits the causes of a failure from its next transaction.
@@ -146,7 +146,7 @@ impl Producer {
         suspects: Vec<Unavailable>,
     ) -> (Result<(), TransactionError>, WriteReport) {
         let (_, result) = self.run(Job::Whole(transaction, Some(suspects)));
-        result.await.unwrap_or((CLOSED, WriteReport::default()))
+        or_closed(result.await.ok())
     }
 
     /// Aborts the pending [`transact`](Self::transact) calls with [`AbortCause::Revoked`](crate::AbortCause::Revoked). When this
@@ -181,8 +181,13 @@ impl Producer {
     }
 }
 
-pub(crate) const CLOSED: Result<(), TransactionError> =
-    Err(TransactionError::Fatal(FatalError::Closed));
+type Ended = (Result<(), TransactionError>, WriteReport);
+
+/// A transaction has no result only if the producer has stopped.
+pub(crate) fn or_closed(ended: Option<Ended>) -> Ended {
+    let closed = TransactionError::Fatal(FatalError::Closed);
+    ended.unwrap_or((Err(closed), WriteReport::default()))
+}
 
 struct CancelOnDrop<'a>(&'a Addr<ProducerActor>, CallId);
 

@@ -139,7 +139,7 @@ pub(crate) struct Metadata {
 #[derive(Debug)]
 pub(crate) struct Produced {
     /// With the place of each batch's first record. Its timestamp is negative unless the broker has set it.
-    pub(crate) partitions: BTreeMap<TopicPartition, Result<Written, Rejection>>,
+    pub(crate) partitions: BTreeMap<TopicPartition, Result<Written, Box<Rejection>>>,
     /// The addresses of the hinted leaders.
     pub(crate) brokers: BTreeMap<NodeId, Address>,
     pub(crate) throttle: Duration,
@@ -155,13 +155,13 @@ pub(crate) struct Rejection {
     pub(crate) leader: Option<(NodeId, i32)>,
 }
 
-impl From<ProduceError> for Rejection {
-    fn from(error: ProduceError) -> Self {
-        Self {
+impl Rejection {
+    pub(crate) fn of(error: ProduceError) -> Box<Self> {
+        Box::new(Self {
             error,
             records: BTreeMap::new(),
             leader: None,
-        }
+        })
     }
 }
 

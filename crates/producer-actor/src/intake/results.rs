@@ -145,11 +145,12 @@ struct Results {
 
 /// A failure of some records, with copies of them.
 type Failed = (Failure, Vec<Message>);
+type Stored = Result<Written, Box<Failed>>;
 
 #[derive(Default)]
 struct State {
     /// Ascending. A success has the place of its first record.
-    ranges: Vec<(Range<usize>, Result<Written, Box<Failed>>)>,
+    ranges: Vec<(Range<usize>, Stored)>,
     /// By record.
     wakers: Vec<Option<Waker>>,
     /// No further result will come.

@@ -9,7 +9,7 @@ use tokio::sync::{OwnedMutexGuard, oneshot};
 
 use super::Sender;
 use crate::actor::commands::{Command, Concluded};
-use crate::handle::CLOSED;
+use crate::handle::or_closed;
 use crate::machine::{CallId, Ending};
 use crate::{AbortCause, InputOffset, Member, ProducerActor, TransactionError};
 
@@ -62,7 +62,7 @@ impl OpenTransaction {
 
     /// Call it once, after a commit or an abort.
     pub async fn result(&mut self) -> Result<(), TransactionError> {
-        (&mut self.result).await.map_or(CLOSED, |ended| ended.0)
+        or_closed((&mut self.result).await.ok()).0
     }
 
     /// Lets the next `begin` start its wait, after an unknown result. That transaction still opens only when this one is dropped.

@@ -51,7 +51,7 @@ pub(super) struct Round {
     pub(super) transmitted: usize,
     /// The responses from the first failure on.
     pub(super) responded: usize,
-    pub(super) first_failure: Option<Rejection>,
+    pub(super) first_failure: Option<Box<Rejection>>,
 }
 
 /// Consecutive failures.

@@ -10,7 +10,7 @@ use record_batch::BatchHeader;
 use super::{SECOND, config, numbered};
 use crate::machine::{
     CallId, Effect, Job, Leaders, Metadata, Outgoing, Produced, ProducerId, ProducerMachine,
-    Protocol, Request, RequestId, Response, Session,
+    Protocol, Rejection, Request, RequestId, Response, Session,
 };
 use crate::{Member, Message, ProduceError, SendFailure, Transaction, TransactionConfig, Written};
 
@@ -118,7 +118,11 @@ impl Harness {
                 offset: None,
                 timestamp: -1,
             }),
-            code => Err(ProduceError::from_code(&"out".into(), code, None).into()),
+            code => Err(Rejection::of(ProduceError::from_code(
+                &"out".into(),
+                code,
+                None,
+            ))),
         };
         let partitions = request
             .iter()

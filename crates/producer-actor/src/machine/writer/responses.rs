@@ -54,7 +54,9 @@ impl Writer {
             let result = result.unwrap_or_else(|| {
                 let code = ErrorCode::UNKNOWN_SERVER_ERROR;
                 let reason = Some("the response omits the partition");
-                Err(ProduceError::from_code(&to.topic, code, reason).into())
+                Err(Rejection::of(ProduceError::from_code(
+                    &to.topic, code, reason,
+                )))
             });
             has_written |= self.attempt_ended(node, *id, result);
         }
@@ -83,7 +85,7 @@ impl Writer {
                 },
                 false => ProduceError::Connection { topic, source },
             };
-            self.attempt_ended(node, *id, Err(error.into()));
+            self.attempt_ended(node, *id, Err(Rejection::of(error)));
         }
     }
 
@@ -92,7 +94,7 @@ impl Writer {
         &mut self,
         node: NodeId,
         id: QueueId,
-        result: Result<Written, Rejection>,
+        result: Result<Written, Box<Rejection>>,
     ) -> bool {
         let queue = &mut self.queues[id];
         let (to, pending) = (queue.destination.clone(), self.results.pending);
@@ -138,7 +140,7 @@ impl Writer {
         if queue.round.responded == queue.round.transmitted {
             queue.state = State::Ready;
             if let Some(rejection) = std::mem::take(&mut queue.round).first_failure {
-                self.round_failed(id, rejection);
+                self.round_failed(id, *rejection);
                 self.withdraw_plain_retry(id);
             }
         }
