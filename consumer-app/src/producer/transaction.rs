@@ -42,7 +42,8 @@ impl Producer {
     /// producer that has it.
     ///
     /// # Errors
-    /// Only [`Fatal`](TransactionError::Fatal), for example without `transactional.id`, or after another producer has taken it.
+    /// Only [`Fatal`](TransactionError::Fatal), for example without `transactional.id`, or once a write has shown
+    /// that another producer has taken it.
     ///
     /// If the brokers are unavailable for `max.block.ms`, the cause is [`BeginTimedOut`](FatalError::BeginTimedOut), and you can call
     /// `begin` again. Keep the records that you have polled for this transaction, because the consumer does not deliver them again.

@@ -55,7 +55,7 @@ pub enum Cause {
     #[error("an attempt got no result, and its batch cannot be sent again unchanged: {0}")]
     InDoubt(Box<ProduceError>),
     /// Its transaction has failed, or its list has ended.
-    #[error("its transaction has failed; commit returns the cause")]
+    #[error("its transaction was aborted or has failed; after a failure, commit returns the cause")]
     Aborted,
     #[error("the producer is closed")]
     Closed,

@@ -263,9 +263,7 @@ pub enum FatalError {
     #[error("the transaction failed: the producer has stopped")]
     Closed,
     /// The producer has no [`TransactionConfig`](crate::TransactionConfig).
-    #[error(
-        "the producer is not transactional; set transactional.id or ProducerConfig::transactions"
-    )]
+    #[error("the producer is not transactional; set transactional.id")]
     NotConfigured,
     /// The offsets of its inputs cannot be committed, for this reason.
     #[error("the transaction failed: {0}")]
