@@ -143,7 +143,7 @@ fn a_full_batch_a_flush_or_a_lack_of_memory_ends_the_linger() {
         );
         producer.send(numbered(0)).await.unwrap();
         assert_eq!(began.elapsed().as_secs(), 9);
-        for (number, size) in [(1, None), (2, Some(1_000)), (3, Some(1_047_000))] {
+        for (number, size) in [(1, None), (2, Some(1_000)), (3, Some(1_046_000))] {
             let receipt = enqueue(&producer, numbered(number));
             sleep(SECOND).await;
             match size {

@@ -17,8 +17,9 @@ use super::sequences::Sequence;
 use crate::intake::results::Promise;
 use crate::{Placement, View};
 
-/// The memory of a batch, of a run and of a set's receipts, apart from the records. It includes the spare room in their lists.
-const BATCH_OVERHEAD: usize = 2 * size_of::<Batch>();
+/// The memory of a batch, of a run and of a set's receipts, apart from the records. It includes the spare room in their lists,
+/// which start with room for four.
+const BATCH_OVERHEAD: usize = 4 * (size_of::<Batch>() + size_of::<Run>());
 const RUN_OVERHEAD: usize = 2 * size_of::<Run>();
 const RECEIPTS_OVERHEAD: usize = 256;
 
