@@ -6,6 +6,8 @@ use bytes::Bytes;
 const CHUNK: usize = 64 << 10;
 /// A small batch grows in multiples of this size.
 const STEP: usize = 4 << 10;
+/// A batch has fewer buffers than this until they have grown to [`CHUNK`].
+const GROWING_BUFFERS: usize = 8;
 
 /// The buffers of acknowledged batches. The allocator would return them to the system, and the next batch would fault their pages in.
 #[derive(Debug, Default)]
@@ -69,6 +71,9 @@ impl Chunks {
             (self.len, part) = (self.len + now.len(), later);
             if part.is_empty() {
                 return;
+            }
+            if self.len > 0 && self.full.is_empty() {
+                self.full.reserve(GROWING_BUFFERS);
             }
             self.freeze();
             self.last = pool.take(next_size(record.start, record.end - self.len));

@@ -43,6 +43,7 @@ pub(in crate::machine) struct Results {
 impl Results {
     /// `first` is the place of the batch's first record.
     pub(super) fn written(&mut self, to: &Destination, batch: &mut Batch, first: Written) {
+        self.events.reserve(batch.runs().len());
         for run in batch.take_all() {
             let (to, result) = (to.clone(), Ok(first.advanced(run.position)));
             self.settle(Settled { run, to, result });
