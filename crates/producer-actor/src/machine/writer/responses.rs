@@ -12,7 +12,8 @@ use crate::machine::queue::{QueueId, State};
 use crate::machine::{CONCURRENT_BACKOFF, Produced, Rejection, RequestId, Wire};
 use crate::{ProduceError, UnwritableTopic, Written};
 
-/// After this many closes at a batch that was alone in its request, its halves are sent instead.
+/// After this many closes at a batch that was alone in its request, its halves are sent instead. If the batch was written, the
+/// halves fail, so an application's records need more evidence than a list's, which are halved at once.
 const CLOSES_BEFORE_SPLIT: u32 = 5;
 
 impl Writer {
@@ -72,12 +73,13 @@ impl Writer {
         let is_evidence = broker.failed(self.now, request, source) && request.queues.len() == 1;
         for id in &request.queues {
             let queue = &mut self.queues[*id];
-            let closes = queue.change(queue.round.responded, |batch| {
+            let is_too_large = queue.change(queue.round.responded, |batch| {
                 batch.closes += u32::from(is_evidence);
-                batch.closes
+                let may_repeat = batch.len() > 1 && !batch.runs().iter().any(Run::is_at_most_once);
+                is_evidence && (may_repeat || batch.closes >= CLOSES_BEFORE_SPLIT)
             });
             let (topic, source) = (Arc::clone(&queue.destination.topic), source.clone());
-            let error = match is_evidence && closes >= CLOSES_BEFORE_SPLIT {
+            let error = match is_too_large {
                 true => ProduceError::RequestTooLarge {
                     topic,
                     bytes: request.bytes,
