@@ -45,13 +45,14 @@ pub struct ReleaseStarts(pub Vec<HeldStart>);
 /// What a member has found out about a topic before it joined.
 #[derive(Debug)]
 pub enum TopicStart {
-    /// The group has offsets for the topic, or it is not subscribed.
+    /// The topic is not subscribed.
     Other,
     /// The topic with this id was new to the group. Each partition has its start position, unless the lookup has failed.
     New(Uuid, Vec<Option<CommittedOffset>>),
 }
 
-/// All topics that existed when the member subscribed; `None` if that is unknown.
+/// The topics that existed when the member subscribed, and for which the group had no offsets; `None` if that is unknown. In any other
+/// topic, a partition without an offset was added or recreated since.
 #[derive(Debug, Default, Message)]
 #[rtype(result = "()")]
 pub struct ChosenStarts(pub Option<BTreeMap<Arc<str>, TopicStart>>);

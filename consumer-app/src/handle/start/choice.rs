@@ -62,6 +62,7 @@ async fn choose(consumer: &ConsumerHandle, inputs: &Inputs) -> Result<()> {
         never = survey.as_mut().then(|()| pending()) => never,
     };
     if matches!(&inputs.subscription, Subscription::Topics(names) if names.is_subset(&known)) {
+        (consumer.ports.buffer).do_send(ChosenStarts(Some(BTreeMap::new())));
         return Ok(());
     }
     let began_early = report.send(known.clone()).is_err();
@@ -70,9 +71,7 @@ async fn choose(consumer: &ConsumerHandle, inputs: &Inputs) -> Result<()> {
         Some(found) if found.is_ok() || !began_early => found?,
         _ => find_starts(consumer, inputs, &known).await?,
     };
-    for (_, start) in topics.iter_mut().filter(|(name, _)| known.contains(*name)) {
-        *start = TopicStart::Other;
-    }
+    topics.retain(|name, _| !known.contains(name));
     offsets.retain(|partition, _| !known.contains(partition.topic()));
     consumer.ports.buffer.do_send(ChosenStarts(Some(topics)));
     if offsets.is_empty() {

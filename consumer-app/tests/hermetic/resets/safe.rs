@@ -94,6 +94,22 @@ fn a_member_without_commits_reads_an_added_partition_and_a_recreated_topic_from_
     });
 }
 
+#[test]
+fn a_topic_that_is_recreated_before_its_first_assignment_is_read_from_the_start() {
+    each(async |protocol| {
+        let broker = broker_with(&[1]);
+        broker.set_committed("g", "t", 0, 1).unwrap();
+        for api in protocol.membership() {
+            broker.inject(Fault::delay(Duration::from_secs(4)).on(*api).times(1));
+        }
+        let mut consumer = member(&broker, protocol, true).await;
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        broker.recreate_topic("t").unwrap();
+        produce(&broker, 0, 2);
+        assert_eq!(delivered(&mut consumer).await, [(0, 0), (0, 1)]);
+    });
+}
+
 /// confluent_kafka_helpers' pull request 48: a crash on the first record of a partition skipped that record.
 #[test]
 fn a_restart_repeats_a_partitions_first_record_if_only_another_partition_was_committed() {
