@@ -57,11 +57,12 @@ enum Verdict {
     Undecodable,
     Outage,
     Overloaded,
+    /// It asks for a retry at this time of the run.
     RetryAfter(Duration),
 }
 
 impl Verdict {
-    fn error(self) -> Option<BoxError> {
+    fn error(self, now: Duration) -> Option<BoxError> {
         match self {
             Self::Ok | Self::Takes(_) | Self::Hang | Self::Slow => None,
             Self::Error => Some("rejected".into()),
@@ -74,7 +75,7 @@ impl Verdict {
             })),
             Self::Outage => Some(Outage::new("unavailable").into()),
             Self::Overloaded => Some(Overloaded::new("too many requests").into()),
-            Self::RetryAfter(delay) => Some(RetryAfter::new("locked", delay).into()),
+            Self::RetryAfter(at) => Some(RetryAfter::new("locked", at.saturating_sub(now)).into()),
         }
     }
 
@@ -149,7 +150,7 @@ fn verdict(history: &mut History, victims: &mut Victims, id: RecordId, now: Dura
         }
         Handler::RetryAfter if is_victim(1) => {
             let end = trouble.began.unwrap_or(now) + TROUBLE;
-            Verdict::RetryAfter(end.saturating_sub(now).max(5 * SECOND))
+            Verdict::RetryAfter(end.max(now + 5 * SECOND))
         }
         Handler::SomeKeysDown if is_troubled && record.key.is_none_or(|key| key % 4 != 3) => {
             Verdict::Outage
@@ -231,8 +232,9 @@ impl Running {
             return self.error().map_or(Ok(()), Err);
         }
         self.write(|verdict| !verdict.is_failure()).await;
-        let errors = (self.records.iter().enumerate())
-            .filter_map(|(index, (_, verdict))| Some((index, verdict.error()?)));
+        let errors = (self.records.iter().enumerate()).filter_map(|(index, (_, verdict))| {
+            Some((index, verdict.error(self.process.world.now())?))
+        });
         let named = errors.fold(BadRecords::others_written(), |named, (index, error)| {
             named.with(index, error)
         });
@@ -292,7 +294,9 @@ impl Running {
     }
 
     fn error(&self) -> Option<BoxError> {
-        self.records.iter().find_map(|(_, verdict)| verdict.error())
+        self.records
+            .iter()
+            .find_map(|(_, verdict)| verdict.error(self.process.world.now()))
     }
 
     /// The store applies a write when it receives it, and responds later. A cancelled call can therefore have had its effect.
@@ -352,8 +356,8 @@ impl Running {
             history.calls[self.call].failed.push(*id);
             history.records[*id].failures +=
                 u32::from(!matches!(verdict, Verdict::Outage | Verdict::Overloaded));
-            if let Verdict::RetryAfter(delay) = verdict {
-                history.calls[self.call].delayed = Some((*id, world.now() + *delay));
+            if let Verdict::RetryAfter(at) = verdict {
+                history.calls[self.call].delayed = Some((*id, *at));
             }
         }
     }
