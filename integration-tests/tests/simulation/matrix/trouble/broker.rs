@@ -177,6 +177,10 @@ pub(in crate::matrix) async fn run(stage: &Stage) {
             .into_iter()
             .for_each(|fault| world.broker.remove_fault(fault));
         match scenario.broker {
+            // A ShareFetch that arrives late breaks the session, which the member learns from a later response.
+            Broker::FailingRequests if scenario.api.is_share() => {
+                sleep(REQUEST_TIMEOUT + 4 * SECOND + 2 * POLL_TIMEOUT).await
+            }
             // A request that has been hit may stay without a response until it times out.
             Broker::FailingRequests | Broker::SlowAssignment => {
                 sleep(REQUEST_TIMEOUT + 4 * SECOND).await
