@@ -136,11 +136,14 @@ fn has_overtaking_letter(history: &History, record: &Record) -> bool {
     let [.., repeated, _] = record.letters[..] else {
         return false;
     };
+    // The earlier record's own letter does not finish it if that letter was not committed either.
+    let is_uncommitted = |earlier: &Record| {
+        earlier.is_open_at(repeated) || earlier.letters.last().is_some_and(|at| *at > repeated)
+    };
     history.scenario.api == Api::ExactlyOnceInOrder
         && record.effects.len() <= 1
-        && history
-            .records_of(record.input)
-            .any(|earlier| earlier.offset < record.offset && earlier.is_open_at(repeated))
+        && (history.records_of(record.input))
+            .any(|earlier| earlier.offset < record.offset && is_uncommitted(earlier))
 }
 
 /// Whether each earlier process that has written the record was stopped by the rejected output of a record that must precede it.
@@ -267,9 +270,12 @@ fn is_needed(history: &History, record: &Record, first: Effect, second: Effect) 
         || history.calls[second.call].is_long
 }
 
-/// Whether the record's only repeat follows a call that also had a record which the operator has given up.
+/// Whether the record's only needless repeat follows a call that also had a record which the operator has given up.
 fn shared_a_cancelled_call(history: &History, record: &Record) -> bool {
-    let [first, _] = record.effects[..] else {
+    let pairs = record.effects.windows(2);
+    let [[first, _]] =
+        Vec::from_iter(pairs.filter(|pair| !is_needed(history, record, pair[0], pair[1])))[..]
+    else {
         return false;
     };
     let records = &history.calls[first.call].records;
