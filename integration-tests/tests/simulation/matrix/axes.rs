@@ -405,6 +405,10 @@ impl Subscription {
         !matches!(self, Self::Names | Self::Pattern)
     }
 
+    pub(super) const fn has_pattern(self) -> bool {
+        !matches!(self, Self::Names | Self::RouteNames)
+    }
+
     /// Whether the application names the topic that input trouble concerns. A pattern simply does not match a missing topic.
     pub(super) const fn has_names(self) -> bool {
         !matches!(self, Self::Pattern | Self::RoutePatterns)

@@ -93,7 +93,13 @@ fn is_true(history: &History, sample: &Sample, cause: Cause) -> bool {
             .iter()
             .any(|pause| pause.during.start <= now && now <= pause.during.end + DRAIN_TIMEOUT),
         Cause::Problem(Kind::WaitingForEnd) => scenario.life.is_job(),
-        Cause::Problem(Kind::Rebalancing) => !sample.is_group_stable,
+        Cause::Problem(Kind::Rebalancing) => {
+            // The member takes its partitions over just after the group has become stable.
+            (history
+                .samples_in(now.saturating_sub(2 * SECOND)..now + SECOND / 2)
+                .iter())
+            .any(|sample| !sample.is_group_stable)
+        }
         // SyncGroup times out while the group waits for a static leader that has stopped.
         Cause::Problem(Kind::GroupUnavailable) => {
             !sample.is_group_stable
@@ -135,7 +141,13 @@ fn quotes_true_error(history: &History, sample: &Sample, view: &View, cause: Cau
         Cause::Partition(PartitionStatus::Failing) => {
             scenario.topic == Topic::InputLeaderless
                 && is_recent(history.topic_trouble, sample.at)
-                && text.contains("NOT_LEADER_OR_FOLLOWER")
+                && (text.contains("NOT_LEADER_OR_FOLLOWER") || text.contains("FENCED_LEADER_EPOCH"))
+        }
+        // A listing of all topics omits one that is denied.
+        Cause::Partition(PartitionStatus::UnknownPartition) => {
+            scenario.topic == Topic::InputDenied
+                && scenario.subscription.has_pattern()
+                && is_recent(history.topic_trouble, sample.at)
         }
         _ => false,
     }
