@@ -9,8 +9,8 @@ use consumer_app::health::{PartitionStatus, ProblemKind};
 
 use super::{Breach, Findings, STALL};
 use crate::matrix::axes::{
-    Api, Broker, Cluster, Group, Handler, Identity, Keys, Load, Member, Metadata, Order, Scenario,
-    Topic,
+    Api, Broker, Cluster, Controls, Group, Handler, Identity, Keys, Load, Member, Metadata, Order,
+    Scenario, Topic,
 };
 use crate::matrix::history::{Call, Finish, History, Input, Record, Sample, Trouble};
 use crate::matrix::limits::Limit;
@@ -94,6 +94,10 @@ fn has_independent_keys(scenario: Scenario) -> bool {
 && scenario.order != Order::Partition && !scenario.topic.blocks_outputs()
 // An open transaction hides all later records of the partition.
 && scenario.load != Load::Transactional
+// All keys wait for the same slow writes, whose outputs fill the memory.
+&& (scenario.load, scenario.broker) != (Load::FanOut, Broker::Slow)
+// Records that were fetched before their deletion use the rate limit first, but count as no progress.
+&& (scenario.topic, scenario.controls) != (Topic::DeletedRecords, Controls::RateLimit)
 }
 
 fn backlog_keeps_half_its_rate(history: &History, findings: &mut Findings) {
@@ -230,7 +234,8 @@ pub(super) fn exception(
     };
     // The other partitions have filled a response each, and this one's turn follows.
     let has_turn_soon = || {
-        let (turn, length) = (window.end..window.end + INTERVAL, window.end - window.start);
+        let length = window.end - window.start;
+        let turn = window.end..window.end + length + INTERVAL;
         let calls = |during: Range<Duration>| {
             (history.calls.iter()).filter(move |call| during.contains(&call.started))
         };
