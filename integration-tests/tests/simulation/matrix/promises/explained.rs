@@ -43,6 +43,8 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
                 && is_stalled(history, input, since, sample.at)
                 && history.steady_owner(input, since..sample.at) == Some(view.process)
                 && !names_a_cause(history, sample, view, input)
+                // A cause ends a few requests before the progress that follows it.
+                && !(previous.view(view.process)).is_some_and(|then| names_a_cause(history, previous, then, input))
             {
                 let is_own_loop = matches!(scenario.api, Api::Poll | Api::SharePoll)
                     && history.handler_trouble.is_active_at(since);
@@ -111,10 +113,7 @@ fn queues_after_trouble(
         .handler_trouble
         .ended
         .is_some_and(|at| stall.contains(&at))
-        || slow_calls
-            .next_back()
-            .and_then(|call| call.ended)
-            .is_some_and(|at| (at..at + MAX_BACKOFF).contains(&stall.end));
+        || slow_calls.any(|call| call.ended.is_some_and(|at| stall.contains(&at)));
     // A share member does not know of the records that it has yet to acquire.
     let is_queued = |status| {
         status == PartitionStatus::HandlersBusy
@@ -201,18 +200,27 @@ fn has_skipped(history: &History, input: Input, during: Range<Duration>) -> bool
         })
 }
 
-/// Whether the first call for the oldest unfinished record is more recent. Its wait before that has had another cause.
+/// Whether the owner has received the oldest unfinished record more recently. Its wait before that has had another cause.
 fn has_begun_since(history: &History, input: Input, since: Duration, now: Duration) -> bool {
-    let oldest = history
+    let Some(oldest) = history
         .records_of(input)
-        .find(|record| record.is_open_at(now));
-    let first = oldest.and_then(|oldest| {
-        history
-            .calls
-            .iter()
-            .find(|call| call.records.contains(&oldest.id))
-    });
-    first.is_some_and(|first| (since..=now).contains(&first.started))
+        .find(|record| record.is_open_at(now))
+    else {
+        return false;
+    };
+    let mut earlier = history.samples_in(Duration::ZERO..since).iter();
+    let assigned = earlier
+        .rfind(|sample| sample.of(input).owner.is_none())
+        .map(|sample| sample.at);
+    let mut calls = history
+        .calls
+        .iter()
+        .filter(|call| Some(call.started) > assigned);
+    match calls.find(|call| call.records.contains(&oldest.id)) {
+        Some(first) if first.started <= now => first.started >= since,
+        // A share member does not know of the records that it has failed to acquire.
+        _ => history.scenario.api.is_share() && history.requests_lost_in(since..now) > 0,
+    }
 }
 
 /// An eager rebalance ends the assignment, even if it gives the partition back at once.
