@@ -10,7 +10,7 @@ use super::causes::has_given_up;
 use super::isolation::{exception, lacks_evidence, needs_the_same_thing};
 use super::{Breach, Findings, is_owed};
 use crate::matrix::axes::{
-    Api, Broker, Group, Handler, Identity, LastResort, Life, Link, Order, Subscription, Topic,
+    Api, Broker, Cluster, Group, Handler, Identity, LastResort, Life, Link, Metadata, Order, Topic,
     Unwritable,
 };
 use crate::matrix::handler::{SHORT_OUTAGE, has_short_outage};
@@ -106,11 +106,9 @@ pub(super) fn is_stopped_by(end: &End, record: &Record) -> bool {
 /// Under KIP-848 the broker resolves the pattern, and notices a new ACL only after ten minutes.
 pub(super) fn has_stale_pattern(history: &History) -> bool {
     let scenario = history.scenario;
-    let has_pattern = !matches!(
-        scenario.subscription,
-        Subscription::Names | Subscription::RouteNames
-    );
-    scenario.topic == Topic::InputDenied && scenario.group == Group::Kip848 && has_pattern
+    scenario.topic == Topic::InputDenied
+        && scenario.group == Group::Kip848
+        && scenario.subscription.has_pattern()
 }
 
 fn last_health(history: &History) -> String {
@@ -402,6 +400,14 @@ fn has_recovered(history: &History, findings: &mut Findings, burst: Duration) {
                         if is_searching(history, view.process, sample.at) =>
                     {
                         Some(Limit::SinkSearch)
+                    }
+                    // Each write then has one record of a partition, so the partitions queue for many.
+                    ProblemKind::PartitionsStalled
+                        if scenario.api.is_sink()
+                            && (scenario.metadata, scenario.cluster)
+                                == (Metadata::Wait, Cluster::ShortMetadata) =>
+                    {
+                        Some(Limit::MetadataFull)
                     }
                     _ => health
                         .problems
