@@ -157,11 +157,11 @@ impl<T> Scheduler<T> {
         };
         // A partition with few records may use the whole pool, but thousands of those would fill it with records that only wait. Outputs
         // would then find no room, and each transaction would commit a few records and reopen the gates of all partitions.
-        let may_crowd_pool = left == 0
+        let may_crowd_pool = partition.records() < route.enough()
             && (route.fresh >= route.low_water(&self.limits)
                 || route.has_outputs && partition.detached == 0);
         let left_by_round = if may_crowd_pool {
-            budget.pool() / 2
+            left.max(budget.pool() / 2)
         } else {
             left
         };
@@ -186,10 +186,10 @@ impl<T> Scheduler<T> {
         if route.has_outputs && partition.queue.fresh() > 0 && !partition.is_braked() {
             // The records that are ready need the pool for their outputs.
             self.budget.pool()
-        } else if partition.records() < needed {
+        } else if partition.records() < if route.has_outputs { 1 } else { needed } {
             0
         } else if route.has_outputs && partition.records() - partition.detached < needed {
-            // Nearly all its records have their outputs already.
+            // Inputs that left the pool short would make the partition wait for the write of each single record.
             self.budget.pool() / 8
         } else if route.has_outputs || partition.detached > 0 || self.staging.has_outputs() {
             self.budget.pool() / 2
