@@ -140,6 +140,10 @@ impl<T> Partition<T> {
         let needed = self.assigned.needed?;
         Some(match self.records() {
             0 => needed,
+            // Its batch must be fetched again, which is not worthwhile for a small part of it.
+            _ if self.assigned.is_paused => {
+                needed.max((self.batch_bytes / 4).clamp(budget.share() / 4, budget.share()))
+            }
             _ => needed.max(budget.share() / 4),
         })
     }
