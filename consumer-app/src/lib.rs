@@ -235,6 +235,7 @@ pub use gap::GapCheck;
 #[doc = include_str!("../../docs/guide/delivery-guarantees.md")]
 #[doc = include_str!("../../docs/guide/errors-and-shutdown.md")]
 #[doc = include_str!("../../docs/guide/exactly-once.md")]
+#[doc = include_str!("../../docs/guide/failures.md")]
 #[doc = include_str!("../../docs/guide/flow-control.md")]
 #[doc = include_str!("../../docs/guide/getting-started.md")]
 #[doc = include_str!("../../docs/guide/groups-and-rebalancing.md")]

@@ -177,6 +177,17 @@ pub(super) fn problems(reports: &Reports) -> impl Iterator<Item = Problem> {
         let message = format!("the application has paused {subject}");
         Problem::new(ProblemKind::Paused, Degraded, message)
     });
+    let is_crowded = |route: &RouteMetrics| {
+        route
+            .crowded_since
+            .is_some_and(|since| reports.now >= since + GRACE)
+    };
+    let failing = subject(&is_crowded).map(|subject| {
+        let message = format!(
+            "calls that fail or time out hold most slots of {subject}; check the dependency, or shorten handler_timeout"
+        );
+        Problem::new(ProblemKind::FailingCalls, Degraded, message)
+    });
     let strain = |route: &RouteMetrics| {
         Some(
             route
@@ -219,6 +230,7 @@ pub(super) fn problems(reports: &Reports) -> impl Iterator<Item = Problem> {
     breaker
         .or_else(|| outage(reports))
         .into_iter()
+        .chain(failing)
         .chain(pause)
         .chain(floor)
         .chain(aborts)

@@ -111,6 +111,8 @@ pub enum ProblemKind {
     CommitMetadataFull,
     /// Records that have waited 30 s for their keys fill a partition's memory, so its other keys wait although slots are free.
     PartitionMemoryFull,
+    /// Calls that fail or time out have used more than half of the slots of the processor or of one of its routes for 5 s.
+    FailingCalls,
 }
 
 impl Health {

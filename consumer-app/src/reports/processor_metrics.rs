@@ -75,6 +75,7 @@ impl ProcessorMetrics {
                 concurrency: route.concurrency,
                 max_concurrency: route.max_concurrency,
                 floor: route.floor,
+                crowded_since: route.crowded_since,
                 next_due: route.next_due,
                 running: route.running,
                 is_paused: route.is_paused,
@@ -133,6 +134,7 @@ pub struct RouteMetrics {
     /// The maximum of an adaptive limit, or else the same.
     pub max_concurrency: usize,
     pub(crate) floor: Option<Floor>,
+    pub(crate) crowded_since: Option<std::time::Instant>,
     /// With a [delay](crate::processor::Processor::delay), the time until the next record is due; `None` if none is waiting.
     pub next_due: Option<Duration>,
     /// The slots in use.

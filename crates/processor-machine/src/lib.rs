@@ -64,9 +64,9 @@
 //! | question | type | files in `src` |
 //! |---|---|---|
 //! | Why does a call not start? A new reason is a new variant; its file lists the steps | [`Wait`] | `scheduler/wait.rs` |
-//! | How many calls may run at once? | [`Strain`] | `scheduler/route.rs`, `scheduler/adaptive.rs` |
+//! | How many calls may run at once? | [`Strain`] | `scheduler/route.rs`, `scheduler/adaptive.rs`; per partition `scheduler/turns.rs` |
 //! | Which records does a call get? | [`Work`] | `scheduler/dispatch.rs`, `queue.rs`; for a sink `scheduler/sink.rs` |
-//! | What follows a failed call? | [`Verdict`] | `scheduler/verdict.rs`, `scheduler/breaker.rs`, `scheduler/outage.rs` |
+//! | What follows a failed call? | [`Verdict`] | `scheduler/verdict.rs`, `scheduler/dependency.rs` |
 //! | How many records may a partition take? | [`Quota`] | `scheduler/admission.rs`, `budget.rs`, `scheduler/pauses.rs` |
 //! | Which of them are old enough? | [`Due`] | `scheduler/delay.rs` |
 //! | Which partitions does a round, a review or a commit visit? | [`Sweep`] | `scheduler/changes.rs`, `scheduler/rounds.rs`, `scheduler/waiters.rs` |

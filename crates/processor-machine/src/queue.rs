@@ -7,6 +7,7 @@ mod writes;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::hash::{BuildHasherDefault, Hasher};
+use std::time::Duration;
 
 use self::writes::Unclaimed;
 pub(crate) use self::writes::{Pick, Room, UNLIMITED};
@@ -55,6 +56,8 @@ pub struct Job<T> {
     pub failures: u32,
     /// All failures, which set the backoff.
     pub(crate) retries: u32,
+    /// The record's part of the time for which its latest failed call held a slot. A `Duration` would enlarge every record.
+    pub(crate) slot_micros: u32,
     /// The record is the first unfinished record of its key.
     pub(crate) holds_key: bool,
     /// The record may have caused a failed call, so it joins no further batch, unless a sink acquits it.
@@ -71,6 +74,12 @@ pub struct Job<T> {
     pub(crate) batch_limit: u32,
     /// The number of its first failed call, for the circuit breaker; 0 if there was none.
     pub(crate) first_failure: u64,
+}
+
+impl<T> Job<T> {
+    pub(crate) const fn slot_time(&self) -> Duration {
+        Duration::from_micros(self.slot_micros as u64)
+    }
 }
 
 /// The records of one handler call, in offset order.
@@ -224,9 +233,6 @@ impl<T> Queue<T> {
     }
 
     pub(crate) fn push_retry(&mut self, batch: Batch<T>) {
-        if batch.first.is_delayed {
-            return self.put_back(batch.first);
-        }
         self.retried_records += batch.len();
         (self.retries_by_age).insert(batch.first.sequence, batch.first.receipt);
         self.retries.push_back(batch);
@@ -234,6 +240,13 @@ impl<T> Queue<T> {
 
     pub(crate) fn next_retry(&self) -> Option<&Job<T>> {
         Some(&self.retries.front()?.first)
+    }
+
+    /// The records of the next retry. Up to `most` delayed records of a sink are retried together.
+    pub(crate) fn next_retries(&self, most: usize) -> impl Iterator<Item = &Job<T>> {
+        let batches = self.retries.iter().take(most);
+        let delayed = batches.take_while(|batch| batch.first.is_delayed).count();
+        (self.retries.iter().take(delayed.max(1))).flat_map(Batch::jobs)
     }
 
     /// Takes the waiting call that has the record at `offset`. This takes linear time.

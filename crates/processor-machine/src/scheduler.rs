@@ -11,15 +11,14 @@
 mod acquisition;
 mod adaptive;
 mod admission;
-mod breaker;
 mod changes;
 mod delay;
+mod dependency;
 mod dispatch;
 mod drain;
 mod ends;
 #[cfg(test)]
 pub(crate) mod invariants;
-mod outage;
 mod outbox;
 mod partition;
 mod pauses;
@@ -32,7 +31,6 @@ mod route;
 mod side_writes;
 mod sink;
 mod solo;
-mod spare_slots;
 mod staging;
 mod turns;
 mod verdict;
@@ -61,7 +59,6 @@ pub use self::delay::{Due, LogId, LogView};
 use self::drain::{Closing, Life};
 pub use self::drain::{Drain, Stop};
 pub use self::ends::{Cut, Lookup, Progress};
-use self::outage::Outages;
 pub use self::outbox::Outbox;
 use self::partition::Partition;
 use self::pauses::Reviews;
@@ -153,7 +150,8 @@ pub struct Scheduler<T: 'static> {
     reviews: Reviews,
     /// The parked partitions that need a turn, each with when it was last served.
     recalled: Vec<(u64, TopicPartition)>,
-    outages: Outages,
+    /// The number of the latest new topic.
+    topics: usize,
     routes: Vec<Route>,
     limiter: Option<Limiter>,
     backoffs: Backoffs<T>,
@@ -201,7 +199,7 @@ impl<T> Scheduler<T> {
             waiters: Waiters::default(),
             reviews: Reviews::default(),
             recalled: Vec::new(),
-            outages: Outages::default(),
+            topics: 0,
             routes: routes.collect(),
             limiter: limits.rate.map(Limiter::new),
             backoffs: Backoffs::default(),
@@ -240,7 +238,6 @@ impl<T> Scheduler<T> {
             self.partitions[id].assigned.is_draining = false;
             self.reset_end(id);
             self.delays.resume(&mut self.partitions[id]);
-            self.update_outages(|outages, context| outages.apply_outage(context, id));
             self.changes.add(id);
         }
         self.budget = self.divide_budget();
@@ -253,7 +250,8 @@ impl<T> Scheduler<T> {
         let known = sibling.map(|(_, id)| self.partitions[*id].topic);
         let entry = self.partitions.vacant_entry();
         let id = entry.key();
-        let topic = self.outages.add_partition(id, known, route);
+        self.topics += usize::from(known.is_none());
+        let topic = known.unwrap_or(self.topics);
         let queue = Queue::new(self.routes[route.0].dispatch::<T>().claim());
         entry.insert(Partition::new(name.clone(), topic, route, queue));
         self.by_name.insert(name, id);
@@ -295,7 +293,6 @@ impl<T> Scheduler<T> {
             let id = self.by_name.get(name);
             id.is_some_and(|id| self.partitions[*id].assigned.tracker.is_some())
         });
-        self.update_outages(Outages::prune_topics);
         self.delays.expire_departed();
         self.budget = self.divide_budget();
     }
@@ -334,6 +331,7 @@ impl<T> Scheduler<T> {
     /// Takes a slot and the records of the route's next call, if one may start.
     pub fn start(&mut self, route: RouteId, now: Instant) -> Option<Work<T>> {
         self.routes[route.0].end_waits(self.limiter.as_mut(), now);
+        self.grant_permits(route, now);
         self.check_next_gate(route);
         if !self.closing.is_empty() {
             self.close_late_partitions(now);
@@ -341,7 +339,10 @@ impl<T> Scheduler<T> {
         if !self.can_start(route) {
             return None;
         }
-        self.routes[route.0].dispatch().take(self, route, now)
+        let work = self.routes[route.0].dispatch().take(self, route, now);
+        // The next permit lets another worker start at once.
+        self.grant_permits(route, now);
+        work
     }
 
     /// Takes a slot, and reserves the call in the rate limits.
@@ -351,7 +352,7 @@ impl<T> Scheduler<T> {
         route.running += 1;
         route.first_attempts += usize::from(purpose != Purpose::Retry);
         route.last_call = self.calls;
-        route.last_start = Some(now);
+        route.turns.call_started(now);
         route.adapt(|adaptive| adaptive.started(self.calls, now));
         let wants_workers = route.running > route.busiest;
         route.busiest <<= u32::from(wants_workers);
@@ -359,6 +360,7 @@ impl<T> Scheduler<T> {
         Call {
             wants_workers,
             is_solo: false,
+            size: u32::try_from(records).unwrap_or(u32::MAX),
             partitions: 1,
             contact: Contact::Likely,
             route: id,
@@ -411,10 +413,10 @@ impl<T> Scheduler<T> {
         let end = CallEnd { call, outcome, now };
         route.dispatch().call_ended(self, end);
         if outcome == Outcome::Succeeded {
-            if self.routes[call.route.0].call_succeeded(call, now) {
+            if self.routes[call.route.0].dependency.succeeded(call, now) {
                 self.retry_all(call.route);
             }
-            self.routes[call.route.0].adapt_to_success(call, self.limits.source, now);
+            self.routes[call.route.0].adapt_to_success(call, now);
         } else {
             self.waited(call.route);
             self.routes[call.route.0].adapt(|adaptive| adaptive.failed(call));
@@ -437,6 +439,7 @@ impl<T> Scheduler<T> {
             let dispatch = self.routes[call.route.0].dispatch();
             dispatch.settled(self, call.route);
         }
+        self.grant_permits(call.route, now);
     }
 
     fn settle_part(&mut self, owner: Owner, mut batch: Batch<T>, end: CallEnd<'_>) {
@@ -446,16 +449,18 @@ impl<T> Scheduler<T> {
         if let Some(acquisition) = &mut self.acquisition {
             let acquired = &mut self.partitions[id].acquired;
             acquisition.call_ended(acquired, &self.routes[call.route.0], &mut batch, outcome);
-            if outcome == Outcome::Succeeded {
-                acquisition.succeeded(id, &mut self.partitions[id], now);
-            }
         }
         if self.partitions[id].revocations != owner.revocations {
             batch.jobs_mut().for_each(|job| self.remove(id, job));
         } else if outcome.is_finish() {
             for job in batch.jobs_mut() {
                 if outcome == Outcome::Succeeded {
-                    self.routes[call.route.0].key_succeeded(id, job);
+                    self.routes[call.route.0].record_succeeded(
+                        id,
+                        &mut self.partitions[id],
+                        job,
+                        call,
+                    );
                 }
                 self.partitions[id].finish(job.receipt, now);
                 self.remove(id, job);
@@ -467,7 +472,6 @@ impl<T> Scheduler<T> {
         } else {
             dispatch.retry(self, id, batch, end);
         }
-        self.end_outage_if_over(id);
         self.refresh(id);
     }
 
@@ -491,20 +495,17 @@ impl<T> Scheduler<T> {
     #[inline]
     fn charge_slot(&mut self, id: usize, call: &Call, now: Instant) {
         let route = &self.routes[call.route.0];
-        let spacing =
-            |limiter: &Option<Limiter>| limiter.as_ref().map_or(Duration::ZERO, Limiter::spacing);
-        let spacing = spacing(&route.limiter).max(spacing(&self.limiter));
+        let spacing = route.spacing(self.limiter.as_ref());
         let duration = now.saturating_duration_since(call.started);
         self.partitions[id].charge_slot(duration, spacing, route.turns.is_crowded());
     }
 
     fn remove(&mut self, id: usize, job: &mut Job<T>) {
-        self.outages
-            .set_in_outage(self.partitions[id].topic, job, false);
+        let Partition { route, topic, .. } = self.partitions[id];
+        self.routes[route.0].record_left(topic, job);
         if let Some(acquisition) = &mut self.acquisition {
             acquisition.removed(&mut self.partitions[id].acquired, job);
         }
-        self.routes[self.partitions[id].route.0].withdraw_evidence(job);
         self.overdraft
             .take_if(|overdraft| overdraft.sequence == job.sequence);
         let partition = &mut self.partitions[id];
@@ -534,8 +535,9 @@ impl<T> Scheduler<T> {
             acquisition.changed(id, &mut self.partitions[id]);
         }
         let partition = &mut self.partitions[id];
-        let fresh = partition.startable_fresh(is_exempt);
         let route = &mut self.routes[partition.route.0];
+        route.request_permits(id, partition, is_exempt);
+        let fresh = partition.startable_fresh();
         route.fresh = route.fresh - std::mem::replace(&mut partition.counted_fresh, fresh) + fresh;
         partition.wait = partition.wait_with(fresh, partition.are_writes_full(&self.budget));
         // Another partition's change can free the pool.

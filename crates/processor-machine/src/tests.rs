@@ -1,8 +1,17 @@
 //! The pure parts, against simple models. Each failure names its seed.
 
+/// Asserts a comparison, and shows both sides if it fails.
+macro_rules! check {
+    ($left:expr, $operator:tt $right:expr) => {{
+        let (left, right) = ($left, $right);
+        assert!(left $operator right, "{} is {left:?}, not {} {right:?}", stringify!($left), stringify!($operator));
+    }};
+}
+
 mod adaptive;
 mod breaker;
 mod commit_metadata;
+mod dependency;
 mod growth;
 mod pipeline;
 mod scheduler;
@@ -10,6 +19,7 @@ mod sink;
 mod stuck_keys;
 mod successors;
 mod tracker;
+mod world;
 
 fn no_view() -> crate::LogView {
     panic!("a route without a delay has read the clocks")

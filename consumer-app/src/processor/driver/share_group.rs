@@ -276,6 +276,10 @@ impl Feed<'_> {
             return;
         }
         let now = actor_kit::now();
+        let is_first = self.shared.with(|state| state.assignments.is_empty());
+        if is_first && self.shared.consumer.assignment().len() > 1 {
+            (self.shared).with(|state| state.scheduler.expect_traffic(now));
+        }
         let mut rest = records.iter().peekable();
         let (mut bytes, mut count) = (0, 0);
         while let Some(partition) = rest.peek().map(|record| record.topic_partition()) {

@@ -227,7 +227,7 @@ fn a_dependency_that_rejects_everything_is_probed_like_an_outage() {
             let service = dependency.serve(processor.max_attempts(1));
             sleep(SECOND * 60).await;
             assert!(
-                dependency.rejected.get() < 500,
+                dependency.rejected.get() <= 10 * 60,
                 "{}",
                 dependency.rejected.get()
             );

@@ -52,7 +52,7 @@ fn ten_minutes_of_plain_errors_write_no_letter_and_poison_follows_afterwards(swe
             sleep(OUTAGE - SECOND).await;
             assert!(service.handle.metrics().is_breaker_open);
             assert_eq!(letters(&broker), 0);
-            assert!(failed.get() < 1200, "{}", failed.get());
+            assert!(failed.get() <= 10 * 600, "{}", failed.get());
             until(|| service.journal.len() == 784).await;
             until(|| letters(&broker) == 16).await;
             assert!(!service.handle.metrics().is_breaker_open);

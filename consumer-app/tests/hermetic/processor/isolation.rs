@@ -142,7 +142,8 @@ fn a_backlog_that_is_named_with_an_outage_is_only_probed() {
             }
         });
         sleep(SECOND * 590).await;
-        assert!(store.writes().len() < 40, "{:?}", store.writes());
+        // Ten records per second, and a few shorter backoffs at the start.
+        assert!(store.writes().len() < 590 / 10 + 10, "{:?}", store.writes());
         assert!(time_for(&broker, &store, 1, 300).await < SECOND * 3);
         sleep(SECOND * 60).await;
         assert_eq!(store.rows.len(), 20_300);

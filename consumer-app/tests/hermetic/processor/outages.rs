@@ -1,7 +1,8 @@
 //! An `Outage` of many keys is probed, and does not hold up the keys that succeed.
 
 use actor_kit::{Sweep, sweep};
-use consumer_app::health::HealthStatus;
+use consumer_app::health::{HealthStatus, ProblemKind};
+use consumer_app::processor::Outage;
 
 use super::*;
 use crate::support::log::logged;
@@ -38,7 +39,7 @@ fn a_ten_minute_outage_is_probed_and_summarised(sweep: &Sweep) {
             "{topics} topics of {partitions} partitions: {failed} failed calls, {lines} lines"
         );
         assert!(
-            failed <= 2000 && lines <= 100,
+            failed <= 10 * 600 && lines <= 100,
             "{failed} calls, {lines} lines"
         );
         assert!(log.contains("down"), "{log}");
@@ -48,13 +49,13 @@ fn a_ten_minute_outage_is_probed_and_summarised(sweep: &Sweep) {
 sweep!(keys_that_succeed_continue_during_an_outage_of_others);
 fn keys_that_succeed_continue_during_an_outage_of_others(sweep: &Sweep) {
     type IsDown = fn(i32, i64) -> bool;
-    // Which records fail, how many succeed, and the most failed calls.
+    // Which records fail, how many succeed, and how many of the failing ones may be tried.
     let cases: [(IsDown, usize, usize); 5] = [
-        (|partition, _| partition > 0, 5000, 500),
-        (|_, offset| offset % 2 == 0, 10_000, 12_000),
-        (|_, offset| offset % 2 == 1, 10_000, 12_000),
-        (|_, offset| offset % 10 != 5, 2000, 20_000),
-        (|_, offset| offset < 3000, 8000, 14_000),
+        (|partition, _| partition > 0, 5000, 2000),
+        (|_, offset| offset % 2 == 0, 10_000, 10_000),
+        (|_, offset| offset % 2 == 1, 10_000, 10_000),
+        (|_, offset| offset % 10 != 5, 2000, 18_000),
+        (|_, offset| offset < 3000, 8000, 12_000),
     ];
     for (index, (is_down, healthy, most)) in sweep.one_of(cases.into_iter().enumerate()) {
         run(async {
@@ -67,7 +68,12 @@ fn keys_that_succeed_continue_during_an_outage_of_others(sweep: &Sweep) {
             sleep(SECOND * 20).await;
             assert_eq!(service.journal.len(), healthy, "case {index}");
             sleep(SECOND * 100).await;
-            assert!(failed.get() <= most, "case {index}: {}", failed.get());
+            let (keys, calls) = (service.handle.metrics().failing_keys, failed.get());
+            // After the last success, each key is retried once, and then there are only probes.
+            assert!(
+                keys <= most && calls <= 2 * keys + 10 * 120,
+                "case {index}: {calls} calls for {keys} keys"
+            );
         });
     }
 }
@@ -163,4 +169,129 @@ fn an_outage_of_all_keys_fails_readiness() {
         let health = service.handle.consumer().await.unwrap().health().await;
         assert_eq!(health.status, HealthStatus::NotReady, "{health}");
     });
+}
+
+/// Appends distinct keys to six partitions for some minutes. Returns the longest wait of the records for which the handler succeeds.
+async fn longest_healthy_wait<F: Future<Output = Handled> + Send + 'static>(
+    broker: &TestBroker,
+    processor: Processor,
+    (per_second, seconds): (i64, i64),
+    call: fn(i64) -> F,
+) -> Duration {
+    let (start, longest) = (
+        Instant::now() + SECOND * 10,
+        Arc::new(Mutex::new(Duration::ZERO)),
+    );
+    let waits = Arc::clone(&longest);
+    let _service = Service::start(processor, move |record| {
+        let key: i64 = str::from_utf8(record.key().unwrap())
+            .unwrap()
+            .parse()
+            .unwrap();
+        let wait = start.elapsed() - SECOND * (key / per_second) as u32;
+        let waits = Arc::clone(&waits);
+        async move {
+            call(key).await?;
+            let mut longest = waits.lock().unwrap();
+            *longest = wait.max(*longest);
+            Ok(())
+        }
+    });
+    tokio::time::sleep_until(start).await;
+    for second in 0..seconds {
+        append(
+            broker,
+            second as i32 % 6,
+            second * per_second..(second + 1) * per_second,
+            1,
+        );
+        sleep(SECOND).await;
+    }
+    *longest.lock().unwrap()
+}
+
+sweep!(e03_other_keys_continue_while_one_in_a_hundred_times_out);
+fn e03_other_keys_continue_while_one_in_a_hundred_times_out(sweep: &Sweep) {
+    async fn call(key: i64) -> Handled {
+        sleep(SECOND / 20).await;
+        hang_if(key % 100 == 0).await
+    }
+    for is_marked in sweep.one_of([false, true]) {
+        run(async {
+            let (broker, traffic) = (broker(6), (25, 200));
+            let processor = processor(&broker).concurrency(16);
+            let wait = if is_marked {
+                let marked = |key| async move {
+                    timeout(SECOND * 30, call(key)).await.map_err(Outage::new)?
+                };
+                longest_healthy_wait(&broker, processor, traffic, marked).await
+            } else {
+                let processor = processor.handler_timeout(SECOND * 30).skip_failed();
+                longest_healthy_wait(&broker, processor, traffic, call).await
+            };
+            assert!(wait < SECOND, "{wait:?}");
+        });
+    }
+}
+
+sweep!(e04_retries_leave_a_rate_limit_to_the_healthy_records);
+fn e04_retries_leave_a_rate_limit_to_the_healthy_records(sweep: &Sweep) {
+    for is_marked in sweep.one_of([true, false]) {
+        run(async {
+            let (broker, traffic) = (broker(6), (15, 300));
+            let processor = processor(&broker)
+                .rate_limit(25, SECOND)
+                .retry_for(SECOND * 3600);
+            let wait = match is_marked {
+                true => {
+                    longest_healthy_wait(&broker, processor, traffic, |key| down_if(key % 5 == 0))
+                        .await
+                }
+                false => {
+                    longest_healthy_wait(&broker, processor, traffic, |key| fail_if(key % 5 == 0))
+                        .await
+                }
+            };
+            assert!(wait < SECOND * 2, "{wait:?}");
+        });
+    }
+}
+
+#[test]
+fn e08_one_partition_of_many_recovers_within_about_a_backoff() {
+    run(async {
+        let (broker, end) = (keyed(120, 2, 2), Instant::now() + SECOND * 120);
+        let service = Service::start(processor(&broker), move |record| {
+            down_if(record.partition() != 77 || Instant::now() < end)
+        });
+        sleep(SECOND * 123 + BACKOFF).await;
+        assert_eq!(service.journal.len(), 2);
+    });
+}
+
+#[test]
+fn the_health_says_when_failing_calls_hold_most_slots() {
+    for (one_in, is_reported) in [(2, true), (400, false)] {
+        run(async {
+            let (broker, end) = (keyed(1, 4000, 4000), Instant::now() + SECOND * 60);
+            let processor = processor(&broker)
+                .handler_timeout(SECOND * 10)
+                .retry_for(SECOND * 3600);
+            let service = Service::start(processor, move |record| async move {
+                sleep(SECOND / 2).await;
+                hang_if(record.offset() % one_in == 0 && Instant::now() < end).await
+            });
+            let consumer = service.handle.consumer().await.unwrap();
+            for (second, is_expected) in [(40, is_reported), (15, is_reported), (5 + 30, false)] {
+                sleep(SECOND * second).await;
+                let health = consumer.health().await;
+                let mut kinds = health.problems.iter().map(|problem| problem.kind);
+                assert_eq!(
+                    kinds.any(|kind| kind == ProblemKind::FailingCalls),
+                    is_expected,
+                    "{health}"
+                );
+            }
+        });
+    }
 }

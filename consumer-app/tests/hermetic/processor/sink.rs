@@ -398,3 +398,38 @@ fn later_records_of_a_key_wait_for_the_letter_of_a_named_one() {
         until(|| store.rows.offsets(0) == [0, 2]).await;
     });
 }
+
+#[test]
+fn a_size_that_times_out_is_not_tried_again_and_a_hang_does_not_keep_the_batches_small() {
+    for (millis_per_row, hang, most_timeouts, largest) in [(10, 0, 2, 200), (1, 100, 60, 500)] {
+        run(async {
+            let (broker, end) = (keyed(1, 5000, 5000), Instant::now() + SECOND * hang);
+            let (sizes, calls) = (Arc::new(Mutex::new(Vec::new())), Counter::default());
+            let (stored, started) = (Arc::clone(&sizes), calls.clone());
+            let sink = processor(&broker)
+                .handler_timeout(SECOND * 2)
+                .retry_for(HOUR);
+            spawn_local(sink.run_sink(500, SECOND, move |rows: Vec<Delivery>| {
+                let stored = Arc::clone(&stored);
+                started.count_if(true);
+                async move {
+                    hang_if(Instant::now() < end).await?;
+                    sleep(SECOND / 1000 * millis_per_row * rows.len() as u32).await;
+                    stored.lock().unwrap().push(rows.len());
+                    Handled::Ok(())
+                }
+            }));
+            until(|| committed(&broker, 0) == 5000).await;
+            let sizes = sizes.lock().unwrap();
+            assert!(
+                calls.get() - sizes.len() <= most_timeouts,
+                "{} {sizes:?}",
+                calls.get()
+            );
+            assert!(
+                (largest / 2..=largest).contains(sizes.iter().max().unwrap()),
+                "{sizes:?}"
+            );
+        });
+    }
+}

@@ -143,6 +143,17 @@ impl<T> Queue<T> {
         self.push_unclaimed(job);
     }
 
+    /// Returns the [next retries](Self::next_retries) to their places if they are delayed records, and says whether they were.
+    pub(crate) fn rejoin(&mut self, most: usize) -> bool {
+        let count = self.next_retries(most).filter(|job| job.is_delayed).count();
+        for _ in 0..count {
+            if let Some(batch) = self.pop_retry() {
+                self.put_back(batch.first);
+            }
+        }
+        count > 0
+    }
+
     /// Lets the suspects and the retries that are due join ordinary writes again.
     pub(crate) fn acquit(&mut self) {
         while let Some(batch) = self.pop_retry() {

@@ -8,7 +8,6 @@
 //! - Each record that begins to fail lowers the number of untried ones that may be acquired, and each success raises it. An outage
 //!   of everything thus holds one set of calls, and one more record of each partition.
 
-pub(super) mod cap;
 mod census;
 pub(super) mod last_deliveries;
 
@@ -17,17 +16,18 @@ use std::time::{Duration, Instant};
 use kafka_types::TopicPartition;
 use slab::Slab;
 
-use self::cap::Cap;
 use self::census::{Census, Counted};
+use super::dependency::OUTAGE_FAILURES;
 use super::partition::Partition;
 use super::rate::Limiter;
 use super::route::Route;
+use super::turns::half;
 use super::{Outcome, RouteId, Scheduler, Wait};
 use crate::budget::Budget;
 use crate::queue::{Batch, Job};
 
 /// The shortest run of failing records that holds a partition back while others succeed.
-const RUN: usize = 8;
+const RUN: usize = OUTAGE_FAILURES as usize;
 
 /// The failing records that one success makes up for.
 const GROWTH: usize = 4;
@@ -61,8 +61,6 @@ pub(super) struct Acquisition {
     failing: Failing,
     latest_outcome: Option<Outcome>,
     census: Census,
-    /// When to review the one partition that has a [`Cap`], and its id.
-    capped: Option<(Instant, usize)>,
 }
 
 /// What a share group knows about the records of one partition.
@@ -72,7 +70,8 @@ pub(super) struct Acquired {
     /// The running records that are not failing.
     on_trial: usize,
     counted: Counted,
-    cap: Cap,
+    /// The partition's own.
+    id: usize,
 }
 
 impl Acquired {
@@ -95,9 +94,19 @@ impl<T> Partition<T> {
             || self.due_retries() >= route.capacity()
     }
 
-    /// The failing records that wait for a slot.
+    /// The failing records that wait for a slot, and not for the retry budget.
     fn due_retries(&self) -> usize {
-        self.queue.len().saturating_sub(self.untried())
+        match self.permits.allows_retry() {
+            true => self.queue.len().saturating_sub(self.untried()),
+            false => self.queue.fresh().saturating_sub(self.untried()),
+        }
+    }
+
+    /// A poll cannot limit the records per partition, so one response can have a record for every slot. Those beyond the partition's
+    /// allowance wait for its first success, and leave their slots to the other partitions.
+    fn is_at_allowance(&self, route: &Route) -> bool {
+        let slots = route.concurrency();
+        (route.allowance(self.acquired.id, slots)..slots).contains(&(self.running - self.detached))
     }
 }
 
@@ -116,17 +125,12 @@ fn tolerance(route: &Route) -> usize {
     route.capacity().max(RUN)
 }
 
-/// The calls that the route's pauses and the rate limits allow for untried records. Due retries use up a rate limit as soon as it
-/// reopens, so untried records compete with them for up to half of it.
-fn calls_for_untried(route: &Route, shared: Option<&Limiter>, due_retries: usize) -> usize {
-    let least = |calls: fn(&Limiter) -> u32| {
-        let least = route.limiter.iter().chain(shared).map(calls).min();
-        least.map_or(usize::MAX, |calls| calls as usize)
-    };
-    let contested = due_retries.min(least(|limiter| limiter.rate.calls.div_ceil(2)));
+/// The calls that the route's pauses and the rate limits allow.
+fn allowed_calls(route: &Route, shared: Option<&Limiter>) -> usize {
+    let available = route.limiter.iter().chain(shared).map(Limiter::available);
     match route.is_stopped() {
         true => 0,
-        false => least(Limiter::available).max(contested),
+        false => available.min().map_or(usize::MAX, |calls| calls as usize),
     }
 }
 
@@ -154,12 +158,13 @@ impl Acquisition {
         partitions: &Slab<Partition<T>>,
         route: &Route,
     ) -> Option<SlowPartitions> {
-        let fastest = self.census.shortest_call_time()?;
+        let fastest = (self.census.shortest_call_time())
+            .filter(|_| route.has_allowances() && route.is_at_maximum())?;
         let limit = SLOW_CALL.max(fastest.saturating_mul(SLOW_FACTOR));
         let slow = || self.census.slower_than(limit).map(|id| &partitions[id]);
         let names = Vec::from_iter(slow().map(|found| found.name.clone()));
-        let half = route.concurrency().div_ceil(2);
-        let slots = half.saturating_sub(slow().map(|found| found.running).sum());
+        let slots =
+            half(route.concurrency()).saturating_sub(slow().map(|found| found.running).sum());
         let room = (slots.saturating_mul(route.batch_size))
             .saturating_sub(slow().map(Partition::untried).sum());
         (!names.is_empty()).then_some(SlowPartitions { names, room })
@@ -183,31 +188,11 @@ impl Acquisition {
             && budget.used() >= budget.limit() / 2;
         failing.run >= longest_run
             || is_hoarding
-            || partition.is_hanging()
-            || (failing.records > 0 && partition.is_store_down())
+            || partition.is_at_allowance(route)
+            || (failing.records > 0
+                && partition.has_failed_writes()
+                && partition.permits.is_failing())
             || (partition.untried() > 0 && partition.waits_apart(route))
-    }
-
-    pub(super) fn next_review(&self) -> Option<Instant> {
-        Some(self.capped?.0)
-    }
-
-    pub(super) fn call_starts<T>(
-        &mut self,
-        id: usize,
-        partitions: &mut Slab<Partition<T>>,
-        route: &Route,
-        now: Instant,
-    ) {
-        if self.capped.is_none() && partitions.len() > 1 {
-            self.capped = partitions[id].begin_trial(route, now).zip(Some(id));
-        }
-    }
-
-    pub(super) fn succeeded<T>(&mut self, id: usize, partition: &mut Partition<T>, now: Instant) {
-        if self.capped.take_if(|(_, capped)| *capped == id).is_some() {
-            partition.lift_cap(now);
-        }
     }
 
     pub(super) fn call_ended<T>(
@@ -243,6 +228,7 @@ impl Acquisition {
     }
 
     pub(super) fn changed<T>(&mut self, id: usize, partition: &mut Partition<T>) {
+        partition.acquired.id = id;
         self.census.refresh(id, partition);
     }
 
@@ -261,23 +247,31 @@ impl<T> Scheduler<T> {
         let occupied = acquisition.map(|own| own.census.occupied(&self.partitions));
         for partition in occupied.into_iter().flatten() {
             on_trial += partition.acquired.on_trial;
-            due_retries += partition.due_retries() * usize::from(!partition.is_hanging());
+            due_retries += partition.due_retries() * usize::from(!partition.is_at_allowance(route));
             match partition.waits_apart(route) {
-                _ if partition.is_hanging() => {}
+                _ if partition.is_at_allowance(route) => {}
                 true => apart += partition.untried(),
                 false => waiting += partition.untried(),
             }
         }
         // A due retry takes a free slot at once, so the others would never be acquired if it counted in full.
-        let first_calls = route.running.min(on_trial);
+        let first_calls = route.first_attempts.min(on_trial);
         let retries = (route.running - first_calls + due_retries).min(route.concurrency() / 2);
         let slots = route.concurrency().saturating_sub(first_calls + retries);
-        let calls = slots.min(calls_for_untried(route, self.limiter.as_ref(), due_retries));
+        let calls = slots.min(allowed_calls(route, self.limiter.as_ref()));
         let room =
             (calls.saturating_mul(batch_size)).saturating_sub(apart.min(route.capacity() / 2));
-        let running = on_trial.min(route.running.saturating_mul(batch_size));
+        let running = on_trial.min(route.first_attempts.saturating_mul(batch_size));
         let window = acquisition.map_or(usize::MAX, |own| own.window::<T>(route));
         (room.min(window.saturating_sub(running))).saturating_sub(waiting)
+    }
+
+    /// Keeps slots free for the partitions of a share group that have had no record yet.
+    #[doc(hidden)]
+    pub fn expect_traffic(&mut self, now: Instant) {
+        self.routes[RouteId::ONLY.0]
+            .turns
+            .caught_up(usize::MAX, now);
     }
 
     /// The vacancies of a stream that waits for an item. Its real concurrency is unknown, so this at most doubles what it runs.

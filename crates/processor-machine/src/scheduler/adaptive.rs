@@ -1,7 +1,7 @@
 //! Adapts a route's slots to what its dependency can take, for `adaptive_concurrency`.
 //!
 //! Each [`Round`] measures the median call time at the present limit, and the [`Target`] decides whether the limit rises or falls.
-//! Rejections and timeouts lower it without a round. While calls are rejected or hang, no round can end, so an [`Incident`] sets the
+//! Rejections and timeouts lower it without a round. While calls are rejected or hang, no round can end, so an [`Overload`] sets the
 //! slots until a later call succeeds. `tests/adaptive` simulates the dependencies that these rules are for.
 
 mod round;
@@ -11,16 +11,11 @@ use std::time::{Duration, Instant};
 
 use self::round::{Median, Round};
 use self::target::{Change, Target};
+use super::dependency::QUOTA_PERIOD;
 use super::work::{Call, Contact, Purpose};
 
 /// The limit at the start and after an outage, unless the maximum is lower.
 const INITIAL: usize = 4;
-
-/// Rejections without a success are an outage after this time, by which a quota per second has been renewed.
-const QUOTA_PERIOD: Duration = Duration::from_secs(2);
-
-/// The shortest and the longest time between two calls while the dependency rejects all of them.
-const HOLD: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(250));
 
 /// The successes that must follow each rejection before the limit rises.
 const SUCCESSES_PER_REJECTION: usize = 10;
@@ -60,28 +55,25 @@ pub struct Floor {
     until: Instant,
 }
 
-/// How the route responds to a call that has failed under load.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Relief {
-    FewerCalls,
-    /// No slot is left to remove, so no call starts before this time.
-    Hold(Instant),
-}
-
 /// Replaces the limit with `slots` until a call with a number above `after` succeeds.
 #[derive(Debug, Clone, Copy)]
-struct Incident {
+struct Overload {
     slots: usize,
     after: u64,
-    /// When the first call was rejected. `None` if calls hang instead.
-    rejected_since: Option<Instant>,
+    cause: Cause,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Cause {
+    Rejections,
+    HangingCalls,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Adaptive {
     target: Target,
     round: Round,
-    incident: Option<Incident>,
+    overload: Option<Overload>,
     floor: Option<Floor>,
     maximum: usize,
     limit: usize,
@@ -123,8 +115,8 @@ impl Adaptive {
     }
 
     pub(super) const fn limit(&self) -> usize {
-        match self.incident {
-            Some(incident) => incident.slots,
+        match self.overload {
+            Some(overload) => overload.slots,
             None => self.limit,
         }
     }
@@ -135,8 +127,8 @@ impl Adaptive {
 
     pub(super) fn set_maximum(&mut self, maximum: usize) {
         (self.maximum, self.limit) = (maximum, self.limit.min(maximum));
-        if let Some(incident) = &mut self.incident {
-            incident.slots = incident.slots.min(maximum);
+        if let Some(overload) = &mut self.overload {
+            overload.slots = overload.slots.min(maximum);
         }
     }
 
@@ -160,10 +152,10 @@ impl Adaptive {
             self.check_at = self.after_stall(now);
             if (self.limit()..self.maximum).contains(&running) {
                 self.peak = self.peak.max(running + 1);
-                self.incident = Some(Incident {
+                self.overload = Some(Overload {
                     slots: running + 1,
                     after: self.round.latest(),
-                    rejected_since: None,
+                    cause: Cause::HangingCalls,
                 });
             }
         }
@@ -200,13 +192,13 @@ impl Adaptive {
             Contact::None => false,
         };
         // A record that was rejected before does need the dependency, however fast its call is.
-        if is_served || (call.contact == Contact::Unlikely && call.purpose == Purpose::Retry) {
+        if is_served || call.needs_dependency() {
             self.round.measure(call.number, target, running);
             self.served(call.number, time, now);
         } else {
             self.round.bypass(call.number, running);
         }
-        if self.incident.is_none()
+        if self.overload.is_none()
             && let Some(median) = self.round.median(self.ceiling == 0)
         {
             self.end_round(median, now);
@@ -218,12 +210,12 @@ impl Adaptive {
         (self.served_at, self.highest_served) = (Some(now), self.highest_served.max(number));
         self.owed = self.owed.saturating_sub(1);
         self.recent = self.recent - self.recent / 8 + time / 8;
-        if let Some(incident) = self.incident.take_if(|incident| number > incident.after) {
-            if incident.rejected_since.is_some() {
+        if let Some(overload) = self.overload.take_if(|overload| number > overload.after) {
+            if overload.cause == Cause::Rejections {
                 self.set_limit(self.limit);
             } else if time <= target {
                 // A fast call beside hanging ones shows that those are no load, so its slot stays.
-                self.set_limit(self.limit.max(incident.slots));
+                self.set_limit(self.limit.max(overload.slots));
             } else {
                 // The calls are slow instead, and the next ones must not count as hanging again.
                 self.median = self.median.max(time);
@@ -259,17 +251,13 @@ impl Adaptive {
         }
     }
 
-    /// Counts a call that has returned with a sign of overload. Returns `None` if that is an outage, which no limit relieves.
-    pub(super) fn strained(&mut self, call: &Call, cause: Strain, now: Instant) -> Option<Relief> {
-        if cause == Strain::Overloaded {
-            return self.rejected(call, now);
-        }
+    pub(super) fn timed_out(&mut self, call: &Call, now: Instant) {
         let (is_overtaken, timeout) = (self.highest_served > call.number, now - call.started);
         // A record that hangs while later ones succeed quickly must not lower the limit of all others.
         let is_outlier = is_overtaken && self.recent < timeout / 3;
         if !is_outlier && self.decrease.is_none_or(|(_, stale)| call.number > stale) {
-            self.incident
-                .take_if(|incident| incident.rejected_since.is_none());
+            self.overload
+                .take_if(|overload| overload.cause == Cause::HangingCalls);
             // Each step takes a whole timeout. If even the successes are near it, small steps would use up the records' attempts.
             let has_margin = is_overtaken && self.recent <= timeout / 2;
             let tenths = if has_margin {
@@ -281,21 +269,23 @@ impl Adaptive {
             self.lower(self.limit * tenths / 10, now);
             if self.limit == 1 {
                 self.ceiling = 0;
-                self.report(cause, FAILURE_REPORT, now);
+                self.report(Strain::TimedOut, FAILURE_REPORT, now);
             }
         }
-        Some(Relief::FewerCalls)
     }
 
-    fn rejected(&mut self, call: &Call, now: Instant) -> Option<Relief> {
-        let since = self.incident.and_then(|incident| incident.rejected_since);
+    /// Counts a call that was rejected for load. Returns the slots that remain, although the limit is never below 1.
+    pub(super) fn rejected(&mut self, call: &Call, now: Instant) -> usize {
         // The slot is not used again, or fast rejections would run through the whole backlog.
         let slots = (self.limit() - 1).min(self.round.in_handler());
-        if since.is_none() {
+        if self
+            .overload
+            .is_none_or(|overload| overload.cause != Cause::Rejections)
+        {
             // A few records that keep failing beside successes must not take the slots of all others.
             let is_serving = self.served_at.is_some_and(|at| now < at + QUOTA_PERIOD);
             if call.purpose == Purpose::Retry && is_serving && self.round.excuse() {
-                return Some(Relief::FewerCalls);
+                return self.limit();
             }
             if self.decrease.is_none_or(|(_, stale)| call.number > stale) {
                 // Unpaid rejections show that the previous decrease was too small.
@@ -305,24 +295,19 @@ impl Adaptive {
                 (self.owed, self.tenths) = (0, tenths % 10);
             }
         }
-        let since = since.unwrap_or(now);
         self.owed += SUCCESSES_PER_REJECTION;
-        self.incident = Some(Incident {
+        self.overload = Some(Overload {
             slots: slots.clamp(1, self.limit),
             after: call.number,
-            rejected_since: Some(since),
+            cause: Cause::Rejections,
         });
-        if slots > 0 {
-            Some(Relief::FewerCalls)
-        } else if now < since + QUOTA_PERIOD {
-            Some(Relief::Hold(
-                now + (2 * (now - since)).clamp(HOLD.0, HOLD.1),
-            ))
-        } else {
-            self.search_from(INITIAL);
-            self.report(Strain::Overloaded, FAILURE_REPORT, now);
-            None
-        }
+        slots
+    }
+
+    /// The rejections have become an outage, after which the capacity is unknown.
+    pub(super) fn restart(&mut self, now: Instant) {
+        self.search_from(INITIAL);
+        self.report(Strain::Overloaded, FAILURE_REPORT, now);
     }
 
     fn lower(&mut self, limit: usize, now: Instant) {

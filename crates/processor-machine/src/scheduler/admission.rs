@@ -187,7 +187,7 @@ impl<T> Scheduler<T> {
         } else {
             2 * route.concurrency()
         };
-        if route.has_outputs && partition.queue.fresh() > 0 && !partition.is_braked() {
+        if route.has_outputs && partition.queue.fresh() > 0 && !partition.permits.is_probing() {
             // The records that are ready need the pool for their outputs.
             self.budget.pool()
         } else if partition.records() < if route.has_outputs { 1 } else { needed } {
@@ -214,8 +214,8 @@ impl<T> Scheduler<T> {
     pub(super) fn can_overdraw(&self) -> bool {
         self.overdraft.is_none_or(|record| {
             let partition = &self.partitions[record.partition];
-            partition.running == 0
-                && (partition.queue.len() == 0 || self.route_of(record.partition).is_stopped())
+            let is_ready = partition.queue.fresh() > 0 || partition.permits.allows_retry();
+            partition.running == 0 && (!is_ready || self.route_of(record.partition).is_stopped())
         })
     }
 
@@ -241,7 +241,7 @@ impl<T> Scheduler<T> {
         let partition = &self.partitions[id];
         partition.is_reading()
             && (partition.queue.fresh() < self.route_of(id).low_water(&self.limits)
-                || partition.is_braked())
+                || partition.permits.is_probing())
             && !self.is_full(id)
     }
 
@@ -265,7 +265,7 @@ impl<T> Scheduler<T> {
         // Otherwise the handlers have enough to do until the next periodic round.
         self.is_intake_due |=
             is_empty || self.route_of(id).fresh < self.route_of(id).low_water(&self.limits);
-        is_empty && !partition.is_braked() && partition.wait != Some(Wait::SideWrites)
+        is_empty && !partition.permits.is_probing() && partition.wait != Some(Wait::SideWrites)
     }
 
     /// Whether the intake should begin a round.
@@ -432,7 +432,6 @@ impl<T> Scheduler<T> {
         let id = overdraft.partition;
         let batch = (overdraft.retry_at)
             .and_then(|due| self.backoffs.remove(due, overdraft.sequence))
-            .or_else(|| self.partitions[id].brake.as_mut()?.take_retry())
             .or_else(|| self.partitions[id].queue.pop_retry())
             .or_else(|| self.partitions[id].queue.pop_nth(0));
         let Some(mut job) = batch.map(|batch| batch.first) else {
@@ -455,7 +454,6 @@ impl<T> Scheduler<T> {
                 });
             }
         }
-        self.end_outage_if_over(id);
         self.refresh(id);
     }
 
@@ -521,9 +519,6 @@ impl<T> Scheduler<T> {
         self.sequence += 1;
         self.budget.charge(&mut partition.bytes, arrival.bytes);
         partition.jobs += 1;
-        if let Some(brake) = &mut partition.brake {
-            brake.records_arrived();
-        }
         partition.queue.push(Job {
             record: arrival.record,
             receipt,
@@ -532,6 +527,7 @@ impl<T> Scheduler<T> {
             sequence: self.sequence,
             failures,
             retries: deferred.map_or(0, |record| record.retries),
+            slot_micros: 0,
             holds_key: false,
             is_isolated: failures > 0,
             is_failing: false,

@@ -4,10 +4,12 @@
 use std::fmt::Debug;
 use std::time::{Duration, Instant};
 
+use super::drain::Life;
 use super::rounds::Backlog;
 use super::route::Route;
+use super::turns::half;
 use super::work::{CallEnd, Purpose};
-use super::{Next, Outcome, RouteId, Scheduler, SlowPartitions, Source, Wait, Work};
+use super::{Next, Outcome, RouteId, Scheduler, SlowPartitions, Wait, Work};
 use crate::queue::{Batch, Claim};
 
 /// `id` is always a partition's. The methods that have a default are events that only a sink follows.
@@ -85,42 +87,38 @@ impl<T> Dispatch<T> for PerPartition {
 
     fn take(&self, scheduler: &mut Scheduler<T>, route: RouteId, now: Instant) -> Option<Work<T>> {
         let id = scheduler.routes[route.0].turns.first()?.partition;
-        let is_exempt = scheduler.holds_overdraft(id);
         let partition = &mut scheduler.partitions[id];
         let batch_size = scheduler.routes[route.0].batch_size;
-        let (batch, purpose) = partition.pop(batch_size, is_exempt, &mut scheduler.jitter)?;
-        if purpose == Purpose::FirstAttempt && batch.first.retries == 0 {
+        let (batch, purpose) = partition.pop(batch_size)?;
+        if batch.first.retries == 0 && !partition.permits.is_failing() {
             partition.advanced_at = Some(now);
         }
         expect_traffic(scheduler, id, now);
         let mut call = scheduler.begin_call(route, purpose, batch.len(), now);
         let route = &mut scheduler.routes[route.0];
-        if let Some(acquisition) = &mut scheduler.acquisition {
-            acquisition.call_starts(id, &mut scheduler.partitions, route, now);
-        }
         call.is_solo = route.solo.begin(call.number, route.fresh, now);
         Some(Work::new(call, scheduler.run(id, &batch), batch))
     }
 
     fn finished(&self, scheduler: &mut Scheduler<T>, id: usize, end: CallEnd<'_>) {
-        if scheduler.outages.any() {
-            scheduler.update_outages(|outages, context| outages.succeeded(context, id, end));
-        }
         let partition = &scheduler.partitions[id];
         let calls = partition.running - partition.detached + 1;
         let route = &mut scheduler.routes[end.call.route.0];
-        match end.outcome {
-            Outcome::Succeeded => route.spare.succeeded(id, calls, route.concurrency()),
-            _ => route.spare.forget(id),
+        if end.outcome != Outcome::Succeeded {
+            route.turns.failed(id);
+        } else if calls >= half(route.max_concurrency()) {
+            route.turns.succeeded_at_half(id, end.now);
         }
         expect_traffic(scheduler, id, end.now);
     }
 
     fn retry(&self, scheduler: &mut Scheduler<T>, id: usize, batch: Batch<T>, end: CallEnd<'_>) {
-        scheduler.routes[end.call.route.0].spare.forget(id);
+        scheduler.routes[end.call.route.0].turns.failed(id);
         scheduler.back_off(id, batch, end);
-        if end.outcome == Outcome::Outage {
-            scheduler.update_outages(|outages, context| outages.met_outage(context, id, end));
+        // A share group's record has spent a delivery attempt, so its first call needs no permit.
+        let is_first = end.call.purpose != Purpose::Retry && scheduler.acquisition.is_none();
+        if end.outcome == Outcome::Outage && is_first {
+            scheduler.partitions[id].permits.failed(end.call.size);
         }
     }
 
@@ -142,15 +140,14 @@ impl<T> Dispatch<T> for PerPartition {
     }
 }
 
-/// Keeps slots spare for a partition that has no further record to start. A share group has acquired its records for the free slots,
-/// so it keeps none spare.
+/// Keeps slots free for a partition that has no further record to start.
 #[inline]
 fn expect_traffic<T>(scheduler: &mut Scheduler<T>, id: usize, now: Instant) {
     let partition = &scheduler.partitions[id];
     if partition.queue.len() == 0
         && (partition.assigned.backlog == Backlog::None || partition.is_delayed())
-        && scheduler.limits.source == Source::Log
+        && scheduler.life == Life::Running
     {
-        scheduler.routes[partition.route.0].spare.caught_up(id, now);
+        scheduler.routes[partition.route.0].turns.caught_up(id, now);
     }
 }

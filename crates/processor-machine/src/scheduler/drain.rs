@@ -78,6 +78,9 @@ impl<T> Scheduler<T> {
             (Stop::Error, Source::Log) | (Stop::NoHandler, _) => Life::Halted,
         });
         self.interrupt_rounds();
+        for route in &mut self.routes {
+            route.turns.expect_no_traffic();
+        }
         self.set_flushing(true);
         if self.life != Life::UsingUpAcquired {
             for id in Vec::from_iter(self.by_name.values().copied()) {

@@ -20,7 +20,7 @@ pub(crate) fn check_invariants<T>(scheduler: &Scheduler<T>) {
             "{name}: bytes"
         );
 
-        let fresh = partition.startable_fresh(scheduler.holds_overdraft(id));
+        let fresh = partition.startable_fresh();
         assert_eq!(partition.counted_fresh, fresh, "{name}: ready records");
         // The memory of other partitions decides about side writes, and a review follows its changes.
         let wait = partition.wait_with(fresh, partition.wait == Some(Wait::SideWrites));

@@ -2,15 +2,14 @@
 
 use std::time::{Duration, Instant};
 
-use actor_kit::Jitter;
 use kafka_types::TopicPartition;
 
 use super::acquisition::Acquired;
 use super::admission::Deferred;
 use super::delay::Delay;
+use super::dependency::{Attempt, Permits};
 use super::drain::Closing;
 use super::ends::End;
-use super::outage::Brake;
 use super::rounds::Backlog;
 use super::sink::Writer;
 use super::staging::{Gate, Stage};
@@ -32,8 +31,7 @@ pub(super) struct Partition<T> {
     pub(super) assigned: Assigned,
     pub(super) revocations: u64,
     pub(super) queue: Queue<T>,
-    /// Set while its topic is in an outage.
-    pub(super) brake: Option<Brake<T>>,
+    pub(super) permits: Permits,
     /// The records that are waiting, running or in backoff.
     pub(super) jobs: usize,
     pub(super) bytes: u64,
@@ -56,8 +54,6 @@ pub(super) struct Partition<T> {
     pub(super) call_time: Option<Duration>,
     /// When a record last finished or had its first attempt, other than as a probe.
     pub(super) advanced_at: Option<Instant>,
-    /// Retries and first attempts alternate, so that neither starves the other.
-    prefers_retry: bool,
     // The rest is derived by `Scheduler::refresh`.
     /// Why none of its records is ready.
     pub(super) wait: Option<Wait>,
@@ -104,7 +100,7 @@ impl<T> Partition<T> {
             assigned: Assigned::default(),
             revocations: 0,
             queue,
-            brake: None,
+            permits: Permits::default(),
             jobs: 0,
             bytes: 0,
             running: 0,
@@ -118,7 +114,6 @@ impl<T> Partition<T> {
             stint: Stint::default(),
             call_time: None,
             advanced_at: None,
-            prefers_retry: false,
             wait: Some(Wait::Closed),
             closing: None,
             gate: Gate::Open,
@@ -137,6 +132,10 @@ impl<T> Partition<T> {
         self.jobs + self.stage.count()
     }
 
+    pub(super) const fn has_unfinished(&self) -> bool {
+        self.jobs > 0 || self.assigned.deferred.is_some()
+    }
+
     /// Whether this reception of the record has not finished, and no rewind or revocation has made it stale.
     pub(super) fn is_unfinished(&self, receipt: Receipt) -> bool {
         self.tracker().is_some_and(|own| own.is_unfinished(receipt))
@@ -147,14 +146,8 @@ impl<T> Partition<T> {
         self.assigned = Assigned::default();
         self.revocations += 1;
         self.writer.clear();
-        self.release_brake();
+        self.permits.forget_failures();
         self.queue.take_all()
-    }
-
-    pub(super) fn release_brake(&mut self) {
-        for batch in self.brake.take().into_iter().flat_map(Brake::into_retries) {
-            self.queue.push_retry(batch);
-        }
     }
 
     /// Whether the partition takes records when it has room.
@@ -189,52 +182,45 @@ impl<T> Partition<T> {
         (self.assigned.deferred).is_some_and(|record| record.retry_at.is_some())
     }
 
-    /// Whether an outage has stopped its first attempts.
-    pub(super) fn is_braked(&self) -> bool {
-        self.brake.as_ref().is_some_and(Brake::is_engaged)
-    }
-
-    /// The first attempts that may start. With `is_exempt`, the brake does not apply.
-    pub(super) fn startable_fresh(&self, is_exempt: bool) -> usize {
-        match (self.gate, &self.brake) {
-            (Gate::Open, Some(brake)) if brake.is_engaged() && !is_exempt => {
-                brake.probes().min(self.queue.fresh())
-            }
-            (Gate::Open, _) => self.queue.fresh(),
-            (Gate::OldestFresh, _) => 1,
-            (Gate::OldestRetry | Gate::Closed, _) => 0,
+    /// The first attempts that may start.
+    pub(super) fn startable_fresh(&self) -> usize {
+        match self.gate {
+            Gate::Open if self.permits.allows_first_attempt() => self.queue.fresh(),
+            Gate::OldestFresh => 1,
+            Gate::Open | Gate::OldestRetry | Gate::Closed => 0,
         }
     }
 
-    pub(super) const fn has_startable_retry(&self) -> bool {
+    /// Whether a retry lacks nothing but its permit.
+    pub(super) const fn has_due_retry(&self) -> bool {
         matches!(self.gate, Gate::Open | Gate::OldestRetry) && self.queue.has_retry()
     }
 
-    /// Takes the records of the next call.
-    pub(super) fn pop(
-        &mut self,
-        batch_size: usize,
-        is_exempt: bool,
-        jitter: &mut Jitter,
-    ) -> Option<(Batch<T>, Purpose)> {
-        match self.gate {
-            Gate::Open => {}
-            Gate::OldestFresh => return Some((self.queue.pop_nth(0)?, Purpose::FirstAttempt)),
-            Gate::OldestRetry => return Some((self.queue.pop_oldest_retry()?, Purpose::Retry)),
-            Gate::Closed => return None,
+    pub(super) const fn has_startable_retry(&self) -> bool {
+        self.permits.allows_retry() && self.has_due_retry()
+    }
+
+    /// Takes the records of the next call. A retry goes first, because the retry budget has already made it wait for its turn.
+    pub(super) fn pop(&mut self, batch_size: usize) -> Option<(Batch<T>, Purpose)> {
+        if self.gate == Gate::OldestFresh {
+            return Some((self.queue.pop_nth(0)?, Purpose::FirstAttempt));
         }
-        self.prefers_retry = !self.prefers_retry;
-        if self.queue.has_retry() && (self.prefers_retry || self.startable_fresh(is_exempt) == 0) {
-            return Some((self.queue.pop_retry()?, Purpose::Retry));
+        if self.has_startable_retry() {
+            self.permits.spend(Attempt::Retry);
+            let batch = match self.gate {
+                Gate::OldestRetry => self.queue.pop_oldest_retry(),
+                _ => self.queue.pop_retry(),
+            };
+            return Some((batch?, Purpose::Retry));
         }
-        let brake = (self.brake.as_mut()).filter(|brake| brake.is_engaged() && !is_exempt);
-        let probe = brake.map(|brake| brake.take_probe(self.queue.fresh(), jitter));
-        let purpose = probe.map_or(Purpose::FirstAttempt, |_| Purpose::Probe);
+        let newest = self.startable_fresh().checked_sub(1)?;
         let batch = match batch_size {
-            1 => self.queue.pop_nth(probe.unwrap_or(0)),
+            1 if self.permits.is_probing() => self.queue.pop_nth(newest),
+            1 => self.queue.pop_nth(0),
             _ => self.queue.pop_fresh(batch_size),
         };
-        Some((batch?, purpose))
+        self.permits.spend(Attempt::First);
+        Some((batch?, Purpose::FirstAttempt))
     }
 
     /// A call counts for at least `spacing`, the time for which it uses up a rate limit. Otherwise a partition with short calls would

@@ -135,8 +135,10 @@ impl Starved {
         now: Instant,
     ) -> Self {
         let mut starved = Self::default();
-        for (index, route, partitions) in scheduler.outages.topics() {
-            let route = &scheduler.routes[route.0];
+        let topic_of = |id: &usize| scheduler.partitions[*id].topic;
+        let sorted = Vec::from_iter(scheduler.by_name.values().copied());
+        for partitions in sorted.chunk_by(|one, next| topic_of(one) == topic_of(next)) {
+            let (index, route) = (topic_of(&partitions[0]), scheduler.route_of(partitions[0]));
             // The records of a paused route would only wait.
             if route.is_paused() {
                 continue;
@@ -149,7 +151,7 @@ impl Starved {
                 let lacks_records = partition.assigned.backlog == Backlog::None
                     && !partition.assigned.is_paused
                     && partition.queue.len() < route.batch_size.max(2)
-                    && !partition.is_braked()
+                    && !partition.permits.is_probing()
                     && scheduler.wants_records(id);
                 if !lacks_records {
                     continue;
@@ -297,9 +299,6 @@ impl<T> Scheduler<T> {
         let is_sweep = self.reviews.sweep.is_due(size);
         if is_sweep {
             self.restore_shares();
-        }
-        for (index, route) in self.routes.iter_mut().enumerate() {
-            route.review_breaker(RouteId(index), &self.partitions, now);
         }
         // An overdraft that now fits is admitted again as an ordinary record, so that its partition's other keys can start.
         if let Some(record) = self.overdraft

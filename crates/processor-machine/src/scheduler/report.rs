@@ -67,9 +67,18 @@ pub struct RouteReport {
     pub is_paused: bool,
     /// Whether its circuit breaker is open.
     pub is_breaker_open: bool,
+    /// Since when calls that fail have been using more than half of its slots.
+    #[doc(hidden)]
+    pub crowded_since: Option<Instant>,
 }
 
 impl<T> Scheduler<T> {
+    /// The keys of all topics whose latest call met an outage. A sink's batch counts as one.
+    pub fn failing_keys(&self) -> usize {
+        let routes = self.routes.iter();
+        routes.map(|route| route.dependency.failing_keys()).sum()
+    }
+
     /// Keeps the error of each partition's lowest failing record, which is the one that can block its commits.
     pub fn note_error(&mut self, work: &Work<T>, error: &str) {
         let owners = work.others.iter().map(|(owner, _)| owner);
@@ -95,7 +104,7 @@ impl<T> Scheduler<T> {
         self.by_name.get(name).is_some_and(|&id| {
             let partition = &self.partitions[id];
             let oldest = partition.tracker().and_then(Tracker::oldest);
-            let is_stopped = self.is_full(id) || partition.is_braked();
+            let is_stopped = self.is_full(id) || partition.permits.is_probing();
             partition.assigned.last_finish.is_some_and(|(offset, at)| {
                 oldest.is_some_and(|(oldest, _)| oldest < offset) && (!is_stopped || at >= since)
             })
@@ -106,7 +115,8 @@ impl<T> Scheduler<T> {
     #[doc(hidden)]
     pub fn do_all_slots_hang(&self, route: RouteId, since: Instant) -> bool {
         let route = &self.routes[route.0];
-        route.running >= route.concurrency() && route.last_start.is_some_and(|at| at <= since)
+        route.running >= route.concurrency()
+            && route.turns.last_start().is_some_and(|at| at <= since)
     }
 
     /// Whether staged or unread records of the partition wait for room in its commit metadata, and not just for a slot.
@@ -172,17 +182,19 @@ impl<T> Scheduler<T> {
         }
         let routes = self.routes.iter().enumerate();
         let routes = routes.map(|(index, route)| {
-            // A breaker and a lowered limit outlast the revocation of their route's partitions, but then they hold nothing back.
-            let is_assigned = || self.outages.topics().any(|(_, route, _)| route.0 == index);
+            // A breaker and a lowered limit outlast the revocation of their route's records, but then they hold nothing back.
+            let own = || partitions().filter(|(_, found)| found.route.0 == index);
             let floor = route.adaptive().and_then(|limit| limit.floor(now));
             RouteReport {
                 concurrency: route.concurrency(),
                 max_concurrency: route.max_concurrency(),
-                floor: floor.filter(|_| is_assigned()),
+                floor: floor.filter(|_| own().next().is_some()),
                 next_due: next_due[index],
                 running: route.running,
                 is_paused: route.is_paused(),
-                is_breaker_open: route.is_breaker_open() && is_assigned(),
+                is_breaker_open: route.is_breaker_open()
+                    && own().any(|(_, found)| found.has_unfinished()),
+                crowded_since: route.dependency.crowded_since(now),
             }
         });
         Report {

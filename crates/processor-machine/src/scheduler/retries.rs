@@ -1,15 +1,15 @@
 //! The backoff of failed calls.
 
 use std::collections::BTreeMap;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use actor_kit::earlier;
 
 use super::rate::Limiter;
 use super::route::Route;
 use super::work::CallEnd;
-use super::{Outcome, Retry, Scheduler};
-use crate::queue::Batch;
+use super::{Outcome, Retry, RouteId, Scheduler};
+use crate::queue::{Batch, Job};
 
 /// Calls and their partitions, by the end of the backoff and the sequence number of the first job.
 #[derive(Debug)]
@@ -46,13 +46,9 @@ impl<T> Backoffs<T> {
 impl<T> Scheduler<T> {
     pub(super) fn back_off(&mut self, id: usize, mut batch: Batch<T>, end: CallEnd<'_>) {
         let (outcome, retry, now) = (end.outcome, end.call.retry, end.now);
-        let (backoff, topic) = (self.route_of(id).backoff, self.partitions[id].topic);
+        let backoff = self.route_of(id).backoff;
         let backoff = match outcome {
             Outcome::Abandoned => backoff.longest(self.jitter.next()),
-            // The brake paces these retries, and each must be back in the brake before the next pass.
-            Outcome::Outage if self.partitions[id].brake.is_some() => backoff
-                .delay(batch.first.retries, self.jitter.next())
-                .min(backoff.max() / 2),
             _ => backoff.delay(batch.first.retries, self.jitter.next()),
         };
         let due = now
@@ -64,8 +60,8 @@ impl<T> Scheduler<T> {
         for job in batch.jobs_mut() {
             job.retries = job.retries.saturating_add(1);
             job.has_delay = matches!(retry, Retry::After(_));
-            let is_in_outage = outcome == Outcome::Outage && job.holds_key;
-            self.outages.set_in_outage(topic, job, is_in_outage);
+            let is_outage = outcome == Outcome::Outage && job.holds_key;
+            self.report_failure(id, job, is_outage, end);
         }
         if matches!(outcome, Outcome::Outage | Outcome::Overloaded) {
             return self.retry_at(due, id, batch);
@@ -79,6 +75,40 @@ impl<T> Scheduler<T> {
                 self.partitions[id].queue.push(job);
             }
         }
+    }
+
+    /// Reports a record that must be retried to its dependency. Under a rate limit, a call counts for as long as it uses up that limit.
+    pub(super) fn report_failure(
+        &mut self,
+        id: usize,
+        job: &mut Job<T>,
+        is_outage: bool,
+        end: CallEnd<'_>,
+    ) {
+        let (CallEnd { call, now, .. }, topic) = (end, self.partitions[id].topic);
+        let route = &mut self.routes[call.route.0];
+        let least = route.spacing(self.limiter.as_ref()) * route.slots().count;
+        let time = match end.outcome {
+            Outcome::Abandoned => Duration::ZERO,
+            _ => now.saturating_duration_since(call.started).max(least),
+        };
+        job.slot_micros =
+            u32::try_from(time.as_micros() / u128::from(call.size)).unwrap_or(u32::MAX);
+        route.record_failed(topic, job, (time, is_outage), now);
+    }
+
+    /// Retries what failed during the breaker's outage at once. Poison records are singled out only while others are still succeeding.
+    #[cold]
+    pub(super) fn retry_all(&mut self, route: RouteId) {
+        let partitions = &self.partitions;
+        let waiting = self.backoffs.extract(|id, batch| {
+            partitions[id].route == route && batch.first.is_in_outage && !batch.first.has_delay
+        });
+        for (id, batch) in waiting {
+            self.partitions[id].queue.push_retry(batch);
+            self.refresh(id);
+        }
+        self.routes[route.0].dispatch().recovered(self, route);
     }
 
     pub(super) fn retry_at(&mut self, due: Instant, id: usize, batch: Batch<T>) {
@@ -96,46 +126,34 @@ impl<T> Scheduler<T> {
     pub fn next_retry(&self) -> Option<Instant> {
         let shared = self.limiter.as_ref().and_then(Limiter::reopens_at);
         let ends = self.routes.iter().map(Route::next_wait_end);
-        let mut next = ends.fold(shared, earlier);
-        if let Some(acquisition) = &self.acquisition {
-            next = earlier(next, acquisition.next_review());
-        }
+        let next = ends.fold(shared, earlier);
         // Every access to the scheduler passes here, and usually nothing is scheduled.
-        if self.backoffs.0.is_empty() && !self.outages.any() && self.delays.waiting().is_empty() {
+        if self.backoffs.0.is_empty() && self.delays.waiting().is_empty() {
             return next;
         }
         earlier(next, self.next_scheduled())
     }
 
-    /// When the first backoff, round of probes or delay ends.
+    /// When the first backoff or delay ends.
     #[inline(never)]
     fn next_scheduled(&self) -> Option<Instant> {
         let retry = self.backoffs.0.keys().next().map(|(due, _)| *due);
-        let round = self.outages.next_round();
         let delay = self.delays.waiting().first().map(|(due, _)| *due);
-        earlier(earlier(retry, round), delay)
+        earlier(retry, delay)
     }
 
-    /// Ends the backoffs and other waits that are due, and probes the topics that are in an outage.
+    /// Ends the backoffs and other waits that are due, and grants the permits for retries and probes.
     pub fn end_backoffs(&mut self, now: Instant) {
         while let Some((id, batch)) = self.backoffs.pop_due(now) {
-            let partition = &mut self.partitions[id];
-            match &mut partition.brake {
-                Some(brake) if batch.first.is_in_outage => {
-                    brake.hold(batch);
-                    self.update_outages(|outages, context| outages.release_retries(context, id));
-                }
-                _ => partition.queue.push_retry(batch),
-            }
+            self.partitions[id].queue.push_retry(batch);
             self.refresh(id);
         }
-        self.update_outages(|outages, context| outages.begin_rounds(context, now));
         self.end_delays(now);
-        super::acquisition::cap::review(self, now);
         for route in &mut self.routes {
             route.end_waits(self.limiter.as_mut(), now);
             route.solo.check(now);
             route.adapt(|adaptive| adaptive.check(now));
         }
+        (0..self.routes.len()).for_each(|route| self.grant_permits(RouteId(route), now));
     }
 }

@@ -17,6 +17,11 @@ impl RetryBackoff {
         self.0.max.max(self.0.base)
     }
 
+    /// The nearest time that a backoff can have.
+    pub(super) fn clamp(self, time: Duration) -> Duration {
+        time.clamp(self.0.base, self.max())
+    }
+
     /// See [`Backoff::delay`].
     pub(super) fn delay(self, attempt: u32, random: u64) -> Duration {
         self.limit(self.0.delay(attempt, random))

@@ -4,15 +4,14 @@ use std::time::{Duration, Instant};
 
 use actor_kit::{Backoff, earlier};
 
-use super::adaptive::{Adaptive, Relief, Strain};
-use super::breaker::Breaker;
+use super::adaptive::{Adaptive, Strain};
+use super::dependency::{Dependency, Slots};
 use super::dispatch::{Dispatch, PerPartition};
 use super::rate::{Limiter, Rate};
 use super::retry_backoff::RetryBackoff;
 use super::sink::{Collector, Sink, WriteLimits};
 use super::solo::Solo;
-use super::spare_slots::SpareSlots;
-use super::turns::{Turn, Turns};
+use super::turns::{Turn, Turns, spare};
 use super::work::{Call, Purpose, Stage};
 use super::{Limits, Scheduler, Source};
 use crate::handler_time::HandlerTime;
@@ -164,13 +163,13 @@ pub(super) struct Route {
     pub(super) max_attempts: u32,
     pub(super) retry_for: Option<Duration>,
     pub(super) limiter: Option<Limiter>,
-    pub(super) breaker: Option<Breaker>,
+    pub(super) dependency: Dependency,
+    source: Source,
     /// The application has paused this route, and the whole processor. Resuming the processor ends only the second.
     pauses: (bool, bool),
     pub(super) hold: Option<Hold>,
     /// The longest of its recent calls. Each shorter call lowers it by an eighth.
     recent_call_nanos: u64,
-    pub(super) last_start: Option<Instant>,
     last_return: Option<Instant>,
     /// The partitions that claim a slot, in order.
     pub(super) turns: Turns,
@@ -190,13 +189,13 @@ pub(super) struct Route {
     /// The number of its latest call.
     pub(super) last_call: u64,
     pub(super) solo: Solo,
-    pub(super) spare: SpareSlots,
 }
 
 impl Route {
     pub(super) fn new(limits: RouteLimits, defaults: &Limits) -> Self {
         let batch_size = limits.batch_size.unwrap_or(defaults.batch_size);
         let writes = limits.writes.or(defaults.writes);
+        let backoff = RetryBackoff::new(limits.backoff);
         let adaptive = |target| Box::new(Adaptive::new(target, limits.concurrency));
         Self {
             dispatch: writes.map_or(DispatchKind::PerPartition, |_| DispatchKind::Sink),
@@ -205,15 +204,15 @@ impl Route {
             max_concurrency: limits.concurrency,
             adaptive: limits.target_call_time.map(adaptive),
             delay: limits.delay,
-            backoff: RetryBackoff::new(limits.backoff),
+            backoff,
             max_attempts: limits.max_attempts,
             retry_for: limits.retry_for,
             limiter: limits.rate.map(Limiter::new),
-            breaker: limits.has_breaker.then(Breaker::default),
+            dependency: Dependency::new(backoff, limits.has_breaker),
+            source: defaults.source,
             pauses: (false, false),
             hold: None,
             recent_call_nanos: 0,
-            last_start: None,
             last_return: None,
             turns: Turns::default(),
             slot_time: Duration::ZERO,
@@ -225,7 +224,6 @@ impl Route {
             fresh: 0,
             last_call: 0,
             solo: Solo::default(),
-            spare: SpareSlots::default(),
         }
     }
 
@@ -259,15 +257,48 @@ impl Route {
         self.adaptive.as_deref()
     }
 
-    /// Whether the partition whose turn it is may take a slot. An adaptive limit below its maximum must be filled in order to rise.
+    /// Whether the partition whose turn it is may take a slot.
     #[inline]
     pub(super) fn has_slot(&self) -> bool {
-        let slots = self.concurrency();
-        let is_kept_from = |turn: &Turn| {
-            self.spare.are_kept_from(turn, slots - self.running, slots)
-                && slots == self.max_concurrency()
+        let free = self.concurrency().saturating_sub(self.running);
+        let is_allowed =
+            |turn: &Turn| turn.running < self.allowance(turn.partition, turn.running + free);
+        free > 0 && self.turns.first().is_none_or(is_allowed)
+    }
+
+    #[inline]
+    pub(super) const fn has_allowances(&self) -> bool {
+        spare(self.max_concurrency) > 0
+    }
+
+    /// An adaptive limit that is not at its maximum must be filled in order to rise.
+    #[inline]
+    pub(super) const fn is_at_maximum(&self) -> bool {
+        self.concurrency() == self.max_concurrency
+    }
+
+    /// How many of the `available` slots the partition may use.
+    #[inline]
+    pub(super) fn allowance(&self, id: usize, available: usize) -> usize {
+        let slots = self.max_concurrency;
+        let reserve = match self.source {
+            _ if !self.has_allowances() => return available,
+            Source::Log if self.is_at_maximum() => spare(slots),
+            // In a share group the broker chooses the partition, so a record that is acquired for a reserved slot would usually have to wait.
+            Source::Log | Source::ShareGroup => 0,
         };
-        self.running < slots && !self.turns.first().is_some_and(is_kept_from)
+        self.turns.allowance(id, slots, available, reserve)
+    }
+
+    /// A sink's records wait for a slot only once they fill a batch.
+    pub(super) fn slots(&self) -> Slots {
+        Slots {
+            count: u32::try_from(self.concurrency().max(1)).unwrap_or(u32::MAX),
+            is_contended: match self.dispatch {
+                DispatchKind::PerPartition => self.fresh > 0,
+                DispatchKind::Sink => self.fresh >= self.batch_size,
+            },
+        }
     }
 
     pub(super) fn max_concurrency(&self) -> usize {
@@ -336,10 +367,10 @@ impl Route {
 impl Route {
     /// Reports a successful call, which has just returned its slot, to an adaptive limit.
     #[inline]
-    pub(super) fn adapt_to_success(&mut self, call: &Call, source: Source, now: Instant) {
+    pub(super) fn adapt_to_success(&mut self, call: &Call, now: Instant) {
         if let Some(adaptive) = &mut self.adaptive {
             // A share group acquires no more than its slots can take, and calls that return at once would leave them unfilled for good.
-            let acquired = match source {
+            let acquired = match self.source {
                 Source::Log => 0,
                 Source::ShareGroup => self.fresh / self.batch_size,
             };
@@ -349,11 +380,32 @@ impl Route {
 
     /// Reports a call that has failed under load to an adaptive limit. Returns whether a lower limit is the remedy.
     pub(super) fn adapt_to_strain(&mut self, call: &Call, cause: Strain, now: Instant) -> bool {
-        let relief = self.adapt(|adaptive| adaptive.strained(call, cause, now));
-        if let Some(Some(Relief::Hold(until))) = relief {
-            self.hold(until, false);
+        let Some(adaptive) = &mut self.adaptive else {
+            return false;
+        };
+        if cause != Strain::Overloaded {
+            adaptive.timed_out(call, now);
+            return true;
         }
-        relief.flatten().is_some()
+        match (
+            adaptive.rejected(call, now),
+            self.dependency.rejected(call, now),
+        ) {
+            (1.., _) => {}
+            (0, Some(until)) => self.hold(until, false),
+            (0, None) => {
+                adaptive.restart(now);
+                return false;
+            }
+        }
+        true
+    }
+
+    /// The time for which one call uses up the route's rate limits.
+    #[inline]
+    pub(super) fn spacing(&self, shared: Option<&Limiter>) -> Duration {
+        let spacing = |limiter: Option<&Limiter>| limiter.map_or(Duration::ZERO, Limiter::spacing);
+        spacing(self.limiter.as_ref()).max(spacing(shared))
     }
 
     /// A rate limit that allows the route no further call.
@@ -381,7 +433,6 @@ impl Route {
     #[inline]
     pub(super) fn end_waits(&mut self, shared: Option<&mut Limiter>, now: Instant) {
         self.hold.take_if(|hold| hold.until <= now);
-        self.spare.expire(now);
         self.meter(shared, |limiter| limiter.expire(now));
         if self.dispatch == DispatchKind::Sink {
             self.collector.advance_to(now);
@@ -394,7 +445,7 @@ impl Route {
         let reopens_at = self.limiter.as_ref().and_then(Limiter::reopens_at);
         let hold = self.hold.filter(|_| !self.is_paused());
         let mut next = earlier(hold.map(|hold| hold.until), reopens_at);
-        next = earlier(next, self.solo.next_check());
+        next = earlier(earlier(next, self.solo.next_check()), self.next_permit());
         if let Some(adaptive) = self.adaptive() {
             next = earlier(next, adaptive.next_check());
         }

@@ -39,9 +39,7 @@ impl<T> Dispatch<T> for Sink {
 
     fn wait(&self, scheduler: &Scheduler<T>, id: usize) -> Option<Wait> {
         let (partition, route) = (&scheduler.partitions[id], scheduler.route_of(id));
-        if route.collector.holds_back(partition) {
-            Some(Wait::Outage)
-        } else if !self.has_work(scheduler, route) {
+        if !self.has_work(scheduler, route) {
             Some(Wait::Batch)
         } else {
             (!scheduler.can_start(partition.route)).then_some(Wait::Turn)
@@ -53,7 +51,8 @@ impl<T> Dispatch<T> for Sink {
     }
 
     fn take(&self, scheduler: &mut Scheduler<T>, route: RouteId, now: Instant) -> Option<Work<T>> {
-        let turns = scheduler.routes[route.0].collector.turns();
+        let own = &scheduler.routes[route.0];
+        let turns = own.collector.turns(&own.dependency.writes);
         turns.into_iter().find_map(|track| {
             let collector = &scheduler.routes[route.0].collector;
             let is_due = collector.is_due(track, scheduler.is_write_urgent());
@@ -63,10 +62,10 @@ impl<T> Dispatch<T> for Sink {
 
     fn finished(&self, scheduler: &mut Scheduler<T>, id: usize, end: CallEnd<'_>) {
         let CallEnd { call, outcome, .. } = end;
-        let collector = &mut scheduler.routes[call.route.0].collector;
+        let writes = &mut scheduler.routes[call.route.0].dependency.writes;
         if outcome != Outcome::Succeeded {
             scheduler.partitions[id].failed_alone(call);
-        } else if collector.written(&mut scheduler.partitions[id], call.purpose) {
+        } else if scheduler.partitions[id].written(call.purpose) && writes.repeated_successfully() {
             self.recovered(scheduler, call.route);
         }
     }
@@ -100,7 +99,8 @@ impl<T> Dispatch<T> for Sink {
     fn call_ended(&self, scheduler: &mut Scheduler<T>, end: CallEnd<'_>) {
         let CallEnd { call, outcome, now } = end;
         let route = &mut scheduler.routes[call.route.0];
-        if let Some(step) = route.collector.write_ended(call, outcome) {
+        route.collector.write_ended(end);
+        if let Some(step) = route.dependency.writes.ended(call, outcome) {
             let until = now + route.backoff.delay(step, scheduler.jitter.next());
             route.hold(until, outcome == Outcome::Outage);
         } else if outcome == Outcome::Succeeded {
@@ -113,7 +113,7 @@ impl<T> Dispatch<T> for Sink {
 
     /// A write has freed memory, so partitions that were full can wait for more records again.
     fn settled(&self, scheduler: &mut Scheduler<T>, route: RouteId) {
-        for track in [Track::Shared, Track::Trial, Track::Down] {
+        for track in [Track::Shared, Track::Trial] {
             let next_full =
                 |own: &Scheduler<T>, from| own.routes[route.0].collector.next_full(track, from);
             let (mut from, mut still_full) = (0, 0);

@@ -289,7 +289,7 @@ impl<T> Scheduler<T> {
         let (call, outcome, mut job) = (&work.call, how.outcome(), work.first);
         self.end_part(id, 1, call, now);
         if outcome == Outcome::Succeeded {
-            self.routes[call.route.0].key_succeeded(id, &job);
+            self.routes[call.route.0].record_succeeded(id, &mut self.partitions[id], &job, call);
         }
         self.remove(id, &mut job);
         self.routes[call.route.0].close_unfounded_breaker(call.route, &self.partitions);
@@ -314,8 +314,8 @@ impl<T> Scheduler<T> {
         stage.records.insert(offset, record);
         let dispatch = self.routes[call.route.0].dispatch();
         dispatch.finished(self, id, CallEnd { call, outcome, now });
-        self.end_outage_if_over(id);
         self.refresh(id);
+        self.grant_permits(call.route, now);
     }
 
     #[inline(never)]

@@ -1,6 +1,24 @@
-//! The order in which a route's partitions get its slots.
+//! The order in which a route's partitions get its slots, and how many each may take.
+//!
+//! Turns divide the slots among the partitions that have a record ready, so one that has caught up loses all its slots. If the calls
+//! of another partition then hang, its next record waits for their timeout. No call is interrupted, so the slots must be kept free
+//! before a hang begins. The [allowance](Turns::allowance) does that.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
+
+/// For how long a partition that has caught up is expected to receive more records, and a success at half of the slots counts.
+const RECENT: Duration = Duration::from_secs(10);
+
+/// One in this many slots is spare, rounded to the nearest number. A route with fewer than 8 slots has none, and limits no partition.
+const SPARE_PARTS: usize = 16;
+
+pub(super) const fn half(slots: usize) -> usize {
+    slots.div_ceil(2)
+}
+
+pub(super) const fn spare(slots: usize) -> usize {
+    (slots + SPARE_PARTS / 2) / SPARE_PARTS
+}
 
 /// A claim to a slot. The lowest is served first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -47,9 +65,72 @@ pub(super) struct Turns {
     heap: Vec<Turn>,
     /// By partition. A sift moves many turns, and would miss the CPU cache for each if the partitions held their places.
     places: Vec<Option<u32>>,
+    /// The two partitions that have caught up last, the later one first. One of them differs from any partition that wants a slot.
+    caught_up: [Option<(usize, Instant)>; 2],
+    /// By partition: until when it may take more than half of the slots.
+    proven_until: Vec<Option<Instant>>,
+    last_start: Option<Instant>,
 }
 
 impl Turns {
+    /// The calls that the partition may run, if others leave it `available` of the `slots`. While another partition has traffic, it
+    /// takes more than half only after a success at that load, and leaves the `reserve` to partitions with fewer calls than that.
+    #[inline]
+    pub(super) fn allowance(
+        &self,
+        id: usize,
+        slots: usize,
+        available: usize,
+        reserve: usize,
+    ) -> usize {
+        let mut expected = self.caught_up.iter().flatten();
+        if !expected.any(|(other, until)| *other != id && Some(*until) > self.last_start) {
+            return available;
+        }
+        let most = match self
+            .proven_until
+            .get(id)
+            .is_some_and(|until| *until > self.last_start)
+        {
+            true => available,
+            false => available.min(half(slots)),
+        };
+        most.min(reserve.max(available.saturating_sub(reserve)))
+    }
+
+    /// Only a start lets traffic and successes expire. Otherwise a pause would hand the other slots to a partition that hangs.
+    #[inline]
+    pub(super) const fn call_started(&mut self, now: Instant) {
+        self.last_start = Some(now);
+    }
+
+    pub(super) const fn last_start(&self) -> Option<Instant> {
+        self.last_start
+    }
+
+    /// The partition has started all its records.
+    pub(super) fn caught_up(&mut self, id: usize, now: Instant) {
+        let previous = self.caught_up[0].replace((id, now + RECENT));
+        if previous.is_some_and(|(other, _)| other != id) {
+            self.caught_up[1] = previous;
+        }
+    }
+
+    pub(super) const fn expect_no_traffic(&mut self) {
+        self.caught_up = [None; 2];
+    }
+
+    pub(super) fn succeeded_at_half(&mut self, id: usize, now: Instant) {
+        if self.proven_until.len() <= id {
+            self.proven_until.resize(id + 1, None);
+        }
+        self.proven_until[id] = Some(now + RECENT);
+    }
+
+    pub(super) fn failed(&mut self, id: usize) {
+        self.proven_until.get_mut(id).and_then(Option::take);
+    }
+
     pub(super) fn first(&self) -> Option<&Turn> {
         self.heap.first()
     }

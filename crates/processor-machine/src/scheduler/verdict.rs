@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::breaker::{Blame, Last};
+use super::dependency::{Blame, Last};
 use super::partition::Partition;
 use super::route::Route;
 use super::{Outcome, Retry, Scheduler, Strain, Work};
@@ -100,6 +100,12 @@ impl<T> Scheduler<T> {
         self.returned(&mut work, now);
         self.note_error(&work, fault.text);
         let (id, route) = (work.owner.partition, &mut self.routes[work.call.route.0]);
+        route
+            .dependency
+            .failed(&work.call, route.concurrency(), now);
+        if fault.strain == Some(Strain::TimedOut) {
+            route.collector.timed_out(&work.call, now);
+        }
         let relieves = |cause| route.adapt_to_strain(&work.call, cause, now);
         let is_relieved = fault.strain.is_some_and(relieves);
         let time_left = self.partitions[id].time_left(&work, route, fault.at);
@@ -140,7 +146,6 @@ impl<T> Scheduler<T> {
             _ if work.len() > 1 => (route.dispatch::<T>().after_failed_batch(), Outcome::Failed),
             Blame::Undecided => (Next::AwaitEvidence, Outcome::Failed),
             Blame::Record if last.is_some() => {
-                route.withdraw_evidence(&work.first);
                 return Verdict {
                     next: Next::GiveUp,
                     given_up: Some(work),

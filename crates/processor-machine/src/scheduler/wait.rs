@@ -136,10 +136,10 @@ impl<T> Partition<T> {
         } else if are_writes_full {
             Some(Wait::SideWrites)
         } else if startable_fresh > 0 || self.has_startable_retry() {
-            self.is_capped().then_some(Wait::Slots)
+            None
         } else if self.gate != Gate::Open {
             Some(Wait::Commit)
-        } else if self.is_braked() {
+        } else if self.permits.is_probing() {
             Some(Wait::Outage)
         } else if self.running == 0 && self.jobs > 0 {
             Some(Wait::Backoff)
@@ -230,7 +230,8 @@ impl<T> Scheduler<T> {
             || self.limiter.is_some()
             || route.dispatch::<T>().makes_partitions_queue();
         let is_paced = is_limited && route.calls_are_ending(now);
-        let has_outlived_error = route.collector.has_outlived_error(partition);
+        let has_outlived_error =
+            !route.dependency.writes.is_down() && partition.has_only_past_errors();
         let intent = match self.wait_of(id) {
             Some(Wait::NoRecord) if has_outlived_error => Wait::Turn,
             wait => wait.unwrap_or(Wait::Turn),

@@ -51,9 +51,7 @@ impl<T> Scheduler<T> {
         for (_, batch) in in_backoff {
             partition.queue.push_retry(batch);
         }
-        let found = found
-            .or_else(|| partition.brake.as_mut()?.take_retry_if(has_record))
-            .or_else(|| partition.queue.take_containing(offset));
+        let found = found.or_else(|| partition.queue.take_containing(offset));
         let Some((job, rest)) = found.and_then(|batch| batch.without(offset)) else {
             if let Some(deferred) = &mut partition.assigned.deferred {
                 deferred.retry_at = None;
@@ -71,6 +69,7 @@ impl<T> Scheduler<T> {
         let call = Call {
             is_solo: false,
             wants_workers: false,
+            size: 1,
             partitions: 1,
             contact: super::Contact::Likely,
             route: self.partitions[id].route,

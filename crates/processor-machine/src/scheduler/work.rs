@@ -34,6 +34,8 @@ pub(super) struct Call {
     pub(super) started: Instant,
     pub(super) purpose: Purpose,
     pub(super) records: usize,
+    /// The records with which it started. `records` becomes 1 if they are settled singly.
+    pub(super) size: u32,
     pub(super) partitions: u32,
     pub(super) stage: Stage,
     pub(super) detached: Option<Detached>,
@@ -42,6 +44,16 @@ pub(super) struct Call {
     pub(super) wants_workers: bool,
     pub(super) retry: Retry,
     pub(super) contact: Contact,
+}
+
+impl Call {
+    /// Whether it must have used the dependency: it has waited, or its record has failed before.
+    pub(super) const fn needs_dependency(&self) -> bool {
+        matches!(
+            (self.contact, self.purpose),
+            (Contact::Likely, _) | (Contact::Unlikely, Purpose::Retry)
+        )
+    }
 }
 
 /// How and when a call has ended.
@@ -67,8 +79,6 @@ pub enum Contact {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Purpose {
     FirstAttempt,
-    /// A first attempt in a partition that an outage has stopped.
-    Probe,
     Retry,
     /// The first write of its own for a record that a sink has named as faulty.
     Confirmation,

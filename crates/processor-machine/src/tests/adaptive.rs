@@ -1,7 +1,6 @@
 //! The adaptive limit of real schedulers against simulated dependencies. `SEEDS` repeats each test with other call times.
 
 mod comparison;
-mod published;
+pub(super) mod published;
 mod scenarios;
 mod setups;
-mod world;

@@ -91,27 +91,36 @@ impl Handler {
 }
 
 #[test]
-fn revoked_records_are_no_evidence_of_an_outage() {
+fn failing_records_that_are_a_minute_apart_are_no_outage() {
     let mut handler = Handler::new();
-    handler.fail(3);
-    handler.reassign();
-    handler.fail(3);
-    handler.retry();
-    assert_eq!((handler.is_open(), handler.given_up), (false, 3));
+    for _ in 0..5 {
+        handler.fail(1);
+        (0..4).for_each(|_| handler.retry());
+    }
+    assert_eq!((handler.is_open(), handler.given_up), (false, 5));
 }
 
 #[test]
-fn six_failing_records_count_as_an_outage_until_an_operator_gives_one_up() {
+fn revoked_records_do_not_keep_the_breaker_open() {
     let mut handler = Handler::new();
-    let first = handler.fail(6);
+    handler.fail(3);
+    handler.reassign();
     handler.retry();
-    assert_eq!((handler.is_open(), handler.given_up), (true, 0));
+    assert!(!handler.is_open());
+}
 
-    let (scheduler, now) = (&mut handler.scheduler, handler.now);
-    let Withdrawal::Taken(work) = scheduler.withdraw(&handler.partition, first, now) else {
-        panic!("the record is in backoff");
-    };
-    scheduler.settle(*work, Outcome::GivenUp, now);
+#[test]
+fn three_failing_records_count_as_an_outage_until_an_operator_gives_them_up() {
+    let mut handler = Handler::new();
+    for offset in [(); 3].map(|()| handler.fail(1)) {
+        handler.retry();
+        assert_eq!((handler.is_open(), handler.given_up), (true, 0));
+        let (scheduler, now) = (&mut handler.scheduler, handler.now);
+        let Withdrawal::Taken(work) = scheduler.withdraw(&handler.partition, offset, now) else {
+            panic!("the record is in backoff");
+        };
+        scheduler.settle(*work, Outcome::GivenUp, now);
+    }
     handler.retry();
-    assert_eq!((handler.is_open(), handler.given_up), (false, 5));
+    assert!(!handler.is_open());
 }

@@ -94,7 +94,7 @@ mod tests {
             binding_metadata: None,
         };
         let (base, max) = (Duration::from_secs(1), Duration::from_secs(1));
-        let route = RouteLimits::new(4, Backoff { base, max });
+        let route = RouteLimits::new(8, Backoff { base, max });
         Scheduler::new(limits, [route], Jitter::new(1))
     }
 
@@ -116,7 +116,7 @@ mod tests {
                         .len(),
                     1
                 );
-                assert_eq!(scheduler.vacancies(), 3);
+                assert_eq!(scheduler.vacancies(), 7);
                 let work = scheduler.start(RouteId::ONLY, now).unwrap();
                 let duration = Duration::from_millis(if partition == 7 { 900 } else { 1 });
                 scheduler.settle(work, Outcome::Succeeded, now + duration);

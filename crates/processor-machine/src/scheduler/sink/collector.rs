@@ -10,13 +10,15 @@ use std::time::{Duration, Instant};
 use actor_kit::earlier;
 
 use crate::scheduler::Source;
+use crate::scheduler::dependency::FailedWrites;
 use crate::scheduler::partition::Partition;
+use crate::scheduler::work::Call;
 
 /// The shared batches that may precede each write of the other tracks, which leaves healthy partitions most of their rate.
 const SHARED_STREAK: u8 = 2;
 
-/// After this many failed batches in a row, the whole store may be failing. Only the search can show that to the circuit breaker.
-pub(super) const FAILING_STORE: u32 = 6;
+/// The part of a timeout that a write should take.
+const TIMEOUT_PART: f64 = 0.75;
 
 /// When a sink's batch is complete, apart from its number of records.
 #[derive(Debug, Clone, Copy)]
@@ -46,10 +48,9 @@ impl WriteLimits {
 pub(super) enum Track {
     /// A batch of the partitions that have no trouble.
     Shared,
-    /// A batch of a few partitions that were in a failed write, or of one partition's records that overtake its suspects.
+    /// A batch of a few partitions that were in a failed write, of one partition's records that overtake its suspects, or of the
+    /// partitions whose records the sink names with an outage.
     Trial,
-    /// A probe of the partitions whose records the sink names with an outage.
-    Down,
     /// A part of one partition's failed write.
     Search,
     /// One record whose backoff has ended.
@@ -150,31 +151,23 @@ struct Batches {
 #[derive(Debug)]
 pub(in crate::scheduler) struct Collector {
     pub(super) limits: WriteLimits,
+    /// The records per write, of which the application allows `max_batch_size`.
     pub(super) batch_size: usize,
+    max_batch_size: usize,
+    /// After how long a write has last timed out.
+    timeout: Option<Duration>,
     source: Source,
-    /// For [`Track::Shared`], [`Track::Trial`] and [`Track::Down`].
-    batches: [Batches; 3],
+    /// For [`Track::Shared`] and [`Track::Trial`].
+    batches: [Batches; 2],
     pub(super) searches: BTreeSet<(u64, usize)>,
     pub(super) retries: BTreeSet<usize>,
     clock: Option<Instant>,
 
     /// All tracks but [`Track::Shared`], the one that has waited longest first.
-    rotation: [Track; 4],
+    rotation: [Track; 3],
     shared_streak: u8,
-    /// The batches that have failed since the latest success.
-    pub(super) failures: u32,
-    /// [`FAILING_STORE`] was reached, and no record that had failed alone has succeeded since.
-    pub(super) is_store_suspected: bool,
-    /// The writes that have met an outage since the latest success.
-    pub(super) outages: u32,
-    /// The latest write with a result has met an outage.
-    pub(super) has_met_outage: bool,
     /// The latest failed write had one partition, which explains the failures of the larger writes before it.
     pub(super) has_found_partition: bool,
-    /// The outages that a success has ended.
-    pub(super) recoveries: u32,
-    /// The failed writes of [`Track::Down`] since its latest success, and the time of its next one.
-    pub(super) probes: (u32, Option<Instant>),
 }
 
 impl Collector {
@@ -187,50 +180,43 @@ impl Collector {
         Self {
             limits: limits.unwrap_or(WriteLimits::new(Duration::ZERO, 0, 0)),
             batch_size,
+            max_batch_size: batch_size,
+            timeout: None,
             source,
             batches: Default::default(),
             searches: BTreeSet::new(),
             retries: BTreeSet::new(),
             clock: None,
 
-            rotation: [Track::Trial, Track::Search, Track::Retry, Track::Down],
+            rotation: [Track::Trial, Track::Search, Track::Retry],
             shared_streak: 0,
-            failures: 0,
-            is_store_suspected: false,
-            outages: 0,
-            has_met_outage: false,
             has_found_partition: false,
-            recoveries: 0,
-            probes: (0, None),
         }
     }
 
-    pub(in crate::scheduler) const fn has_met_outage(&self) -> bool {
-        self.has_met_outage
+    /// Keeps the next writes below a size that has timed out, also after its search has ended.
+    pub(in crate::scheduler) fn timed_out(&mut self, call: &Call, now: Instant) {
+        self.timeout = Some(now.saturating_duration_since(call.started));
+        self.batch_size = self.batch_size.min(call.records.div_ceil(2));
     }
 
-    /// Whether a write as a whole has met an outage since the latest success.
-    pub(in crate::scheduler) const fn is_down(&self) -> bool {
-        self.outages > 0
-    }
-
-    /// Whether the partition's latest error came from an outage that is over, so that it only awaits its turn.
-    pub(in crate::scheduler) fn has_outlived_error<T>(&self, partition: &Partition<T>) -> bool {
-        let writer = &partition.writer;
-        let is_acquitted = writer.is_acquitted && partition.assigned.last_error.is_some();
-        !self.is_down() && (is_acquitted || matches!(writer.failures, Failures::OneOutage(_)))
+    /// Allows the size that would have taken [`TIMEOUT_PART`], so that the batches grow back quickly after a hang.
+    pub(super) fn stored(&mut self, records: usize, time: Duration) {
+        if let Some(timeout) = self.timeout {
+            let fitting = records as f64 * TIMEOUT_PART * timeout.div_duration_f64(time);
+            let size = self.batch_size.max(records + 1).max(fitting as usize);
+            self.batch_size = size.min(self.max_batch_size);
+        }
     }
 
     pub(in crate::scheduler) fn advance_to(&mut self, now: Instant) {
         self.clock = self.clock.max(Some(now));
-        self.probes.1.take_if(|due| *due <= now);
     }
 
     /// When a track's next write becomes due through the passing of time.
     pub(in crate::scheduler) fn next_due(&self) -> Option<Instant> {
-        let [shared, trial, _] = &self.batches;
-        let batch = earlier(self.waits_until(shared), self.waits_until(trial));
-        earlier(batch, self.probes.1)
+        let [shared, trial] = &self.batches;
+        earlier(self.waits_until(shared), self.waits_until(trial))
     }
 
     fn waits_until(&self, batches: &Batches) -> Option<Instant> {
@@ -240,27 +226,19 @@ impl Collector {
         }
     }
 
-    /// Whether the partition has nothing to write before the next probe of [`Track::Down`].
-    pub(super) fn holds_back<T>(&self, partition: &Partition<T>) -> bool {
-        let Partition { writer, queue, .. } = partition;
-        writer.standing == Standing::Down
-            && self.probes.1.is_some()
-            && queue.suspects() == 0
-            && !queue.has_retry()
-    }
-
     /// The tracks in the order in which they may have the next write.
-    pub(super) fn turns(&self) -> [Track; 5] {
+    pub(super) fn turns(&self, writes: &FailedWrites) -> [Track; 4] {
         let mut rotation = self.rotation;
         // Most partitions of a failed write are innocent, so they do not wait for the search in the guilty one.
-        if self.failures < FAILING_STORE && self.split().next().is_some() {
+        // If the whole store may be down, only that search can show it to the circuit breaker.
+        if !writes.do_errors_suggest_outage() && self.split().next().is_some() {
             rotation.sort_by_key(|track| *track != Track::Trial);
         }
-        let [first, second, third, fourth] = rotation;
+        let [first, second, third] = rotation;
         if self.shared_streak < SHARED_STREAK {
-            [Track::Shared, first, second, third, fourth]
+            [Track::Shared, first, second, third]
         } else {
-            [first, second, third, fourth, Track::Shared]
+            [first, second, third, Track::Shared]
         }
     }
 
@@ -298,7 +276,6 @@ impl Collector {
             Track::Search => !self.searches.is_empty(),
             Track::Retry => !self.retries.is_empty(),
             _ if batches().partitions.is_empty() => false,
-            Track::Down => self.probes.1.is_none(),
             Track::Shared | Track::Trial => {
                 self.waits_until(batches()).is_none()
                     || is_urgent
@@ -314,11 +291,12 @@ impl Collector {
         let limits = self.limits;
         let (queue, is_ready) = (&partition.queue, partition.wait.is_none());
         let (records, bytes) = queue.unsuspected();
+        let has_fresh = is_ready && partition.startable_fresh() > 0;
         let new = Entry {
-            place: (is_ready && records > 0).then(|| partition.place(limits.wait, self.source)),
+            place: (has_fresh && records > 0).then(|| partition.place(limits.wait, self.source)),
             records,
             bytes: bytes.saturating_sub(records as u64 * limits.record_overhead),
-            search: (is_ready && queue.suspects() > 0).then_some(partition.writer.search.0),
+            search: (has_fresh && queue.suspects() > 0).then_some(partition.writer.search.0),
         };
         let old = std::mem::replace(&mut partition.writer.entry, new);
         if let Some((index, due, served)) = old.place {
@@ -341,7 +319,7 @@ impl Collector {
             self.searches.remove(&(place, id));
         }
         self.searches.extend(new.search.map(|place| (place, id)));
-        if is_ready && queue.has_retry() {
+        if is_ready && partition.has_startable_retry() {
             self.retries.insert(id);
         } else {
             self.retries.remove(&id);
@@ -360,8 +338,7 @@ impl<T> Partition<T> {
         let (served_at, served) = self.writer.served.unzip();
         let track = match self.standing() {
             Standing::Clear => Track::Shared,
-            Standing::Doubted(_) => Track::Trial,
-            Standing::Down => Track::Down,
+            Standing::Doubted(_) | Standing::Down => Track::Trial,
         };
         let due = || {
             let oldest = self.queue.first_fresh()?;
@@ -382,6 +359,7 @@ impl<T> Partition<T> {
     /// A partition with suspects is written alone, because its next records may be as bad.
     pub(super) fn standing(&self) -> Standing {
         match self.writer.standing {
+            _ if self.permits.is_failing() => Standing::Down,
             Standing::Clear | Standing::Doubted(_) if self.queue.suspects() > 0 => {
                 Standing::Doubted(1)
             }
@@ -394,8 +372,9 @@ impl<T> Partition<T> {
         self.standing() != Standing::Clear
     }
 
-    /// Whether the partition's own writes meet an outage.
-    pub(in crate::scheduler) fn is_store_down(&self) -> bool {
-        self.standing() == Standing::Down
+    /// Whether an outage of the whole store explains the partition's latest error, so that it only awaits its turn once that is over.
+    pub(in crate::scheduler) const fn has_only_past_errors(&self) -> bool {
+        self.writer.is_acquitted && self.assigned.last_error.is_some()
+            || matches!(self.writer.failures, Failures::OneOutage(_))
     }
 }

@@ -8,14 +8,10 @@ use std::time::{Duration, Instant};
 
 use slab::Slab;
 
-use super::collector::Standing;
 use crate::queue::{Batch, Claim};
 use crate::scheduler::partition::Partition;
 use crate::scheduler::work::Call;
 use crate::scheduler::{Outcome, Retry, Scheduler, Work};
-
-/// A partition counts as down if a write has this many of its records, and the sink names all with an outage. Fewer may be one key.
-const DOWN_RECORDS: usize = 8;
 
 /// What a sink has reported about one record of a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -90,12 +86,18 @@ impl<T> Scheduler<T> {
         if is_batch {
             results = Vec::from_iter(results.into_iter().map(RecordResult::without_sink));
         }
-        self.note_partitions_that_are_down(&work, &results, now);
+        let failing = self.failing_partitions(&work, &results);
         let outcome = if results.contains(&RecordResult::Written) {
             Outcome::Succeeded
         } else {
             Outcome::Named
         };
+        if outcome != Outcome::Succeeded {
+            let route = &mut self.routes[work.call.route.0];
+            route
+                .dependency
+                .failed(&work.call, route.concurrency(), now);
+        }
         self.end_call(&mut work.call, outcome, now);
         let singles = work.divide(&mut self.partitions).into_iter().zip(results);
         for (index, (mut single, result)) in singles.enumerate() {
@@ -139,34 +141,33 @@ impl<T> Scheduler<T> {
             single.call.retry = delay.map_or(Retry::Backoff, Retry::After);
             self.settle(single, outcome, now);
         }
+        for (id, records) in failing {
+            self.partitions[id].permits.failed(records);
+            self.refresh(id);
+        }
         Remains { finished, chains }
     }
 
-    /// Limits a partition to probes if all its records have met an outage. Its backlog would otherwise be sent as fast as it is read.
-    /// A share group's backlog is still at the broker.
-    fn note_partitions_that_are_down(
-        &mut self,
+    /// The partitions with a backlog whose records have all met an outage, and the numbers of those records. Their next writes need a
+    /// permit, or the backlog would be sent as fast as it is read. A share group's backlog is still at the broker.
+    fn failing_partitions(
+        &self,
         work: &Work<T>,
         mut results: &[RecordResult],
-        now: Instant,
-    ) {
+    ) -> Vec<(usize, u32)> {
+        let mut failing = Vec::new();
         let others = work.others.iter().map(|(owner, part)| (*owner, part.len()));
         let is_outage = |result: &RecordResult| matches!(result, RecordResult::Unavailable(_));
         for (owner, records) in std::iter::once((work.owner, 1 + work.rest.len())).chain(others) {
             let Some(own) = results.split_off(..records) else {
-                return;
+                break;
             };
-            let partition = &mut self.partitions[owner.partition];
-            let route = &mut self.routes[partition.route.0];
-            if records >= DOWN_RECORDS.min(route.batch_size)
-                && (partition.queue.fresh() > 0 || self.acquisition.is_some())
-                && own.iter().all(is_outage)
-            {
-                partition.writer.standing = Standing::Down;
-                if route.collector.probes.0 == 0 {
-                    route.space_probes(&mut self.jitter, now);
-                }
+            let partition = &self.partitions[owner.partition];
+            let has_backlog = partition.queue.fresh() > 0 || self.acquisition.is_some();
+            if has_backlog && own.iter().all(is_outage) {
+                failing.push((owner.partition, u32::try_from(records).unwrap_or(u32::MAX)));
             }
         }
+        failing
     }
 }

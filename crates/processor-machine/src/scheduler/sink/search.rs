@@ -4,14 +4,12 @@
 //! queue as suspects, which are written in halves, oldest first. A record's attempts begin when it is alone in a write. Only an outage
 //! of the whole write delays the whole sink.
 
-use std::time::Instant;
-
 use actor_kit::Jitter;
 
-use super::collector::{Collector, Culprit, FAILING_STORE, Failures, Standing, Writer};
+use super::collector::{Collector, Culprit, Failures, Standing, Writer};
 use crate::queue::{Batch, UNLIMITED};
+use crate::scheduler::dependency::FailedWrites;
 use crate::scheduler::partition::Partition;
-use crate::scheduler::route::Route;
 use crate::scheduler::work::{Call, CallEnd, Purpose};
 use crate::scheduler::{Outcome, Retry, Scheduler};
 
@@ -19,23 +17,11 @@ use crate::scheduler::{Outcome, Retry, Scheduler};
 /// several single records, which the circuit breaker needs as evidence.
 const SEARCH_STREAK: u8 = 16;
 
-impl Route {
-    /// Delays the next probe of the partitions that are down by an exponential backoff.
-    pub(super) fn space_probes(&mut self, jitter: &mut Jitter, now: Instant) {
-        let (failed, due) = &mut self.collector.probes;
-        *due = Some(now + self.backoff.delay(*failed, jitter.next()));
-        *failed = failed.saturating_add(1);
-    }
-}
-
-impl Collector {
-    /// The sink has stored records of the partition, so its next ones may share a write again. Returns whether that ends
-    /// the searches of all partitions.
-    pub(super) fn written<T>(&mut self, partition: &mut Partition<T>, purpose: Purpose) -> bool {
-        let Partition { writer, queue, .. } = partition;
-        if std::mem::take(&mut writer.standing) == Standing::Down {
-            self.probes = (0, None);
-        }
+impl<T> Partition<T> {
+    /// The sink has stored records of the partition, so its next ones may share a write again. Returns whether they had failed before.
+    pub(super) fn written(&mut self, purpose: Purpose) -> bool {
+        let Self { writer, queue, .. } = self;
+        writer.standing = Standing::Clear;
         (writer.search.1, writer.failures) = (0, Failures::None);
         // All records of a failed write have now succeeded, so the store was at fault, and probably for the other suspects too.
         let suspects = queue.suspects();
@@ -51,60 +37,20 @@ impl Collector {
         } else if queue.suspects() == 0 {
             writer.culprit = Culprit::Unknown;
         }
-        has_recovered && std::mem::take(&mut self.is_store_suspected)
+        has_recovered
     }
 
     /// A search keeps its turn while its parts succeed, so that a partition without a faulty record soon shares writes again.
-    fn pass_search_on<T>(&self, partition: &mut Partition<T>, last_place: u64) {
-        let may_be_down = self.failures > 1 || self.is_down();
-        let Partition { writer, queue, .. } = partition;
+    fn pass_search_on(&mut self, writes: &FailedWrites, last_place: u64) {
+        let Self { writer, queue, .. } = self;
         let (place, streak) = writer.search;
-        writer.search = match may_be_down && queue.suspects() > 0 && streak < SEARCH_STREAK {
+        writer.search = match writes.may_be_down() && queue.suspects() > 0 && streak < SEARCH_STREAK
+        {
             true => (place, streak + 1),
             false => (last_place, 0),
         };
     }
 
-    /// Counts the outcome of a write. If it suggests that the whole store is failing, this returns the step of the backoff for which
-    /// the whole sink waits.
-    pub(super) fn write_ended(&mut self, call: &Call, outcome: Outcome) -> Option<u32> {
-        if outcome != Outcome::Abandoned {
-            self.has_met_outage = outcome == Outcome::Outage;
-        }
-        if outcome == Outcome::Failed && call.purpose == Purpose::FirstAttempt {
-            self.has_found_partition = call.partitions == 1;
-        }
-        match outcome {
-            Outcome::Succeeded => {
-                self.recoveries = self.recoveries.wrapping_add(self.is_down().into());
-                (self.failures, self.outages) = (0, 0);
-                None
-            }
-            Outcome::Outage => {
-                self.outages = self.outages.saturating_add(1);
-                Some(self.outages - 1)
-            }
-            // A growing backoff would make the search for one faulty record take minutes.
-            Outcome::Failed if call.records > 1 => {
-                self.failures = self.failures.saturating_add(1);
-                self.is_store_suspected |= self.failures >= FAILING_STORE;
-                (self.failures > 1).then_some(0)
-            }
-            _ => None,
-        }
-    }
-
-    /// Returns the partitions that may share a write again after a success. If one partition has failed alone, those are the others
-    /// of its failed write. With several such partitions, each acquittal would restart the halving.
-    pub(super) fn take_acquitted(&mut self) -> Vec<usize> {
-        match std::mem::take(&mut self.has_found_partition) && self.searches.len() <= 1 {
-            true => self.split().collect(),
-            false => Vec::new(),
-        }
-    }
-}
-
-impl<T> Partition<T> {
     /// Notes that a record has failed at its first write without others.
     pub(super) fn failed_alone(&mut self, call: &Call) {
         let Self { writer, queue, .. } = self;
@@ -114,6 +60,29 @@ impl<T> Partition<T> {
                 Culprit::Unknown => Culprit::Found,
                 Culprit::Found | Culprit::NotAlone => Culprit::NotAlone,
             };
+        }
+    }
+}
+
+impl Collector {
+    pub(super) fn write_ended(&mut self, CallEnd { call, outcome, now }: CallEnd<'_>) {
+        match outcome {
+            Outcome::Succeeded => {
+                self.stored(call.records, now.saturating_duration_since(call.started))
+            }
+            Outcome::Failed if call.purpose == Purpose::FirstAttempt => {
+                self.has_found_partition = call.partitions == 1;
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns the partitions that may share a write again after a success. If one partition has failed alone, those are the others
+    /// of its failed write. With several such partitions, each acquittal would restart the halving.
+    pub(super) fn take_acquitted(&mut self) -> Vec<usize> {
+        match std::mem::take(&mut self.has_found_partition) && self.searches.len() <= 1 {
+            true => self.split().collect(),
+            false => Vec::new(),
         }
     }
 }
@@ -136,7 +105,7 @@ impl<T> Scheduler<T> {
     pub(super) fn write_again(&mut self, id: usize, batch: Batch<T>, end: CallEnd<'_>) {
         let CallEnd { call, outcome, now } = end;
         let (partition, route) = (&mut self.partitions[id], &self.routes[call.route.0]);
-        let outage = Failures::OneOutage(route.collector.recoveries);
+        let outage = Failures::OneOutage(route.dependency.writes.recoveries());
         partition.writer.is_acquitted = false;
         let failures = &mut partition.writer.failures;
         *failures = match outcome {
@@ -144,7 +113,7 @@ impl<T> Scheduler<T> {
             _ => Failures::Unexplained,
         };
         if call.purpose != Purpose::Retry {
-            route.collector.pass_search_on(partition, self.calls);
+            partition.pass_search_on(&route.dependency.writes, self.calls);
         }
         if outcome == Outcome::Failed && call.records == 1 {
             partition.failed_alone(call);
@@ -159,10 +128,10 @@ impl<T> Scheduler<T> {
             Outcome::Outage if !route.is_breaker_open() => UNLIMITED,
             _ => partition.writer.narrow_down(call),
         };
-        let (backoff, topic) = (route.backoff, partition.topic);
+        let backoff = route.backoff;
         let is_in_outage = outcome == Outcome::Unavailable;
         for mut job in batch.into_jobs() {
-            self.outages.set_in_outage(topic, &mut job, is_in_outage);
+            self.report_failure(id, &mut job, is_in_outage, end);
             job.batch_limit = job.batch_limit.min(limit);
             job.is_isolated |= outcome == Outcome::Named;
             let delay = match call.retry {

@@ -4,6 +4,7 @@ use std::time::Instant;
 
 use super::collector::{Collector, Standing, Track};
 use crate::queue::{Batch, Pick, Room};
+use crate::scheduler::dependency::Attempt;
 use crate::scheduler::work::{Owner, Purpose};
 use crate::scheduler::{RouteId, Scheduler, Work};
 
@@ -32,7 +33,7 @@ impl<'a, T> Draft<'a, T> {
     /// Takes a slot and the track's next records, unless they all wait for their keys.
     pub(super) fn start(mut self, track: Track) -> Option<Work<T>> {
         let purpose = match track {
-            Track::Shared | Track::Trial | Track::Down => self.add_batch(track),
+            Track::Shared | Track::Trial => self.add_batch(track),
             Track::Search => self.add_suspects()?,
             Track::Retry => self.add_retry()?,
         };
@@ -44,11 +45,7 @@ impl<'a, T> Draft<'a, T> {
         call.partitions = u32::try_from(partitions).unwrap_or(u32::MAX);
         let mut work = Work::new(call, owner, batch);
         work.others.extend(parts);
-        let route = &mut scheduler.routes[self.route.0];
-        if track == Track::Down {
-            route.space_probes(&mut scheduler.jitter, now);
-        }
-        route.collector.took_turn(track);
+        scheduler.routes[self.route.0].collector.took_turn(track);
         Some(work)
     }
 
@@ -61,7 +58,9 @@ impl<'a, T> Draft<'a, T> {
         let (retries, partitions) = (&self.collector().retries, &self.scheduler.partitions);
         let failures = |id: &usize| partitions[*id].queue.next_retry().map(|job| job.retries);
         let id = retries.iter().copied().min_by_key(failures)?;
-        let batch = self.scheduler.partitions[id].queue.pop_retry()?;
+        let partition = &mut self.scheduler.partitions[id];
+        let batch = partition.queue.pop_retry()?;
+        partition.permits.spend(Attempt::Retry);
         self.parts.push((self.scheduler.run(id, &batch), batch));
         Some(Purpose::Retry)
     }
@@ -77,8 +76,6 @@ impl<'a, T> Draft<'a, T> {
     }
 
     fn add_batch(&mut self, track: Track) -> Purpose {
-        // The oldest records may be those of the keys that are down, so every other probe takes new ones.
-        let prefers_untried = track == Track::Down && self.collector().probes.0 % 2 == 1;
         let (number, mut queued, mut group) = (self.scheduler.calls + 1, None, None);
         while let Some(next @ (_, _, id)) = self.collector().next_queued(track, queued) {
             queued = Some(next);
@@ -89,7 +86,10 @@ impl<'a, T> Draft<'a, T> {
             if is_included || group.is_some_and(|group| group != standing) {
                 continue;
             }
-            if prefers_untried && self.add(id, Pick::Untried) || self.add(id, Pick::Unsuspected) {
+            // The oldest records may be those of the keys that are down, so a probe takes new ones.
+            if standing == Standing::Down && self.add(id, Pick::Untried)
+                || self.add(id, Pick::Unsuspected)
+            {
                 let writer = &mut self.scheduler.partitions[id].writer;
                 (writer.served, writer.is_split) = (Some((self.now, number)), false);
                 self.scheduler.collect(id);
@@ -116,6 +116,7 @@ impl<'a, T> Draft<'a, T> {
             return false;
         };
         partition.advanced_at = Some(self.now);
+        partition.permits.spend(Attempt::First);
         self.parts.push((scheduler.run(id, &batch), batch));
         true
     }

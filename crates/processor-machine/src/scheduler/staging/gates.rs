@@ -56,17 +56,6 @@ impl<T> Partition<T> {
     fn can_commit(&self) -> bool {
         self.stage.count() > 0 && self.tracker().is_some_and(|own| self.stage.can_commit(own))
     }
-
-    /// Takes the needed record out of an outage's brake. Probes prefer the retries with the fewest failures, so they would reach it last.
-    fn release_needed_retry(&mut self) {
-        let Some(mut brake) = self.brake.take() else {
-            return;
-        };
-        if let Some(batch) = brake.take_retry_if(|batch| self.is_needed(batch.first.receipt)) {
-            self.queue.push_retry(batch);
-        }
-        self.brake = Some(brake);
-    }
 }
 
 impl Staging {
@@ -158,9 +147,5 @@ impl Staging {
         self.repaying = recount(self.repaying, Debt::Repaying);
         self.held = recount(self.held, Debt::Held);
         partition.gate = self.gate(partition, route, budget);
-        if partition.gate == Gate::Closed && self.allows_exemption(route, budget) {
-            partition.release_needed_retry();
-            partition.gate = self.gate(partition, route, budget);
-        }
     }
 }

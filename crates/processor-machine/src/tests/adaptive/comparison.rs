@@ -4,10 +4,10 @@ use std::fmt::Write;
 
 use super::published::{Controller, Fixed, Published, RULES};
 use super::setups::{batches, bucket, cache, hangs, heavy_tail, window};
-use super::world::Excess::{Queued, Rejected};
-use super::world::{Response, SECOND, Setup, World, about, log_normal};
 use crate::Contact;
 use crate::tests::seeds;
+use crate::tests::world::Excess::{Queued, Rejected};
+use crate::tests::world::{Response, SECOND, Setup, World, about, log_normal};
 
 /// The page that publishes the results, relative to this crate.
 const PAGE: &str = "../../docs/decisions/processor.md";

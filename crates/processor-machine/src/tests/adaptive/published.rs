@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-pub(super) trait Controller {
+pub(in crate::tests) trait Controller {
     fn limit(&self) -> usize;
 
     /// `is_dropped` means a rejection or a timeout.

@@ -1,16 +1,8 @@
 //! What an application expects of the limit. Most inputs and bounds are those of the processor's end-to-end tests.
 
 use super::published::Fixed;
-use super::world::{Setup, World};
 use crate::tests::seeds;
-
-/// Asserts a comparison, and shows both sides if it fails.
-macro_rules! check {
-    ($left:expr, $operator:tt $right:expr) => {{
-        let (left, right) = ($left, $right);
-        assert!(left $operator right, "{} is {left:?}, not {} {right:?}", stringify!($left), stringify!($operator));
-    }};
-}
+use crate::tests::world::{Setup, World};
 
 mod capacity;
 mod changes;

@@ -2,9 +2,9 @@
 
 use fastrand::Rng;
 
-use super::world::Excess::{Queued, Rejected};
-use super::world::{HANG, MS, Quota, Response, SECOND, Setup, about, log_normal};
 use crate::Work;
+use crate::tests::world::Excess::{Queued, Rejected};
+use crate::tests::world::{HANG, MS, Quota, Response, SECOND, Setup, about, log_normal};
 
 pub(super) fn window() -> Setup {
     Setup {

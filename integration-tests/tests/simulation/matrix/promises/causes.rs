@@ -168,6 +168,7 @@ fn is_of_handler(handler: Handler, cause: Cause) -> bool {
         ProblemKind::ConcurrencyAtMinimum => {
             is_outage || handler.has_long_calls() || handler == Handler::CacheHits
         }
+        ProblemKind::FailingCalls => handler != Handler::CacheHits,
         ProblemKind::NotPolling => handler.has_long_calls(),
         _ => false,
     }

@@ -247,7 +247,10 @@ fn names_a_cause(history: &History, sample: &Sample, view: &View, input: Input) 
         || (status == Some(PartitionStatus::HandlersBusy) || scenario.shares_handler())
             && named(view).any(|cause| cause == Cause::Partition(PartitionStatus::HandlerStuck));
     let of_handler = scenario.handler != Handler::None
-        && (is_stuck || has(ProblemKind::BreakerOpen) || has(ProblemKind::NotPolling))
+        && (is_stuck
+            || has(ProblemKind::BreakerOpen)
+            || has(ProblemKind::NotPolling)
+            || has(ProblemKind::FailingCalls))
         || scenario.handler.is_full_outage() && has(ProblemKind::HandlerOutage);
     let of_topic = match scenario.topic {
         // The broker reveals only the id of such a topic.

@@ -3,8 +3,8 @@
 use super::worlds;
 use crate::Strain;
 use crate::tests::adaptive::setups::{bucket, waves, window};
-use crate::tests::adaptive::world::Excess::{Queued, Rejected};
-use crate::tests::adaptive::world::{MS, SECOND, Setup, about};
+use crate::tests::world::Excess::{Queued, Rejected};
+use crate::tests::world::{MS, SECOND, Setup, about};
 
 #[test]
 fn quota_of_a_fixed_window_is_used_with_few_rejections() {

@@ -2,8 +2,8 @@
 
 use super::worlds;
 use crate::tests::adaptive::setups::{batches, waves};
-use crate::tests::adaptive::world::Excess::{Queued, Rejected};
-use crate::tests::adaptive::world::{MS, SECOND, Setup, about};
+use crate::tests::world::Excess::{Queued, Rejected};
+use crate::tests::world::{MS, SECOND, Setup, about};
 use crate::{Control, Rate, Strain};
 
 #[test]

@@ -2,8 +2,8 @@
 
 use super::{worlds, worlds_with};
 use crate::tests::adaptive::setups::waves;
-use crate::tests::adaptive::world::Excess::{Queued, Rejected};
-use crate::tests::adaptive::world::{SECOND, Setup, about};
+use crate::tests::world::Excess::{Queued, Rejected};
+use crate::tests::world::{SECOND, Setup, about};
 
 #[test]
 #[ignore = "simulates many calls"]

@@ -3,8 +3,8 @@
 use super::{worlds, worlds_with};
 use crate::Strain;
 use crate::tests::adaptive::setups::waves;
-use crate::tests::adaptive::world::Excess::{Rejected, Shared};
-use crate::tests::adaptive::world::{HANG, MS, Quota, SECOND, Setup, about, log_normal};
+use crate::tests::world::Excess::{Rejected, Shared};
+use crate::tests::world::{HANG, MS, Quota, SECOND, Setup, about, log_normal};
 
 #[test]
 fn report_of_an_overload_ends_with_it_in_light_traffic() {
@@ -72,7 +72,7 @@ fn brownout_gives_no_record_up() {
 #[test]
 fn rejection_of_every_call_is_an_outage() {
     for mut world in worlds(waves(0)) {
-        check!(world.run(60).rejections, < 500);
+        check!(world.run(60).rejections, <= 10 * 60);
         check!(world.failing_keys(), >= 8);
         assert_eq!(world.problem(), Some(Strain::Overloaded));
         world.setup.capacity = 50;

@@ -2,8 +2,8 @@
 
 use super::{fixed, worlds};
 use crate::tests::adaptive::setups::{cache, hangs, heavy_tail, waves};
-use crate::tests::adaptive::world::Excess::Queued;
-use crate::tests::adaptive::world::{HANG, MS, Response, SECOND, Setup, World, about};
+use crate::tests::world::Excess::Queued;
+use crate::tests::world::{HANG, MS, Response, SECOND, Setup, World, about};
 use crate::{Contact, Strain};
 
 fn database_stays_near_the_target(setup: Setup) {

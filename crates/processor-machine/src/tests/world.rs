@@ -1,4 +1,4 @@
-//! A discrete-event simulation of members that call one dependency. Every record has its own key.
+//! A discrete-event simulation of members that call one dependency.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
@@ -7,10 +7,10 @@ use actor_kit::{Backoff, Jitter};
 use fastrand::Rng;
 use kafka_types::TopicPartition;
 
-use super::published::Controller;
+use super::adaptive::published::Controller;
 use crate::{
-    Arrival, Contact, Control, Fault, Limits, Mark, Outcome, RouteId, RouteLimits, RouteReport,
-    Scheduler, Strain, Tracker, WallTime, Work,
+    Arrival, Contact, Control, Fault, Limits, Mark, OrderKey, Outcome, Rate, RecordResult, RouteId,
+    RouteLimits, RouteReport, Scheduler, Strain, Tracker, WallTime, Work, WriteLimits,
 };
 
 pub(super) const MS: Duration = Duration::from_millis(1);
@@ -46,7 +46,18 @@ pub(super) struct Setup {
     pub(super) rejection_time: Duration,
     /// The response to a call that does not reach the dependency.
     pub(super) bypass: fn(&mut Rng, &Work<usize>) -> Option<Response>,
+    /// The records whose calls end with `failure`.
+    pub(super) fails: fn(usize) -> bool,
+    pub(super) failure: Response,
+    /// Zero for a fixed number of slots.
     pub(super) target: Duration,
+    pub(super) max_attempts: u32,
+    pub(super) rate: Option<Rate>,
+    /// The number of keys, a multiple of the partitions. Without keys, the records have no order.
+    pub(super) keys: Option<usize>,
+    pub(super) is_sink: bool,
+    /// The untried records that a member holds per partition, beside two batches.
+    pub(super) read_ahead: usize,
     pub(super) maximum: usize,
     pub(super) timeout: Option<Duration>,
     pub(super) has_breaker: bool,
@@ -70,7 +81,14 @@ impl Setup {
             time,
             rejection_time: 5 * MS,
             bypass: |_, _| None,
+            fails: |_| false,
+            failure: Response::Outage,
             target: target_ms * MS,
+            max_attempts: 5,
+            rate: None,
+            keys: None,
+            is_sink: false,
+            read_ahead: 64,
             maximum: 1000,
             timeout: None,
             has_breaker: false,
@@ -96,13 +114,19 @@ pub(super) fn log_normal(rng: &mut Rng, median: f64, sigma: f64) -> f64 {
     median * (sigma * normal).exp()
 }
 
-#[derive(Clone, Copy, PartialEq)]
+#[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Response {
     Served,
     Cached(Contact),
     Rejected,
     TimedOut,
+    /// An ordinary error, at once.
     Error,
+    /// The same after the time of a rejection.
+    Refused,
+    Outage,
+    /// A sink writes the other records, and names the failing ones with an outage.
+    Named,
 }
 
 /// What has happened during one [`World::run`].
@@ -115,9 +139,11 @@ pub(super) struct Measured {
     pub(super) served: usize,
     pub(super) median: Duration,
     pub(super) rejections: usize,
+    /// All calls that have started.
+    pub(super) calls: usize,
     /// The most calls that were in the dependency at once.
     pub(super) peak: usize,
-    /// The longest time from a successful record's admission to its call.
+    /// The longest time from a record's admission to its first call, if that has succeeded.
     pub(super) longest_wait: Duration,
     times: Vec<Duration>,
 }
@@ -200,10 +226,12 @@ impl World {
                 max: 30 * SECOND,
             },
         );
-        (route.max_attempts, route.has_breaker) = (5, self.setup.has_breaker);
+        (route.max_attempts, route.has_breaker) = (self.setup.max_attempts, self.setup.has_breaker);
+        route.rate = self.setup.rate;
+        route.writes = (self.setup.is_sink).then_some(WriteLimits::new(100 * MS, u64::MAX, 0));
         match &controller {
             Some(controller) => route.concurrency = controller.limit().min(self.setup.maximum),
-            None => route.target_call_time = Some(self.setup.target),
+            None => route.target_call_time = Some(self.setup.target).filter(|time| !time.is_zero()),
         }
         let limits = Limits {
             batch_size: self.setup.batch_size,
@@ -312,10 +340,12 @@ impl World {
         loop {
             let (member, partitions) = (&mut self.members[index], self.names.len());
             while member.backlog > 0
-                && member.untried < partitions * (64 + 2 * self.setup.batch_size)
+                && member.untried < partitions * (self.setup.read_ahead + 2 * self.setup.batch_size)
             {
                 let record = member.admitted.len();
-                let arrival = Arrival::new(record, (record / partitions) as i64, None, None, 1);
+                let key = (self.setup.keys)
+                    .map(|keys| OrderKey::new(Rng::with_seed((record % keys) as u64).u64(..)));
+                let arrival = Arrival::new(record, (record / partitions) as i64, None, key, 1);
                 member
                     .scheduler
                     .admit(&self.names[record % partitions], [arrival], self.now);
@@ -328,11 +358,8 @@ impl World {
             if work.is_metered() {
                 member.scheduler.entered(RouteId::ONLY, self.now);
             }
-            member.untried -= if work.first.retries == 0 {
-                work.len()
-            } else {
-                0
-            };
+            member.untried -= work.jobs().filter(|job| job.retries == 0).count();
+            self.measured.calls += 1;
             member.running += 1;
             self.call(index, work);
         }
@@ -341,7 +368,8 @@ impl World {
     fn call(&mut self, member: usize, work: Work<usize>) {
         self.latest += 1;
         let (id, setup) = (self.latest, self.setup);
-        let bypass = (setup.bypass)(&mut self.rng, &work);
+        let failure = (work.jobs().any(|job| (setup.fails)(job.record))).then_some(setup.failure);
+        let bypass = failure.or_else(|| (setup.bypass)(&mut self.rng, &work));
         self.calls.insert(
             id,
             Box::new(Call {
@@ -353,7 +381,10 @@ impl World {
         );
         if let Some(response) = bypass.or_else(|| self.rejects().then_some(Response::Rejected)) {
             let time = match response {
-                Response::Rejected => setup.rejection_time,
+                Response::Rejected | Response::Refused | Response::Outage | Response::Named => {
+                    setup.rejection_time
+                }
+                Response::TimedOut => setup.timeout.unwrap(),
                 Response::Cached(Contact::Unlikely) | Response::Error => Duration::ZERO,
                 _ => MS,
             };
@@ -418,7 +449,8 @@ impl World {
                 (fault.mark, fault.strain) = (Some(Mark::Outage), Some(Strain::Overloaded));
             }
             Response::TimedOut => fault.strain = Some(Strain::TimedOut),
-            Response::Error => {}
+            Response::Outage => fault.mark = Some(Mark::Outage),
+            Response::Error | Response::Refused | Response::Named => {}
         }
         if let Some(controller) = &mut member.controller
             && !matches!(response, Response::Cached(_))
@@ -433,10 +465,30 @@ impl World {
         if matches!(response, Response::Served | Response::Cached(_)) {
             self.succeeded += call.work.len();
             measured.rates[call.member] += call.work.len() as f64;
-            measured.longest_wait = measured
-                .longest_wait
-                .max(call.started - member.admitted[call.work.first.record]);
+            if call.work.first.retries == 0 {
+                let wait = call.started - member.admitted[call.work.first.record];
+                measured.longest_wait = measured.longest_wait.max(wait);
+            }
             member.scheduler.settle(call.work, Outcome::Succeeded, now);
+        } else if response == Response::Named {
+            let results = call
+                .work
+                .jobs()
+                .map(|job| match (self.setup.fails)(job.record) {
+                    true if self.setup.max_attempts == 1 => RecordResult::Hopeless,
+                    true => RecordResult::Unavailable(None),
+                    false => RecordResult::Written,
+                });
+            let results = results.collect();
+            let remains = member.scheduler.settle_each(call.work, results, now);
+            self.succeeded += remains.finished.len();
+            measured.rates[call.member] += remains.finished.len() as f64;
+            for work in remains.finished {
+                member.scheduler.settle(work, Outcome::Succeeded, now);
+            }
+            for (_, work) in remains.chains.into_iter().flatten() {
+                member.scheduler.settle(work, Outcome::GivenUp, now);
+            }
         } else if response == Response::Rejected && member.controller.is_some() {
             // With fixed slots the scheduler would take this for an outage, and slow the other controller down.
             member.scheduler.settle(call.work, Outcome::Overloaded, now);

@@ -1,0 +1,169 @@
+//! The failure policy: what a route's calls have shown about the service behind its handler, and which calls may therefore start.
+//!
+//! Every kind of handler reports the ends of its calls to one [`Dependency`]. It answers three questions:
+//!
+//! | question | part |
+//! |---|---|
+//! | Is an ordinary error its record's fault, or an outage? | [`breaker`] |
+//! | Is a rejection for load an outage? | [`Dependency::rejected`] |
+//! | May a retry start, or a first attempt that follows a failed one? | [`budget`], with the clocks in [`pacing`] |
+//!
+//! "The failure policy" in `docs/decisions/processor.md` states the rules, and `tests/dependency.rs` simulates the failures that they
+//! are for.
+
+mod breaker;
+mod budget;
+mod pacing;
+
+use std::ops::Range;
+use std::time::{Duration, Instant};
+
+use self::breaker::Breaker;
+pub(super) use self::breaker::{Blame, Last};
+use self::budget::RetryBudget;
+pub(super) use self::budget::{Attempt, Permits};
+pub(super) use self::pacing::Slots;
+use super::retry_backoff::RetryBackoff;
+use super::work::{Call, Outcome, Stage};
+
+/// This many failures suggest that the dependency is at fault, and not the records.
+pub(super) const OUTAGE_FAILURES: u32 = 8;
+
+/// Rejections without a success are an outage after this time, by which a quota per second has been renewed.
+pub(super) const QUOTA_PERIOD: Duration = Duration::from_secs(2);
+
+/// The time between two calls to a dependency that is down.
+const PROBE_INTERVAL: Duration = Duration::from_millis(100);
+
+/// A sink's writes that have failed as a whole since its latest success.
+#[derive(Debug, Default)]
+pub(super) struct FailedWrites {
+    /// Those with an outage.
+    outages: u32,
+    /// Those with several records and an ordinary error.
+    errors: u32,
+    /// The errors have suggested an outage, and no record that had failed alone has succeeded since.
+    is_recovery_awaited: bool,
+    /// The outages that a success has ended.
+    recoveries: u32,
+}
+
+impl FailedWrites {
+    /// Counts a write. If the whole store may be failing, this returns the step of the backoff for which all writes wait.
+    pub(super) fn ended(&mut self, call: &Call, outcome: Outcome) -> Option<u32> {
+        match outcome {
+            Outcome::Succeeded => {
+                self.recoveries = self.recoveries.wrapping_add(self.is_down().into());
+                (self.errors, self.outages) = (0, 0);
+                None
+            }
+            Outcome::Outage => {
+                self.outages = self.outages.saturating_add(1);
+                Some(self.outages - 1)
+            }
+            // A growing backoff would make the search for one bad record take minutes.
+            Outcome::Failed if call.records > 1 => {
+                self.errors = self.errors.saturating_add(1);
+                self.is_recovery_awaited |= self.do_errors_suggest_outage();
+                (self.errors > 1).then_some(0)
+            }
+            _ => None,
+        }
+    }
+
+    pub(super) const fn is_down(&self) -> bool {
+        self.outages > 0
+    }
+
+    pub(super) const fn may_be_down(&self) -> bool {
+        self.is_down() || self.errors > 1
+    }
+
+    pub(super) const fn do_errors_suggest_outage(&self) -> bool {
+        self.errors >= OUTAGE_FAILURES
+    }
+
+    /// Identifies the current outage.
+    pub(super) const fn recoveries(&self) -> u32 {
+        self.recoveries
+    }
+
+    /// Records that had failed are now written. Returns whether that ends an outage which only ordinary errors have shown.
+    pub(super) const fn repeated_successfully(&mut self) -> bool {
+        std::mem::replace(&mut self.is_recovery_awaited, false)
+    }
+}
+
+/// The rejections for load that no success has followed.
+#[derive(Debug, Clone, Copy)]
+struct Overload {
+    since: Instant,
+    latest_call: u64,
+}
+
+#[derive(Debug)]
+pub(super) struct Dependency {
+    breaker: Option<Breaker>,
+    budget: RetryBudget,
+    pub(super) writes: FailedWrites,
+    overload: Option<Overload>,
+    /// The time in which failed calls have used more than half of the slots. Each such call moves its end.
+    crowded: Option<Range<Instant>>,
+}
+
+impl Dependency {
+    pub(super) fn new(backoff: RetryBackoff, has_breaker: bool) -> Self {
+        Self {
+            breaker: has_breaker.then(Breaker::default),
+            budget: RetryBudget::new(backoff),
+            writes: FailedWrites::default(),
+            overload: None,
+            crowded: None,
+        }
+    }
+
+    /// The keys whose latest call met an outage. A sink's whole write counts as one.
+    pub(super) fn failing_keys(&self) -> usize {
+        (self.budget.failing_keys()).max(self.writes.is_down().into())
+    }
+
+    /// A call has succeeded. Returns whether it has closed the breaker after a long outage.
+    #[inline]
+    pub(super) fn succeeded(&mut self, call: &Call, now: Instant) -> bool {
+        (self.overload)
+            .take_if(|rejected| call.needs_dependency() && call.number > rejected.latest_call);
+        (self.breaker.as_mut()).is_some_and(|breaker| breaker.succeeded(call, &self.budget, now))
+    }
+
+    /// A call has returned an error, or has timed out.
+    pub(super) fn failed(&mut self, call: &Call, slots: usize, now: Instant) {
+        // A call whose output is rejected has returned its slot long ago.
+        if matches!(call.stage, Stage::Detached | Stage::WithoutSlot) {
+            return;
+        }
+        let time = now.saturating_duration_since(call.started);
+        let earlier = self.crowded.take();
+        let from = (earlier.as_ref()).map_or(call.started, |time| time.end.max(call.started));
+        let end = from + time.mul_f64(2.0 / slots as f64);
+        let start = earlier
+            .filter(|time| time.end >= call.started)
+            .map_or(now, |time| time.start);
+        self.crowded = Some(start..end.min(now + time + PROBE_INTERVAL));
+    }
+
+    /// Since when failed calls have been using more than half of the slots.
+    pub(super) fn crowded_since(&self, now: Instant) -> Option<Instant> {
+        (self.crowded.as_ref()).and_then(|time| (now < time.end).then_some(time.start))
+    }
+
+    /// A call was rejected for load. Returns until when the route should wait if it has no slot left to give up; `None` if the
+    /// rejections have become an outage.
+    pub(super) fn rejected(&mut self, call: &Call, now: Instant) -> Option<Instant> {
+        let since = self.overload.map_or(now, |overload| overload.since);
+        let latest_call = call.number;
+        self.overload = Some(Overload { since, latest_call });
+        // A quota that refills continuously allows the next call much sooner than a probe.
+        let wait = (2 * (now - since)).clamp(PROBE_INTERVAL / 10, PROBE_INTERVAL * 2);
+        (now < since + QUOTA_PERIOD).then_some(now + wait)
+    }
+}

@@ -1,0 +1,226 @@
+//! Decides whether an ordinary failure is its record's fault, or part of an outage that the handler has not marked.
+//!
+//! The evidence is the order in which calls started. Failures of different records with no later success open the breaker, and a later
+//! success closes it. A record that such a success has overtaken is *singled out*: the dependency worked while it failed. Its retries
+//! do not open the breaker, and the next records of its key count as one. Otherwise the poison records that remain after a backlog
+//! would keep each other from becoming dead letters.
+//!
+//! A handler that filters records succeeds during an outage too. It can [say so](Contact::None). Even if it does not, a success that
+//! returned at once is no evidence against a failure that had to wait.
+
+use std::collections::VecDeque;
+use std::time::{Duration, Instant};
+
+use kafka_types::TopicPartition;
+use slab::Slab;
+
+use super::budget::RetryBudget;
+use crate::queue::{Job, OrderKey};
+use crate::scheduler::partition::Partition;
+use crate::scheduler::route::Route;
+use crate::scheduler::work::{Call, Contact};
+use crate::scheduler::{RouteId, Work};
+
+/// The failing records that open the breaker. With default settings, they occur within one record's attempts even at one record per
+/// second. Records of one key count too, or an outage would drain a topic with few keys into the dead-letter topic.
+const RECORDS: usize = 3;
+
+const MAX_SUSPECTS: usize = 64;
+
+/// If the breaker was open for this long, the failures until then single no record out. A new owner waits as long for evidence.
+const LONG_OUTAGE: Duration = Duration::from_secs(10);
+
+/// The evidence expires after this time without a failing record.
+const IDLE: Duration = Duration::from_secs(60);
+
+/// A partition and a key in it.
+type Key = (usize, OrderKey);
+
+#[derive(Debug, PartialEq, Eq)]
+enum Failing {
+    /// One record, which stays the same if its partition is revoked and assigned again.
+    Record(TopicPartition, i64),
+    Suspect(Key),
+}
+
+/// Why an attempt is the last.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::scheduler) enum Last {
+    /// `retry_for` has passed, possibly under an earlier owner.
+    Deadline,
+    /// The attempts are used up, or no further one is possible.
+    Attempt,
+}
+
+/// Whose fault a failed call is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::scheduler) enum Blame {
+    /// The failure uses an attempt.
+    Record,
+    /// The failure would use the last attempt, but other records are about to show whether this is an outage.
+    Undecided,
+    /// The dependency is at fault, so the failure uses no attempt.
+    Outage,
+}
+
+/// The latest failure of a record or a suspect.
+#[derive(Debug)]
+struct Failure {
+    of: Failing,
+    call: u64,
+    has_waited: bool,
+    at: Instant,
+}
+
+/// The evidence of one route. It orders events by the numbers of their calls, which start at 1.
+#[derive(Debug, Default)]
+pub(super) struct Breaker {
+    /// The failures that no success has followed; at most [`RECORDS`].
+    run: Vec<Failure>,
+    /// The latest keys with a singled-out record and no success since.
+    suspects: VecDeque<Key>,
+    opened_at: Option<Instant>,
+    last_success: u64,
+    /// The latest success that must have used the dependency.
+    last_proof: u64,
+    /// The success that ended the latest long outage.
+    recovery: u64,
+}
+
+impl Breaker {
+    const fn is_open(&self) -> bool {
+        self.opened_at.is_some()
+    }
+
+    fn failed<T>(&mut self, work: &mut Work<T>, name: &TopicPartition, now: Instant) -> Blame {
+        let (partition, job) = (work.owner.partition, &mut work.first);
+        let (has_waited, call) = (work.call.contact == Contact::Likely, work.call.number);
+        if call <= self.recovery {
+            return Blame::Outage;
+        }
+        if job.first_failure <= self.recovery {
+            job.first_failure = call;
+        }
+        if self.is_open() {
+            return Blame::Outage;
+        }
+        let key = job.key.map(|key| (partition, key));
+        let suspect = key.filter(|key| self.suspects.contains(key));
+        let evidence = if has_waited {
+            self.last_proof
+        } else {
+            self.last_success
+        };
+        if job.first_failure < evidence {
+            if let (Some(key), None) = (key, suspect) {
+                self.suspects.truncate(MAX_SUSPECTS - 1);
+                self.suspects.push_front(key);
+            }
+            return Blame::Record;
+        }
+        let of = suspect.map_or_else(
+            || Failing::Record(name.clone(), job.receipt.offset),
+            Failing::Suspect,
+        );
+        self.run.retain(|failure| failure.of != of);
+        self.run.push(Failure {
+            of,
+            call,
+            has_waited,
+            at: now,
+        });
+        if self.run.len() < RECORDS {
+            return Blame::Undecided;
+        }
+        self.opened_at = Some(now);
+        Blame::Outage
+    }
+
+    /// Returns whether a long outage has ended.
+    #[inline]
+    pub(super) fn succeeded(&mut self, call: &Call, budget: &RetryBudget, now: Instant) -> bool {
+        if call.contact == Contact::None {
+            return false;
+        }
+        self.last_success = self.last_success.max(call.number);
+        if call.needs_dependency() {
+            self.last_proof = self.last_proof.max(call.number);
+        }
+        // If a handler waits only when it fails, its poison records would otherwise add up over days.
+        let is_current = |failure: &Failure| match self.opened_at {
+            Some(_) => budget.failing_keys() > 0,
+            None => now < failure.at + IDLE,
+        };
+        self.run.retain(|failure| {
+            failure.call > call.number
+                || failure.has_waited && !call.needs_dependency() && is_current(failure)
+        });
+        let opened_at = self.opened_at.take_if(|_| self.run.len() < RECORDS);
+        let was_long = opened_at.is_some_and(|at| now >= at + LONG_OUTAGE);
+        if was_long {
+            self.recovery = call.number;
+            self.suspects.clear();
+        }
+        was_long
+    }
+}
+
+impl Route {
+    pub(in crate::scheduler) fn is_breaker_open(&self) -> bool {
+        (self.dependency.breaker.as_ref()).is_some_and(Breaker::is_open)
+    }
+
+    /// Judges the ordinary failure of a call that has [returned](Scheduler::returned). `last` says why blaming the record would give it up.
+    pub(in crate::scheduler) fn blame<T>(
+        &mut self,
+        work: &mut Work<T>,
+        partition: &Partition<T>,
+        last: Option<Last>,
+        now: Instant,
+    ) -> Blame {
+        let Some(breaker) = &mut self.dependency.breaker else {
+            return Blame::Record;
+        };
+        // A batch is no evidence, because one record can make it fail.
+        let blame = match work.call.records {
+            1 => breaker.failed(work, &partition.name, now),
+            _ if breaker.is_open() => Blame::Outage,
+            _ => Blame::Record,
+        };
+        if blame != Blame::Undecided {
+            return blame;
+        }
+        // A commit keeps the deadline but not the breaker, so after a restart the other partitions' records must get time to arrive.
+        let tracker = partition.tracker();
+        let received = tracker.and_then(|tracker| tracker.received_at(work.first.receipt.offset));
+        let grace = self.retry_for.unwrap_or_default().min(LONG_OUTAGE);
+        let is_overtaken = work.first.first_failure < breaker.last_success;
+        match last {
+            Some(Last::Deadline) if received.is_some_and(|at| now < at + grace) => Blame::Undecided,
+            Some(_) if !is_overtaken && self.fresh + self.first_attempts > 0 => Blame::Undecided,
+            Some(_) | None => Blame::Record,
+        }
+    }
+
+    #[inline]
+    pub(super) fn key_succeeded<T>(&mut self, id: usize, job: &Job<T>) {
+        if let Some(breaker) = &mut self.dependency.breaker
+            && !breaker.suspects.is_empty()
+        {
+            (breaker.suspects).retain(|(other, key)| (*other, Some(*key)) != (id, job.key));
+        }
+    }
+
+    /// Closes an open breaker whose route has no record left. Its next poison record would otherwise count as an outage.
+    pub(in crate::scheduler) fn close_unfounded_breaker<T>(
+        &mut self,
+        own: RouteId,
+        partitions: &Slab<Partition<T>>,
+    ) {
+        let has_records =
+            |(_, found): (_, &Partition<T>)| found.route == own && found.has_unfinished();
+        if self.is_breaker_open() && !partitions.iter().any(has_records) {
+            self.dependency.breaker = Some(Breaker::default());
+        }
+    }
+}

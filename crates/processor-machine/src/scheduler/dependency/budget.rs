@@ -1,0 +1,414 @@
+//! The retry budget, which pays for the calls that are likely to fail.
+//!
+//! A partition needs a [`Permit`] for each retry, and for each first attempt that follows a failed one. It waits for that in a [`Line`],
+//! and joins the end again after each call, so partitions take turns.
+//!
+//! ```text
+//!                   in an outage: a success's credit, or a probe
+//! first attempt ──▶ Line::Outage ──────────────────────────────▶ granted
+//! retry ──────────▶ Line::Outage ──▶ Line::Share ──────────────▶ granted
+//!                                    its part of the slots
+//! ```
+
+use std::collections::BTreeMap;
+use std::ops::Bound::{Excluded, Unbounded};
+use std::time::{Duration, Instant};
+
+use actor_kit::earlier;
+
+use super::OUTAGE_FAILURES;
+use super::pacing::{Probes, RetryShare};
+use crate::queue::Job;
+use crate::scheduler::partition::Partition;
+use crate::scheduler::retry_backoff::RetryBackoff;
+use crate::scheduler::route::Route;
+use crate::scheduler::work::{Call, Contact};
+use crate::scheduler::{RouteId, Scheduler};
+
+/// The first attempts for which a successful record pays. A topic keeps its speed while one new record in 16 succeeds.
+const CREDIT_PER_SUCCESS: u32 = 16;
+
+/// The most first attempts that a topic saves. A partition in which that many have failed in a row is down, and gets no credit.
+const MAX_CREDIT: u32 = 256;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::scheduler) enum Attempt {
+    First,
+    Retry,
+}
+
+/// What pays for the calls in a [`Line::Outage`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Payer {
+    CreditOrProbe,
+    Probe,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Line {
+    Share,
+    /// Each topic has its own, and the probes rotate through them.
+    Outage(usize, Payer, Attempt),
+}
+
+/// A line, and the position in it.
+type Place = (Line, u64);
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+enum Permit {
+    #[default]
+    Unwanted,
+    Waiting(Place),
+    Granted,
+}
+
+/// A partition's part of the budget.
+#[derive(Debug, Default)]
+pub(in crate::scheduler) struct Permits {
+    /// The first attempts that have failed in its topic's outage since its latest success.
+    failures: u32,
+    /// By [`Attempt`].
+    permits: [Permit; 2],
+}
+
+impl Permits {
+    #[inline]
+    const fn is_in_use(&self) -> bool {
+        self.is_failing() || !matches!(self.permits, [Permit::Unwanted, Permit::Unwanted])
+    }
+
+    pub(in crate::scheduler) const fn is_failing(&self) -> bool {
+        self.failures > 0
+    }
+
+    /// Whether most of its first attempts fail. The oldest records are then the least likely to differ from those.
+    pub(in crate::scheduler) const fn is_probing(&self) -> bool {
+        self.failures >= OUTAGE_FAILURES || !self.allows_first_attempt()
+    }
+
+    pub(in crate::scheduler) const fn allows_first_attempt(&self) -> bool {
+        !matches!(self.permits, [Permit::Waiting(_), _])
+    }
+
+    pub(in crate::scheduler) const fn allows_retry(&self) -> bool {
+        matches!(self.permits, [_, Permit::Granted])
+    }
+
+    #[inline]
+    pub(in crate::scheduler) fn spend(&mut self, attempt: Attempt) {
+        if self.permits[attempt as usize] == Permit::Granted {
+            self.permits[attempt as usize] = Permit::Unwanted;
+        }
+    }
+
+    pub(in crate::scheduler) const fn failed(&mut self, records: u32) {
+        self.failures = self.failures.saturating_add(records);
+    }
+
+    pub(in crate::scheduler) const fn forget_failures(&mut self) {
+        self.failures = 0;
+    }
+}
+
+/// A topic with failing keys. It has an outage while they are at least [`OUTAGE_FAILURES`].
+#[derive(Debug, Default)]
+struct Topic {
+    failing_keys: u32,
+    outage_began: Option<Instant>,
+    /// By [`Attempt`]. A success pays for a retry of every failing key, since any of them may need what has recovered.
+    credit: [u32; 2],
+}
+
+#[derive(Debug)]
+pub(super) struct RetryBudget {
+    backoff: RetryBackoff,
+    topics: BTreeMap<usize, Topic>,
+    /// The partition at each place.
+    waiting: BTreeMap<Place, usize>,
+    tickets: u64,
+    share: RetryShare,
+    /// Set from the start of an outage until no key fails.
+    probes: Option<Probes>,
+    probed: Line,
+    /// The topics whose lines may advance.
+    unblocked: Vec<usize>,
+}
+
+impl RetryBudget {
+    pub(super) fn new(backoff: RetryBackoff) -> Self {
+        Self {
+            backoff,
+            topics: BTreeMap::new(),
+            waiting: BTreeMap::new(),
+            tickets: 0,
+            share: RetryShare::default(),
+            probes: None,
+            probed: Line::Share,
+            unblocked: Vec::new(),
+        }
+    }
+
+    pub(super) fn failing_keys(&self) -> usize {
+        let counts = self.topics.values().map(|topic| topic.failing_keys);
+        counts.sum::<u32>() as usize
+    }
+
+    fn outage(&mut self, topic: usize) -> Option<&mut Topic> {
+        (self.topics.get_mut(&topic)).filter(|topic| topic.failing_keys >= OUTAGE_FAILURES)
+    }
+
+    fn key_failed(&mut self, index: usize, now: Instant) {
+        let topic = self.topics.entry(index).or_default();
+        topic.failing_keys += 1;
+        if topic.failing_keys == OUTAGE_FAILURES {
+            (topic.outage_began, topic.credit) = (Some(now), [0; 2]);
+            let probes = self.probes.get_or_insert(Probes::new(now));
+            probes.outage_began(now);
+        }
+    }
+
+    #[cold]
+    fn key_left(&mut self, index: usize) {
+        let topic = self.topics.entry(index).or_default();
+        if topic.failing_keys == OUTAGE_FAILURES {
+            self.unblocked.push(index);
+        }
+        topic.failing_keys -= 1;
+        if topic.failing_keys == 0 {
+            self.topics.remove(&index);
+            self.probes.take_if(|_| self.topics.is_empty());
+        }
+    }
+
+    #[cold]
+    fn earn(&mut self, index: usize, call: &Call) {
+        if let Some(topic) = self.outage(index) {
+            // A call that started before the outage does not show that the dependency works.
+            if Some(call.started) < topic.outage_began {
+                return;
+            }
+            let first = topic.credit[Attempt::First as usize] + CREDIT_PER_SUCCESS;
+            topic.credit = [first.min(MAX_CREDIT), topic.failing_keys];
+            self.unblocked.push(index);
+        }
+        self.probes.iter_mut().for_each(Probes::succeeded);
+    }
+
+    fn join(&mut self, line: Line, id: usize) -> Permit {
+        self.tickets += 1;
+        self.waiting.insert((line, self.tickets), id);
+        Permit::Waiting((line, self.tickets))
+    }
+
+    fn first_in(&self, line: Line) -> Option<(Place, usize)> {
+        let (place, id) = self.waiting.range((line, 0)..=(line, u64::MAX)).next()?;
+        Some((*place, *id))
+    }
+
+    /// Returns whether the call needs no probe: its topic has no outage, or has credit, which this spends.
+    fn pay(&mut self, topic: usize, payer: Payer, attempt: Attempt) -> bool {
+        self.outage(topic).is_none_or(|outage| {
+            let credit = &mut outage.credit[attempt as usize];
+            let is_paid = payer == Payer::CreditOrProbe && *credit > 0;
+            *credit -= u32::from(is_paid);
+            is_paid
+        })
+    }
+
+    /// The permit of a call that has passed [`Line::Outage`].
+    fn paid(&mut self, attempt: Attempt, id: usize) -> Permit {
+        match attempt {
+            Attempt::First => Permit::Granted,
+            Attempt::Retry => self.join(Line::Share, id),
+        }
+    }
+
+    #[cold]
+    fn request<T>(&mut self, id: usize, partition: &mut Partition<T>, is_exempt: bool) {
+        let topic = partition.topic;
+        if self.outage(topic).is_none() {
+            partition.permits.forget_failures();
+        }
+        let payer = match partition.permits.failures {
+            ..MAX_CREDIT => Payer::CreditOrProbe,
+            _ => Payer::Probe,
+        };
+        let has_fresh = partition.assigned.is_open && partition.queue.fresh() > 0;
+        let wants_first = partition.permits.is_failing() && has_fresh && !is_exempt;
+        let wants_retry = partition.assigned.is_open && partition.has_due_retry();
+        // These records return to their sink's queue, where the permit for its next write covers them.
+        let rejoins = (partition.queue.next_retry()).is_some_and(|job| job.is_delayed);
+        for (attempt, is_wanted) in [(Attempt::First, wants_first), (Attempt::Retry, wants_retry)] {
+            let permit = &mut partition.permits.permits[attempt as usize];
+            let rejoins = rejoins && attempt == Attempt::Retry;
+            let line = Line::Outage(topic, payer, attempt);
+            match *permit {
+                Permit::Waiting(place) if is_wanted && [line, Line::Share].contains(&place.0) => {
+                    continue;
+                }
+                Permit::Granted if is_wanted && !rejoins => continue,
+                Permit::Waiting(place) => _ = self.waiting.remove(&place),
+                _ => {}
+            }
+            *permit = match is_wanted {
+                true if rejoins || self.pay(topic, payer, attempt) => self.paid(attempt, id),
+                true => self.join(line, id),
+                false => Permit::Unwanted,
+            };
+        }
+    }
+
+    /// Takes the next partition out of a [`Line::Outage`], if something pays for it. Returns whether that is a probe.
+    fn next_paid(&mut self, slots: u32, now: Instant) -> Option<(usize, Attempt, bool)> {
+        while let Some(&topic) = self.unblocked.last() {
+            for payer in [Payer::CreditOrProbe, Payer::Probe] {
+                for attempt in [Attempt::First, Attempt::Retry] {
+                    if let Some((place, id)) = self.first_in(Line::Outage(topic, payer, attempt))
+                        && self.pay(topic, payer, attempt)
+                    {
+                        self.waiting.remove(&place);
+                        return Some((id, attempt, false));
+                    }
+                }
+            }
+            self.unblocked.pop();
+        }
+        self.next_probe(slots).filter(|due| *due <= now)?;
+        let after = |line| (self.waiting.range((Excluded((line, u64::MAX)), Unbounded))).next();
+        let (&place, &id) = after(self.probed).or_else(|| after(Line::Share))?;
+        let Line::Outage(.., attempt) = place.0 else {
+            return None;
+        };
+        self.probed = place.0;
+        self.waiting.remove(&place);
+        Some((id, attempt, true))
+    }
+
+    fn next_probe(&self, slots: u32) -> Option<Instant> {
+        let ((line, _), _) = self.waiting.last_key_value()?;
+        let probes = self.probes.as_ref().filter(|_| *line != Line::Share)?;
+        Some(probes.next(self.backoff, slots))
+    }
+}
+
+impl Route {
+    /// Updates the permits that the partition waits for.
+    #[inline]
+    pub(in crate::scheduler) fn request_permits<T>(
+        &mut self,
+        id: usize,
+        partition: &mut Partition<T>,
+        is_exempt: bool,
+    ) {
+        if partition.permits.is_in_use() || partition.queue.has_retry() {
+            self.dependency.budget.request(id, partition, is_exempt);
+        }
+    }
+
+    /// When to call [`Scheduler::grant_permits`].
+    #[inline]
+    pub(in crate::scheduler) fn next_permit(&self) -> Option<Instant> {
+        let budget = &self.dependency.budget;
+        if budget.waiting.is_empty() {
+            return None;
+        }
+        let slots = self.slots();
+        let retry = (budget.first_in(Line::Share)).and_then(|_| budget.share.next(slots));
+        earlier(retry, budget.next_probe(slots.count))
+    }
+
+    /// The record must be retried. Its call has held a slot for `time`, and has met an outage if `is_outage`.
+    pub(in crate::scheduler) fn record_failed<T>(
+        &mut self,
+        topic: usize,
+        job: &mut Job<T>,
+        (time, is_outage): (Duration, bool),
+        now: Instant,
+    ) {
+        let budget = &mut self.dependency.budget;
+        budget.share.begin(now);
+        let was_outage = std::mem::replace(&mut job.is_in_outage, is_outage);
+        match (was_outage, is_outage) {
+            (false, true) => budget.key_failed(topic, now),
+            (true, false) => budget.key_left(topic),
+            _ => {}
+        }
+        if let Some(probes) = budget.probes.as_mut().filter(|_| is_outage) {
+            probes.failed(time);
+        }
+    }
+
+    #[inline]
+    pub(in crate::scheduler) fn record_succeeded<T>(
+        &mut self,
+        id: usize,
+        partition: &mut Partition<T>,
+        job: &Job<T>,
+        call: &Call,
+    ) {
+        self.key_succeeded(id, job);
+        if job.retries > 0 {
+            let capacity = u32::try_from(self.capacity()).unwrap_or(u32::MAX);
+            (self.dependency.budget.share).succeeded(job.slot_time(), capacity);
+        }
+        partition.permits.forget_failures();
+        if self.dependency.budget.probes.is_some() && call.contact != Contact::None {
+            self.dependency.budget.earn(partition.topic, call);
+        }
+    }
+
+    /// The record has finished or was discarded.
+    #[inline]
+    pub(in crate::scheduler) fn record_left<T>(&mut self, topic: usize, job: &mut Job<T>) {
+        if std::mem::take(&mut job.is_in_outage) {
+            self.dependency.budget.key_left(topic);
+        }
+    }
+}
+
+impl<T> Scheduler<T> {
+    /// Grants the permits that the route's budget can pay for.
+    #[inline]
+    pub(in crate::scheduler) fn grant_permits(&mut self, route: RouteId, now: Instant) {
+        let budget = &mut self.routes[route.0].dependency.budget;
+        match budget.waiting.is_empty() {
+            true => budget.unblocked.clear(),
+            false => self.advance_lines(route, now),
+        }
+    }
+
+    #[cold]
+    fn advance_lines(&mut self, route: RouteId, now: Instant) {
+        loop {
+            let own = &mut self.routes[route.0];
+            let (slots, batch_size) = (own.slots(), own.batch_size);
+            let budget = &mut own.dependency.budget;
+            let id = if let Some((id, attempt, is_probe)) = budget.next_paid(slots.count, now) {
+                let Partition { permits, queue, .. } = &mut self.partitions[id];
+                let records = match attempt {
+                    Attempt::First => queue.fresh().min(batch_size),
+                    Attempt::Retry => queue.next_retries(batch_size).count(),
+                };
+                permits.permits[attempt as usize] = budget.paid(attempt, id);
+                if let Some(probes) = budget.probes.as_mut().filter(|_| is_probe) {
+                    probes.sent(u32::try_from(records).unwrap_or(u32::MAX), now);
+                }
+                id
+            } else if let Some((place, id)) = budget.first_in(Line::Share)
+                && let Partition { permits, queue, .. } = &mut self.partitions[id]
+                && let time = queue.next_retries(batch_size).map(Job::slot_time).sum()
+                && budget.share.take(time, slots, now)
+            {
+                budget.waiting.remove(&place);
+                permits.permits[Attempt::Retry as usize] = match queue.rejoin(batch_size) {
+                    true => Permit::Unwanted,
+                    false => Permit::Granted,
+                };
+                id
+            } else {
+                return;
+            };
+            self.refresh(id);
+        }
+    }
+}

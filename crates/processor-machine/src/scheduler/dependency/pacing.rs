@@ -1,0 +1,123 @@
+//! The two clocks of the [retry budget](super::budget). One protects the healthy records, and the other a dependency that is down.
+
+use std::time::{Duration, Instant};
+
+use super::{OUTAGE_FAILURES, PROBE_INTERVAL};
+use crate::scheduler::retry_backoff::RetryBackoff;
+
+/// Failing retries get one part in this many of the slots and of a rate limit. The rest stays free for records that have yet to arrive.
+const RETRY_PARTS: u32 = 4;
+
+/// The same while first attempts wait for a slot, so that those keep more than 90 % of their rate.
+const CONTENDED_RETRY_PARTS: u32 = 12;
+
+/// A route's slots at present.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::scheduler) struct Slots {
+    pub(in crate::scheduler) count: u32,
+    pub(in crate::scheduler) is_contended: bool,
+}
+
+impl Slots {
+    /// The time between the starts of failing calls that each hold a slot for `time`.
+    fn interval(self, time: Duration) -> Duration {
+        match self.is_contended {
+            true => time * CONTENDED_RETRY_PARTS / self.count,
+            false => time.min(time * RETRY_PARTS / self.count),
+        }
+    }
+}
+
+/// Spaces the starts of retries by the time that each took when it last failed. Counting the running ones instead could not give them
+/// less than one slot, and those that hang would all start and end together.
+#[derive(Debug, Default)]
+pub(super) struct RetryShare {
+    /// When the latest retry was allowed, and its expected time.
+    latest: Option<(Instant, Duration)>,
+    /// The slot time for which successful retries have paid.
+    earned: Duration,
+}
+
+impl RetryShare {
+    pub(super) fn begin(&mut self, now: Instant) {
+        self.latest.get_or_insert((now, Duration::ZERO));
+    }
+
+    pub(super) fn next(&self, slots: Slots) -> Option<Instant> {
+        self.latest.map(|(at, time)| at + slots.interval(time))
+    }
+
+    /// Pays for a retry that is expected to take `time`, if it may start now.
+    pub(super) fn take(&mut self, time: Duration, slots: Slots, now: Instant) -> bool {
+        match self.earned.checked_sub(time) {
+            Some(rest) => self.earned = rest,
+            None if self.next(slots) <= Some(now) => self.latest = Some((now, time)),
+            None => return false,
+        }
+        true
+    }
+
+    /// Each success pays for two more such retries, so that a recovery soon uses all slots. It saves no more than one set of calls.
+    pub(super) fn succeeded(&mut self, time: Duration, capacity: u32) {
+        self.earned = (self.earned + 2 * time).min(self.earned.max(time * capacity.max(2)));
+    }
+}
+
+/// Times the probes of a route's outages.
+#[derive(Debug)]
+pub(super) struct Probes {
+    began: Instant,
+    /// When the latest probe was allowed, and its records.
+    latest: Option<(Instant, u32)>,
+    /// When the outage's failures are no more than one per [`PROBE_INTERVAL`]; `None` once a call has succeeded.
+    paid_at: Option<Instant>,
+    /// How long the latest failed call held its slot.
+    failure_time: Duration,
+}
+
+impl Probes {
+    pub(super) const fn new(now: Instant) -> Self {
+        Self {
+            began: now,
+            latest: None,
+            paid_at: None,
+            failure_time: Duration::ZERO,
+        }
+    }
+
+    pub(super) fn outage_began(&mut self, now: Instant) {
+        self.paid_at = Some(self.paid_at.unwrap_or(now) + PROBE_INTERVAL * OUTAGE_FAILURES);
+    }
+
+    pub(super) fn failed(&mut self, time: Duration) {
+        self.paid_at = self.paid_at.map(|at| at + PROBE_INTERVAL);
+        self.failure_time = time;
+    }
+
+    pub(super) const fn succeeded(&mut self) {
+        self.paid_at = None;
+    }
+
+    pub(super) const fn sent(&mut self, records: u32, now: Instant) {
+        self.latest = Some((now, records));
+    }
+
+    /// A large batch, or the failures of many partitions at the start, could use up the probes of minutes. Each backoff therefore has
+    /// at least one batch or a few records.
+    pub(super) fn next(&self, backoff: RetryBackoff, slots: u32) -> Instant {
+        let Some((at, records)) = self.latest else {
+            return self.began + PROBE_INTERVAL;
+        };
+        let backoff = backoff.clamp(at - self.began);
+        let latest = at + backoff * records.min(OUTAGE_FAILURES) / OUTAGE_FAILURES;
+        let paid_at = self
+            .paid_at
+            .unwrap_or(at)
+            .max(at + PROBE_INTERVAL * records);
+        let slots = Slots {
+            count: slots,
+            is_contended: false,
+        };
+        (paid_at.min(latest)).max(at + PROBE_INTERVAL.max(slots.interval(self.failure_time)))
+    }
+}
