@@ -177,6 +177,10 @@ axes! {
         CacheHits,
         /// The dependency accepts only a few calls in each second.
         Quota,
+        /// One record in a hundred hangs until its `handler_timeout`.
+        RareTimeouts,
+        /// A fifth of a partition's records meet an outage, under a rate limit.
+        FifthDown,
     }
     topic: Topic {
         None,
@@ -336,6 +340,8 @@ pub(super) fn rules() -> Vec<Rule> {
         // A job would give up all its records, and end before it has met another trouble.
         Rule::meaningless(jobs, of([Handler::Unmarked])),
         Rule::meaningless(not([Load::Backlog, Load::Flood]), of([Handler::CacheHits, Handler::Quota])),
+        Rule::meaningless(not([Controls::HandlerTimeout]), of([Handler::RareTimeouts])),
+        Rule::meaningless(not([Controls::RateLimit]), of([Handler::FifthDown])),
         Rule::meaningless(not([Handler::PoisonRun]), of([Records::Undecodable])),
         // A mirror copies neither a share group's state nor open transactions, and a job would lose the end that it waits for.
         Rule::meaningless(share, of([Topic::Mirrored])),
@@ -483,7 +489,10 @@ impl Handler {
     }
 
     pub(super) const fn has_long_calls(self) -> bool {
-        matches!(self, Self::Hang | Self::Slow | Self::PartitionHangs)
+        matches!(
+            self,
+            Self::Hang | Self::Slow | Self::PartitionHangs | Self::RareTimeouts
+        )
     }
 }
 

@@ -171,6 +171,10 @@ fn verdict(history: &mut History, victims: &mut Victims, id: RecordId, now: Dura
         Handler::Unmarked => Verdict::Error,
         Handler::Filtered | Handler::FilteredAtOnce if !is_filtered(record) => outage,
         Handler::Hang if is_victim(1) => Verdict::Hang,
+        Handler::RareTimeouts if is_victim(1) || is_troubled && record.offset % 100 == 50 => {
+            Verdict::Hang
+        }
+        Handler::FifthDown if is_troubled && record.offset % 5 == 1 => Verdict::Outage,
         Handler::PartitionHangs if is_troubled => Verdict::Hang,
         Handler::Slow if is_victim(3) => Verdict::Slow,
         _ => Verdict::Ok,

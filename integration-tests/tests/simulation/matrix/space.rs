@@ -22,7 +22,7 @@ pub(super) const API: usize = 0;
 const MOST_AXES: usize = 32;
 
 /// No axis has more values.
-const WIDTH: usize = 16;
+const WIDTH: usize = 20;
 
 /// A set of pairs of values.
 pub(super) struct Pairs(Vec<bool>);

@@ -160,7 +160,7 @@ fn is_of_handler(handler: Handler, cause: Cause) -> bool {
     let is_outage = handler.is_full_outage()
         || matches!(
             handler,
-            Handler::SomeKeysDown | Handler::TwoDependencies | Handler::Quota
+            Handler::SomeKeysDown | Handler::TwoDependencies | Handler::Quota | Handler::FifthDown
         );
     match kind {
         ProblemKind::HandlerOutage => is_outage,

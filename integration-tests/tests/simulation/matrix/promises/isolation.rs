@@ -90,7 +90,7 @@ pub(super) fn lacks_evidence(history: &History) -> bool {
 
 /// Whether the trouble concerns single keys of its partition, and nothing orders the other keys after them.
 fn has_independent_keys(scenario: Scenario) -> bool {
-    matches!(scenario.api, Api::Run | Api::Stream | Api::Transform | Api::ExactlyOnce) && matches!(scenario.handler, Handler::Poison | Handler::RetryAfter | Handler::Hang | Handler::Slow)
+    matches!(scenario.api, Api::Run | Api::Stream | Api::Transform | Api::ExactlyOnce) && matches!(scenario.handler, Handler::Poison | Handler::RetryAfter | Handler::Hang | Handler::Slow | Handler::RareTimeouts | Handler::FifthDown)
 && scenario.order != Order::Partition && !scenario.topic.blocks_outputs()
 // An open transaction hides all later records of the partition.
 && scenario.load != Load::Transactional
