@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use crate::reports::GivenUp;
 
-/// The window has this many samples, so that the report ends within one default maximum backoff.
+/// The window has this many samples.
 const SAMPLES: usize = 5;
 
 /// Fewer may be bad records in light traffic.
@@ -14,22 +14,33 @@ const LEAST_RECORDS: u64 = 3;
 const ONE_IN: u64 = 20;
 
 /// One route's totals at the latest samples, oldest first.
-pub(super) struct Outcomes(VecDeque<GivenUp>);
+pub(super) struct Outcomes {
+    samples: VecDeque<GivenUp>,
+    /// The index of the sample after which a record must have been given up.
+    recent: usize,
+}
 
 impl Outcomes {
-    pub(super) fn new() -> Self {
-        Self([GivenUp::default(); SAMPLES].into())
+    /// The report ends at most this many `intervals` after the last record was given up, but lasts for at least a whole one.
+    pub(super) fn new(intervals: usize) -> Self {
+        Self {
+            samples: [GivenUp::default(); SAMPLES].into(),
+            recent: SAMPLES - intervals.clamp(2, SAMPLES),
+        }
     }
 
     pub(super) fn sample(&mut self, now: GivenUp) {
-        self.0.pop_front();
-        self.0.push_back(now);
+        self.samples.pop_front();
+        self.samples.push_back(now);
     }
 
     /// The shortest recent time in which too many records were given up. It is at least one whole interval.
     pub(super) fn excess(&self, now: GivenUp) -> Option<GivenUp> {
+        if now.records <= self.samples[self.recent].records {
+            return None;
+        }
         // A sample on another thread can be newer than `now`.
-        let mut windows = self.0.iter().rev().skip(1).map(|then| GivenUp {
+        let mut windows = self.samples.iter().rev().skip(1).map(|then| GivenUp {
             records: now.records.saturating_sub(then.records),
             finished: now.finished.saturating_sub(then.finished),
         });

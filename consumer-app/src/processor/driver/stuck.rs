@@ -45,11 +45,16 @@ type Intervals = BTreeMap<(TopicPartition, i64), u32>;
 impl StuckWatch {
     /// Reports to the consumer's health checks until the result is dropped.
     pub(crate) fn register(shared: &Arc<Shared>) -> Arc<Self> {
+        // The health must recover within one maximum backoff.
+        let outcomes = |route| {
+            let backoff = shared.settings.policy_of(route).backoff();
+            Outcomes::new(backoff.max.div_duration_f64(SAMPLE_INTERVAL) as usize)
+        };
         let watch = Arc::new(Self {
             shared: Arc::clone(shared),
             intervals: Mutex::default(),
             outage: Mutex::default(),
-            outcomes: Mutex::new(shared.routes().map(|_| Outcomes::new()).collect()),
+            outcomes: Mutex::new(shared.routes().map(outcomes).collect()),
         });
         shared.consumer.ports.registry.set_handlers(&watch);
         watch

@@ -168,7 +168,7 @@ impl Policy {
         self.max_attempts.unwrap_or(default)
     }
 
-    fn backoff(&self) -> Backoff {
+    pub(crate) fn backoff(&self) -> Backoff {
         self.backoff.unwrap_or(Backoff {
             base: Duration::from_millis(200),
             max: Duration::from_secs(30),

@@ -47,7 +47,6 @@ limits! {
     SentAgain = "sent-again",
     FirstLogin = "first-login",
     LetterWaits = "letter-waits",
-    RecentLosses = "recent-losses",
     SinkSearch = "sink-search",
     LaggingMirror = "lagging-mirror",
     SinkTurns = "sink-turns",

@@ -59,7 +59,7 @@ pub(super) fn is_recent(trouble: Trouble, now: Duration) -> bool {
     trouble.began.is_some_and(|at| at <= now) && trouble.ended.is_none_or(|at| now <= at + STALL)
 }
 
-pub(super) fn has_given_up(history: &History, now: Duration) -> bool {
+fn has_given_up(history: &History, now: Duration) -> bool {
     history
         .finished_in(now.saturating_sub(STALL)..now + 2 * SECOND)
         .any(|how| how != Finish::Handled)

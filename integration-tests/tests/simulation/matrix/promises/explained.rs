@@ -135,7 +135,11 @@ fn reports_given_up_records(history: &History, findings: &mut Findings) {
             && history
                 .finished_in(recently.start..recently.end + 2 * SECOND)
                 .all(|how| how == Finish::GivenUp)
-            && history.finished_in(recently).count() >= 10
+            && history.finished_in(recently.clone()).count() >= 10
+            // The member counts a dead letter only when it has the response.
+            && history.requests_lost_in(recently) == 0
+            // Promise 7 demands that the report ends within a backoff, and the health samples twice in that time.
+            && history.finished_in(sample.at - MAX_BACKOFF / 2..sample.at).count() > 0
         {
             findings.add(
                 Breach::LossUnreported,

@@ -6,7 +6,6 @@ use std::time::Duration;
 use consumer_app::health::{HealthStatus, Problem, ProblemKind};
 use consumer_app::processor::ProcessorError;
 
-use super::causes::has_given_up;
 use super::isolation::{exception, lacks_evidence, needs_the_same_thing};
 use super::{Breach, Findings, is_owed};
 use crate::matrix::axes::{
@@ -14,7 +13,9 @@ use crate::matrix::axes::{
     Unwritable,
 };
 use crate::matrix::handler::{SHORT_OUTAGE, has_short_outage};
-use crate::matrix::history::{Call, EXTRA, End, History, Input, Process, ProcessId, Record};
+use crate::matrix::history::{
+    Call, EXTRA, End, Finish, History, Input, Process, ProcessId, Record,
+};
 use crate::matrix::limits::Limit;
 use crate::matrix::traffic::BURST;
 use crate::matrix::twin::jitter;
@@ -378,8 +379,21 @@ fn has_recovered(history: &History, findings: &mut Findings, burst: Duration) {
             .records
             .iter()
             .any(|record| record.committed < Some(burst) && record.is_open_at(sample.at));
-        let is_justified =
-            |problem: &&Problem| problem.kind == ProblemKind::CatchingUp && is_catching_up;
+        // Bad records and their letters can outlast the trouble.
+        let recently = sample.at - MAX_BACKOFF - SECOND..sample.at + SECOND;
+        let is_justified = |problem: &&Problem| match problem.kind {
+            ProblemKind::CatchingUp => is_catching_up,
+            ProblemKind::RecordsGivenUp => {
+                (history.finished_in(recently.clone())).any(|how| how != Finish::Handled)
+            }
+            ProblemKind::FailingCalls => (history.calls.iter()).any(|call| {
+                !call.failed.is_empty()
+                    && call
+                        .ended
+                        .is_some_and(|at| (at..at + 2 * SECOND).contains(&sample.at))
+            }),
+            _ => false,
+        };
         for view in sample
             .views
             .iter()
@@ -392,9 +406,6 @@ fn has_recovered(history: &History, findings: &mut Findings, burst: Duration) {
                 .filter(|problem| !is_justified(problem))
             {
                 let limit = match problem.kind {
-                    ProblemKind::RecordsGivenUp if has_given_up(history, sample.at) => {
-                        Some(Limit::RecentLosses)
-                    }
                     ProblemKind::CommitMetadataFull => Some(Limit::MetadataFull),
                     ProblemKind::PartitionsStalled
                         if is_searching(history, view.process, sample.at) =>
