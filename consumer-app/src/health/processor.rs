@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use processor_machine::Strain;
+use processor_machine::OverloadSignal;
 use producer_actor::RetriedError;
 use serde::Serialize;
 
@@ -251,13 +251,13 @@ fn outage(reports: &Reports) -> Option<Problem> {
     })
 }
 
-fn at_floor(subject: &str, cause: Strain) -> Problem {
+fn at_floor(subject: &str, cause: OverloadSignal) -> Problem {
     let at_one = |cause: &str| format!("the concurrency of {subject} stays at 1, because {cause}");
     let message = match cause {
-        Strain::Slow(target) => format!(
+        OverloadSignal::Slow(target) => format!(
             "most calls of {subject} take longer than {target:?}, also at a lower concurrency; check the dependency, or raise the call time of adaptive_concurrency"
         ),
-        Strain::TimedOut => at_one("calls exceed handler_timeout"),
+        OverloadSignal::TimedOut => at_one("calls exceed handler_timeout"),
         _ => at_one("the handler keeps returning Overloaded"),
     };
     Problem::new(ProblemKind::ConcurrencyAtMinimum, Degraded, message)

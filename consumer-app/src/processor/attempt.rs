@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::{select, select_all};
-use processor_machine::{Contact, Finish, Job, Retry, RouteId, Work};
+use processor_machine::{Contact, Finish, PendingRecord, Retry, RouteId, Work};
 use producer_actor::Message;
 use tokio::task::coop;
 use tracing::{Instrument, Span};
@@ -54,7 +54,7 @@ impl Drop for Meter {
     }
 }
 
-fn delivery(job: &Job<Arc<Received>>) -> Delivery {
+fn delivery(job: &PendingRecord<Arc<Received>>) -> Delivery {
     Delivery {
         received: Arc::clone(&job.record),
         attempt: job.failures.saturating_add(1),

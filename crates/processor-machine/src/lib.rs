@@ -64,7 +64,7 @@
 //! | question | type | files in `src` |
 //! |---|---|---|
 //! | Why does a call not start? A new reason is a new variant; its file lists the steps | [`Wait`] | `scheduler/wait.rs` |
-//! | How many calls may run at once? | [`Strain`] | `scheduler/route.rs`, `scheduler/adaptive.rs`; per partition `scheduler/turns.rs` |
+//! | How many calls may run at once? | [`OverloadSignal`] | `scheduler/route.rs`, `scheduler/adaptive.rs`; per partition `scheduler/turns.rs` |
 //! | Which records does a call get? | [`Work`] | `scheduler/dispatch.rs`, `queue.rs`; for a sink `scheduler/sink.rs` |
 //! | What follows a failed call? | [`Verdict`] | `scheduler/verdict.rs`, `scheduler/dependency.rs` |
 //! | How many records may a partition take? | [`Quota`] | `scheduler/admission.rs`, `budget.rs`, `scheduler/pauses.rs` |
@@ -73,7 +73,7 @@
 //! | What still starts before a partition is handed back? | [`Drain`] | `scheduler/drain.rs` |
 //! | When does a record with outputs finish, without transactions? | `Outbox` | `scheduler/outbox.rs`, `scheduler/side_writes.rs` |
 //! | What may be committed? | [`Tracker`] | `tracker.rs`, `commit_metadata.rs` |
-//! | What does a transaction take, and what follows its abort? | [`Planner`] | `planner.rs`, `scheduler/staging/selection.rs`, `scheduler/staging/gates.rs` |
+//! | What does a transaction take, and what follows its abort? | [`TransactionPlanner`] | `planner.rs`, `scheduler/staging/selection.rs`, `scheduler/staging/gates.rs` |
 //!
 //! A delay belongs to the smallest thing that caused it. A backoff holds one key, slow outputs one partition, an outage one topic and
 //! [`Control::Pause`] one route. A *route* is a set of topics with one handler, and its *slots* are the calls that may run at once.
@@ -99,15 +99,17 @@ pub use fingerprint::Keyed;
 pub use handler_time::HandlerTime;
 pub use laggards::Laggards;
 pub use planner::{
-    Conclusion, Ending, NextTransaction, Planner, Rejection, RejectionCause, TopicIdCheck,
+    Conclusion, Ending, NextTransaction, Rejection, RejectionCause, TopicIdCheck,
+    TransactionPlanner,
 };
-pub use queue::{Job, OrderKey};
+pub use queue::{OrderKey, PendingRecord};
+pub use released::{Job, Planner, Strain};
 pub use scheduler::{
     Allowed, Arrival, Chain, Contact, Control, Cut, Drain, Due, Fault, Finish, Floor, Intent,
     LastDeliveries, Limits, LogId, LogView, Lookup, MAX_ROUTES, Mark, Next, OldestRecord, Outbox,
-    Outcome, Oversized, Progress, Quota, Rate, RecordId, RecordResult, Remains, Report, Retry,
-    RouteId, RouteLimits, RouteReport, RouteSet, Scheduler, Selection, Shortage, SlowPartitions,
-    Source, Staged, Stop, Strain, Sweep, Verdict, Wait, Withdrawal, Work, WriteLimits,
+    Outcome, OverloadSignal, Oversized, Progress, Quota, Rate, RecordId, RecordResult, Remains,
+    Report, Retry, RouteId, RouteLimits, RouteReport, RouteSet, Scheduler, Selection, Shortage,
+    SlowPartitions, Source, Staged, Stop, Sweep, Verdict, Wait, Withdrawal, Work, WriteLimits,
     output_bytes,
 };
 pub use tracker::{Checkpoint, Commit, Position, Receipt, Tracker};

@@ -5,15 +5,15 @@
 //! | cause | what waits | what follows |
 //! |---|---|---|
 //! | an unavailable output partition | the records that need it, and later ones with their keys | a [retry](outages) with backoff |
-//! | rejected outputs | nothing | their records fail, and the accepted ones commit without [the untried ones](culprits) |
+//! | rejected outputs | nothing | their records fail, and the accepted ones commit without [the untried ones](failed_partitions) |
 //! | a timeout | what exceeds the [size limit](size) | a record that times out alone several times fails |
 //! | an input topic that the coordinator does not know | its partitions | a retry after 5 s |
 //! | a membership that the coordinator rejects | everything | a retry after the next heartbeat |
 //!
-//! For each transaction, the caller checks [`Planner::may_begin`], calls [`Planner::begin`], passes the planner to [`Scheduler::select`]
-//! for each of the returned partitions, and reports the outcome to [`Planner::end`], also if nothing was selected.
+//! For each transaction, the caller checks [`TransactionPlanner::may_begin`], calls [`TransactionPlanner::begin`], passes the planner to [`Scheduler::select`]
+//! for each of the returned partitions, and reports the outcome to [`TransactionPlanner::end`], also if nothing was selected.
 
-mod culprits;
+mod failed_partitions;
 mod outages;
 mod outcome;
 mod size;
@@ -28,7 +28,7 @@ use actor_kit::Jitter;
 use kafka_types::TopicPartition;
 use producer_actor::{Member, Unavailable};
 
-use self::culprits::Culprits;
+use self::failed_partitions::FailedPartitions;
 use self::outages::Outages;
 pub use self::outcome::{Conclusion, Ending, NextTransaction, Rejection, RejectionCause};
 use self::size::SizeLimit;
@@ -89,11 +89,11 @@ pub(crate) enum Cutoff {
 /// What the transactions so far have shown.
 #[derive(Debug)]
 #[non_exhaustive]
-pub struct Planner {
+pub struct TransactionPlanner {
     draft: Draft,
     /// The records whose outputs were accepted before the latest rejection's abort, and that have yet to commit.
     accepted: usize,
-    culprits: Culprits,
+    failed_partitions: FailedPartitions,
     size: SizeLimit,
     outages: Outages,
     /// The partitions that the size limit has left out entirely. They go first, in this order.
@@ -111,13 +111,13 @@ pub struct Planner {
     jitter: Jitter,
 }
 
-impl Planner {
+impl TransactionPlanner {
     /// A planner without restrictions.
     pub fn new(now: Instant, jitter: Jitter) -> Self {
         Self {
             draft: Draft::default(),
             accepted: 0,
-            culprits: Culprits::default(),
+            failed_partitions: FailedPartitions::default(),
             size: SizeLimit::new(),
             outages: Outages::default(),
             starved: VecDeque::new(),
@@ -167,7 +167,7 @@ impl Planner {
     ) -> Vec<TopicPartition> {
         scheduler.begin_transaction();
         self.outages.begin(now);
-        self.culprits.advance_to(now);
+        self.failed_partitions.advance_to(now);
         self.omitted_until.retain(|_, until| *until > now);
         partitions.retain(|partition| !self.omitted_until.contains_key(partition));
         (self.omitted_until.keys()).for_each(|partition| scheduler.commit_again(partition));
@@ -196,7 +196,8 @@ impl Planner {
 
     /// Turns to the next partition with staged records, and returns the most bytes for it.
     pub(crate) fn next_share(&mut self, partition: usize) -> u64 {
-        self.draft.takes_untried = self.draft.scope == Scope::All || self.culprits.trust(partition);
+        self.draft.takes_untried =
+            self.draft.scope == Scope::All || self.failed_partitions.trust(partition);
         let claimants = self.draft.claimants.max(1);
         self.draft.claimants = claimants - 1;
         self.draft.room / claimants

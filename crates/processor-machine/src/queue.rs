@@ -43,7 +43,7 @@ impl Hasher for Identity {
 /// One unfinished record.
 #[derive(Debug)]
 #[non_exhaustive]
-pub struct Job<T> {
+pub struct PendingRecord<T> {
     /// The caller's record.
     pub record: T,
     /// The record's identity in its partition's tracker.
@@ -76,7 +76,7 @@ pub struct Job<T> {
     pub(crate) first_failure: u64,
 }
 
-impl<T> Job<T> {
+impl<T> PendingRecord<T> {
     pub(crate) const fn slot_time(&self) -> Duration {
         Duration::from_micros(self.slot_micros as u64)
     }
@@ -85,12 +85,12 @@ impl<T> Job<T> {
 /// The records of one handler call, in offset order.
 #[derive(Debug)]
 pub(crate) struct Batch<T> {
-    pub(crate) first: Job<T>,
-    pub(crate) rest: Vec<Job<T>>,
+    pub(crate) first: PendingRecord<T>,
+    pub(crate) rest: Vec<PendingRecord<T>>,
 }
 
 impl<T> Batch<T> {
-    pub(crate) const fn single(first: Job<T>) -> Self {
+    pub(crate) const fn single(first: PendingRecord<T>) -> Self {
         Self {
             first,
             rest: Vec::new(),
@@ -101,7 +101,7 @@ impl<T> Batch<T> {
         1 + self.rest.len()
     }
 
-    pub(crate) fn from_jobs(jobs: impl IntoIterator<Item = Job<T>>) -> Option<Self> {
+    pub(crate) fn from_jobs(jobs: impl IntoIterator<Item = PendingRecord<T>>) -> Option<Self> {
         let mut jobs = jobs.into_iter();
         Some(Self {
             first: jobs.next()?,
@@ -110,7 +110,7 @@ impl<T> Batch<T> {
     }
 
     /// Separates the job at `offset` from the others. The next job of its key takes the key over.
-    pub(crate) fn without(self, offset: i64) -> Option<(Job<T>, Option<Self>)> {
+    pub(crate) fn without(self, offset: i64) -> Option<(PendingRecord<T>, Option<Self>)> {
         let mut jobs: Vec<_> = self.into_jobs().collect();
         let index = jobs.iter().position(|job| job.receipt.offset == offset)?;
         let mut job = jobs.remove(index);
@@ -121,15 +121,15 @@ impl<T> Batch<T> {
         Some((job, Self::from_jobs(jobs)))
     }
 
-    pub(crate) fn jobs(&self) -> impl Iterator<Item = &Job<T>> {
+    pub(crate) fn jobs(&self) -> impl Iterator<Item = &PendingRecord<T>> {
         std::iter::once(&self.first).chain(&self.rest)
     }
 
-    pub(crate) fn jobs_mut(&mut self) -> impl Iterator<Item = &mut Job<T>> {
+    pub(crate) fn jobs_mut(&mut self) -> impl Iterator<Item = &mut PendingRecord<T>> {
         std::iter::once(&mut self.first).chain(&mut self.rest)
     }
 
-    pub(crate) fn into_jobs(self) -> impl DoubleEndedIterator<Item = Job<T>> {
+    pub(crate) fn into_jobs(self) -> impl DoubleEndedIterator<Item = PendingRecord<T>> {
         std::iter::once(self.first).chain(self.rest)
     }
 }
@@ -146,14 +146,14 @@ pub(crate) enum Claim {
 #[derive(Debug)]
 pub(crate) struct Queue<T> {
     /// Jobs that may have their first attempt.
-    fresh: SortedMap<u64, Job<T>>,
+    fresh: SortedMap<u64, PendingRecord<T>>,
     /// Failed calls whose backoff has ended.
     retries: VecDeque<Batch<T>>,
     retried_records: usize,
     /// The first record of each of those calls, by its sequence number.
     retries_by_age: BTreeMap<u64, Receipt>,
     /// The jobs that wait for each key, oldest first. No list is empty.
-    blocked: BTreeMap<OrderKey, VecDeque<Job<T>>>,
+    blocked: BTreeMap<OrderKey, VecDeque<PendingRecord<T>>>,
     blocked_records: usize,
     /// Keys with a job that is ready, running or in backoff.
     held_keys: Keys,
@@ -192,7 +192,7 @@ impl<T> Queue<T> {
     }
 
     /// Adds a job that does not hold its key.
-    pub(crate) fn push(&mut self, job: Job<T>) {
+    pub(crate) fn push(&mut self, job: PendingRecord<T>) {
         match job.key {
             _ if self.claim == Claim::OnWrite => self.push_unclaimed(job),
             Some(key) if !self.held_keys.insert(key) => self.block(key, job),
@@ -200,11 +200,11 @@ impl<T> Queue<T> {
         }
     }
 
-    fn block(&mut self, key: OrderKey, job: Job<T>) {
+    fn block(&mut self, key: OrderKey, job: PendingRecord<T>) {
         self.blocked_records += 1;
         // Many keys block only one job, and the budget does not count unused capacity.
         let jobs = (self.blocked.entry(key)).or_insert_with(|| VecDeque::with_capacity(1));
-        let is_older = |other: &Job<T>| other.sequence < job.sequence;
+        let is_older = |other: &PendingRecord<T>| other.sequence < job.sequence;
         match jobs.back().is_none_or(is_older) {
             true => jobs.push_back(job),
             false => jobs.insert(jobs.partition_point(is_older), job),
@@ -212,7 +212,7 @@ impl<T> Queue<T> {
     }
 
     /// Takes the key's blocked job that has `index` older ones.
-    fn take_blocked(&mut self, key: OrderKey, index: usize) -> Option<Job<T>> {
+    fn take_blocked(&mut self, key: OrderKey, index: usize) -> Option<PendingRecord<T>> {
         let Entry::Occupied(mut entry) = self.blocked.entry(key) else {
             return None;
         };
@@ -227,7 +227,7 @@ impl<T> Queue<T> {
         Some(job)
     }
 
-    fn make_ready(&mut self, mut job: Job<T>) {
+    fn make_ready(&mut self, mut job: PendingRecord<T>) {
         job.holds_key = true;
         self.fresh.insert(job.sequence, job);
     }
@@ -238,12 +238,12 @@ impl<T> Queue<T> {
         self.retries.push_back(batch);
     }
 
-    pub(crate) fn next_retry(&self) -> Option<&Job<T>> {
+    pub(crate) fn next_retry(&self) -> Option<&PendingRecord<T>> {
         Some(&self.retries.front()?.first)
     }
 
     /// The records of the next retry. Up to `most` delayed records of a sink are retried together.
-    pub(crate) fn next_retries(&self, most: usize) -> impl Iterator<Item = &Job<T>> {
+    pub(crate) fn next_retries(&self, most: usize) -> impl Iterator<Item = &PendingRecord<T>> {
         let batches = self.retries.iter().take(most);
         let delayed = batches.take_while(|batch| batch.first.is_delayed).count();
         (self.retries.iter().take(delayed.max(1))).flat_map(Batch::jobs)
@@ -251,7 +251,7 @@ impl<T> Queue<T> {
 
     /// Takes the waiting call that has the record at `offset`. This takes linear time.
     pub(crate) fn take_containing(&mut self, offset: i64) -> Option<Batch<T>> {
-        let is_wanted = |job: &Job<T>| job.receipt.offset == offset;
+        let is_wanted = |job: &PendingRecord<T>| job.receipt.offset == offset;
         if let Some(index) = (self.retries.iter()).position(|batch| batch.jobs().any(is_wanted)) {
             return self.take_retry(index);
         }
@@ -264,7 +264,7 @@ impl<T> Queue<T> {
         self.take_blocked(key, index).map(Batch::single)
     }
 
-    fn take_fresh(&mut self, index: usize) -> Option<Job<T>> {
+    fn take_fresh(&mut self, index: usize) -> Option<PendingRecord<T>> {
         let job = match index {
             0 => self.fresh.pop_first()?,
             _ => self.fresh.remove_nth(index)?,
@@ -309,7 +309,7 @@ impl<T> Queue<T> {
     /// Takes the oldest fresh job, and others that may follow it in a batch of `size`, oldest first.
     pub(crate) fn pop_fresh(&mut self, size: usize) -> Option<Batch<T>> {
         let first = self.fresh.pop_first()?;
-        let mut rest: Vec<Job<T>> = Vec::new();
+        let mut rest: Vec<PendingRecord<T>> = Vec::new();
         // The next job of each key in the batch.
         let mut successors = BTreeMap::new();
         while !first.is_isolated && rest.len() + 1 < size {
@@ -333,7 +333,7 @@ impl<T> Queue<T> {
     }
 
     /// A job has left for good, so the next one of its key may start.
-    pub(crate) fn release(&mut self, job: &Job<T>) {
+    pub(crate) fn release(&mut self, job: &PendingRecord<T>) {
         if self.claim == Claim::OnWrite && (job.holds_key || job.is_delayed) {
             self.unblock_after(job);
         }
@@ -351,7 +351,7 @@ impl<T> Queue<T> {
     }
 
     /// Removes all waiting jobs. Their keys stay held until they are released.
-    pub(crate) fn take_all(&mut self) -> impl Iterator<Item = Job<T>> + use<T> {
+    pub(crate) fn take_all(&mut self) -> impl Iterator<Item = PendingRecord<T>> + use<T> {
         (self.retried_records, self.blocked_records) = (0, 0);
         self.retries_by_age.clear();
         self.unclaimed = Unclaimed::default();

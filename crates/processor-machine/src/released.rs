@@ -1,7 +1,8 @@
-//! Signatures that a release had, and that nothing in this workspace calls. They keep programs for that release compiling.
+//! Names and signatures that a release had, and that nothing in this workspace calls. They keep programs for that release compiling.
 
 use std::time::Duration;
 
+pub use crate::{OverloadSignal as Strain, PendingRecord as Job, TransactionPlanner as Planner};
 use crate::{Scheduler, Work};
 
 impl<T> Scheduler<T> {

@@ -49,7 +49,7 @@ use slab::Slab;
 use self::acquisition::Acquisition;
 pub use self::acquisition::SlowPartitions;
 pub use self::acquisition::last_deliveries::{Allowed, LastDeliveries, RecordId};
-pub use self::adaptive::{Floor, Strain};
+pub use self::adaptive::{Floor, OverloadSignal};
 use self::admission::Overdraft;
 pub use self::admission::{Arrival, Oversized, Quota};
 pub use self::changes::Sweep;
@@ -82,7 +82,7 @@ use self::work::{Call, CallEnd, Owner, Purpose, Stage};
 pub use self::work::{Contact, Finish, Outcome, Retry, Work};
 use crate::budget::Budget;
 use crate::handler_time::HandlerTime;
-use crate::queue::{Batch, Job, Queue};
+use crate::queue::{Batch, PendingRecord, Queue};
 use crate::tracker::Tracker;
 
 /// A partition that becomes active counts as having used at most this much less slot time than the busy ones. After a long idle
@@ -500,7 +500,7 @@ impl<T> Scheduler<T> {
         self.partitions[id].charge_slot(duration, spacing, route.turns.is_crowded());
     }
 
-    fn remove(&mut self, id: usize, job: &mut Job<T>) {
+    fn remove(&mut self, id: usize, job: &mut PendingRecord<T>) {
         let Partition { route, topic, .. } = self.partitions[id];
         self.routes[route.0].record_left(topic, job);
         if let Some(acquisition) = &mut self.acquisition {

@@ -17,13 +17,13 @@ const SEPARATOR: char = ';';
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Seen {
     pub(crate) log: LogId,
-    /// Commits carry the sightings until they reach this offset.
+    /// Commits carry the observed log ends until they reach this offset.
     pub(crate) needed_end: i64,
     /// Log ends, each with a time in milliseconds since 1970. The ends rise, and the times do not fall.
     pub(crate) ends: Vec<(i64, u64)>,
 }
 
-/// Splits commit metadata into the list of finished offsets and the encoded sightings.
+/// Splits commit metadata into the list of finished offsets and the encoded observed log ends.
 pub(crate) fn split(text: &str) -> (&str, Option<&str>) {
     let (finished, last) = text.split_once(SEPARATOR).unwrap_or(("", text));
     match last.strip_prefix(PREFIX) {
@@ -64,7 +64,7 @@ impl Seen {
         URL_SAFE_NO_PAD.encode_string(body, text);
     }
 
-    /// Reads the sightings in the metadata of the offset `committed`; `None` if it has none, or they are damaged.
+    /// Reads the observed log ends in the metadata of the offset `committed`; `None` if it has none, or they are damaged.
     pub(crate) fn decode(text: &str, partition: &TopicPartition, committed: i64) -> Option<Self> {
         let encoded = split(text).1.filter(|_| text.len() <= LONGEST_METADATA)?;
         let bytes = URL_SAFE_NO_PAD.decode(encoded).ok()?;

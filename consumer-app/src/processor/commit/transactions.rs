@@ -1,7 +1,7 @@
 //! Commits staged outputs together with their offsets, one transaction at a time, in place of `commits`.
 //!
 //! Periodic and final commits are rounds of the same loop, so outputs and offsets always come from one selection. The producer
-//! settles each transaction before it returns. If it cannot tell the outcome, the group's committed offsets do. The [`Planner`]
+//! settles each transaction before it returns. If it cannot tell the outcome, the group's committed offsets do. The [`TransactionPlanner`]
 //! decides what each transaction takes, and when the next begins.
 
 pub(super) mod rebalances;
@@ -16,7 +16,9 @@ use std::time::Duration;
 use actor_kit::Jitter;
 use coordinator_actor::messages::UseTransactions;
 use metadata_actor::messages::LeaderUnknown;
-use processor_machine::{Checkpoint, Ending, NextTransaction, Planner, Selection, TopicIdCheck};
+use processor_machine::{
+    Checkpoint, Ending, NextTransaction, Selection, TopicIdCheck, TransactionPlanner,
+};
 use producer_actor::{
     FatalError, InputOffset, Member, Message, Producer, Transaction, TransactionError, Unavailable,
     WriteReport,
@@ -67,7 +69,7 @@ async fn commit_until_failure(shared: &Arc<Shared>) -> Result<Infallible, Proces
     started.await.map_err(cannot_write)?;
     drop(starting);
     let mut next_round = Instant::now() + shared.settings.commit_interval();
-    let mut planner = Planner::new(actor_kit::now(), Jitter::new(fastrand::u64(..)));
+    let mut planner = TransactionPlanner::new(actor_kit::now(), Jitter::new(fastrand::u64(..)));
     let mut check = TopicIdCheck::default();
     loop {
         let is_round_due = tokio::select! {
@@ -115,7 +117,7 @@ fn cannot_write(error: TransactionError) -> ProcessorError {
 async fn round(
     shared: &Arc<Shared>,
     producer: &Producer,
-    planner: &mut Planner,
+    planner: &mut TransactionPlanner,
     check: &mut TopicIdCheck,
 ) -> Result<NextTransaction, ProcessorError> {
     let confirmed_at = match planner.is_fenced() {
@@ -211,7 +213,7 @@ async fn identity(shared: &Shared) -> crate::Result<Member> {
     shared.consumer.group_metadata().await.map(member_of)
 }
 
-fn select(shared: &Shared, planner: &mut Planner) -> Vec<Part> {
+fn select(shared: &Shared, planner: &mut TransactionPlanner) -> Vec<Part> {
     let is_in_order = shared.settings.guarantee == Guarantee::ExactlyOnceInOrder;
     let (changed, now) = (take_uncommitted(shared), actor_kit::now());
     let partitions = shared.with(|state| planner.begin(&mut state.scheduler, changed, now));

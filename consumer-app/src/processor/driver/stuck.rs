@@ -28,13 +28,13 @@ pub(crate) struct StuckWatch {
     shared: Arc<Shared>,
     /// For how many intervals each offset has been the lowest unfinished one of its partition.
     intervals: Mutex<Intervals>,
-    outage: Mutex<Option<Outage>>,
+    outage: Mutex<Option<Standstill>>,
     outcomes: Mutex<Vec<Outcomes>>,
 }
 
 /// A time in which calls meet an outage and no record succeeds. Unlike the count of one record, it outlasts an operator's `skip`.
 #[derive(Clone, Copy)]
-struct Outage {
+struct Standstill {
     since: Instant,
     /// The records that have succeeded before it.
     succeeded: u64,
@@ -125,7 +125,7 @@ impl StuckWatch {
             .map_or(0, |totals| totals.uncommitted);
         let (since, succeeded) = (actor_kit::now(), metrics.succeeded + staged as u64);
         let earlier = outage.filter(|outage| outage.succeeded == succeeded);
-        *outage = is_down.then(|| earlier.unwrap_or(Outage { since, succeeded }));
+        *outage = is_down.then(|| earlier.unwrap_or(Standstill { since, succeeded }));
         outage.map(|outage| outage.since)
     }
 

@@ -6,7 +6,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use processor_machine::{Mark, Strain};
+use processor_machine::{Mark, OverloadSignal};
 
 use super::settings::FOREVER;
 use crate::decode::DecoderError;
@@ -141,9 +141,9 @@ impl Failure {
     }
 
     /// Whether the failure suggests that too many calls are running.
-    pub(crate) fn strain(&self) -> Option<Strain> {
+    pub(crate) fn strain(&self) -> Option<OverloadSignal> {
         match self {
-            Self::TimedOut(_) => Some(Strain::TimedOut),
+            Self::TimedOut(_) => Some(OverloadSignal::TimedOut),
             _ => self.find::<Marked>()?.strain,
         }
     }
@@ -264,7 +264,7 @@ impl Overloaded {
     /// Wraps an error or a message.
     pub fn new(error: impl Into<BoxError>) -> Self {
         Self(Marked {
-            strain: Some(Strain::Overloaded),
+            strain: Some(OverloadSignal::Overloaded),
             ..Marked::new(error.into(), Mark::Outage)
         })
     }
@@ -302,7 +302,7 @@ struct Marked {
     error: BoxError,
     mark: Mark,
     delay: Option<Duration>,
-    strain: Option<Strain>,
+    strain: Option<OverloadSignal>,
 }
 
 impl Marked {

@@ -13,7 +13,7 @@ const MAX_BACKOFF: Duration = Duration::from_secs(4);
 const MEMORY: Duration = Duration::from_secs(30);
 
 #[derive(Debug)]
-struct Outage {
+struct UnavailableOutput {
     found: Unavailable,
     backoff: Duration,
     retry_at: Instant,
@@ -33,7 +33,7 @@ enum Role {
 }
 
 /// By partition. `None` stands for the whole topic.
-type Partitions = BTreeMap<Option<i32>, Outage>;
+type Partitions = BTreeMap<Option<i32>, UnavailableOutput>;
 
 #[derive(Debug, Default)]
 pub(super) struct Outages(BTreeMap<Arc<str>, Partitions>);
@@ -69,7 +69,7 @@ impl Outages {
     fn visit<'a>(
         &mut self,
         outputs: impl IntoIterator<Item = &'a Message>,
-        mut visit: impl FnMut(&mut Outage),
+        mut visit: impl FnMut(&mut UnavailableOutput),
     ) {
         if self.0.is_empty() {
             return;
@@ -111,7 +111,7 @@ impl Outages {
             is_omitted |= earlier.is_none_or(|earlier| earlier.role == Role::Retried);
             let backoff = earlier.map_or(FIRST_BACKOFF, |it| MAX_BACKOFF.min(it.backoff * 2));
             latest = latest.max(now + backoff.max(least));
-            let outage = Outage {
+            let outage = UnavailableOutput {
                 found: found.clone(),
                 backoff,
                 retry_at: now,
@@ -141,15 +141,16 @@ impl Outages {
     }
 
     pub(super) fn needed(&self) -> Option<&Unavailable> {
-        let is_needed = |outage: &&Outage| matches!(outage.role, Role::Holding | Role::Retried);
+        let is_needed =
+            |outage: &&UnavailableOutput| matches!(outage.role, Role::Holding | Role::Retried);
         self.outages().find(is_needed).map(|outage| &outage.found)
     }
 
-    fn outages(&self) -> impl Iterator<Item = &Outage> {
+    fn outages(&self) -> impl Iterator<Item = &UnavailableOutput> {
         self.0.values().flat_map(BTreeMap::values)
     }
 
-    fn retain(&mut self, mut keep: impl FnMut(&mut Outage) -> bool) {
+    fn retain(&mut self, mut keep: impl FnMut(&mut UnavailableOutput) -> bool) {
         self.0.retain(|_, partitions| {
             partitions.retain(|_, outage| keep(outage));
             !partitions.is_empty()

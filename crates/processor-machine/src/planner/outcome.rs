@@ -6,7 +6,7 @@ use actor_kit::Backoff;
 use kafka_types::{ErrorCode, TopicPartition};
 use producer_actor::{AbortCause, ProduceError, TransactionError, TransientCause, WriteReport};
 
-use super::{Cutoff, Planner, Scope};
+use super::{Cutoff, Scope, TransactionPlanner};
 use crate::scheduler::Selection;
 use crate::tracker::Receipt;
 
@@ -70,7 +70,7 @@ impl Ending {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum NextTransaction {
-    /// This one has left nothing to commit but the [held](Planner::held) records, whose retry is due at this time.
+    /// This one has left nothing to commit but the [held](TransactionPlanner::held) records, whose retry is due at this time.
     Complete(Option<Instant>),
     /// At once: this one has left records out, or was aborted for a cause that the next omits.
     Now,
@@ -138,7 +138,7 @@ struct Progress {
     rejections: Vec<Rejection>,
 }
 
-impl Planner {
+impl TransactionPlanner {
     /// Ends a transaction that wrote the outputs of `selections` in this order. The caller then passes them back to the scheduler.
     pub fn end<T>(
         &mut self,
@@ -167,7 +167,8 @@ impl Planner {
                 (self.accepted, is_corrected) = (count_accepted(selections), true);
                 for rejection in &rejections {
                     let partition = selections[rejection.selection].partition();
-                    self.culprits.add(partition, accepted_before > 0, now);
+                    self.failed_partitions
+                        .add(partition, accepted_before > 0, now);
                 }
                 // What lies beyond the search's reach would be written needlessly, again and again.
                 if !report.unwritten.is_empty() && report.requests > 0 {

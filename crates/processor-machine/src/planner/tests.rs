@@ -16,7 +16,7 @@ type Id = (i32, i64);
 
 struct Pipeline {
     scheduler: Scheduler<Id>,
-    planner: Planner,
+    planner: TransactionPlanner,
     is_in_order: bool,
     open: Vec<Selection<Id>>,
     now: Instant,
@@ -59,7 +59,7 @@ impl Pipeline {
         scheduler.assign((0..2).map(|index| (input(index), RouteId::ONLY, Tracker::default())));
         Self {
             scheduler,
-            planner: Planner::new(now, Jitter::new(1)),
+            planner: TransactionPlanner::new(now, Jitter::new(1)),
             is_in_order: false,
             open: Vec::new(),
             now,

@@ -8,7 +8,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Batch, Job, Keys, OrderKey, Queue};
+use super::{Batch, Keys, OrderKey, PendingRecord, Queue};
 
 /// The `batch_limit` of a record that has not been in a failed write.
 pub(crate) const UNLIMITED: u32 = u32::MAX;
@@ -68,7 +68,7 @@ pub(crate) enum Pick {
 }
 
 impl Pick {
-    const fn takes<T>(self, job: &Job<T>) -> bool {
+    const fn takes<T>(self, job: &PendingRecord<T>) -> bool {
         match self {
             Self::Oldest => true,
             Self::Unsuspected => job.batch_limit == UNLIMITED,
@@ -90,7 +90,7 @@ pub(super) struct Unclaimed {
 }
 
 impl Unclaimed {
-    const fn add<T>(&mut self, job: &Job<T>) {
+    const fn add<T>(&mut self, job: &PendingRecord<T>) {
         if job.batch_limit == UNLIMITED {
             self.bytes += job.bytes;
             self.is_overtaking_futile = false;
@@ -99,7 +99,7 @@ impl Unclaimed {
         }
     }
 
-    pub(super) const fn remove<T>(&mut self, job: &Job<T>) {
+    pub(super) const fn remove<T>(&mut self, job: &PendingRecord<T>) {
         if job.batch_limit == UNLIMITED {
             self.bytes -= job.bytes;
         } else {
@@ -115,7 +115,7 @@ impl Unclaimed {
 }
 
 impl<T> Queue<T> {
-    pub(crate) fn first_fresh(&self) -> Option<&Job<T>> {
+    pub(crate) fn first_fresh(&self) -> Option<&PendingRecord<T>> {
         Some(self.fresh.first()?.1)
     }
 
@@ -131,13 +131,13 @@ impl<T> Queue<T> {
         (self.fresh.len() - self.suspects(), self.unclaimed.bytes)
     }
 
-    pub(super) fn push_unclaimed(&mut self, job: Job<T>) {
+    pub(super) fn push_unclaimed(&mut self, job: PendingRecord<T>) {
         self.unclaimed.add(&job);
         self.fresh.insert(job.sequence, job);
     }
 
     /// Returns a job of a write or of a delay to its place, and releases its key.
-    pub(crate) fn put_back(&mut self, mut job: Job<T>) {
+    pub(crate) fn put_back(&mut self, mut job: PendingRecord<T>) {
         self.release(&job);
         (job.holds_key, job.is_delayed) = (false, false);
         self.push_unclaimed(job);
@@ -167,7 +167,7 @@ impl<T> Queue<T> {
         self.acquit_if(|job| !job.is_isolated);
     }
 
-    fn acquit_if(&mut self, is_acquitted: impl Fn(&Job<T>) -> bool) {
+    fn acquit_if(&mut self, is_acquitted: impl Fn(&PendingRecord<T>) -> bool) {
         if self.suspects() > 0 {
             for mut job in Vec::from_iter(std::iter::from_fn(|| self.take_fresh(0))) {
                 if is_acquitted(&job) {
@@ -179,7 +179,7 @@ impl<T> Queue<T> {
     }
 
     /// Makes the later jobs of this job's key wait until it is put back or released. Earlier ones may still be written.
-    pub(crate) fn delay(&mut self, job: &mut Job<T>) {
+    pub(crate) fn delay(&mut self, job: &mut PendingRecord<T>) {
         self.release(job);
         (job.holds_key, job.is_delayed) = (false, true);
         if let Some(key) = job.key {
@@ -188,7 +188,7 @@ impl<T> Queue<T> {
     }
 
     /// Makes the jobs fresh again that have waited for this one.
-    pub(super) fn unblock_after(&mut self, job: &Job<T>) {
+    pub(super) fn unblock_after(&mut self, job: &PendingRecord<T>) {
         let delayed = &mut self.unclaimed.delayed;
         if let Some(key) = job.key
             && (job.holds_key || (job.is_delayed && delayed.remove(&(key, job.sequence))))

@@ -24,7 +24,7 @@ use super::route::Route;
 use super::turns::half;
 use super::{Outcome, RouteId, Scheduler, Wait};
 use crate::budget::Budget;
-use crate::queue::{Batch, Job};
+use crate::queue::{Batch, PendingRecord};
 
 /// The shortest run of failing records that holds a partition back while others succeed.
 const RUN: usize = OUTAGE_FAILURES as usize;
@@ -220,7 +220,7 @@ impl Acquisition {
         }
     }
 
-    pub(super) fn removed<T>(&mut self, acquired: &mut Acquired, job: &Job<T>) {
+    pub(super) fn removed<T>(&mut self, acquired: &mut Acquired, job: &PendingRecord<T>) {
         if job.is_failing {
             acquired.failing.remove();
             self.failing.remove();

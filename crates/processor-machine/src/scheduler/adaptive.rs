@@ -1,7 +1,7 @@
 //! Adapts a route's slots to what its dependency can take, for `adaptive_concurrency`.
 //!
 //! Each [`Round`] measures the median call time at the present limit, and the [`Target`] decides whether the limit rises or falls.
-//! Rejections and timeouts lower it without a round. While calls are rejected or hang, no round can end, so an [`Overload`] sets the
+//! Rejections and timeouts lower it without a round. While calls are rejected or hang, no round can end, so an [`TemporaryLimit`] sets the
 //! slots until a later call succeeds. `tests/adaptive` simulates the dependencies that these rules are for.
 
 mod round;
@@ -35,7 +35,7 @@ const SLOW_REPORT: Duration = Duration::from_secs(15);
 /// What has lowered an adaptive limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Strain {
+pub enum OverloadSignal {
     /// The handler has reported an overload.
     Overloaded,
     /// A call has exceeded its timeout.
@@ -51,13 +51,13 @@ pub struct Floor {
     /// When that was first observed.
     pub since: Instant,
     /// The strain.
-    pub cause: Strain,
+    pub cause: OverloadSignal,
     until: Instant,
 }
 
 /// Replaces the limit with `slots` until a call with a number above `after` succeeds.
 #[derive(Debug, Clone, Copy)]
-struct Overload {
+struct TemporaryLimit {
     slots: usize,
     after: u64,
     cause: Cause,
@@ -73,7 +73,7 @@ enum Cause {
 pub(super) struct Adaptive {
     target: Target,
     round: Round,
-    overload: Option<Overload>,
+    overload: Option<TemporaryLimit>,
     floor: Option<Floor>,
     maximum: usize,
     limit: usize,
@@ -152,7 +152,7 @@ impl Adaptive {
             self.check_at = self.after_stall(now);
             if (self.limit()..self.maximum).contains(&running) {
                 self.peak = self.peak.max(running + 1);
-                self.overload = Some(Overload {
+                self.overload = Some(TemporaryLimit {
                     slots: running + 1,
                     after: self.round.latest(),
                     cause: Cause::HangingCalls,
@@ -224,7 +224,7 @@ impl Adaptive {
         if !self.target.is_unreachable() {
             self.floor = None;
         } else if time > target {
-            self.report(Strain::Slow(target), SLOW_REPORT + time, now);
+            self.report(OverloadSignal::Slow(target), SLOW_REPORT + time, now);
         }
     }
 
@@ -269,7 +269,7 @@ impl Adaptive {
             self.lower(self.limit * tenths / 10, now);
             if self.limit == 1 {
                 self.ceiling = 0;
-                self.report(Strain::TimedOut, FAILURE_REPORT, now);
+                self.report(OverloadSignal::TimedOut, FAILURE_REPORT, now);
             }
         }
     }
@@ -296,7 +296,7 @@ impl Adaptive {
             }
         }
         self.owed += SUCCESSES_PER_REJECTION;
-        self.overload = Some(Overload {
+        self.overload = Some(TemporaryLimit {
             slots: slots.clamp(1, self.limit),
             after: call.number,
             cause: Cause::Rejections,
@@ -307,7 +307,7 @@ impl Adaptive {
     /// The rejections have become an outage, after which the capacity is unknown.
     pub(super) fn restart(&mut self, now: Instant) {
         self.search_from(INITIAL);
-        self.report(Strain::Overloaded, FAILURE_REPORT, now);
+        self.report(OverloadSignal::Overloaded, FAILURE_REPORT, now);
     }
 
     fn lower(&mut self, limit: usize, now: Instant) {
@@ -327,7 +327,7 @@ impl Adaptive {
         self.round.restart(self.limit);
     }
 
-    fn report(&mut self, cause: Strain, time: Duration, now: Instant) {
+    fn report(&mut self, cause: OverloadSignal, time: Duration, now: Instant) {
         let since = self.floor(now).map_or(now, |floor| floor.since);
         self.floor = Some(Floor {
             since,

@@ -20,7 +20,7 @@ use super::route::Route;
 use super::{Due, Limits, LogView, Scheduler, Source, Wait};
 use crate::budget::Budget;
 use crate::fingerprint::Keyed;
-use crate::queue::{Job, OrderKey, UNLIMITED};
+use crate::queue::{OrderKey, PendingRecord, UNLIMITED};
 use crate::tracker::{Position, Receipt};
 
 /// The most that a partition may take from the consumer in one intake round.
@@ -519,7 +519,7 @@ impl<T> Scheduler<T> {
         self.sequence += 1;
         self.budget.charge(&mut partition.bytes, arrival.bytes);
         partition.jobs += 1;
-        partition.queue.push(Job {
+        partition.queue.push(PendingRecord {
             record: arrival.record,
             receipt,
             key: arrival.key,

@@ -4,23 +4,23 @@
 //!
 //! A record's age counts from its timestamp, or from when a member first saw the log end beyond it, if that is earlier or the
 //! timestamp is missing. Counting from when it becomes the first in line would let one wrong clock cost a delay for each record. Only
-//! such records make commits carry those [sightings], without which each new owner would begin the wait again.
+//! such records make commits carry those [observed log ends], without which each new owner would begin the wait again.
 
-mod sightings;
+mod observed_ends;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use kafka_types::TopicPartition;
 
-use self::sightings::Sightings;
+use self::observed_ends::ObservedEnds;
 use super::Scheduler;
 use super::changes::List;
 use super::partition::Partition;
 use crate::seen_metadata::Seen;
 use crate::wall_time::WallTime;
 
-/// For how long the sightings of a revoked partition are kept for its return.
+/// For how long the observed log ends of a revoked partition are kept for its return.
 const RETENTION: Duration = Duration::from_secs(24 * 3_600);
 
 /// A smaller step of the system clock is not worth fetching the waiting records again.
@@ -106,7 +106,7 @@ impl Due {
 /// What one assignment of a partition knows about its delay.
 #[derive(Debug, Default)]
 pub(super) struct Delay {
-    sightings: Sightings,
+    observed_ends: ObservedEnds,
     until: Option<Instant>,
 }
 
@@ -122,8 +122,8 @@ impl Delay {
 pub(super) struct Delays {
     /// When the next record of each delayed partition is due.
     waiting: BTreeSet<(Instant, usize)>,
-    /// The sightings of each revoked partition, with about the time of its revocation. If it returns, its wait continues.
-    departed: BTreeMap<TopicPartition, (Sightings, Instant)>,
+    /// The observed log ends of each revoked partition, with about the time of its revocation. If it returns, its wait continues.
+    departed: BTreeMap<TopicPartition, (ObservedEnds, Instant)>,
     /// The time of the latest view of any log.
     now: Option<Instant>,
     /// The two clocks at their latest comparison.
@@ -143,18 +143,18 @@ impl Delays {
         self.waiting.extend(until.map(|until| (until, id)));
     }
 
-    /// Ends the wait of a partition that is being revoked, and keeps its sightings.
+    /// Ends the wait of a partition that is being revoked, and keeps its observed log ends.
     pub(super) fn suspend<T>(&mut self, id: usize, partition: &mut Partition<T>) {
         self.set(id, partition, None);
-        let sightings = std::mem::take(&mut partition.assigned.delay.sightings);
-        if let Some(kept) = sightings.bequeath().zip(self.now) {
+        let observed_ends = std::mem::take(&mut partition.assigned.delay.observed_ends);
+        if let Some(kept) = observed_ends.bequeath().zip(self.now) {
             self.departed.insert(partition.name.clone(), kept);
         }
     }
 
     pub(super) fn resume<T>(&mut self, partition: &mut Partition<T>) {
-        if let Some((sightings, _)) = self.departed.remove(&partition.name) {
-            partition.assigned.delay.sightings = sightings;
+        if let Some((observed_ends, _)) = self.departed.remove(&partition.name) {
+            partition.assigned.delay.observed_ends = observed_ends;
         }
     }
 
@@ -183,7 +183,7 @@ impl<T> Scheduler<T> {
         let view @ LogView { now, wall, .. } = view();
         self.see(id, view);
         let partition = &self.partitions[id];
-        let (seen_end, seen_epoch) = partition.assigned.delay.sightings.due_end(now);
+        let (seen_end, seen_epoch) = partition.assigned.delay.observed_ends.due_end(now);
         Some(Due {
             latest_timestamp: wall.before(delay).map_or(-1, millis),
             seen_end,
@@ -207,11 +207,11 @@ impl<T> Scheduler<T> {
     fn see(&mut self, id: usize, view: LogView) {
         if let Some(delay) = self.route_of(id).delay {
             self.delays.now = Some(view.now);
-            let sightings = &mut self.partitions[id].assigned.delay.sightings;
-            if sightings.are_stored() {
+            let observed_ends = &mut self.partitions[id].assigned.delay.observed_ends;
+            if observed_ends.are_stored() {
                 self.changes.add_to(List::Commit, id);
             }
-            sightings.see(view, delay);
+            observed_ends.see(view, delay);
         }
     }
 
@@ -228,7 +228,7 @@ impl<T> Scheduler<T> {
             && let Some(delay) = self.route_of(id).delay
             && let Some(stored) = Seen::decode(metadata, name, offset)
         {
-            (self.partitions[id].assigned.delay.sightings).inherit(stored, now, wall, delay);
+            (self.partitions[id].assigned.delay.observed_ends).inherit(stored, now, wall, delay);
         }
     }
 
@@ -243,7 +243,7 @@ impl<T> Scheduler<T> {
         if let Some(id) = self.assigned_id(name)
             && let Some(delay) = self.route_of(id).delay
             && let Some(seen) =
-                (self.partitions[id].assigned.delay.sightings).to_store(offset, delay)
+                (self.partitions[id].assigned.delay.observed_ends).to_store(offset, delay)
         {
             seen.append(metadata, name, offset, limit);
         }
@@ -254,7 +254,7 @@ impl<T> Scheduler<T> {
     pub fn see_epoch(&mut self, name: &TopicPartition, offset: i64, epoch: i32, mut view: LogView) {
         if let Some(id) = self.assigned_id(name)
             && let delay = &mut self.partitions[id].assigned.delay
-            && delay.sightings.forget_replaced(offset, epoch)
+            && delay.observed_ends.forget_replaced(offset, epoch)
         {
             view.log.leader_epoch = view.log.leader_epoch.max(Some(epoch));
             self.see(id, view);
@@ -269,14 +269,14 @@ impl<T> Scheduler<T> {
         };
         self.see(id, view);
         let delay = self.route_of(id).delay.unwrap_or_default();
-        let sightings = &mut self.partitions[id].assigned.delay.sightings;
-        sightings.add(offset.saturating_add(1), view, delay);
-        sightings.wait_for(offset, timestamp, delay);
+        let observed_ends = &mut self.partitions[id].assigned.delay.observed_ends;
+        observed_ends.add(offset.saturating_add(1), view, delay);
+        observed_ends.wait_for(offset, timestamp, delay);
         let since_stamped = u64::try_from(timestamp).map_or(Duration::ZERO, |millis| {
             wall.since(WallTime::from_nanos(millis.saturating_mul(1_000_000)))
         });
         let by_stamp = now + delay.saturating_sub(since_stamped);
-        let due = (sightings.due_at(offset)).map_or(by_stamp, |due| due.min(by_stamp));
+        let due = (observed_ends.due_at(offset)).map_or(by_stamp, |due| due.min(by_stamp));
         let until = Some(due.max(now + MILLISECOND));
         self.delays.set(id, &mut self.partitions[id], until);
         self.refresh(id);

@@ -96,7 +96,7 @@ impl FailedWrites {
 
 /// The rejections for load that no success has followed.
 #[derive(Debug, Clone, Copy)]
-struct Overload {
+struct Rejections {
     since: Instant,
     latest_call: u64,
 }
@@ -106,7 +106,7 @@ pub(super) struct Dependency {
     breaker: Option<Breaker>,
     budget: RetryBudget,
     pub(super) writes: FailedWrites,
-    overload: Option<Overload>,
+    overload: Option<Rejections>,
     /// The time in which failed calls have used more than half of the slots. Each such call moves its end.
     crowded: Option<Range<Instant>>,
 }
@@ -161,7 +161,7 @@ impl Dependency {
     pub(super) fn rejected(&mut self, call: &Call, now: Instant) -> Option<Instant> {
         let since = self.overload.map_or(now, |overload| overload.since);
         let latest_call = call.number;
-        self.overload = Some(Overload { since, latest_call });
+        self.overload = Some(Rejections { since, latest_call });
         // A quota that refills continuously allows the next call much sooner than a probe.
         let wait = (2 * (now - since)).clamp(PROBE_INTERVAL / 10, PROBE_INTERVAL * 2);
         (now < since + QUOTA_PERIOD).then_some(now + wait)

@@ -12,11 +12,11 @@ use super::drain::Closing;
 use super::ends::End;
 use super::rounds::Backlog;
 use super::sink::Writer;
-use super::staging::{Gate, Stage};
+use super::staging::{Backpressure, Stage};
 use super::turns::Stint;
 use super::work::Purpose;
 use super::{Limits, RouteId, Wait};
-use crate::queue::{Batch, Job, Queue};
+use crate::queue::{Batch, PendingRecord, Queue};
 use crate::tracker::{Receipt, Tracker};
 
 /// The least slot time of a call, so that partitions take turns even if the clock does not advance.
@@ -57,7 +57,7 @@ pub(super) struct Partition<T> {
     // The rest is derived by `Scheduler::refresh`.
     /// Why none of its records is ready.
     pub(super) wait: Option<Wait>,
-    pub(super) gate: Gate,
+    pub(super) gate: Backpressure,
     /// The partition has a turn or a running call.
     pub(super) is_active: bool,
     /// The records that the partition contributes to `Route::fresh`.
@@ -116,7 +116,7 @@ impl<T> Partition<T> {
             advanced_at: None,
             wait: Some(Wait::Closed),
             closing: None,
-            gate: Gate::Open,
+            gate: Backpressure::Open,
             is_active: false,
             counted_fresh: 0,
             writer: Writer::default(),
@@ -142,7 +142,7 @@ impl<T> Partition<T> {
     }
 
     /// Ends the assignment, and returns the waiting jobs. Those in a call or in backoff are not among them.
-    pub(super) fn revoke(&mut self) -> impl Iterator<Item = Job<T>> + use<T> {
+    pub(super) fn revoke(&mut self) -> impl Iterator<Item = PendingRecord<T>> + use<T> {
         self.assigned = Assigned::default();
         self.revocations += 1;
         self.writer.clear();
@@ -185,15 +185,16 @@ impl<T> Partition<T> {
     /// The first attempts that may start.
     pub(super) fn startable_fresh(&self) -> usize {
         match self.gate {
-            Gate::Open if self.permits.allows_first_attempt() => self.queue.fresh(),
-            Gate::OldestFresh => 1,
-            Gate::Open | Gate::OldestRetry | Gate::Closed => 0,
+            Backpressure::Open if self.permits.allows_first_attempt() => self.queue.fresh(),
+            Backpressure::OldestFresh => 1,
+            Backpressure::Open | Backpressure::OldestRetry | Backpressure::Closed => 0,
         }
     }
 
     /// Whether a retry lacks nothing but its permit.
     pub(super) const fn has_due_retry(&self) -> bool {
-        matches!(self.gate, Gate::Open | Gate::OldestRetry) && self.queue.has_retry()
+        matches!(self.gate, Backpressure::Open | Backpressure::OldestRetry)
+            && self.queue.has_retry()
     }
 
     pub(super) const fn has_startable_retry(&self) -> bool {
@@ -202,13 +203,13 @@ impl<T> Partition<T> {
 
     /// Takes the records of the next call. A retry goes first, because the retry budget has already made it wait for its turn.
     pub(super) fn pop(&mut self, batch_size: usize) -> Option<(Batch<T>, Purpose)> {
-        if self.gate == Gate::OldestFresh {
+        if self.gate == Backpressure::OldestFresh {
             return Some((self.queue.pop_nth(0)?, Purpose::FirstAttempt));
         }
         if self.has_startable_retry() {
             self.permits.spend(Attempt::Retry);
             let batch = match self.gate {
-                Gate::OldestRetry => self.queue.pop_oldest_retry(),
+                Backpressure::OldestRetry => self.queue.pop_oldest_retry(),
                 _ => self.queue.pop_retry(),
             };
             return Some((batch?, Purpose::Retry));

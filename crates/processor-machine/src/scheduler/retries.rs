@@ -9,7 +9,7 @@ use super::rate::Limiter;
 use super::route::Route;
 use super::work::CallEnd;
 use super::{Outcome, Retry, RouteId, Scheduler};
-use crate::queue::{Batch, Job};
+use crate::queue::{Batch, PendingRecord};
 
 /// Calls and their partitions, by the end of the backoff and the sequence number of the first job.
 #[derive(Debug)]
@@ -81,7 +81,7 @@ impl<T> Scheduler<T> {
     pub(super) fn report_failure(
         &mut self,
         id: usize,
-        job: &mut Job<T>,
+        job: &mut PendingRecord<T>,
         is_outage: bool,
         end: CallEnd<'_>,
     ) {

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use actor_kit::{Backoff, earlier};
 
-use super::adaptive::{Adaptive, Strain};
+use super::adaptive::{Adaptive, OverloadSignal};
 use super::dependency::{Dependency, Slots};
 use super::dispatch::{Dispatch, PerPartition};
 use super::rate::{Limiter, Rate};
@@ -379,11 +379,16 @@ impl Route {
     }
 
     /// Reports a call that has failed under load to an adaptive limit. Returns whether a lower limit is the remedy.
-    pub(super) fn adapt_to_strain(&mut self, call: &Call, cause: Strain, now: Instant) -> bool {
+    pub(super) fn adapt_to_strain(
+        &mut self,
+        call: &Call,
+        cause: OverloadSignal,
+        now: Instant,
+    ) -> bool {
         let Some(adaptive) = &mut self.adaptive else {
             return false;
         };
-        if cause != Strain::Overloaded {
+        if cause != OverloadSignal::Overloaded {
             adaptive.timed_out(call, now);
             return true;
         }

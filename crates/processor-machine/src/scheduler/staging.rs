@@ -14,15 +14,15 @@ use kafka_types::TopicPartition;
 use producer_actor::{Message, Packer};
 use smallvec::SmallVec;
 
-use self::gates::Debt;
-pub(super) use self::gates::Gate;
+pub(super) use self::gates::Backpressure;
+use self::gates::ExcessMemory;
 pub use self::selection::Selection;
 use super::changes::{List, SWEPT};
 use super::partition::Partition;
 use super::work::CallEnd;
 use super::{Finish, Outcome, RouteId, Scheduler, Work};
 use crate::budget::Budget;
-use crate::queue::{Batch, Job};
+use crate::queue::{Batch, PendingRecord};
 use crate::sorted::SortedMap;
 use crate::tracker::{Receipt, Tracker};
 
@@ -47,7 +47,7 @@ pub fn output_bytes(outputs: &[Message]) -> u64 {
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Staged<T> {
-    pub(crate) job: Job<T>,
+    pub(crate) job: PendingRecord<T>,
     /// What the transaction writes for it.
     pub outputs: SmallVec<[Message; 1]>,
     /// How it has ended.
@@ -78,14 +78,14 @@ impl<T> Staged<T> {
     }
 }
 
-/// The staged records of all partitions together, on which each partition's [`Gate`] depends.
+/// The staged records of all partitions together, on which each partition's [`Backpressure`] depends.
 #[derive(Debug, Default)]
 pub(super) struct Staging {
     /// The most bytes that staging a record has added since a transaction last left room. It is 0 without transactions.
     largest: u64,
-    /// The partitions with [`Debt::Repaying`].
+    /// The partitions with [`ExcessMemory::Repaying`].
     repaying: usize,
-    /// The partitions with [`Debt::Held`].
+    /// The partitions with [`ExcessMemory::Held`].
     held: usize,
     /// The bytes that were staged since the latest transaction began.
     new_bytes: u64,
@@ -129,7 +129,7 @@ pub(super) struct Stage<T> {
     /// Each transaction starts a new one, so that its commit frees whole buffers.
     packer: Packer,
     /// How [`Staging`] has counted the partition.
-    debt: Debt,
+    excess: ExcessMemory,
 }
 
 impl<T> Default for Stage<T> {
@@ -147,7 +147,7 @@ impl<T> Default for Stage<T> {
             is_resumed: false,
             rejected: BTreeSet::new(),
             packer: Packer::default(),
-            debt: Debt::None,
+            excess: ExcessMemory::None,
         }
     }
 }
@@ -240,7 +240,7 @@ impl<T> Partition<T> {
             }
             None => {
                 *stage = Stage {
-                    debt: stage.debt,
+                    excess: stage.excess,
                     ..Stage::default()
                 }
             }
@@ -323,7 +323,10 @@ impl<T> Scheduler<T> {
         let partition = &mut self.partitions[id];
         let route = &self.routes[partition.route.0];
         self.staging.update_gate(partition, route, &self.budget);
-        let (is_open, has_staged) = (partition.gate == Gate::Open, partition.stage.count > 0);
+        let (is_open, has_staged) = (
+            partition.gate == Backpressure::Open,
+            partition.stage.count > 0,
+        );
         // Another partition's commit can open the gate.
         if !is_open {
             self.changes.add_to(List::Review, id);

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use super::dependency::{Blame, Last};
 use super::partition::Partition;
 use super::route::Route;
-use super::{Outcome, Retry, Scheduler, Strain, Work};
+use super::{Outcome, OverloadSignal, Retry, Scheduler, Work};
 use crate::wall_time::WallTime;
 
 /// The cause with which the handler has marked its error.
@@ -29,7 +29,7 @@ pub struct Fault<'a> {
     /// The time until the retry, if the handler has chosen it.
     pub delay: Option<Duration>,
     /// Set if the failure suggests that too many calls are running.
-    pub strain: Option<Strain>,
+    pub strain: Option<OverloadSignal>,
     /// When it occurred, for [`RouteLimits::retry_for`](super::RouteLimits::retry_for).
     pub at: WallTime,
 }
@@ -103,7 +103,7 @@ impl<T> Scheduler<T> {
         route
             .dependency
             .failed(&work.call, route.concurrency(), now);
-        if fault.strain == Some(Strain::TimedOut) {
+        if fault.strain == Some(OverloadSignal::TimedOut) {
             route.collector.timed_out(&work.call, now);
         }
         let relieves = |cause| route.adapt_to_strain(&work.call, cause, now);

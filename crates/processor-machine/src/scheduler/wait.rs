@@ -17,7 +17,7 @@ use kafka_types::TopicPartition;
 
 use super::partition::Partition;
 use super::route::Route;
-use super::staging::Gate;
+use super::staging::Backpressure;
 use super::{RouteId, RouteSet, Scheduler};
 
 /// The reason why a partition's next call does not start.
@@ -137,7 +137,7 @@ impl<T> Partition<T> {
             Some(Wait::SideWrites)
         } else if startable_fresh > 0 || self.has_startable_retry() {
             None
-        } else if self.gate != Gate::Open {
+        } else if self.gate != Backpressure::Open {
             Some(Wait::Commit)
         } else if self.permits.is_probing() {
             Some(Wait::Outage)

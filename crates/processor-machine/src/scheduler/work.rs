@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use super::RouteId;
 use super::side_writes::Detached;
-use crate::queue::{Batch, Job};
+use crate::queue::{Batch, PendingRecord};
 
 /// The records of one handler call. They count as running until it is passed to [`Scheduler::settle`](super::Scheduler::settle).
 #[derive(Debug)]
@@ -13,8 +13,8 @@ pub struct Work<T> {
     pub(super) call: Call,
     pub(super) owner: Owner,
     /// The call's first record.
-    pub first: Job<T>,
-    pub(super) rest: Vec<Job<T>>,
+    pub first: PendingRecord<T>,
+    pub(super) rest: Vec<PendingRecord<T>>,
     /// The records of further partitions, in a sink's write.
     pub(super) others: Vec<(Owner, Batch<T>)>,
 }
@@ -206,13 +206,13 @@ impl<T> Work<T> {
     }
 
     /// All records, partition by partition.
-    pub fn jobs(&self) -> impl Iterator<Item = &Job<T>> {
+    pub fn jobs(&self) -> impl Iterator<Item = &PendingRecord<T>> {
         let others = self.others.iter().flat_map(|(_, batch)| batch.jobs());
         std::iter::once(&self.first).chain(&self.rest).chain(others)
     }
 
     /// The first record of each partition but the first.
-    pub fn other_heads(&self) -> impl Iterator<Item = &Job<T>> {
+    pub fn other_heads(&self) -> impl Iterator<Item = &PendingRecord<T>> {
         self.others.iter().map(|(_, batch)| &batch.first)
     }
 

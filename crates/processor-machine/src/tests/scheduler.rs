@@ -16,7 +16,9 @@ use crate::scheduler::{
     Limits, Outcome, RecordResult, RouteId, RouteLimits, Scheduler, Withdrawal, Work, WriteLimits,
 };
 use crate::tracker::{Checkpoint, Tracker};
-use crate::{Fault, Finish, Outbox, Planner, Progress, Rate, Selection, Source, WallTime};
+use crate::{
+    Fault, Finish, Outbox, Progress, Rate, Selection, Source, TransactionPlanner, WallTime,
+};
 
 const RECORDS: i64 = 60;
 const LARGEST: u64 = 100;
@@ -388,7 +390,7 @@ impl Model {
     /// Begins a transaction, or ends the open one.
     fn transact(&mut self) {
         if self.transaction.is_empty() {
-            let mut planner = Planner::new(self.now, Jitter::new(self.seed));
+            let mut planner = TransactionPlanner::new(self.now, Jitter::new(self.seed));
             planner.begin(&mut self.scheduler, (0..3).map(name).collect(), self.now);
             for partition in 0..3 {
                 let is_in_order = self.rng.bool();

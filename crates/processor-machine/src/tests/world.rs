@@ -9,8 +9,9 @@ use kafka_types::TopicPartition;
 
 use super::adaptive::published::Controller;
 use crate::{
-    Arrival, Contact, Control, Fault, Limits, Mark, OrderKey, Outcome, Rate, RecordResult, RouteId,
-    RouteLimits, RouteReport, Scheduler, Strain, Tracker, WallTime, Work, WriteLimits,
+    Arrival, Contact, Control, Fault, Limits, Mark, OrderKey, Outcome, OverloadSignal, Rate,
+    RecordResult, RouteId, RouteLimits, RouteReport, Scheduler, Tracker, WallTime, Work,
+    WriteLimits,
 };
 
 pub(super) const MS: Duration = Duration::from_millis(1);
@@ -271,7 +272,7 @@ impl World {
     }
 
     /// The strain that the health would report.
-    pub(super) fn problem(&self) -> Option<Strain> {
+    pub(super) fn problem(&self) -> Option<OverloadSignal> {
         let floor = self.route().floor?;
         (self.now >= floor.since + 5 * SECOND).then_some(floor.cause)
     }
@@ -446,9 +447,9 @@ impl World {
             Response::Cached(contact) => call.work.set_contact(contact),
             Response::Rejected => {
                 measured.rejections += 1;
-                (fault.mark, fault.strain) = (Some(Mark::Outage), Some(Strain::Overloaded));
+                (fault.mark, fault.strain) = (Some(Mark::Outage), Some(OverloadSignal::Overloaded));
             }
-            Response::TimedOut => fault.strain = Some(Strain::TimedOut),
+            Response::TimedOut => fault.strain = Some(OverloadSignal::TimedOut),
             Response::Outage => fault.mark = Some(Mark::Outage),
             Response::Error | Response::Refused | Response::Named => {}
         }

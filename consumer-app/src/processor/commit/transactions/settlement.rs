@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use actor_kit::Backoff;
 use coordinator_actor::BoundOffset;
-use processor_machine::{Finish, Planner, Rejection, RejectionCause, RouteId};
+use processor_machine::{Finish, Rejection, RejectionCause, RouteId, TransactionPlanner};
 use producer_actor::{AbortCause, TransactionError, TransientCause, WriteReport};
 use tokio::time::{Instant, sleep};
 use tracing::{debug, warn};
@@ -26,7 +26,7 @@ const LOOKUP_BACKOFF: Backoff = Backoff {
 /// Finishes the records of a transaction or stages them again, and gives up the rejected ones.
 pub(super) fn settle(
     shared: &Arc<Shared>,
-    planner: &Planner,
+    planner: &TransactionPlanner,
     parts: Vec<Part>,
     error: Option<&TransactionError>,
     writes: &WriteReport,

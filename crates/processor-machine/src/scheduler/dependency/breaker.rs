@@ -15,7 +15,7 @@ use kafka_types::TopicPartition;
 use slab::Slab;
 
 use super::budget::RetryBudget;
-use crate::queue::{Job, OrderKey};
+use crate::queue::{OrderKey, PendingRecord};
 use crate::scheduler::partition::Partition;
 use crate::scheduler::route::Route;
 use crate::scheduler::work::{Call, Contact};
@@ -203,7 +203,7 @@ impl Route {
     }
 
     #[inline]
-    pub(super) fn key_succeeded<T>(&mut self, id: usize, job: &Job<T>) {
+    pub(super) fn key_succeeded<T>(&mut self, id: usize, job: &PendingRecord<T>) {
         if let Some(breaker) = &mut self.dependency.breaker
             && !breaker.suspects.is_empty()
         {

@@ -18,7 +18,7 @@ use actor_kit::earlier;
 
 use super::OUTAGE_FAILURES;
 use super::pacing::{Probes, RetryShare};
-use crate::queue::Job;
+use crate::queue::PendingRecord;
 use crate::scheduler::partition::Partition;
 use crate::scheduler::retry_backoff::RetryBackoff;
 use crate::scheduler::route::Route;
@@ -321,7 +321,7 @@ impl Route {
     pub(in crate::scheduler) fn record_failed<T>(
         &mut self,
         topic: usize,
-        job: &mut Job<T>,
+        job: &mut PendingRecord<T>,
         (time, is_outage): (Duration, bool),
         now: Instant,
     ) {
@@ -343,7 +343,7 @@ impl Route {
         &mut self,
         id: usize,
         partition: &mut Partition<T>,
-        job: &Job<T>,
+        job: &PendingRecord<T>,
         call: &Call,
     ) {
         self.key_succeeded(id, job);
@@ -359,7 +359,11 @@ impl Route {
 
     /// The record has finished or was discarded.
     #[inline]
-    pub(in crate::scheduler) fn record_left<T>(&mut self, topic: usize, job: &mut Job<T>) {
+    pub(in crate::scheduler) fn record_left<T>(
+        &mut self,
+        topic: usize,
+        job: &mut PendingRecord<T>,
+    ) {
         if std::mem::take(&mut job.is_in_outage) {
             self.dependency.budget.key_left(topic);
         }
@@ -396,7 +400,10 @@ impl<T> Scheduler<T> {
                 id
             } else if let Some((place, id)) = budget.first_in(Line::Share)
                 && let Partition { permits, queue, .. } = &mut self.partitions[id]
-                && let time = queue.next_retries(batch_size).map(Job::slot_time).sum()
+                && let time = queue
+                    .next_retries(batch_size)
+                    .map(PendingRecord::slot_time)
+                    .sum()
                 && budget.share.take(time, slots, now)
             {
                 budget.waiting.remove(&place);

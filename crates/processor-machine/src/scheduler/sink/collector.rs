@@ -59,7 +59,7 @@ pub(super) enum Track {
 
 /// What a partition's latest writes have shown.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) enum Standing {
+pub(super) enum WriteState {
     #[default]
     Clear,
     /// The partition was in a write that has failed, so its next write has at most this many partitions.
@@ -80,7 +80,7 @@ pub(super) enum Failures {
 
 /// What a partition's search has found.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) enum Culprit {
+pub(super) enum FailedRecord {
     #[default]
     Unknown,
     /// One record has failed alone. It explains the failed writes, so the partition's next success acquits the other suspects.
@@ -105,7 +105,7 @@ type Queued = (Due, u64, usize);
 /// A sink's state of one partition.
 #[derive(Debug, Clone, Copy, Default)]
 pub(in crate::scheduler) struct Writer {
-    pub(super) standing: Standing,
+    pub(super) write_state: WriteState,
     pub(super) failures: Failures,
     /// The circuit breaker has closed since its latest failure.
     pub(super) is_acquitted: bool,
@@ -115,7 +115,7 @@ pub(in crate::scheduler) struct Writer {
     pub(super) served: Option<(Instant, u64)>,
     /// The partition's place in the queue of searches, and its failed writes since it took that place.
     pub(super) search: (u64, u8),
-    pub(super) culprit: Culprit,
+    pub(super) failed_record: FailedRecord,
     /// The suspects that were not in its latest failed write. If no more are left, all records of that write have succeeded since.
     pub(super) other_suspects: Option<usize>,
     entry: Entry,
@@ -124,7 +124,7 @@ pub(in crate::scheduler) struct Writer {
 impl Writer {
     /// Lets the partition share writes again.
     pub(in crate::scheduler) const fn clear(&mut self) {
-        (self.standing, self.is_split) = (Standing::Clear, false);
+        (self.write_state, self.is_split) = (WriteState::Clear, false);
     }
 }
 
@@ -336,9 +336,9 @@ impl Collector {
 impl<T> Partition<T> {
     fn place(&self, wait: Duration, source: Source) -> (usize, Due, u64) {
         let (served_at, served) = self.writer.served.unzip();
-        let track = match self.standing() {
-            Standing::Clear => Track::Shared,
-            Standing::Doubted(_) | Standing::Down => Track::Trial,
+        let track = match self.write_state() {
+            WriteState::Clear => Track::Shared,
+            WriteState::Doubted(_) | WriteState::Down => Track::Trial,
         };
         let due = || {
             let oldest = self.queue.first_fresh()?;
@@ -348,8 +348,8 @@ impl<T> Partition<T> {
             let rest = (oldest.retries > 0 || source == Source::ShareGroup).then_some(wait);
             Some(received + wait).max(served_at.map(|at| at + rest.unwrap_or_default()))
         };
-        let due = match self.writer.standing {
-            Standing::Doubted(partitions) if self.writer.is_split => Due::Split(partitions),
+        let due = match self.writer.write_state {
+            WriteState::Doubted(partitions) if self.writer.is_split => Due::Split(partitions),
             _ if self.assigned.is_draining => Due::Flushed,
             _ => due().map_or(Due::Flushed, Due::At),
         };
@@ -357,19 +357,19 @@ impl<T> Partition<T> {
     }
 
     /// A partition with suspects is written alone, because its next records may be as bad.
-    pub(super) fn standing(&self) -> Standing {
-        match self.writer.standing {
-            _ if self.permits.is_failing() => Standing::Down,
-            Standing::Clear | Standing::Doubted(_) if self.queue.suspects() > 0 => {
-                Standing::Doubted(1)
+    pub(super) fn write_state(&self) -> WriteState {
+        match self.writer.write_state {
+            _ if self.permits.is_failing() => WriteState::Down,
+            WriteState::Clear | WriteState::Doubted(_) if self.queue.suspects() > 0 => {
+                WriteState::Doubted(1)
             }
-            standing => standing,
+            write_state => write_state,
         }
     }
 
     /// Whether failed writes keep the partition out of the shared ones.
     pub(in crate::scheduler) fn has_failed_writes(&self) -> bool {
-        self.standing() != Standing::Clear
+        self.write_state() != WriteState::Clear
     }
 
     /// Whether an outage of the whole store explains the partition's latest error, so that it only awaits its turn once that is over.

@@ -6,7 +6,7 @@
 
 use actor_kit::Jitter;
 
-use super::collector::{Collector, Culprit, Failures, Standing, Writer};
+use super::collector::{Collector, FailedRecord, Failures, WriteState, Writer};
 use crate::queue::{Batch, UNLIMITED};
 use crate::scheduler::dependency::FailedWrites;
 use crate::scheduler::partition::Partition;
@@ -21,7 +21,7 @@ impl<T> Partition<T> {
     /// The sink has stored records of the partition, so its next ones may share a write again. Returns whether they had failed before.
     pub(super) fn written(&mut self, purpose: Purpose) -> bool {
         let Self { writer, queue, .. } = self;
-        writer.standing = Standing::Clear;
+        writer.write_state = WriteState::Clear;
         (writer.search.1, writer.failures) = (0, Failures::None);
         // All records of a failed write have now succeeded, so the store was at fault, and probably for the other suspects too.
         let suspects = queue.suspects();
@@ -31,11 +31,11 @@ impl<T> Partition<T> {
         if has_recovered {
             queue.acquit();
         }
-        if writer.culprit == Culprit::Found {
-            writer.culprit = Culprit::NotAlone;
+        if writer.failed_record == FailedRecord::Found {
+            writer.failed_record = FailedRecord::NotAlone;
             queue.acquit_unnamed();
         } else if queue.suspects() == 0 {
-            writer.culprit = Culprit::Unknown;
+            writer.failed_record = FailedRecord::Unknown;
         }
         has_recovered
     }
@@ -56,9 +56,9 @@ impl<T> Partition<T> {
         let Self { writer, queue, .. } = self;
         writer.other_suspects = None;
         if call.purpose == Purpose::FirstAttempt && queue.suspects() > 0 {
-            writer.culprit = match writer.culprit {
-                Culprit::Unknown => Culprit::Found,
-                Culprit::Found | Culprit::NotAlone => Culprit::NotAlone,
+            writer.failed_record = match writer.failed_record {
+                FailedRecord::Unknown => FailedRecord::Found,
+                FailedRecord::Found | FailedRecord::NotAlone => FailedRecord::NotAlone,
             };
         }
     }
@@ -90,7 +90,7 @@ impl Collector {
 impl Writer {
     /// Halves the partitions of a failed write, or else its records. Returns their `batch_limit`.
     fn narrow_down(&mut self, call: &Call) -> u32 {
-        self.standing = Standing::Doubted(call.partitions.div_ceil(2) as usize);
+        self.write_state = WriteState::Doubted(call.partitions.div_ceil(2) as usize);
         self.is_split = call.partitions > 1;
         if self.is_split {
             UNLIMITED

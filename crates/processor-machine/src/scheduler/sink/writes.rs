@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use super::collector::{Collector, Standing, Track};
+use super::collector::{Collector, Track, WriteState};
 use crate::queue::{Batch, Pick, Room};
 use crate::scheduler::dependency::Attempt;
 use crate::scheduler::work::{Owner, Purpose};
@@ -80,21 +80,21 @@ impl<'a, T> Draft<'a, T> {
         while let Some(next @ (_, _, id)) = self.collector().next_queued(track, queued) {
             queued = Some(next);
             let partition = &self.scheduler.partitions[id];
-            let (standing, served) = (partition.standing(), partition.writer.served);
+            let (write_state, served) = (partition.write_state(), partition.writer.served);
             // A partition of this write has queued again behind the others.
             let is_included = served.is_some_and(|(_, call)| call == number);
-            if is_included || group.is_some_and(|group| group != standing) {
+            if is_included || group.is_some_and(|group| group != write_state) {
                 continue;
             }
             // The oldest records may be those of the keys that are down, so a probe takes new ones.
-            if standing == Standing::Down && self.add(id, Pick::Untried)
+            if write_state == WriteState::Down && self.add(id, Pick::Untried)
                 || self.add(id, Pick::Unsuspected)
             {
                 let writer = &mut self.scheduler.partitions[id].writer;
                 (writer.served, writer.is_split) = (Some((self.now, number)), false);
                 self.scheduler.collect(id);
-                group = Some(standing);
-                if self.room.is_full() || standing == Standing::Doubted(self.parts.len()) {
+                group = Some(write_state);
+                if self.room.is_full() || write_state == WriteState::Doubted(self.parts.len()) {
                     break;
                 }
             }

@@ -25,7 +25,7 @@ const MAX_REACH: usize = 32;
 
 /// Which of a partition's records may start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::scheduler) enum Gate {
+pub(in crate::scheduler) enum Backpressure {
     Open,
     /// Only the exempt record, which is the first fresh one.
     OldestFresh,
@@ -36,7 +36,7 @@ pub(in crate::scheduler) enum Gate {
 
 /// Whether a partition holds more than its share, and what will free that memory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Debt {
+pub(super) enum ExcessMemory {
     /// The partition is within its share, or its outputs wait for a handler.
     None,
     /// The open transaction or the next one frees some of the partition's memory.
@@ -96,13 +96,18 @@ impl Staging {
             .map_or(0, |bytes| bytes.saturating_mul(partition.running as u64))
     }
 
-    pub(super) fn gate<T>(&self, partition: &Partition<T>, route: &Route, budget: &Budget) -> Gate {
+    pub(super) fn gate<T>(
+        &self,
+        partition: &Partition<T>,
+        route: &Route,
+        budget: &Budget,
+    ) -> Backpressure {
         let has_room = |bytes: u64| {
             budget.reserved(partition.bytes) >= bytes.saturating_mul(partition.running as u64 + 1)
         };
         let expected = self.expected_bytes(partition, route, budget);
         if expected.is_none_or(has_room) {
-            return Gate::Open;
+            return Backpressure::Open;
         }
         let may_overdraw = self.may_overdraw(route, budget);
         let tracker = partition.tracker().filter(|_| may_overdraw);
@@ -113,11 +118,11 @@ impl Staging {
                 || (self.allows_exemption(route, budget) && partition.is_needed(receipt))
         };
         if (partition.queue.first_fresh()).is_some_and(|job| is_exempt(job.receipt)) {
-            Gate::OldestFresh
+            Backpressure::OldestFresh
         } else if partition.queue.oldest_retry().is_some_and(is_exempt) {
-            Gate::OldestRetry
+            Backpressure::OldestRetry
         } else {
-            Gate::Closed
+            Backpressure::Closed
         }
     }
 
@@ -128,7 +133,7 @@ impl Staging {
         self.has_outputs()
             || stage.count > 0
             || stage.held.is_some()
-            || (*gate, stage.debt) != (Gate::Open, Debt::None)
+            || (*gate, stage.excess) != (Backpressure::Open, ExcessMemory::None)
     }
 
     pub(super) fn update_gate<T>(
@@ -138,14 +143,15 @@ impl Staging {
         budget: &Budget,
     ) {
         let new = match partition.bytes > budget.share() {
-            true if partition.can_commit() => Debt::Repaying,
-            true if partition.stage.held.is_some() => Debt::Held,
-            _ => Debt::None,
+            true if partition.can_commit() => ExcessMemory::Repaying,
+            true if partition.stage.held.is_some() => ExcessMemory::Held,
+            _ => ExcessMemory::None,
         };
-        let old = std::mem::replace(&mut partition.stage.debt, new);
-        let recount = |count, debt| count + usize::from(new == debt) - usize::from(old == debt);
-        self.repaying = recount(self.repaying, Debt::Repaying);
-        self.held = recount(self.held, Debt::Held);
+        let old = std::mem::replace(&mut partition.stage.excess, new);
+        let recount =
+            |count, excess| count + usize::from(new == excess) - usize::from(old == excess);
+        self.repaying = recount(self.repaying, ExcessMemory::Repaying);
+        self.held = recount(self.held, ExcessMemory::Held);
         partition.gate = self.gate(partition, route, budget);
     }
 }

@@ -1,6 +1,6 @@
 //! Takes a partition's staged records for a transaction.
 //!
-//! The [`Planner`] chooses among them in offset order. A record that it leaves out keeps the later records of its key out too, so the
+//! The [`TransactionPlanner`] chooses among them in offset order. A record that it leaves out keeps the later records of its key out too, so the
 //! outputs of a key keep their order. Of the chosen records, the transaction takes as many as the commit metadata can list.
 //!
 //! The record at a partition's stored commit may have stopped the previous run with a rejected output. Each restart would write the
@@ -12,7 +12,7 @@ use kafka_types::TopicPartition;
 use producer_actor::Packer;
 
 use super::{Stage, Staged};
-use crate::planner::{Choice, Cutoff, Planner};
+use crate::planner::{Choice, Cutoff, TransactionPlanner};
 use crate::scheduler::Scheduler;
 use crate::scheduler::work::Owner;
 use crate::tracker::Checkpoint;
@@ -49,7 +49,12 @@ struct Chosen {
     stopped: Option<(i64, Cutoff)>,
 }
 
-fn choose<T>(id: usize, stage: &Stage<T>, is_in_order: bool, planner: &mut Planner) -> Chosen {
+fn choose<T>(
+    id: usize,
+    stage: &Stage<T>,
+    is_in_order: bool,
+    planner: &mut TransactionPlanner,
+) -> Chosen {
     let mut chosen = Chosen::default();
     if stage.count() == 0 {
         return chosen;
@@ -108,7 +113,7 @@ impl<T> Scheduler<T> {
         &mut self,
         name: &TopicPartition,
         is_in_order: bool,
-        planner: &mut Planner,
+        planner: &mut TransactionPlanner,
         encode: impl Fn(Checkpoint) -> Option<C>,
     ) -> Option<(Selection<T>, C)> {
         let id = *self.by_name.get(name)?;

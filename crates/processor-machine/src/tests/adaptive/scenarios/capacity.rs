@@ -1,7 +1,7 @@
 //! The limit finds and uses the capacity of a dependency.
 
 use super::worlds;
-use crate::Strain;
+use crate::OverloadSignal;
 use crate::tests::adaptive::setups::{bucket, waves, window};
 use crate::tests::world::Excess::{Queued, Rejected};
 use crate::tests::world::{MS, SECOND, Setup, about};
@@ -96,6 +96,6 @@ fn target_below_the_unloaded_call_time_is_reported() {
         ..waves(10)
     }) {
         check!(world.run(15).rate, >= 0.7 * 500.0);
-        assert_eq!(world.problem(), Some(Strain::Slow(10 * MS)));
+        assert_eq!(world.problem(), Some(OverloadSignal::Slow(10 * MS)));
     }
 }

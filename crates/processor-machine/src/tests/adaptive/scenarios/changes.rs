@@ -4,7 +4,7 @@ use super::worlds;
 use crate::tests::adaptive::setups::{batches, waves};
 use crate::tests::world::Excess::{Queued, Rejected};
 use crate::tests::world::{MS, SECOND, Setup, about};
-use crate::{Control, Rate, Strain};
+use crate::{Control, OverloadSignal, Rate};
 
 #[test]
 fn rate_returns_within_a_backoff_after_the_capacity() {
@@ -63,7 +63,7 @@ fn lower_limit_that_does_not_shorten_the_calls_does_not_stay() {
         let slow = world.run(60);
         check!(slow.rate, >= 0.7 * 40.0 / 0.3);
         check!(slow.median, <= 600 * MS);
-        assert_eq!(world.problem(), Some(Strain::Slow(200 * MS)));
+        assert_eq!(world.problem(), Some(OverloadSignal::Slow(200 * MS)));
         world.setup.time = about::<100>;
         world.run(30);
         check!(world.run(10).rate, >= 0.9 * before);

@@ -1,7 +1,7 @@
 //! The limit during and after an overload or an outage.
 
 use super::{worlds, worlds_with};
-use crate::Strain;
+use crate::OverloadSignal;
 use crate::tests::adaptive::setups::waves;
 use crate::tests::world::Excess::{Rejected, Shared};
 use crate::tests::world::{HANG, MS, Quota, SECOND, Setup, about, log_normal};
@@ -74,7 +74,7 @@ fn rejection_of_every_call_is_an_outage() {
     for mut world in worlds(waves(0)) {
         check!(world.run(60).rejections, <= 10 * 60);
         check!(world.failing_keys(), >= 8);
-        assert_eq!(world.problem(), Some(Strain::Overloaded));
+        assert_eq!(world.problem(), Some(OverloadSignal::Overloaded));
         world.setup.capacity = 50;
         world.run_until(|world| world.succeeded > 0);
         world.run(2);
@@ -94,7 +94,7 @@ fn timeouts_of_all_calls_are_reported() {
         world.run(10);
         assert_eq!(
             (world.problem(), world.route().concurrency),
-            (Some(Strain::TimedOut), 1)
+            (Some(OverloadSignal::TimedOut), 1)
         );
         world.run_until(|world| world.given_up == 10);
     }

@@ -4,7 +4,7 @@ use super::{fixed, worlds};
 use crate::tests::adaptive::setups::{cache, hangs, heavy_tail, waves};
 use crate::tests::world::Excess::Queued;
 use crate::tests::world::{HANG, MS, Response, SECOND, Setup, World, about};
-use crate::{Contact, Strain};
+use crate::{Contact, OverloadSignal};
 
 fn database_stays_near_the_target(setup: Setup) {
     for mut world in worlds(setup) {
@@ -131,7 +131,7 @@ fn ordinary_errors_do_not_count() {
         ..fast
     }) {
         world.run_until(|world| world.succeeded >= 4000);
-        assert_eq!(world.problem(), Some(Strain::Slow(50 * MS)));
+        assert_eq!(world.problem(), Some(OverloadSignal::Slow(50 * MS)));
     }
 }
 

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 const MEMORY: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
-pub(super) struct Culprits {
+pub(super) struct FailedPartitions {
     /// The scheduler's ids of the partitions.
     partitions: BTreeSet<usize>,
     /// A trusted partition has aborted accepted outputs.
@@ -18,7 +18,7 @@ pub(super) struct Culprits {
     latest: Option<Instant>,
 }
 
-impl Culprits {
+impl FailedPartitions {
     pub(super) fn advance_to(&mut self, now: Instant) {
         if self.latest.is_some_and(|at| at + MEMORY <= now) {
             *self = Self::default();

@@ -7,20 +7,20 @@ use super::{LogId, LogView};
 use crate::seen_metadata::Seen;
 use crate::wall_time::WallTime;
 
-/// A partition keeps about twice this many sightings per delay. Merging the others prolongs a delay by at most this fraction.
+/// A partition keeps about twice this many observed log ends per delay. Merging the others prolongs a delay by at most this fraction.
 const SIGHTINGS: u32 = 64;
 
-/// The same for the sightings in a commit. A timestamp that is ahead by less than this fraction needs none.
+/// The same for the observed log ends in a commit. A timestamp that is ahead by less than this fraction needs none.
 const STORED_SIGHTINGS: u32 = 16;
 
 #[derive(Debug, Clone, Copy)]
-struct Sighting {
+struct ObservedEnd {
     end: i64,
     /// One delay after the log had reached `end`.
     due: Instant,
     /// When the log had reached `end`, in milliseconds since 1970.
     millis: u64,
-    /// A record of a later epoch was written after the sighting, in place of one that an unclean election has removed.
+    /// A record of a later epoch was written after the observed log end, in place of one that an unclean election has removed.
     leader_epoch: Option<i32>,
 }
 
@@ -31,17 +31,17 @@ const fn millis(time: WallTime) -> u64 {
 
 /// Offsets that the log end has reached, each with its time. Both ascend.
 #[derive(Debug, Default)]
-pub(super) struct Sightings {
-    /// The log that the sightings are about.
+pub(super) struct ObservedEnds {
+    /// The log that the observed log ends are about.
     log: Option<LogId>,
     /// Only an earlier assignment has seen that log. A new leader may have truncated it since, and reused the offsets.
     is_inherited: bool,
-    entries: VecDeque<Sighting>,
-    /// The log end when a record without a usable timestamp last waited. Commits before it carry the sightings.
+    entries: VecDeque<ObservedEnd>,
+    /// The log end when a record without a usable timestamp last waited. Commits before it carry the observed log ends.
     needed_end: i64,
 }
 
-impl Sightings {
+impl ObservedEnds {
     pub(super) fn see(&mut self, view: LogView, delay: Duration) {
         let is_other = |log: LogId| match self.is_inherited {
             true => log != view.log,
@@ -59,7 +59,7 @@ impl Sightings {
 
     /// Notes that the log has reached `end`.
     pub(super) fn add(&mut self, end: i64, view: LogView, delay: Duration) {
-        let new = Sighting {
+        let new = ObservedEnd {
             end,
             due: view.now + delay,
             millis: millis(view.wall),
@@ -68,8 +68,8 @@ impl Sightings {
         self.push(new, view.now, delay / SIGHTINGS);
     }
 
-    /// Replaces the latest sighting if that delays its records by less than `step`.
-    fn push(&mut self, mut new: Sighting, now: Instant, step: Duration) {
+    /// Replaces the latest observed log end if that delays its records by less than `step`.
+    fn push(&mut self, mut new: ObservedEnd, now: Instant, step: Duration) {
         let entries = &mut self.entries;
         if entries.back().is_some_and(|latest| latest.end >= new.end) {
             return;
@@ -102,9 +102,9 @@ impl Sightings {
             .map_or((0, None), |seen| (seen.end, seen.leader_epoch))
     }
 
-    /// Forgets the sightings of `offset` and beyond that a record of `epoch` disproves, and returns whether there were any.
+    /// Forgets the observed log ends of `offset` and beyond that a record of `epoch` disproves, and returns whether there were any.
     pub(super) fn forget_replaced(&mut self, offset: i64, epoch: i32) -> bool {
-        let is_replaced = |seen: &Sighting| {
+        let is_replaced = |seen: &ObservedEnd| {
             seen.end > offset && seen.leader_epoch.is_some_and(|then| then < epoch)
         };
         let count = self.entries.len();
@@ -112,7 +112,7 @@ impl Sightings {
         self.entries.len() < count
     }
 
-    fn covering(&self, offset: i64) -> Option<&Sighting> {
+    fn covering(&self, offset: i64) -> Option<&ObservedEnd> {
         self.entries.iter().find(|seen| seen.end > offset)
     }
 
@@ -123,7 +123,7 @@ impl Sightings {
 
     /// Notes a waiting record. If its timestamp would not tell the next owner its age, commits must.
     pub(super) fn wait_for(&mut self, offset: i64, timestamp: i64, delay: Duration) {
-        let is_usable = |seen: &Sighting| {
+        let is_usable = |seen: &ObservedEnd| {
             let ahead = u64::try_from(timestamp).map(|stamp| stamp.saturating_sub(seen.millis));
             ahead.is_ok_and(|ahead| Duration::from_millis(ahead) <= delay / STORED_SIGHTINGS)
         };
@@ -132,7 +132,7 @@ impl Sightings {
         }
     }
 
-    /// Whether a commit may carry the sightings.
+    /// Whether a commit may carry the observed log ends.
     pub(super) const fn are_stored(&self) -> bool {
         self.needed_end > 0
     }
@@ -158,7 +158,7 @@ impl Sightings {
         })
     }
 
-    /// Adds the sightings of a commit to those that this process has kept, unless those are of another log.
+    /// Adds the observed log ends of a commit to those that this process has kept, unless those are of another log.
     pub(super) fn inherit(&mut self, stored: Seen, now: Instant, wall: WallTime, delay: Duration) {
         if self.log != Some(stored.log) {
             *self = Self::default();
@@ -170,7 +170,7 @@ impl Sightings {
             // Another host's clock may be ahead.
             let seen = seen.min(millis(wall));
             let age = wall.since(WallTime::from_nanos(seen * 1_000_000));
-            Sighting {
+            ObservedEnd {
                 end,
                 due: now + delay.saturating_sub(age),
                 millis: seen,
@@ -184,7 +184,7 @@ impl Sightings {
         }
     }
 
-    /// The sightings for the partition's next assignment, if there are any.
+    /// The observed log ends for the partition's next assignment, if there are any.
     pub(super) fn bequeath(mut self) -> Option<Self> {
         self.is_inherited = true;
         self.log.is_some().then_some(self)
@@ -205,24 +205,24 @@ mod tests {
 
     #[test]
     fn merged_sightings_are_few_and_never_early() {
-        let (mut sightings, start) = (Sightings::default(), actor_kit::now());
+        let (mut observed_ends, start) = (ObservedEnds::default(), actor_kit::now());
         for second in 0..20_000 {
             let view = view(second.into(), start, SECOND * second);
-            sightings.see(view, HOUR);
-            assert!(sightings.entries.len() <= 2 * SIGHTINGS as usize + 2);
+            observed_ends.see(view, HOUR);
+            assert!(observed_ends.entries.len() <= 2 * SIGHTINGS as usize + 2);
             let exact = i64::from(second.saturating_sub(3_600));
             let latest = exact - i64::from(3_600 / SIGHTINGS) - 1;
-            assert!((latest..=exact).contains(&sightings.due_end(view.now).0));
+            assert!((latest..=exact).contains(&observed_ends.due_end(view.now).0));
         }
     }
 
     #[test]
     fn offsets_that_a_truncation_has_removed_are_seen_again() {
-        let (mut sightings, start) = (Sightings::default(), actor_kit::now());
+        let (mut observed_ends, start) = (ObservedEnds::default(), actor_kit::now());
         for (end, quarters) in [(100, 0), (200, 1), (50, 2), (150, 2)] {
-            sightings.see(view(end, start, HOUR / 4 * quarters), HOUR);
+            observed_ends.see(view(end, start, HOUR / 4 * quarters), HOUR);
         }
-        let times = [49, 50, 150].map(|offset| sightings.due_at(offset));
+        let times = [49, 50, 150].map(|offset| observed_ends.due_at(offset));
         assert_eq!(
             times,
             [Some(start + HOUR), Some(start + HOUR * 3 / 2), None]
@@ -237,12 +237,12 @@ mod tests {
             (LogId::new(None, Some(2)), 0),
             (LogId::new(Some([7; 16]), Some(1)), 0),
         ] {
-            let mut sightings = Sightings::default();
-            sightings.see(view(100, start, Duration::ZERO), HOUR);
-            let mut sightings = sightings.bequeath().unwrap();
+            let mut observed_ends = ObservedEnds::default();
+            observed_ends.see(view(100, start, Duration::ZERO), HOUR);
+            let mut observed_ends = observed_ends.bequeath().unwrap();
             let later = view(200, start, HOUR);
-            sightings.see(LogView { log, ..later }, HOUR);
-            assert_eq!(sightings.due_end(later.now).0, due_end);
+            observed_ends.see(LogView { log, ..later }, HOUR);
+            assert_eq!(observed_ends.due_end(later.now).0, due_end);
         }
     }
 
@@ -252,7 +252,7 @@ mod tests {
         let mut due_end = 0;
         for second in (0..20_000).step_by(10) {
             let (mut owner, view) = (
-                Sightings::default(),
+                ObservedEnds::default(),
                 view(i64::from(second) + 1, start, SECOND * second),
             );
             if let Some(stored) = stored {
@@ -271,7 +271,7 @@ mod tests {
     #[test]
     fn a_stored_time_in_the_future_costs_one_delay() {
         let (mut owner, view) = (
-            Sightings::default(),
+            ObservedEnds::default(),
             view(5, actor_kit::now(), Duration::ZERO),
         );
         let stored = Seen {
