@@ -86,7 +86,8 @@ impl FetchSizes {
         let is_large = batch.size > most / WASTE_DIVISOR;
         // A batch that exceeds the fetch arrives alone, so no alignment would show what follows it.
         let is_divided = (size.is_waiting || size.first < self.configured) && batch.size <= most;
-        if is_wasteful && !is_divided {
+        // The fetch after such a batch would otherwise be filled with the beginning of the next one.
+        if (is_wasteful || batch.size > most) && !is_divided {
             let lookahead = batch.size.min(size.first) / WASTE_DIVISOR;
             size.limit.look_ahead(lookahead.max(self.least));
         }
