@@ -1,6 +1,7 @@
 //! Situations from public bug reports of other clients, with our own inputs.
 
 mod breakers;
+mod retry_budgets;
 mod retry_topics;
 
 use actor_kit::{Sweep, sweep};

@@ -1,0 +1,84 @@
+//! Retries that starve new records or exceed a limit, and budgets that run dry or grow without end, from reports about other libraries.
+
+use super::*;
+
+/// astubbs/parallel-consumer#487: records that fail for good filled the intake, and all successes stopped within a minute.
+#[test]
+fn records_that_always_fail_do_not_stop_the_intake() {
+    run(async {
+        let broker = broker(20);
+        let processor = processor(&broker).concurrency(14).max_attempts(u32::MAX);
+        let service = Service::start(processor, async |record| {
+            sleep(SECOND / 10).await;
+            fail_if(record.offset() % 2 == 0).await
+        });
+        for round in 1..=6 {
+            let keys = round * 20..round * 20 + 20;
+            (0..20).for_each(|partition| append(&broker, partition, keys.clone(), 1));
+            sleep(SECOND * 8).await;
+            assert_eq!(service.journal.len() as i64, round * 200);
+        }
+    });
+}
+
+/// confluentinc/parallel-consumer#582: one failing key of five stopped the others after 504 records.
+#[test]
+fn one_failing_key_of_five_does_not_stop_the_others() {
+    run(async {
+        let broker = keyed(3, 1000, 5);
+        let processor = processor(&broker).concurrency(12).max_attempts(u32::MAX);
+        let service = Service::start(processor, |record| fail_if(record.offset() % 5 == 0));
+        until(|| service.journal.len() == 2400).await;
+    });
+}
+
+/// SGrondin/bottleneck#170: retries bypassed the rate limit.
+#[test]
+fn retries_obey_the_rate_limit() {
+    run(async {
+        let (broker, starts) = (keyed(1, 10, 10), Arc::new(Mutex::new(Vec::new())));
+        let (processor, log) = (processor(&broker).rate_limit(1, SECOND), starts.clone());
+        let service = Service::start(processor, move |record| {
+            log.lock().unwrap().push(Instant::now());
+            fail_if(record.offset() % 2 == 0 && record.attempt() == 1)
+        });
+        until(|| service.journal.len() == 10).await;
+        let starts = starts.lock().unwrap();
+        assert_eq!(starts.len(), 15);
+        assert!(starts.windows(2).all(|pair| pair[1] - pair[0] >= SECOND));
+    });
+}
+
+/// aws/aws-sdk-java-v2#5345 and linkedin/venice#1498: the budget stayed empty after it had run out, and after a time without traffic.
+#[test]
+fn the_budget_recovers_after_each_outage_and_each_rest() {
+    run(async {
+        let (broker, end) = (broker(1), Arc::new(Mutex::new(Instant::now())));
+        let outage_end = Arc::clone(&end);
+        let service = Service::start(processor(&broker), move |_| {
+            down_if(Instant::now() < *outage_end.lock().unwrap())
+        });
+        for round in 1..=3 {
+            *end.lock().unwrap() = Instant::now() + SECOND * 40;
+            append(&broker, 0, 0..100, 1);
+            sleep(SECOND * (40 + 31)).await;
+            assert_eq!(service.journal.len(), round * 100);
+            sleep(SECOND * 60).await;
+        }
+    });
+}
+
+/// grpc/proposal#27: the successes of a long healthy time would pay for the retries of the next outage.
+#[test]
+fn earlier_successes_do_not_pay_for_an_outage() {
+    run(async {
+        let (broker, failed) = (keyed(1, 8000, 8000), Counter::default());
+        let counter = failed.clone();
+        let service = Service::start(processor(&broker), move |record| {
+            down_if(counter.count_if(record.offset() >= 5000))
+        });
+        sleep(SECOND * 60).await;
+        assert_eq!(service.journal.len(), 5000);
+        assert!(failed.get() <= 10 * 60, "{}", failed.get());
+    });
+}
