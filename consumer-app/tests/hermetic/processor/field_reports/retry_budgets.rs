@@ -37,7 +37,10 @@ fn one_failing_key_of_five_does_not_stop_the_others() {
 fn retries_obey_the_rate_limit() {
     run(async {
         let (broker, starts) = (keyed(1, 10, 10), Arc::new(Mutex::new(Vec::new())));
-        let (processor, log) = (processor(&broker).rate_limit(1, SECOND), starts.clone());
+        let (processor, log) = (
+            processor(&broker).rate_limit(1, SECOND),
+            Arc::clone(&starts),
+        );
         let service = Service::start(processor, move |record| {
             log.lock().unwrap().push(Instant::now());
             fail_if(record.offset() % 2 == 0 && record.attempt() == 1)
