@@ -40,10 +40,8 @@ const TEE_INPUT: &[u8] = b"k:a\n\nb\nlast";
 
 /// Returns how the program has ended, and the topic's records.
 fn produce(program: &str, options: &str, input: &[u8]) -> (Output, String) {
-    // A transaction's records are visible as soon as the program has ended.
-    let builder = TestBroker::builder().transaction_marker_delay(Duration::ZERO);
     let (broker, mut file) = (
-        Broker::start(builder.topic("t", 6)),
+        Broker::start(TestBroker::builder().topic("t", 6)),
         tempfile::NamedTempFile::new().unwrap(),
     );
     file.write_all(input).and_then(|()| file.rewind()).unwrap();
@@ -62,6 +60,13 @@ fn produce(program: &str, options: &str, input: &[u8]) -> (Output, String) {
         .unwrap();
     let mut records = Vec::new();
     for partition in 0..6 {
+        // The broker writes a transaction's markers after its response.
+        while broker
+            .offsets("t", partition)
+            .is_ok_and(|log| log.last_stable_offset < log.high_watermark)
+        {
+            std::thread::sleep(Duration::from_millis(1));
+        }
         for record in broker.partition_records("t", partition).unwrap() {
             let headers = record
                 .headers()
@@ -115,7 +120,7 @@ fn a_failure_prints_both_counts_and_costs_no_other_record() {
             "0 - 'a'; 0 - 'b'",
             "not written: 1; with an unknown outcome: 0",
         ),
-        ("-p 6", 1, "", "not written: 3"),
+        ("-p 6 -X max.block.ms=500", 1, "", "not written: 3"),
         ("no-such-file", 1, "", "cannot read"),
         ("-X linger.ms=soon", 2, "", "linger.ms"),
     ] {
