@@ -61,6 +61,7 @@ fn produce(program: &str, options: &str, input: &[u8]) -> (Output, String) {
     let mut records = Vec::new();
     for partition in 0..6 {
         // The broker writes a transaction's markers after its response.
+        #[expect(clippy::disallowed_methods, reason = "the test runs no actor")]
         while broker
             .offsets("t", partition)
             .is_ok_and(|log| log.last_stable_offset < log.high_watermark)
