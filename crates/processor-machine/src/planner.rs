@@ -7,7 +7,7 @@
 //! | an unavailable output partition | the records that need it, and later ones with their keys | a [retry](outages) with backoff |
 //! | rejected outputs | nothing | their records fail, and the accepted ones commit without [the untried ones](failed_partitions) |
 //! | a timeout | what exceeds the [size limit](size) | a record that times out alone several times fails |
-//! | an input topic that the coordinator does not know | its partitions | a retry after 5 s |
+//! | an input topic that the coordinator does not know, or denies | its partitions | a retry after 5 s |
 //! | a membership that the coordinator rejects | everything | a retry after the next heartbeat |
 //!
 //! For each transaction, the caller checks [`TransactionPlanner::may_begin`], calls [`TransactionPlanner::begin`], passes the planner to [`Scheduler::select`]

@@ -20,8 +20,8 @@ use processor_machine::{
     Checkpoint, Ending, NextTransaction, Selection, TopicIdCheck, TransactionPlanner,
 };
 use producer_actor::{
-    FatalError, InputOffset, Member, Message, Producer, Transaction, TransactionError, Unavailable,
-    WriteReport,
+    FatalError, InputOffset, Member, Message, Producer, Resource, Transaction, TransactionError,
+    Unavailable, WriteReport,
 };
 use tokio::time::{Instant, sleep, sleep_until};
 use uuid::Uuid;
@@ -114,6 +114,18 @@ fn cannot_write(error: TransactionError) -> ProcessorError {
     ProcessorError::CannotWrite(error.into())
 }
 
+/// The input topic whose ACL has failed a transaction. That stops the processor, but the other topics can still commit. A new group
+/// would otherwise lose their start positions, and skip the records that arrive until the ACL is granted.
+fn denied_input(error: &TransactionError) -> Option<&str> {
+    match error {
+        TransactionError::Fatal(FatalError::Unauthorized {
+            resource: Resource::InputTopic(topic),
+            ..
+        }) => Some(topic),
+        _ => None,
+    }
+}
+
 async fn round(
     shared: &Arc<Shared>,
     producer: &Producer,
@@ -145,8 +157,14 @@ async fn round(
         let write_time = writes.write_time.unwrap_or_default();
         health.settle_transactions(began.elapsed().saturating_sub(write_time));
     }
+    let ending = match error.as_ref().and_then(denied_input) {
+        Some(topic) => {
+            let partitions = parts.iter().map(|part| part.partition.clone());
+            Ending::UnknownInputs(partitions.filter(|it| it.topic() == topic).collect())
+        }
+        None => Ending::of(error.as_ref()),
+    };
     let mut selections = Vec::from_iter(parts.iter_mut().map(|part| &mut part.selection));
-    let ending = Ending::of(error.as_ref());
     let conclusion = planner.end(&mut selections, &ending, &writes, actor_kit::now());
     let stop = (error.as_ref()).and_then(|error| unwritable::stop(&parts, error));
     // Held records free no memory, which the other partitions must learn even if no transaction runs.

@@ -37,7 +37,7 @@ pub enum Ending {
     TimedOut,
     /// The group coordinator has rejected the membership.
     Fenced,
-    /// The group coordinator does not know the topics of these input partitions.
+    /// The group coordinator does not know the topics of these input partitions, or denies them.
     UnknownInputs(Vec<TopicPartition>),
     /// Any other abort. The [`WriteReport`] has the rejected records and the unavailable partitions.
     Aborted,

@@ -190,11 +190,9 @@ fn may_be_passed_over(history: &History, record: &Record) -> Option<Limit> {
     let is_unseen = record.calls == 0 || may_lose_start && !is_start_durable;
     // Under `latest` a member keeps its position in a recreated topic, and may commit it before a Fetch shows it to be out of range.
     let is_handled = record.finish.is_some();
-    // The broker has refused the commit of the start, or the member has crashed during it. The group is then still new. A transaction
-    // commits the starts of all partitions or of none.
+    // The broker has refused the commit of the start, or the member has crashed during it. The group is then still new.
     let is_start_lost = scenario.start == Start::AtEnd
-        && (scenario.topic == Topic::InputDenied
-            && (record.input == Input::Extra || scenario.api.is_exactly_once())
+        && ((scenario.topic, record.input) == (Topic::InputDenied, Input::Extra)
             || history.in_open_transaction.contains(&record.input))
         && (history.records_of(record.input))
             .all(|other| other.offset > record.offset || other.calls == 0)

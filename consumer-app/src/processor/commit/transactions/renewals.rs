@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::{debug, warn};
 use uuid::Uuid;
 
-use super::{cannot_write, count, identity, is_same, transact};
+use super::{cannot_write, count, denied_input, identity, is_same, transact};
 use crate::config::GroupProtocol;
 use crate::processor::model::error::ProcessorError;
 use crate::processor::shared::{Shared, State, renewal, standing};
@@ -49,7 +49,9 @@ pub(super) async fn renew_if_due(
         let (result, _) = transact(shared, producer, Default::default(), member, entries).await;
         shared.with(|state| count_renewal(state, result.as_ref().err(), are_records_failing));
         let Err(error) = result else { break };
+        let denied = denied_input(&error);
         match &error {
+            _ if denied.is_some() => shared.fail(cannot_write(error.clone())),
             TransactionError::Fatal(_) => return Err(cannot_write(error)),
             TransactionError::Aborted(AbortCause::Membership(_) | AbortCause::Revoked) => {
                 debug!(group = shared.group(), %error, "retrying the renewal of the offsets");
@@ -61,6 +63,7 @@ pub(super) async fn renew_if_due(
         if let TransactionError::Aborted(AbortCause::Offsets(rejected)) = &error {
             offsets.retain(|(partition, ..)| !rejected.contains_key(partition));
         }
+        offsets.retain(|(partition, ..)| Some(partition.topic()) != denied);
         if offsets.len() == sent {
             shared.with(|state| state.commits.renewal.failed(Instant::now()));
             return Ok(());

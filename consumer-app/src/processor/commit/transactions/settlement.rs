@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 use tracing::{debug, warn};
 use uuid::Uuid;
 
-use super::{Part, cannot_write, is_same};
+use super::{Part, cannot_write, denied_input, is_same};
 use crate::TopicPartition;
 use crate::processor::attempt::Attempt;
 use crate::processor::commit::is_metadata_too_large;
@@ -64,7 +64,7 @@ pub(super) fn settle(
     }
 }
 
-/// Logs an abort, and returns a fatal error. `is_retry` says that records have already waited for an unavailable partition.
+/// Logs an abort, and returns an error after which nothing can commit. `is_retry` says that records have already waited for an unavailable partition.
 pub(super) fn report(
     shared: &Shared,
     error: Option<TransactionError>,
@@ -73,6 +73,7 @@ pub(super) fn report(
     let Some(error) = error else { return Ok(()) };
     let group = shared.group();
     match error {
+        _ if denied_input(&error).is_some() => shared.fail(cannot_write(error)),
         TransactionError::Fatal(_) => return Err(cannot_write(error)),
         // Every rebalance can cause this, and the next round has the new generation.
         TransactionError::Aborted(AbortCause::Membership(_) | AbortCause::Revoked) => {

@@ -79,3 +79,25 @@ fn a_shutdown_that_does_not_outlast_the_abort_names_the_fatal_error() {
         assert!(error.contains("UNSUPPORTED_VERSION"), "{error}");
     });
 }
+
+#[test]
+fn a_denied_input_topic_stops_the_processor_with_the_other_topics_committed() {
+    for reset in [OffsetReset::Earliest, OffsetReset::Latest] {
+        run(async {
+            let broker = versioned(2, 1, 10);
+            broker.create_topic("denied", 1).unwrap();
+            let denied = Fault::error(ResponseError::TopicAuthorizationFailed);
+            broker.inject(denied.on(ApiKey::TxnOffsetCommit).partition("denied", 0));
+            let builder = member(&broker).auto_offset_reset(reset);
+            let service = start(builder.processor(["denied", "t"]).exactly_once(), succeed);
+            let error = service.error().await.to_string();
+            assert!(error.contains("grant Read on the topic denied"), "{error}");
+            assert_eq!(committed(&broker, 0), 10, "{reset:?}");
+            assert_outputs(
+                &broker,
+                1,
+                0..10 * i64::from(reset == OffsetReset::Earliest),
+            );
+        });
+    }
+}
