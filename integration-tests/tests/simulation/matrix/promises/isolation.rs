@@ -9,8 +9,8 @@ use consumer_app::health::{PartitionStatus, ProblemKind};
 
 use super::{Breach, Findings, STALL};
 use crate::matrix::axes::{
-    Api, Broker, Cluster, Controls, Group, Handler, Identity, Keys, Load, Member, Metadata, Order,
-    Scenario, Topic,
+    Api, Broker, Cluster, Group, Handler, Identity, Keys, Load, Member, Metadata, Order, Scenario,
+    Topic,
 };
 use crate::matrix::history::{Call, Finish, History, Input, Record, Sample, Trouble};
 use crate::matrix::limits::Limit;
@@ -96,8 +96,6 @@ fn has_independent_keys(scenario: Scenario) -> bool {
 && scenario.load != Load::Transactional
 // All keys wait for the same slow writes, whose outputs fill the memory.
 && (scenario.load, scenario.broker) != (Load::FanOut, Broker::Slow)
-// Records that were fetched before their deletion use the rate limit first, but count as no progress.
-&& (scenario.topic, scenario.controls) != (Topic::DeletedRecords, Controls::RateLimit)
 }
 
 fn backlog_keeps_half_its_rate(history: &History, findings: &mut Findings) {
@@ -134,9 +132,9 @@ fn keeps_half_its_rate(
     let is_job = history.scenario.life.is_job();
     let records = (history.records_of(input))
         .filter(|record| !is_job || record.committed == Some(Duration::ZERO));
-    let records: Vec<_> = records
-        .filter(|record| is_bystander(record) && record.deleted.is_none())
-        .collect();
+    let (records, deleted): (Vec<_>, Vec<_>) = records
+        .filter(|record| is_bystander(record))
+        .partition(|record| record.deleted.is_none());
     let length = window_length(history.scenario);
     let undisturbed = (length.as_secs() / INTERVAL.as_secs()) as usize;
     for sample in history.samples_in(Duration::ZERO..history.settled.saturating_sub(length)) {
@@ -157,8 +155,9 @@ fn keeps_half_its_rate(
                 && !locks.contains(&&record.offset)
         };
         let offered = records.iter().filter(is_offered);
-        let finished = offered
-            .clone()
+        // A record that was fetched before its deletion is not owed, but its call is progress.
+        let prefetched = deleted.iter().filter(is_offered);
+        let finished = (offered.clone().chain(prefetched))
             .filter(|record| record.is_finished_by(window.end))
             .count();
         if finished < offered.clone().count().min(undisturbed / 2)

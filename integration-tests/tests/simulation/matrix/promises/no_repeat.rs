@@ -136,14 +136,14 @@ fn has_overtaking_letter(history: &History, record: &Record) -> bool {
     let [.., repeated, _] = record.letters[..] else {
         return false;
     };
-    // The earlier record's own letter does not finish it if that letter was not committed either.
-    let is_uncommitted = |earlier: &Record| {
+    // The history has only a record's first finish. If that was not committed, the record is unfinished again for the next owner.
+    let is_unfinished = |earlier: &Record| {
         earlier.is_open_at(repeated) || earlier.letters.last().is_some_and(|at| *at > repeated)
     };
     history.scenario.api == Api::ExactlyOnceInOrder
         && record.effects.len() <= 1
         && (history.records_of(record.input))
-            .any(|earlier| earlier.offset < record.offset && is_uncommitted(earlier))
+            .any(|earlier| earlier.offset < record.offset && is_unfinished(earlier))
 }
 
 /// Whether each earlier process that has written the record was stopped by the rejected output of a record that must precede it.

@@ -418,7 +418,7 @@ fn has_recovered(history: &History, findings: &mut Findings, burst: Duration) {
                             && (scenario.metadata, scenario.cluster)
                                 == (Metadata::Wait, Cluster::ShortMetadata) =>
                     {
-                        Some(Limit::MetadataFull)
+                        Some(Limit::MetadataWait)
                     }
                     _ => health
                         .problems
