@@ -17,7 +17,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::{select, select_all};
 use processor_machine::{Contact, Finish, PendingRecord, Retry, RouteId, Work};
-use producer_actor::Message;
+use producer_actor::{Message, ProduceError};
 use tokio::task::coop;
 use tracing::{Instrument, Span};
 
@@ -181,7 +181,7 @@ impl Attempt {
             if needs_contact {
                 self.note_contact(has_waited, |_| true);
             }
-            let mut outputs = match result {
+            let outputs = match result {
                 Some(Ok(outputs)) => outputs,
                 Some(Err(Failure::Error(error))) if error.is::<Unavailable>() => {
                     return self.shared.fail(ProcessorError::HandlerUnavailable(error));
@@ -190,6 +190,12 @@ impl Attempt {
                 None => return self.interrupted(),
             };
 
+            if !outputs.is_empty()
+                && self.shared.started_producer().is_none()
+                && self.shared.producer().await.is_err()
+            {
+                return self.cannot_write(ProduceError::Closed);
+            }
             now = actor_kit::now();
             if has_waited {
                 slice.restart(now);
@@ -203,7 +209,7 @@ impl Attempt {
                     false => state.scheduler.returned_at_once(route, now - entered),
                 }
                 let (shared, work) = (&self.shared, self.work.take()?);
-                shared.finish(state, work, Finish::Succeeded, &mut outputs, now);
+                shared.finish(state, work, Finish::Succeeded, &outputs, now);
                 self.work = may_continue.then(|| state.scheduler.start(route, now))?;
                 let next = delivery(&self.work.as_ref()?.first);
                 let finished = std::mem::replace(&mut self.first, next).received;
@@ -357,7 +363,7 @@ impl Attempt {
     pub(crate) fn finish(mut self, how: Finish) {
         if let Some(work) = self.work.take() {
             let shared = &self.shared;
-            shared.with(|state| shared.finish(state, work, how, &mut Vec::new(), actor_kit::now()));
+            shared.with(|state| shared.finish(state, work, how, &[], actor_kit::now()));
         }
     }
 }

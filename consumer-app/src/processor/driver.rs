@@ -52,7 +52,7 @@ pub(crate) async fn drive(shared: &Arc<Shared>, mut member: Member) {
             never = log::lifecycle(shared) => match never {},
             never = letters::check_topics(shared) => match never {},
             never = end_backoffs(shared) => match never {},
-            never = outputs::write_continuously(shared) => match never {},
+            never = outputs::follow_writes(shared) => match never {},
             never = stuck.run() => match never {},
             result = run => result,
         }

@@ -1,4 +1,5 @@
 //! The scheduler behind a lock, and the signals between the driver and the handlers. No application code runs under the lock.
+//! The producer's lock may be taken under it, but never the other way round.
 
 pub(crate) mod awaited;
 pub(crate) mod commit_state;
@@ -54,7 +55,7 @@ pub(crate) struct Shared {
     pub(crate) stopping: SetOnce<()>,
     /// More records are wanted, a partition can be resumed, or there are acknowledgements.
     pub(crate) intake_changed: Notify,
-    /// The outbox has something for the producer.
+    /// The producer has started, or the outbox has withdrawn writes.
     pub(crate) outbox_changed: Notify,
     /// The earliest backoff has changed.
     pub(crate) retry_changed: Notify,
@@ -119,7 +120,7 @@ impl State {
 struct Signals {
     is_intake_due: bool,
     is_commit_urgent: bool,
-    has_submissions: bool,
+    has_withdrawals: bool,
     next_retry: Option<Instant>,
     startable: RouteSet,
 }
@@ -196,12 +197,19 @@ impl Shared {
     pub(crate) async fn producer(&self) -> Result<&Producer, Error> {
         let start =
             || (self.consumer).producer(self.settings.writes(), self.settings.topic_policy());
-        self.producer.get_or_try_init(start).await
+        let producer = self.producer.get_or_try_init(start).await?;
+        self.outbox_changed.notify_one();
+        Ok(producer)
+    }
+
+    /// The producer, if it has been used.
+    pub(crate) fn started_producer(&self) -> Option<&Producer> {
+        self.producer.get()
     }
 
     /// The failure that the producer is retrying.
     pub(crate) fn retried_error(&self) -> Option<RetriedError> {
-        self.producer.get()?.retried_error()
+        self.started_producer()?.retried_error()
     }
 
     pub(crate) fn routes(&self) -> impl Iterator<Item = RouteId> + use<> {
@@ -240,7 +248,7 @@ impl Shared {
         let new = Signals {
             is_intake_due: state.scheduler.is_intake_due() || !state.acknowledgements.is_empty(),
             is_commit_urgent: state.scheduler.is_commit_urgent(),
-            has_submissions: state.outbox.has_submissions(),
+            has_withdrawals: state.outbox.has_withdrawals(),
             next_retry: state.scheduler.next_retry(),
             startable: state.scheduler.startable(),
         };
@@ -264,7 +272,7 @@ impl Shared {
         if new.is_commit_urgent && !old.is_commit_urgent {
             self.transactions.wanted.notify_one();
         }
-        if new.has_submissions && !old.has_submissions {
+        if new.has_withdrawals && !old.has_withdrawals {
             self.outbox_changed.notify_one();
         }
         if new.next_retry != old.next_retry {
@@ -289,14 +297,15 @@ impl Shared {
         }
     }
 
-    /// Ends a call whose records need no further one. Returns the ticket if it has taken `outputs` for the outbox.
+    /// Ends a call whose records need no further one. If it has outputs, the producer must have started. Returns the ticket of their
+    /// write, unless they are staged or dropped.
     #[inline]
     pub(crate) fn finish(
         &self,
         state: &mut State,
         work: Work<Arc<Received>>,
         how: Finish,
-        outputs: &mut Vec<Message>,
+        outputs: &[Message],
         now: Instant,
     ) -> Option<Ticket> {
         if (outputs.is_empty() && !state.outbox.orders(&work))
@@ -310,8 +319,12 @@ impl Shared {
             state.scheduler.abandon(work, now);
             return None;
         }
-        let (scheduler, outputs) = (&mut state.scheduler, std::mem::take(outputs));
-        let ticket = state.outbox.add(scheduler, work, how, outputs, now);
+        let ticket = (state.outbox).add(&mut state.scheduler, work, how, outputs, now);
+        // The key may be free already, so only the lock keeps its next outputs behind these.
+        if let Some(ticket) = ticket.filter(|_| !outputs.is_empty()) {
+            let producer = self.started_producer().expect("the caller has started it");
+            producer.write(ticket, outputs);
+        }
         self.settle_written(state, now);
         ticket
     }

@@ -13,21 +13,20 @@ use kafka_types::Peer;
 use kafka_wire::WireError;
 use kafka_wire::control::{ControlClient, LinkOptions, Pool};
 use record_batch::encode::compress_parts;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{oneshot, watch};
 use tracing::warn;
 
-use self::commands::{Concluded, FIRST_TICKET, Results};
+use self::commands::Concluded;
 use crate::intake::Shared;
 use crate::intake::machine::Intake;
 use crate::machine::{CallId, Effect, ProducerMachine, Wire};
-use crate::{Cause, ProducerConfig, RetriedError, SendFailure, Ticket, codec};
+use crate::{Cause, ProducerConfig, RetriedError, SendFailure, codec};
 
 /// The producer's actor. Start it with [`Producer::start`](crate::Producer::start).
 pub struct ProducerActor {
     pub(crate) shared: Arc<Shared>,
     pub(crate) config: ProducerConfig,
     /// The receivers of results. Any of them may have been dropped.
-    subscriber: Option<mpsc::UnboundedSender<Results>>,
     sends: BTreeMap<CallId, oneshot::Sender<Result<(), SendFailure>>>,
     transactions: BTreeMap<CallId, oneshot::Sender<Concluded>>,
     opening: Option<(CallId, oneshot::Sender<()>)>,
@@ -49,7 +48,6 @@ impl ProducerActor {
         Self {
             shared: Arc::new(Shared::new(config.clone(), seed)),
             config,
-            subscriber: None,
             sends: BTreeMap::new(),
             transactions: BTreeMap::new(),
             opening: None,
@@ -85,7 +83,7 @@ impl ProducerActor {
     /// Passes `input` to the machine and advances it, under one lock, so that no sender sees the state in between.
     fn update(&mut self, ctx: &mut Context<Self>, input: impl FnOnce(&mut Intake)) {
         let is_overdue = self.close_at.is_some_and(|at| at <= now());
-        let (mut input, mut results) = (Some(input), Results::new());
+        let mut input = Some(input);
         let round = loop {
             let mut round = self.shared.with(|intake| {
                 input.take().into_iter().for_each(|input| input(intake));
@@ -95,14 +93,11 @@ impl ProducerActor {
                 intake.advance(&|address| self.leaders.open(address).is_some())
             });
             let compresses = (round.effects.iter()).any(|it| matches!(it, Effect::Compress(..)));
-            (round.effects.drain(..)).for_each(|effect| self.perform(effect, &mut results, ctx));
+            (round.effects.drain(..)).for_each(|effect| self.perform(effect, ctx));
             if !compresses {
                 break round;
             }
         };
-        if let Some(subscriber) = self.subscriber.as_ref().filter(|_| !results.is_empty()) {
-            drop(subscriber.send(results));
-        }
         self.retried_error.send_replace(round.retried_error);
         let publish = |known: &mut CallId| std::mem::replace(known, round.resolved) != *known;
         self.shared.resolved.send_if_modified(publish);
@@ -119,7 +114,7 @@ impl ProducerActor {
         });
     }
 
-    fn perform(&mut self, effect: Effect, results: &mut Results, ctx: &mut Context<Self>) {
+    fn perform(&mut self, effect: Effect, ctx: &mut Context<Self>) {
         let (config, timeout) = (&self.config, self.config.silence_limit());
         let leaders: fn(&mut Self) -> &mut Pool = |actor| &mut actor.leaders;
         match effect {
@@ -166,10 +161,7 @@ impl ProducerActor {
                 let request = async move |it: &ControlClient| codec::coordinate(it, call).await;
                 self.call(ctx, |actor| &mut actor.coordinators, peer, request, deliver);
             }
-            Effect::CompleteSend(id, result) => match id.0.checked_sub(FIRST_TICKET) {
-                Some(number) => results.push((Ticket(number), result)),
-                None => reply(self.sends.remove(&id), result),
-            },
+            Effect::CompleteSend(id, result) => reply(self.sends.remove(&id), result),
             Effect::Opened(id) => reply(self.take_opening(id), ()),
             Effect::CompleteTransaction(id, result, report) => {
                 self.take_opening(id);

@@ -1,36 +1,26 @@
 //! The sending side, usable from any thread.
 
+use std::collections::BTreeSet;
+use std::future::poll_fn;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use actix::{Actor, Addr};
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{oneshot, watch};
 
-use crate::actor::commands::{Command, Concluded, Results};
+use crate::actor::commands::{Command, Concluded};
+use crate::intake::Shared;
 use crate::machine::{CallId, Job};
 use crate::{
-    FatalError, Message, ProduceError, ProducerActor, RetriedError, SendFailure, Transaction,
-    TransactionError, Unavailable, WriteReport,
+    FatalError, Message, OutputResults, ProduceError, ProducerActor, RetriedError, SendFailure,
+    Ticket, Transaction, TransactionError, Unavailable, WriteReport,
 };
-
-/// The caller's number for a submitted list.
-#[doc(hidden)]
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Ticket(pub u64);
-
-#[doc(hidden)]
-#[derive(Debug)]
-pub enum Submission {
-    /// Like [`Producer::send_all`], but a transient error is retried without a deadline also if idempotence is unavailable.
-    Write(Ticket, Vec<Message>),
-    /// Like dropping the future of that call.
-    Withdraw(Ticket),
-}
 
 /// A handle to a [`ProducerActor`]. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Producer {
     actor: Addr<ProducerActor>,
+    shared: Arc<Shared>,
     next_id: Arc<AtomicU64>,
     retried_error: watch::Receiver<Option<RetriedError>>,
 }
@@ -43,6 +33,7 @@ impl Producer {
     pub fn start(actor: ProducerActor) -> Self {
         Self {
             retried_error: actor.retried_error.subscribe(),
+            shared: Arc::clone(&actor.shared),
             actor: actor.for_lists().start(),
             next_id: Arc::default(),
         }
@@ -88,18 +79,23 @@ impl Producer {
         result.unwrap_or(Err(SendFailure::new(0, ProduceError::Closed)))
     }
 
-    /// Returns the results of all submitted lists. The channel closes when the actor stops.
+    /// Encodes the outputs of one input record into their batches, on the caller's thread. A transient error is retried without a
+    /// deadline. The producer must not be transactional.
     #[doc(hidden)]
-    pub fn list_results(&self) -> mpsc::UnboundedReceiver<Results> {
-        let (subscriber, results) = mpsc::unbounded_channel();
-        self.actor.do_send(Command::Subscribe(subscriber));
-        results
+    pub fn write(&self, ticket: Ticket, outputs: &[Message]) {
+        (self.shared).with_actor(&self.actor, |intake| intake.write(ticket, outputs));
     }
 
-    /// The producer must not be transactional.
+    /// Drops the outputs of these tickets. A batch that was already sent may still write them.
     #[doc(hidden)]
-    pub fn submit(&self, submissions: Vec<Submission>) {
-        self.actor.do_send(Command::Submit(submissions));
+    pub fn withdraw(&self, tickets: &BTreeSet<Ticket>) {
+        (self.shared).with_actor(&self.actor, |intake| intake.withdraw(tickets));
+    }
+
+    /// Waits for the next results of [`write`](Self::write). Only one task may call this. Cancel-safe.
+    #[doc(hidden)]
+    pub async fn output_results(&self) -> OutputResults {
+        poll_fn(|task| self.shared.with(|intake| intake.poll_outputs(task.waker()))).await
     }
 
     /// Acquires the `transactional.id`, which fences its previous producer and aborts that producer's open transaction.

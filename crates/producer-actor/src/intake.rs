@@ -1,4 +1,4 @@
-//! The path of an application's records to the writer.
+//! The path of an application's records and a processor's outputs to the writer.
 //!
 //! A [`Sender`] encodes each record into its partition's open batch, under the lock around the machine. It wakes the actor only if
 //! the record needs a request sooner than the actor would run anyway. The actor publishes the results to the [`Receipt`]s.
@@ -11,14 +11,16 @@ mod transaction;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
+use actix::Addr;
 use tokio::sync::watch;
 
 pub use self::results::{Receipt, Tally};
 pub use self::sender::Sender;
 pub use self::transaction::OpenTransaction;
+use crate::actor::commands::Command;
 pub use crate::machine::Refusal;
 use crate::machine::{CallId, ProducerMachine};
-use crate::{Failure, ProduceError, ProducerConfig};
+use crate::{Failure, ProduceError, ProducerActor, ProducerConfig};
 
 /// Timestamps follow the monotonic clock for this long, which saves a second clock read for each record.
 const WALL_CLOCK_INTERVAL: Duration = Duration::from_millis(10);
@@ -58,6 +60,26 @@ impl Shared {
         drop(guard);
         woken.into_iter().for_each(std::task::Waker::wake);
         result
+    }
+
+    /// Like [`with`](Self::with), on a caller's thread. It wakes the actor if the change needs it.
+    pub(crate) fn with_actor<R>(
+        &self,
+        actor: &Addr<ProducerActor>,
+        change: impl FnOnce(&mut machine::Intake) -> R,
+    ) -> R {
+        let (result, is_due) = self.with(|intake| (change(intake), intake.take_call()));
+        if is_due {
+            actor.do_send(Command::Wake);
+        }
+        result
+    }
+}
+
+/// It omits the records, and takes no lock.
+impl std::fmt::Debug for Shared {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Shared").finish_non_exhaustive()
     }
 }
 

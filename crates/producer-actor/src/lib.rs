@@ -30,19 +30,21 @@ mod report;
 mod streak;
 #[cfg(test)]
 mod tests;
+mod ticket;
 mod topics;
 mod transaction;
 
 pub use actor::ProducerActor;
 pub use config::{IntakeConfig, ProducerConfig, TransactionConfig, UnwritableTopic};
 pub use error::{ProduceError, RetriedError, SendFailure};
-pub use handle::{Producer, Submission, Ticket};
+pub use handle::Producer;
 pub use message::{Message, Placement, View};
 pub use outcome::{Cause, Failure, Outcome, Written};
 pub use packer::Packer;
 pub use partitioner::Partitioner;
 pub use record_batch::Compression;
 pub use report::{Unavailable, WriteReport};
+pub use ticket::{OutputResults, Ticket};
 pub use topics::{CreateError, NewTopic};
 pub use transaction::{
     AbortCause, FatalError, InputOffset, Member, Resource, Transaction, TransactionError,

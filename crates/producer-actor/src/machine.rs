@@ -5,7 +5,8 @@
 //!
 //! # Inputs
 //!
-//! - From a processor: `send`, `begin`, `revoke` and `cancel`.
+//! - From a processor: the writer's `admit_output` and `withdraw`, and `begin`, `revoke` and `cancel` for transactions.
+//! - From `send_all`: `send` and `cancel`.
 //! - From an application: the writer's `admit`, and `begin` and `end` for a transaction.
 //! - From the metadata actor: the cluster's `set_brokers`.
 //! - From the shell: the results of effects. Each [`Effect`] names its method.
@@ -18,7 +19,7 @@
 //! # The caller must
 //!
 //! - Set the writer's time before each input.
-//! - Call `advance` after each input and at [`ProducerMachine::next_timeout`], and perform its effects. After `admit`, it may wait
+//! - Call `advance` after each input and at [`ProducerMachine::next_timeout`], and perform its effects. After `admit` or `admit_output`, it may wait
 //!   until the time that is returned.
 //! - Report the result of every request once, including failures and timeouts. The machine does not time requests out.
 
@@ -69,6 +70,11 @@ const CONCURRENT_BACKOFF: Backoff = Backoff {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct CallId(pub(crate) u64);
 
+impl CallId {
+    /// The one set of all outputs that have tickets. No call gets this id.
+    const OUTPUTS: Self = Self(1 << 63);
+}
+
 /// Pairs a request with its result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct RequestId(u64);
@@ -95,7 +101,7 @@ pub(crate) enum Effect {
     Produce(RequestId, NodeId, Peer, Vec<Outgoing>, Option<Protocol>),
     /// Ends with [`ProducerMachine::coordinator_responded`].
     Coordinate(Call),
-    /// The result of some of an application's records.
+    /// The result of some of an application's records, or of a processor's outputs.
     Settle(Settled),
     /// The topic's partition count has changed.
     Repartitioned(Arc<str>),
@@ -251,7 +257,9 @@ impl ProducerMachine {
                 transactions.observe(writer, &event);
             }
             writer.effects.extend(match event {
-                Event::Settled(it) if it.run.receipts.is_some() => Some(Effect::Settle(it)),
+                Event::Settled(it) if it.run.receipts.is_some() || !it.tickets.is_empty() => {
+                    Some(Effect::Settle(it))
+                }
                 Event::Settled(settled) => self.lists.settled(settled),
                 _ => None,
             });

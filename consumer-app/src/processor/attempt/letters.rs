@@ -6,7 +6,7 @@ use std::time::Duration;
 use actor_kit::Backoff;
 use futures_util::future::join_all;
 use processor_machine::Finish;
-use producer_actor::Message;
+use producer_actor::{Message, ProduceError};
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 use tracing::warn;
@@ -55,11 +55,15 @@ impl Attempt {
     }
 
     async fn send_letter(mut self, letter: Message) -> bool {
+        if self.shared.producer().await.is_err() {
+            self.dead_letter_failed(Failure::Error(ProduceError::Closed.into()));
+            return false;
+        }
         let (caller, acknowledged) = oneshot::channel();
-        let (shared, mut letters) = (&self.shared, vec![letter]);
+        let (shared, letters) = (&self.shared, [letter]);
         shared.with(|state| {
             let (work, now) = (self.work.take()?, actor_kit::now());
-            let ticket = shared.finish(state, work, Finish::DeadLettered, &mut letters, now)?;
+            let ticket = shared.finish(state, work, Finish::DeadLettered, &letters, now)?;
             state.awaited_letters.insert(ticket, caller)
         });
         self.shared.completion.outputs() == Outputs::Staged || acknowledged.await.is_ok()

@@ -1,10 +1,11 @@
-//! Passes the outbox's outputs and dead letters to the producer, and acts on the results.
+//! Acts on the results of the outputs and dead letters that are written outside a transaction.
 
 use std::convert::Infallible;
 use std::sync::Arc;
 
 use processor_machine::Finish;
-use producer_actor::{ProduceError, SendFailure, Submission, Ticket};
+use producer_actor::{ProduceError, Ticket};
+use tokio::task::coop;
 
 use super::Attempt;
 use crate::processor::model::error::{Failure, Permanent, ProcessorError};
@@ -14,61 +15,51 @@ use crate::processor::shared::Shared;
 /// The results that are applied under one lock, so that a large response does not stop the handlers for long.
 const RESULTS_PER_LOCK: usize = 256;
 
-pub(crate) async fn write_continuously(shared: &Arc<Shared>) -> Infallible {
-    // The producer starts with the first write.
-    shared.outbox_changed.notified().await;
-    if let Ok(producer) = shared.producer().await {
-        let mut results = producer.list_results();
-        producer.submit(take_submissions(shared));
-        loop {
-            tokio::select! {
-                biased;
-                results = results.recv() => match results {
-                    Some(results) => results.chunks(RESULTS_PER_LOCK).for_each(|chunk| apply(shared, chunk)),
-                    None => break,
-                },
-                () = shared.outbox_changed.notified() => producer.submit(take_submissions(shared)),
-            }
+pub(crate) async fn follow_writes(shared: &Arc<Shared>) -> Infallible {
+    let producer = loop {
+        match shared.started_producer() {
+            Some(producer) => break producer,
+            None => shared.outbox_changed.notified().await,
         }
-    }
+    };
     loop {
-        drop(take_submissions(shared));
-        for ticket in shared.with_quietly(|state| Vec::from_iter(state.outbox.tickets())) {
-            reject(shared, ticket, ProduceError::Closed);
+        let results = tokio::select! {
+            biased;
+            results = producer.output_results() => results,
+            () = shared.outbox_changed.notified() => Default::default(),
+        };
+        (results.written.chunks(RESULTS_PER_LOCK)).for_each(|tickets| acknowledge(shared, tickets));
+        for (ticket, error) in results.failed {
+            reject(shared, ticket, error);
         }
-        shared.outbox_changed.notified().await;
-    }
-}
-
-fn take_submissions(shared: &Shared) -> Vec<Submission> {
-    shared.with_quietly(|state| {
-        let submissions = state.outbox.take_submissions();
-        for submission in &submissions {
-            if let Submission::Withdraw(ticket) = submission {
+        let withdrawn = shared.with_quietly(|state| {
+            let withdrawn = state.outbox.take_withdrawals();
+            for ticket in &withdrawn {
                 state.awaited_letters.remove(ticket);
             }
+            withdrawn
+        });
+        if !withdrawn.is_empty() {
+            producer.withdraw(&withdrawn);
         }
-        submissions
-    })
+        // Results can arrive faster than they are applied, and the intake shares this task.
+        coop::consume_budget().await;
+    }
 }
 
-fn apply(shared: &Arc<Shared>, results: &[(Ticket, Result<(), SendFailure>)]) {
+fn acknowledge(shared: &Shared, tickets: &[Ticket]) {
     let now = actor_kit::now();
     shared.with(|state| {
-        for (ticket, _) in results.iter().filter(|(_, result)| result.is_ok()) {
-            state.outbox.acknowledged(*ticket, now);
-            shared.settle_written(state, now);
-            if let Some(caller) = state.awaited_letters.remove(ticket) {
+        for ticket in tickets {
+            if state.outbox.acknowledged(*ticket, now)
+                && let Some(caller) = state.awaited_letters.remove(ticket)
+            {
                 // The runtime may be shutting down.
                 let _ = caller.send(());
             }
+            shared.settle_written(state, now);
         }
     });
-    for (ticket, result) in results {
-        if let Err(failure) = result {
-            reject(shared, *ticket, failure.error.clone());
-        }
-    }
 }
 
 fn reject(shared: &Arc<Shared>, ticket: Ticket, error: ProduceError) {
@@ -86,8 +77,14 @@ fn reject(shared: &Arc<Shared>, ticket: Ticket, error: ProduceError) {
     } else if fails_input {
         attempt.fail(Failure::Error(Permanent::new(error).into()));
     } else {
-        let (partition, record) = (&attempt.assignment().partition, &attempt.first.received);
+        attempt.cannot_write(error);
+    }
+}
+
+impl Attempt {
+    pub(super) fn cannot_write(self, error: ProduceError) {
+        let (partition, record) = (&self.assignment().partition, &self.first.received);
         let error = ProcessorError::cannot_write(partition, record.offset(), error);
-        shared.fail(error);
+        self.shared.fail(error);
     }
 }

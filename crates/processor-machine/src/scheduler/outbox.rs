@@ -1,7 +1,7 @@
 //! Holds records until Kafka has acknowledged their outputs or dead letters, outside a transaction.
 //!
 //! A record in the outbox has returned its slot, and normally its key, so a key does not wait for a round trip per record. Its
-//! outputs are submitted in the order of the calls, which the producer keeps within each partition.
+//! outputs enter the producer's batches in the order of the calls, which the producer keeps within each partition.
 //!
 //! No record finishes before an earlier one of its key. Suppose that the output of offset 1 is rejected, that of offset 2 is written,
 //! and the processor stops. If offset 2 had finished, the next owner would write only offset 1, and the key would end with its older
@@ -12,17 +12,25 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::{Duration, Instant};
 
 use kafka_types::TopicPartition;
-use producer_actor::{Message, Submission, Ticket};
+use producer_actor::{Message, Ticket};
 
+use super::Scheduler;
 use super::work::{Finish, Outcome, Purpose, Work};
-use super::{Scheduler, output_bytes};
 use crate::queue::{Claim, OrderKey};
 
 /// A key runs ahead if its oldest write is younger than this, and its topics have acknowledged a write within this time.
 const PROMPT: Duration = Duration::from_secs(2);
 
-/// The memory of a record's entries here and in the producer.
-const ENTRY_OVERHEAD: u64 = 512;
+/// The memory of a record's entry and link, less that of its place in the queue, which its own size includes.
+const ENTRY_OVERHEAD: u64 = 256;
+
+/// An output exists only in its batch, with a ticket in a list that may be half empty.
+fn encoded_bytes(outputs: &[Message]) -> u64 {
+    let sizes = outputs
+        .iter()
+        .map(|output| output.size() + 2 * size_of::<Ticket>());
+    sizes.sum::<usize>() as u64
+}
 
 /// A partition and a key in it, and the sequence number of a record.
 type Place = ((usize, OrderKey), u64);
@@ -43,7 +51,8 @@ impl Topics {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum State {
-    Writing(Topics, Finish),
+    /// This many of its outputs are unacknowledged.
+    Writing(Topics, Finish, usize),
     /// It waits for the earlier records of its key.
     Written(Finish),
     /// An operator has interrupted its dead letter, and is about to withdraw it.
@@ -74,7 +83,7 @@ pub struct Outbox<T> {
     links: BTreeMap<Place, Link>,
     acknowledged_at: HashMap<Topics, Instant>,
     last_ticket: Ticket,
-    submissions: Vec<Submission>,
+    withdrawn: BTreeSet<Ticket>,
     finished: VecDeque<(Work<T>, Finish)>,
 }
 
@@ -85,7 +94,7 @@ impl<T> Default for Outbox<T> {
             links: BTreeMap::new(),
             acknowledged_at: HashMap::new(),
             last_ticket: Ticket::default(),
-            submissions: Vec::new(),
+            withdrawn: BTreeSet::new(),
             finished: VecDeque::new(),
         }
     }
@@ -103,13 +112,14 @@ impl<T> Outbox<T> {
             && place(work).is_some_and(|place| self.links_up_to(place).next().is_some())
     }
 
-    /// Takes a record that needs no further call. Returns the ticket of its write, unless it is abandoned like an earlier one.
+    /// Takes a record that needs no further call. Returns the ticket with which the caller must write the outputs before it
+    /// starts another call, unless the record is abandoned like an earlier one.
     pub fn add(
         &mut self,
         scheduler: &mut Scheduler<T>,
         mut work: Work<T>,
         how: Finish,
-        outputs: Vec<Message>,
+        outputs: &[Message],
         now: Instant,
     ) -> Option<Ticket> {
         // A batch could not wait for the earlier records of each of its keys, so there the record keeps its key.
@@ -127,7 +137,7 @@ impl<T> Outbox<T> {
             scheduler.abandon(work, now);
             return None;
         };
-        let topics = (!outputs.is_empty()).then(|| Topics::of(&outputs));
+        let topics = (!outputs.is_empty()).then(|| Topics::of(outputs));
         let is_recent = |at: &Instant| now < *at + PROMPT;
         if place.is_some()
             && is_recent(&since)
@@ -143,34 +153,42 @@ impl<T> Outbox<T> {
             scheduler.routes[work.call.route.0].has_outputs |= topics.is_some();
             scheduler.end_call(&mut work.call, Outcome::Succeeded, now);
         }
-        let bytes = ENTRY_OVERHEAD + output_bytes(&outputs);
+        let bytes = ENTRY_OVERHEAD + encoded_bytes(outputs);
         scheduler.set_extra_bytes(&mut work, 0, bytes);
         scheduler.detach(&mut work, now);
         // An operator may be waiting to withdraw the record.
         scheduler.revision += 1;
 
-        let state = topics.map_or(State::Written(how), |topics| State::Writing(topics, how));
+        let state = topics.map_or(State::Written(how), |topics| {
+            State::Writing(topics, how, outputs.len())
+        });
         let ticket = self.insert(Entry { work, state, bytes }, place, now);
-        match topics {
-            Some(_) => self.submissions.push(Submission::Write(ticket, outputs)),
-            None => self.finish_from(ticket),
+        if topics.is_none() {
+            self.finish_from(ticket);
         }
         Some(ticket)
     }
 
-    /// Kafka has acknowledged all outputs of the ticket.
-    pub fn acknowledged(&mut self, ticket: Ticket, now: Instant) {
-        if let Some(entry) = self.entries.get_mut(&ticket)
-            && let State::Writing(topics, how) = entry.state
-        {
-            entry.state = State::Written(how);
-            if self.acknowledged_at.insert(topics, now).is_none()
-                && self.acknowledged_at.len() == self.acknowledged_at.capacity()
-            {
-                self.acknowledged_at.retain(|_, at| now < *at + PROMPT);
+    /// Kafka has acknowledged one output of the ticket. Returns whether that was its last.
+    pub fn acknowledged(&mut self, ticket: Ticket, now: Instant) -> bool {
+        let Some(Entry { state, .. }) = self.entries.get_mut(&ticket).map(Box::as_mut) else {
+            return false;
+        };
+        match state {
+            State::Writing(_, _, unacknowledged @ 2..) => *unacknowledged -= 1,
+            &mut State::Writing(topics, how, _) => {
+                *state = State::Written(how);
+                if self.acknowledged_at.insert(topics, now).is_none()
+                    && self.acknowledged_at.len() == self.acknowledged_at.capacity()
+                {
+                    self.acknowledged_at.retain(|_, at| now < *at + PROMPT);
+                }
+                self.finish_from(ticket);
+                return true;
             }
-            self.finish_from(ticket);
+            State::Written(_) | State::Interrupted => {}
         }
+        false
     }
 
     /// Returns a record whose write has failed. The caller adds it again when it is given up, or abandons it.
@@ -179,7 +197,7 @@ impl<T> Outbox<T> {
         scheduler: &mut Scheduler<T>,
         ticket: Ticket,
     ) -> Option<(Work<T>, Finish)> {
-        let State::Writing(_, how) = self.entries.get(&ticket)?.state else {
+        let State::Writing(_, how, _) = self.entries.get(&ticket)?.state else {
             return None;
         };
         Some((self.take(scheduler, ticket)?, how))
@@ -252,18 +270,18 @@ impl<T> Outbox<T> {
     }
 
     /// The tickets of all records.
-    pub fn tickets(&self) -> impl Iterator<Item = Ticket> {
+    pub(crate) fn tickets(&self) -> impl Iterator<Item = Ticket> {
         self.entries.keys().copied()
     }
 
     #[inline]
-    pub const fn has_submissions(&self) -> bool {
-        !self.submissions.is_empty()
+    pub fn has_withdrawals(&self) -> bool {
+        !self.withdrawn.is_empty()
     }
 
-    /// What the producer must be sent, in order.
-    pub fn take_submissions(&mut self) -> Vec<Submission> {
-        std::mem::take(&mut self.submissions)
+    /// The writes that the caller must withdraw from the producer.
+    pub fn take_withdrawals(&mut self) -> BTreeSet<Ticket> {
+        std::mem::take(&mut self.withdrawn)
     }
 
     pub fn pop_finished(&mut self) -> Option<(Work<T>, Finish)> {
@@ -288,7 +306,7 @@ impl<T> Outbox<T> {
     fn take(&mut self, scheduler: &mut Scheduler<T>, ticket: Ticket) -> Option<Work<T>> {
         let mut entry = self.entries.remove(&ticket)?;
         if let State::Writing(..) = entry.state {
-            self.submissions.push(Submission::Withdraw(ticket));
+            self.withdrawn.insert(ticket);
         }
         scheduler.set_extra_bytes(&mut entry.work, entry.bytes, 0);
         Some(entry.work)

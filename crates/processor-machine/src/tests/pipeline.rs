@@ -84,7 +84,7 @@ impl Pipeline {
             &mut self.scheduler,
             work,
             Finish::Succeeded,
-            vec![output],
+            &[output],
             self.now,
         );
         Some(partition)

@@ -7,25 +7,17 @@ use actix::fut::{ActorFutureExt, wrap_future};
 use actix::{ActorContext, AsyncContext, Context, Handler};
 use actor_kit::{Stop, earlier, now};
 use metadata_actor::messages::SnapshotChanged;
-use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::oneshot::Sender as Reply;
 
 use super::ProducerActor;
 use crate::intake::Status;
 use crate::machine::{CallId, Ending, Job};
 use crate::{
-    AbortCause, CreateError, Message, NewTopic, SendFailure, Submission, Ticket, TransactionError,
-    WriteReport, topics,
+    AbortCause, CreateError, Message, NewTopic, SendFailure, TransactionError, WriteReport, topics,
 };
 
 /// A close waits no longer, so that its deadline fits the clock.
 const LONGEST_CLOSE: Duration = Duration::from_secs(365 * 86_400);
-
-/// Keeps the ids of submitted lists apart from those of other calls.
-pub(super) const FIRST_TICKET: u64 = 1 << 63;
-
-/// The results of submitted lists.
-pub(crate) type Results = Vec<(Ticket, Result<(), SendFailure>)>;
 
 /// The result of a transaction.
 pub(crate) type Concluded = (Result<(), TransactionError>, WriteReport);
@@ -34,12 +26,9 @@ pub(crate) type Concluded = (Result<(), TransactionError>, WriteReport);
 #[derive(actix::Message)]
 #[rtype(result = "()")]
 pub(crate) enum Command {
-    /// An application's records need the machine.
+    /// A caller's thread has changed the machine.
     Wake,
     Send(CallId, Vec<Message>, Reply<Result<(), SendFailure>>),
-    /// Many lists in one message. A message and a future for each would cost more than its write.
-    Submit(Vec<Submission>),
-    Subscribe(UnboundedSender<Results>),
     /// The caller has dropped its future.
     Cancel(CallId),
     Run(CallId, Job, Reply<Concluded>),
@@ -59,22 +48,12 @@ impl Handler<Command> for ProducerActor {
     type Result = ();
 
     fn handle(&mut self, command: Command, ctx: &mut Context<Self>) {
-        let id = |Ticket(number)| CallId(FIRST_TICKET + number);
         match command {
             Command::Wake => self.advance(ctx),
             Command::Send(id, messages, reply) => {
                 self.sends.insert(id, reply);
                 self.update(ctx, |intake| intake.machine.send(id, &messages));
             }
-            Command::Submit(submissions) => self.update(ctx, |intake| {
-                for submission in submissions {
-                    match submission {
-                        Submission::Write(ticket, list) => intake.machine.send(id(ticket), &list),
-                        Submission::Withdraw(ticket) => intake.machine.cancel(id(ticket)),
-                    }
-                }
-            }),
-            Command::Subscribe(subscriber) => self.subscriber = Some(subscriber),
             Command::Cancel(id) => {
                 self.sends.remove(&id);
                 self.transactions.remove(&id);

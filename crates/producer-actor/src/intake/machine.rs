@@ -1,5 +1,6 @@
 //! The state behind the lock: the machine, and the senders, receipts and flushes that wait for it. It does no I/O.
 
+mod outputs;
 mod waiters;
 
 use std::collections::BTreeMap;
@@ -16,7 +17,7 @@ use super::results::{Promise, Unreported};
 use super::{Counts, Receipt, Status, Tally, lock};
 use crate::machine::{CallId, Effect, Ending, ProducerMachine, Settled};
 use crate::streak::Streak;
-use crate::{Cause, Failure, Outcome, RetriedError, View};
+use crate::{Cause, Failure, Outcome, OutputResults, RetriedError, View};
 
 pub(crate) struct Intake {
     pub(crate) machine: ProducerMachine,
@@ -31,6 +32,8 @@ pub(crate) struct Intake {
     pub(super) unreported: Arc<Mutex<Unreported>>,
     /// Once a transaction is ending, its own result reports its records' failures.
     tallies_failures: bool,
+    /// The results that the processor has yet to take, and its task.
+    outputs: (OutputResults, Option<Waker>),
     pub(super) woken: Vec<Waker>,
 }
 
@@ -64,6 +67,7 @@ impl Intake {
             failing: BTreeMap::new(),
             unreported: Arc::new(Mutex::new(Unreported::new())),
             tallies_failures: true,
+            outputs: Default::default(),
             woken: Vec::new(),
         }
     }
@@ -163,7 +167,8 @@ impl Intake {
     /// Returns the effect, unless it is only the intake's.
     fn apply(&mut self, effect: Effect) -> Option<Effect> {
         match effect {
-            Effect::Settle(settled) => self.settle(settled),
+            Effect::Settle(settled) if settled.tickets.is_empty() => self.settle(settled),
+            Effect::Settle(settled) => self.settle_outputs(settled),
             Effect::Repartitioned(topic) => {
                 self.waiters.regroup(&self.machine.writer.cluster, &topic)
             }
@@ -176,7 +181,12 @@ impl Intake {
         None
     }
 
-    fn settle(&mut self, Settled { run, to, result }: Settled) {
+    fn settle(
+        &mut self,
+        Settled {
+            run, to, result, ..
+        }: Settled,
+    ) {
         let (now, count) = (self.machine.writer.now, run.count as u64);
         match &result {
             Ok(_) => {

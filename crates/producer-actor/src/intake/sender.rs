@@ -63,11 +63,7 @@ impl Drop for Place<'_> {
 
 impl Core {
     fn with<R>(&self, change: impl FnOnce(&mut Intake) -> R) -> R {
-        let (result, is_due) = self.shared.with(|it| (change(it), it.take_call()));
-        if is_due {
-            self.actor.do_send(Command::Wake);
-        }
-        result
+        self.shared.with_actor(&self.actor, change)
     }
 
     fn close(&self, timeout: Duration) {

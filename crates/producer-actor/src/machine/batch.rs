@@ -2,9 +2,9 @@
 //!
 //! A record is encoded when it is appended. Each attempt adds only the header, so a retry sends the same bytes.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use record_batch::encode::{BatchFields, HEADER_BYTES, write_record};
@@ -13,23 +13,27 @@ use uuid::Uuid;
 
 use super::CallId;
 use super::chunks::{Chunks, Pool};
+use super::queue::Queue;
 use super::sequences::Sequence;
 use crate::intake::results::Promise;
-use crate::{Placement, View};
+use crate::{Placement, Ticket, View};
 
 /// The memory of a batch, of a run and of a set's receipts, apart from the records. It includes the spare room in their lists,
-/// which start with room for four.
-const BATCH_OVERHEAD: usize = 4 * (size_of::<Batch>() + size_of::<Run>());
+/// which start with room for four, and the queue that a batch may have to itself.
+const BATCH_OVERHEAD: usize = 4 * (size_of::<Batch>() + size_of::<Run>()) + size_of::<Queue>();
 const RUN_OVERHEAD: usize = 2 * size_of::<Run>();
 const RECEIPTS_OVERHEAD: usize = 256;
+
+/// The records of a run share the deadline of the first, so they expire at most this much too early.
+const RUN_TIME: Duration = Duration::from_millis(10);
 
 /// Consecutive records of one set that have no result yet, and that are consecutive in their batch too.
 #[derive(Debug, Clone)]
 pub(crate) struct Run {
     pub(crate) set: CallId,
-    /// An application's receipts. Without them, the set is a list.
+    /// An application's receipts. Without them, the set is a list or a processor's outputs.
     pub(crate) receipts: Option<Arc<Promise>>,
-    /// The index of the first record in the set, and in the batch.
+    /// The index of the first record in the set, and in the batch. An output's index is that of its ticket in the batch.
     pub(crate) first: usize,
     pub(super) position: usize,
     pub(crate) count: usize,
@@ -46,14 +50,15 @@ impl Run {
         self.first..self.first + self.count
     }
 
-    /// An application's record is written at most once. A list's may be repeated, because its caller promises at-least-once delivery.
+    /// An application's record is written at most once. Any other may be repeated, because its caller promises at-least-once delivery.
     pub(super) const fn is_at_most_once(&self) -> bool {
         self.receipts.is_some()
     }
 
-    /// Whether both runs' records have the same properties, apart from those in their bytes.
-    pub(super) fn is_like(&self, other: &Self) -> bool {
-        (self.placement, self.is_timestamped) == (other.placement, other.is_timestamped)
+    /// Whether the records of `next` are recent enough for this run, and have the same properties apart from those in their bytes.
+    pub(super) fn takes(&self, next: &Self) -> bool {
+        (self.placement, self.is_timestamped) == (next.placement, next.is_timestamped)
+            && next.admitted < self.admitted + RUN_TIME
     }
 
     /// The `count` records after the first `skipped`.
@@ -73,6 +78,8 @@ pub(super) struct Entry<'a> {
     /// It always has a timestamp.
     pub(super) record: View<'a>,
     pub(super) run: Run,
+    /// Set for a processor's output.
+    pub(super) ticket: Option<Ticket>,
 }
 
 impl<'a> Entry<'a> {
@@ -95,7 +102,11 @@ impl<'a> Entry<'a> {
             ends_set: false,
         };
         record.timestamp.get_or_insert(wall);
-        Self { record, run }
+        Self {
+            record,
+            run,
+            ticket: None,
+        }
     }
 
     /// The record as the caller has passed it.
@@ -124,6 +135,8 @@ pub(super) enum Fate {
 pub(super) struct Batch {
     /// The records without a result, in order. The others stay in the bytes until the batch is rebuilt.
     runs: VecDeque<Run>,
+    /// One for each of a processor's outputs, so that they need no run each.
+    tickets: Vec<Ticket>,
     has_gaps: bool,
     chunks: Chunks,
     fields: BatchFields,
@@ -140,6 +153,14 @@ pub(super) struct Batch {
 }
 
 impl Batch {
+    /// Stands in for the batch of a record that fails before it is encoded.
+    pub(super) fn without_records(ticket: Option<Ticket>) -> Self {
+        Self {
+            tickets: Vec::from_iter(ticket),
+            ..Self::default()
+        }
+    }
+
     pub(super) const fn runs(&self) -> &VecDeque<Run> {
         &self.runs
     }
@@ -178,7 +199,8 @@ impl Batch {
             + usize::from(starts_set) * (RUN_OVERHEAD + RECEIPTS_OVERHEAD)
     }
 
-    pub(super) fn push(&mut self, pool: &mut Pool, Entry { record, mut run }: Entry<'_>) {
+    pub(super) fn push(&mut self, pool: &mut Pool, entry: Entry<'_>) {
+        let (record, mut run) = (entry.record, entry.run);
         let (fields, timestamp) = (&mut self.fields, record.timestamp.unwrap_or_default());
         let at = fields.record_count;
         if at == 0 {
@@ -192,9 +214,13 @@ impl Batch {
         write_record(put, delta, at, record.key, record.value, record.headers);
         self.uncompressed_bytes = self.chunks.len();
 
+        if let Some(ticket) = entry.ticket {
+            run.first = self.tickets.len();
+            self.tickets.push(ticket);
+        }
         let is_before = |last: &&mut Run| (last.set, last.indices().end) == (run.set, run.first);
         if let Some(last) = self.runs.back_mut().filter(is_before)
-            && last.is_like(&run)
+            && last.takes(&run)
         {
             return last.count += 1;
         }
@@ -220,6 +246,24 @@ impl Batch {
     pub(super) fn take_all(&mut self) -> Vec<Run> {
         let taken = std::mem::take(&mut self.runs).into();
         self.taken(taken)
+    }
+
+    /// Removes the outputs with these tickets.
+    pub(super) fn take_outputs(&mut self, tickets: &BTreeSet<Ticket>) -> Vec<Run> {
+        let is_wanted = Vec::from_iter(self.tickets.iter().map(|own| tickets.contains(own)));
+        if !is_wanted.contains(&true) {
+            return Vec::new();
+        }
+        self.separate();
+        self.take_where(|run| run.set == CallId::OUTPUTS && is_wanted[run.first])
+    }
+
+    /// The tickets of a run that is or was in this batch; none unless it has a processor's outputs.
+    pub(super) fn tickets(&self, run: &Run) -> &[Ticket] {
+        match run.set {
+            CallId::OUTPUTS => &self.tickets[run.indices()],
+            _ => &[],
+        }
     }
 
     /// Gives each record a run of its own, so that any of them can be taken.
@@ -267,7 +311,12 @@ impl Batch {
                     headers: &Vec::from_iter(headers),
                 };
                 let run = run.part(index, 1);
-                visit(Entry { record, run });
+                let ticket = self.tickets(&run).first().copied();
+                visit(Entry {
+                    record,
+                    run,
+                    ticket,
+                });
             }
             position = run.position + run.count;
         }

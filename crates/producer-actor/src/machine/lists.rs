@@ -1,4 +1,4 @@
-//! Waits for the results of lists: a processor's outputs of one input, or the records of one `send_all`.
+//! Waits for the results of lists. A list has the records of one `send_all`.
 //!
 //! A list succeeds when all its records are written. Its first failure is its result, and withdraws its other records.
 

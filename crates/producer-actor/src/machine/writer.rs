@@ -1,7 +1,7 @@
 //! Writes records to their partitions, and gives each record one result.
 //!
 //! Each partition has a queue of batches. A transient failure makes the queue back off and look its leader up again. The writer knows
-//! a record only by its set and its index there. Receipts, lists and transactions wait for sets, and learn of them through [`Event`]s.
+//! a record only by its set and its index there. Receipts, lists, processors and transactions wait for sets, and learn of them through [`Event`]s.
 
 mod admission;
 mod failures;

@@ -17,13 +17,7 @@ impl Model {
         let output = (how != Finish::Skipped && self.rng.u8(..4) > 0)
             .then(|| Message::keyed("out".into(), None, None, Vec::new()));
         self.outbox
-            .add(
-                &mut self.scheduler,
-                work,
-                how,
-                Vec::from_iter(output),
-                self.now,
-            )
+            .add(&mut self.scheduler, work, how, output.as_slice(), self.now)
             .unwrap();
         self.settle_written();
     }

@@ -1,10 +1,10 @@
 //! Appends each record to the open batch of its partition.
 //!
 //! A partition admits an application's record if it then holds no more than was free before, so a stalled one takes about half of the
-//! memory. A topic's records whose partitions are not known yet count as one partition. The caller of a list bounds its memory itself.
+//! memory. A topic's records whose partitions are not known yet count as one partition. A processor and the caller of a list bound their memory themselves.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use kafka_types::ErrorCode;
 use record_batch::encode::HEADER_BYTES;
@@ -16,10 +16,7 @@ use crate::machine::CallId;
 use crate::machine::batch::{Batch, Entry};
 use crate::machine::brokers::Standing;
 use crate::machine::queue::{Destination, Queue, QueueId, State};
-use crate::{Cause, Message, ProduceError, View};
-
-/// The records of an application's set share the deadline of the first, so they expire at most this much too early.
-const SET_TIME: Duration = Duration::from_millis(10);
+use crate::{Cause, Message, ProduceError, Ticket, View};
 
 /// The batches of a topic without a partition count are never sent, and are decoded one at a time.
 const UNPLACED_BATCH_BYTES: usize = 1 << 20;
@@ -53,10 +50,9 @@ impl Writer {
         let (id, limit) = self.place(record, size);
         let (queue, run) = (&mut self.queues[id], &mut entry.run);
         let batch = queue.open_for(size, limit);
-        let continued = batch.and_then(|batch| batch.runs().back()).filter(|last| {
-            let is_recent = self.now < last.admitted + SET_TIME;
-            last.ends_set && self.open_sets.contains(&last.set) && last.is_like(run) && is_recent
-        });
+        let continued = batch
+            .and_then(|batch| batch.runs().back())
+            .filter(|last| last.ends_set && self.open_sets.contains(&last.set) && last.takes(run));
         let needed = self.held + queue.memory() + Batch::cost(batch, size, continued.is_none());
         if is_behind || needed > limits.memory || self.results.pending >= limits.max_records {
             self.is_full = true;
@@ -74,12 +70,24 @@ impl Writer {
             }
         };
         let receipt = promise.receipt(run.first, record.timestamp.unwrap_or(self.wall));
+        self.results.pending += 1;
+        Ok((receipt, self.push(id, entry, limit)))
+    }
+
+    /// Like [`admit`](Self::admit), for a processor's output.
+    pub(crate) fn admit_output(&mut self, ticket: Ticket, record: View<'_>) -> Option<Instant> {
+        let mut entry = Entry::new(record, CallId::OUTPUTS, 0, (self.now, self.wall));
+        entry.ticket = Some(ticket);
+        self.admit_unbounded(entry)
+    }
+
+    /// Returns when the machine must advance for the record's sake, unless it knows that already.
+    fn push(&mut self, id: QueueId, entry: Entry<'_>, limit: usize) -> Option<Instant> {
+        let queue = &mut self.queues[id];
         let before = queue.next().map(|batch| batch.is_closed);
         self.held += queue.push(&mut self.pool, entry, limit);
-        self.results.pending += 1;
         let has_changed = queue.next().map(|batch| batch.is_closed) != before;
-        let due = has_changed.then(|| self.attention(&self.queues[id]));
-        Ok((receipt, due.flatten()))
+        has_changed.then(|| self.attention(&self.queues[id]))?
     }
 
     /// When a queue needs the machine, after its next batch has been opened or closed.
@@ -96,26 +104,29 @@ impl Writer {
 
     /// Appends the records of a list.
     pub(in crate::machine) fn enqueue(&mut self, set: CallId, messages: &[Message]) {
-        self.results.pending += messages.len();
         for (index, record) in messages.iter().map(Message::view).enumerate() {
-            let entry = Entry::new(record, set, index, (self.now, self.wall));
-            let code = match (record.size(), record.timestamp) {
-                (size, _) if size > MAX_REQUEST_BYTES => ErrorCode::MESSAGE_TOO_LARGE,
-                (_, Some(..NO_TIMESTAMP)) => ErrorCode::INVALID_TIMESTAMP,
-                _ => {
-                    self.append(entry);
-                    continue;
-                }
-            };
-            let error = ProduceError::from_code(record.topic, code, None);
-            let to = Destination::new(record.topic, None);
-            (self.results).failed(&to, &Batch::default(), vec![entry.run], |_| (&error).into());
+            self.admit_unbounded(Entry::new(record, set, index, (self.now, self.wall)));
         }
     }
 
-    pub(super) fn append(&mut self, entry: Entry<'_>) {
+    /// Admits a record regardless of the memory. It fails at once if no broker could accept it.
+    fn admit_unbounded(&mut self, entry: Entry<'_>) -> Option<Instant> {
+        self.results.pending += 1;
+        let code = match (entry.record.size(), entry.record.timestamp) {
+            (size, _) if size > MAX_REQUEST_BYTES => ErrorCode::MESSAGE_TOO_LARGE,
+            (_, Some(..NO_TIMESTAMP)) => ErrorCode::INVALID_TIMESTAMP,
+            _ => return self.append(entry),
+        };
+        let error = ProduceError::from_code(entry.record.topic, code, None);
+        let to = Destination::new(entry.record.topic, None);
+        let batch = Batch::without_records(entry.ticket);
+        (self.results).failed(&to, &batch, vec![entry.run], |_| (&error).into());
+        Some(self.now)
+    }
+
+    pub(super) fn append(&mut self, entry: Entry<'_>) -> Option<Instant> {
         let (id, limit) = self.place(&entry.record, entry.record.size());
-        self.held += self.queues[id].push(&mut self.pool, entry, limit);
+        self.push(id, entry, limit)
     }
 
     /// The record's queue, and the size limit of its batch.

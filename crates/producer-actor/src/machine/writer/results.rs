@@ -1,5 +1,6 @@
 //! Gives records their results, and applies their deadlines.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -7,7 +8,7 @@ use super::Writer;
 use crate::machine::batch::{Batch, Fate, Run};
 use crate::machine::queue::{Destination, Queue, QueueId, State};
 use crate::machine::sequences::Mode;
-use crate::{Cause, Failure, Message, Outcome, ProduceError, UnwritableTopic, Written};
+use crate::{Cause, Failure, Message, Outcome, ProduceError, Ticket, UnwritableTopic, Written};
 
 /// What has happened in the writer.
 #[derive(Debug)]
@@ -25,12 +26,17 @@ pub(crate) enum Event {
     Retried,
 }
 
-/// The result of a run. Written records have consecutive offsets. Failed ones come with copies, if a receipt can still return them.
+/// Written records have consecutive offsets. Failed ones come with copies, if a receipt can still return them.
+type RunResult = Result<Written, (Failure, Vec<Message>)>;
+
+/// A run with its result.
 #[derive(Debug)]
 pub(crate) struct Settled {
     pub(crate) run: Run,
+    /// One for each record, if they are a processor's outputs.
+    pub(crate) tickets: Vec<Ticket>,
     pub(crate) to: Destination,
-    pub(crate) result: Result<Written, (Failure, Vec<Message>)>,
+    pub(crate) result: RunResult,
 }
 
 #[derive(Debug, Default)]
@@ -45,8 +51,8 @@ impl Results {
     pub(super) fn written(&mut self, to: &Destination, batch: &mut Batch, first: Written) {
         self.events.reserve(batch.runs().len());
         for run in batch.take_all() {
-            let (to, result) = (to.clone(), Ok(first.advanced(run.position)));
-            self.settle(Settled { run, to, result });
+            let result = Ok(first.advanced(run.position));
+            self.settle(to, batch, run, result);
         }
     }
 
@@ -70,14 +76,18 @@ impl Results {
         for run in runs {
             let failure = Failure::new(&to.topic, cause(&run), outcome);
             let own = records.by_ref().take(run.count).collect();
-            let (to, result) = (to.clone(), Err((failure, own)));
-            self.settle(Settled { run, to, result });
+            self.settle(to, batch, run, Err((failure, own)));
         }
     }
 
-    fn settle(&mut self, settled: Settled) {
-        self.pending -= settled.run.count;
-        self.events.push(Event::Settled(settled));
+    fn settle(&mut self, to: &Destination, batch: &Batch, run: Run, result: RunResult) {
+        self.pending -= run.count;
+        self.events.push(Event::Settled(Settled {
+            tickets: batch.tickets(&run).to_vec(),
+            run,
+            to: to.clone(),
+            result,
+        }));
     }
 }
 
@@ -95,6 +105,13 @@ impl Writer {
     pub(crate) fn fail_where(&mut self, is_failed: impl Fn(&Run) -> bool, cause: &Cause) {
         for id in self.queues.select(|queue| queue.oldest().is_some()) {
             self.fail(id, cause, |batch| batch.take_where(&is_failed));
+        }
+    }
+
+    /// Like [`fail_where`](Self::fail_where), for a processor's outputs.
+    pub(crate) fn withdraw(&mut self, tickets: &BTreeSet<Ticket>) {
+        for id in self.queues.select(|queue| queue.oldest().is_some()) {
+            self.fail(id, &Cause::Aborted, |batch| batch.take_outputs(tickets));
         }
     }
 
@@ -118,7 +135,7 @@ impl Writer {
         queue.oldest()?.admitted.checked_add(deadline)
     }
 
-    /// When the queue's ambiguous error, such as a missing topic, becomes final. If idempotence is off, any error does so for a list.
+    /// When the queue's ambiguous error, such as a missing topic, becomes final. If idempotence is off, any error does so for a list or an output.
     /// A request in flight runs to its own timeout, because the broker may be about to acknowledge it.
     pub(in crate::machine) fn retries_end(&self, queue: &Queue) -> Option<Instant> {
         let oldest = queue.oldest().filter(|_| queue.state != State::InFlight)?;

@@ -1,0 +1,53 @@
+//! Takes a processor's outputs, and collects their results until the processor takes them.
+
+use std::collections::BTreeSet;
+use std::task::{Poll, Waker};
+
+use super::Intake;
+use crate::machine::Settled;
+use crate::{Cause, Message, OutputResults, ProduceError, Ticket};
+
+impl Intake {
+    pub(crate) fn write(&mut self, ticket: Ticket, outputs: &[Message]) {
+        if self.is_closed {
+            return self.fail_outputs(vec![ticket; outputs.len()], &ProduceError::Closed);
+        }
+        for output in outputs {
+            let due = self.machine.writer.admit_output(ticket, output.view());
+            self.needs_actor(due);
+        }
+    }
+
+    pub(crate) fn withdraw(&mut self, tickets: &BTreeSet<Ticket>) {
+        self.machine.writer.withdraw(tickets);
+        self.needs_actor(Some(self.machine.writer.now));
+    }
+
+    pub(crate) fn poll_outputs(&mut self, task: &Waker) -> Poll<OutputResults> {
+        let (results, waker) = &mut self.outputs;
+        if results.is_empty() {
+            *waker = Some(task.clone());
+            return Poll::Pending;
+        }
+        Poll::Ready(std::mem::take(results))
+    }
+
+    pub(super) fn settle_outputs(&mut self, mut settled: Settled) {
+        match settled.result.map_err(|(failure, _)| failure.cause) {
+            Ok(_) => {
+                self.outputs.0.written.append(&mut settled.tickets);
+                self.woken.extend(self.outputs.1.take());
+            }
+            // The processor has withdrawn them.
+            Err(Cause::Aborted) => {}
+            Err(Cause::Write(error)) => self.fail_outputs(settled.tickets, &error),
+            Err(_) => self.fail_outputs(settled.tickets, &ProduceError::Closed),
+        }
+    }
+
+    fn fail_outputs(&mut self, tickets: Vec<Ticket>, error: &ProduceError) {
+        let failures = tickets.into_iter().map(|ticket| (ticket, error.clone()));
+        self.outputs.0.failed.extend(failures);
+        self.woken.extend(self.outputs.1.take());
+    }
+}
