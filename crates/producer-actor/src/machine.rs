@@ -256,6 +256,11 @@ impl ProducerMachine {
             if let Some(transactions) = &mut self.transactions {
                 transactions.observe(writer, &event);
             }
+            if let Event::Settled(settled) = &event
+                && settled.has_failed()
+            {
+                writer.failed_outputs.extend(&settled.tickets);
+            }
             writer.effects.extend(match event {
                 Event::Settled(it) if it.run.receipts.is_some() || !it.tickets.is_empty() => {
                     Some(Effect::Settle(it))

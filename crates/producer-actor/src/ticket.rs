@@ -12,6 +12,7 @@ pub struct Ticket(pub u64);
 #[derive(Debug, Default)]
 pub struct OutputResults {
     pub written: Vec<Ticket>,
+    /// The producer sends nothing more until the caller has [withdrawn](crate::Producer::withdraw) each of these.
     pub failed: Vec<(Ticket, ProduceError)>,
 }
 

@@ -29,11 +29,13 @@ pub(crate) async fn follow_writes(shared: &Arc<Shared>) -> Infallible {
             () = shared.outbox_changed.notified() => Default::default(),
         };
         (results.written.chunks(RESULTS_PER_LOCK)).for_each(|tickets| acknowledge(shared, tickets));
-        for (ticket, error) in results.failed {
-            reject(shared, ticket, error);
+        // A rejection that stops the processor has withdrawn the later writes of its key when this returns.
+        for (ticket, error) in &results.failed {
+            reject(shared, *ticket, error.clone());
         }
         let withdrawn = shared.with_quietly(|state| {
-            let withdrawn = state.outbox.take_withdrawals();
+            let mut withdrawn = state.outbox.take_withdrawals();
+            withdrawn.extend(results.failed.iter().map(|(ticket, _)| *ticket));
             for ticket in &withdrawn {
                 state.awaited_letters.remove(ticket);
             }

@@ -8,7 +8,11 @@ use crate::support::run;
 
 /// One key, a round trip of 100 ms away.
 fn distant(records: i64) -> TestBroker {
-    let broker = with_dead_letters(keyed(1, records, 1));
+    with_keys(records, 1)
+}
+
+fn with_keys(records: i64, keys: i64) -> TestBroker {
+    let broker = with_dead_letters(keyed(1, records, keys));
     broker
         .create_topic_with("out", 1, [("max.message.bytes", "50000")])
         .unwrap();
@@ -78,21 +82,57 @@ fn the_dead_letters_of_one_key_share_requests() {
 }
 
 #[test]
-fn a_key_ends_with_its_highest_offset_after_a_rejected_output_has_stopped_the_processor() {
+fn no_output_is_written_after_a_rejected_one_of_its_key_has_stopped_the_processor() {
     run(async {
-        let broker = distant(20);
-        let error = copy(processor(&broker), Some(5)).await.unwrap_err();
+        let broker = distant(200);
+        for _ in 0..2 {
+            let error = copy(processor(&broker), Some(50)).await.unwrap_err();
+            assert!(
+                matches!(error, ProcessorError::RecordFailed { offset: 50, .. }),
+                "{error}"
+            );
+            assert_eq!(committed(&broker, 0), 50);
+            assert_eq!(outputs(&broker), Vec::from_iter(0..50));
+        }
+        copy(processor(&broker), None).await.unwrap();
+        assert_eq!(outputs(&broker), Vec::from_iter(0..200));
+    });
+}
+
+#[test]
+fn restarts_at_a_rejected_output_repeat_no_output_of_any_key() {
+    run(async {
+        let broker = with_keys(500, 10);
+        for _ in 0..3 {
+            copy(processor(&broker), Some(100)).await.unwrap_err();
+        }
+        copy(processor(&broker), None).await.unwrap();
+        let mut outputs = outputs(&broker);
+        outputs.sort_by_key(|offset| offset % 10);
+        assert!((outputs.into_iter()).eq((0..10).flat_map(|key| (key..500).step_by(10))));
+    });
+}
+
+#[test]
+fn no_call_follows_an_oversized_dead_letter_of_its_key() {
+    run(async {
+        let broker = distant(10);
+        append(&broker, 0, [0], 60_000);
+        append(&broker, 0, [0; 20], 1);
+        let service = Service::start(
+            processor(&broker).dead_letter_topic("out"),
+            async |record| match record.offset() {
+                5 | 10 => Err(Permanent::new("invalid").into()),
+                _ => Ok(()),
+            },
+        );
+        let journal = service.journal.clone();
+        let error = service.error().await;
         assert!(
-            matches!(error, ProcessorError::RecordFailed { offset: 5, .. }),
+            matches!(error, ProcessorError::DeadLetterFailed { offset: 10, .. }),
             "{error}"
         );
-        assert_eq!(committed(&broker, 0), 5);
-        copy(processor(&broker), None).await.unwrap();
-        assert!(
-            outputs(&broker).ends_with(&Vec::from_iter(5..20)),
-            "{:?}",
-            outputs(&broker)
-        );
+        assert_eq!((journal.len(), committed(&broker, 0)), (9, 10));
     });
 }
 

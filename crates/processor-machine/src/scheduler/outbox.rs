@@ -5,7 +5,9 @@
 //!
 //! No record finishes before an earlier one of its key. Suppose that the output of offset 1 is rejected, that of offset 2 is written,
 //! and the processor stops. If offset 2 had finished, the next owner would write only offset 1, and the key would end with its older
-//! value. The price is that the next owner repeats offset 2. A key therefore runs ahead only while writes are being acknowledged.
+//! value. The later outputs of the key are therefore withdrawn, and the next owner repeats those that were already sent.
+//!
+//! A key runs ahead only of a write that is [likely](Acknowledged) to succeed.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque, btree_map};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -49,6 +51,15 @@ impl Topics {
     }
 }
 
+/// What some topics have acknowledged lately.
+#[derive(Debug, Clone, Copy)]
+struct Acknowledged {
+    at: Instant,
+    /// The size of the largest dead letter. A larger one may be rejected, which stops the processor. The handler's calls for the
+    /// key's later records could not be withdrawn then.
+    largest_letter: u64,
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum State {
     /// This many of its outputs are unacknowledged.
@@ -81,7 +92,7 @@ enum Link {
 pub struct Outbox<T> {
     entries: BTreeMap<Ticket, Box<Entry<T>>>,
     links: BTreeMap<Place, Link>,
-    acknowledged_at: HashMap<Topics, Instant>,
+    acknowledged: HashMap<Topics, Acknowledged>,
     last_ticket: Ticket,
     withdrawn: BTreeSet<Ticket>,
     finished: VecDeque<(Work<T>, Finish)>,
@@ -92,12 +103,17 @@ impl<T> Default for Outbox<T> {
         Self {
             entries: BTreeMap::new(),
             links: BTreeMap::new(),
-            acknowledged_at: HashMap::new(),
+            acknowledged: HashMap::new(),
             last_ticket: Ticket::default(),
             withdrawn: BTreeSet::new(),
             finished: VecDeque::new(),
         }
     }
+}
+
+/// The size of an entry if it is a dead letter, or else 0.
+fn letter_bytes(how: Finish, bytes: u64) -> u64 {
+    bytes * u64::from(how == Finish::DeadLettered)
 }
 
 fn place<T>(work: &Work<T>) -> Option<Place> {
@@ -139,9 +155,13 @@ impl<T> Outbox<T> {
         };
         let topics = (!outputs.is_empty()).then(|| Topics::of(outputs));
         let is_recent = |at: &Instant| now < *at + PROMPT;
+        let bytes = ENTRY_OVERHEAD + encoded_bytes(outputs);
+        let is_likely = |known: &Acknowledged| {
+            is_recent(&known.at) && letter_bytes(how, bytes) <= known.largest_letter
+        };
         if place.is_some()
             && is_recent(&since)
-            && topics.is_none_or(|topics| self.acknowledged_at.get(&topics).is_some_and(is_recent))
+            && topics.is_none_or(|topics| self.acknowledged.get(&topics).is_some_and(is_likely))
         {
             scheduler.partitions[work.owner.partition]
                 .queue
@@ -153,7 +173,6 @@ impl<T> Outbox<T> {
             scheduler.routes[work.call.route.0].has_outputs |= topics.is_some();
             scheduler.end_call(&mut work.call, Outcome::Succeeded, now);
         }
-        let bytes = ENTRY_OVERHEAD + encoded_bytes(outputs);
         scheduler.set_extra_bytes(&mut work, 0, bytes);
         scheduler.detach(&mut work, now);
         // An operator may be waiting to withdraw the record.
@@ -171,18 +190,16 @@ impl<T> Outbox<T> {
 
     /// Kafka has acknowledged one output of the ticket. Returns whether that was its last.
     pub fn acknowledged(&mut self, ticket: Ticket, now: Instant) -> bool {
-        let Some(Entry { state, .. }) = self.entries.get_mut(&ticket).map(Box::as_mut) else {
+        let Some(Entry { state, bytes, .. }) = self.entries.get_mut(&ticket).map(Box::as_mut)
+        else {
             return false;
         };
         match state {
             State::Writing(_, _, unacknowledged @ 2..) => *unacknowledged -= 1,
             &mut State::Writing(topics, how, _) => {
                 *state = State::Written(how);
-                if self.acknowledged_at.insert(topics, now).is_none()
-                    && self.acknowledged_at.len() == self.acknowledged_at.capacity()
-                {
-                    self.acknowledged_at.retain(|_, at| now < *at + PROMPT);
-                }
+                let letter = letter_bytes(how, *bytes);
+                self.note_acknowledgement(topics, letter, now);
                 self.finish_from(ticket);
                 return true;
             }
@@ -286,6 +303,26 @@ impl<T> Outbox<T> {
 
     pub fn pop_finished(&mut self) -> Option<(Work<T>, Finish)> {
         self.finished.pop_front()
+    }
+
+    fn note_acknowledgement(&mut self, topics: Topics, letter: u64, now: Instant) {
+        let is_recent = |known: &Acknowledged| now < known.at + PROMPT;
+        if let Some(known) = self
+            .acknowledged
+            .get_mut(&topics)
+            .filter(|it| is_recent(it))
+        {
+            (known.at, known.largest_letter) = (now, known.largest_letter.max(letter));
+            return;
+        }
+        if self.acknowledged.len() == self.acknowledged.capacity() {
+            self.acknowledged.retain(|_, known| is_recent(known));
+        }
+        let known = Acknowledged {
+            at: now,
+            largest_letter: letter,
+        };
+        self.acknowledged.insert(topics, known);
     }
 
     fn links_up_to(&self, place: Place) -> impl DoubleEndedIterator<Item = Link> {

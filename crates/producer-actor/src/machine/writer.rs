@@ -29,7 +29,7 @@ use super::queue::{Destination, Queue, Queues, State};
 use super::sequences::Sequences;
 use super::{CallId, Effect, ProducerId, RequestId, Time};
 use crate::intake::{Status, Totals};
-use crate::{ProduceError, ProducerConfig, Unavailable};
+use crate::{ProduceError, ProducerConfig, Ticket, Unavailable};
 
 /// Above the default `socket.request.max.bytes`, a broker disconnects instead of returning an error.
 const MAX_REQUEST_BYTES: usize = 100_000_000;
@@ -48,6 +48,9 @@ pub(crate) struct Writer {
     /// The partitions that were unavailable in an earlier transaction. They are written first, with one record, and leave this map
     /// when they acknowledge it. A retry therefore holds back the last stable offset of no healthy partition.
     pub(super) suspects: BTreeMap<Destination, Unavailable>,
+    /// The failed outputs that the processor has not withdrawn yet. No batch is sent meanwhile: if the failure stops the processor,
+    /// it must be able to withdraw the outputs that are ordered after it.
+    pub(super) failed_outputs: BTreeSet<Ticket>,
     pub(super) queues: Queues,
     pub(super) brokers: BTreeMap<NodeId, Broker>,
     pub(super) sequences: Sequences,
@@ -82,6 +85,7 @@ impl Writer {
             effects: Vec::new(),
             announced: None,
             suspects: BTreeMap::new(),
+            failed_outputs: BTreeSet::new(),
             queues: Queues::default(),
             brokers: BTreeMap::new(),
             results: Results::default(),

@@ -52,7 +52,6 @@ limits! {
     SinkTurns = "sink-turns",
     MetadataWait = "metadata-wait",
     LetterInOrder = "letter-in-order",
-    RejectedOutput = "rejected-output",
 }
 
 const PAGE: &str = include_str!("../../../../docs/limits.md");

@@ -81,7 +81,10 @@ impl Writer {
             }
             State::AwaitingMetadata | State::BackingOff(_) => false,
         });
-        may_send && self.sequences.mode != Mode::Transactional(None) && self.may_write(queue)
+        may_send
+            && self.failed_outputs.is_empty()
+            && self.sequences.mode != Mode::Transactional(None)
+            && self.may_write(queue)
     }
 
     /// When the broker should get the next batches of `queues`; `None` if they wait for a response, and fill meanwhile.

@@ -39,6 +39,13 @@ pub(crate) struct Settled {
     pub(crate) result: RunResult,
 }
 
+impl Settled {
+    /// Whether the records have failed by themselves, and were not withdrawn.
+    pub(crate) fn has_failed(&self) -> bool {
+        (self.result.as_ref()).is_err_and(|(failure, _)| !matches!(failure.cause, Cause::Aborted))
+    }
+}
+
 #[derive(Debug, Default)]
 pub(in crate::machine) struct Results {
     /// The number of records without a result.
@@ -110,6 +117,7 @@ impl Writer {
 
     /// Like [`fail_where`](Self::fail_where), for a processor's outputs.
     pub(crate) fn withdraw(&mut self, tickets: &BTreeSet<Ticket>) {
+        self.failed_outputs.retain(|it| !tickets.contains(it));
         for id in self.queues.select(|queue| queue.oldest().is_some()) {
             self.fail(id, &Cause::Aborted, |batch| batch.take_outputs(tickets));
         }

@@ -5,7 +5,6 @@ use std::ops::Range;
 use std::time::Duration;
 
 use super::explained::has_held;
-use super::recovery::is_stopped_by;
 use super::{Breach, Findings};
 use crate::matrix::axes::{Api, Broker, Cluster, LastResort, Metadata, Order, Topic};
 use crate::matrix::history::{Call, Effect, History, Input, Record, Trouble};
@@ -59,7 +58,6 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
                 }
                 true => None,
                 false if has_overtaking_letter(history, record) => Some(Limit::LetterInOrder),
-                false if follows_rejected_output(history, record) => Some(Limit::RejectedOutput),
                 false if has_lost_its_commit(history, record) => Some(Limit::LostCommit),
                 false if (scenario.topic, record.input) == (Topic::InputDenied, Input::Extra) => {
                     Some(Limit::InputDenied)
@@ -144,22 +142,6 @@ fn has_overtaking_letter(history: &History, record: &Record) -> bool {
         && record.effects.len() <= 1
         && (history.records_of(record.input))
             .any(|earlier| earlier.offset < record.offset && is_unfinished(earlier))
-}
-
-/// Whether each earlier process that has written the record was stopped by the rejected output of a record that must precede it.
-fn follows_rejected_output(history: &History, record: &Record) -> bool {
-    let is_stopped = |effect: &Effect| {
-        let end = &history.processes[history.calls[effect.call].process].end;
-        history.records_of(record.input).any(|earlier| {
-            history.is_ordered(earlier, record)
-                && end
-                    .as_ref()
-                    .is_some_and(|(_, end)| is_stopped_by(end, earlier))
-        })
-    };
-    (history.scenario.api, history.scenario.topic) == (Api::Transform, Topic::RejectedOutputs)
-        && record.letters.is_empty()
-        && record.effects.iter().rev().skip(1).all(is_stopped)
 }
 
 /// Whether a finished record after this one is missing on the mirror.

@@ -99,7 +99,7 @@ pub(super) fn stops_at(history: &History, record: &Record) -> usize {
     ends.filter(|(_, end)| is_stopped_by(end, record)).count()
 }
 
-pub(super) fn is_stopped_by(end: &End, record: &Record) -> bool {
+fn is_stopped_by(end: &End, record: &Record) -> bool {
     matches!(end, End::Failed(ProcessorError::RecordFailed { partition, offset, .. })
         if (partition.topic(), partition.partition(), *offset) == (record.input.topic(), record.input.partition(), record.offset))
 }
