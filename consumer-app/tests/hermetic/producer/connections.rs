@@ -142,6 +142,24 @@ fn a_batch_above_the_brokers_request_limit_is_written_once_in_parts() {
 }
 
 #[test]
+fn a_low_request_limit_costs_one_connection_per_halving_and_not_per_part() {
+    run(async {
+        let builder = TestBroker::builder().topic("t", 1);
+        let broker = builder
+            .max_request_bytes(130_000)
+            .start_in_memory()
+            .unwrap();
+        let outputs = (0..900).map(|number| sized(number, 1_000));
+        let producer = start(&broker, &[]);
+        assert_eq!(Tally::of(&producer, outputs).await, Tally::new(900, 0));
+        assert_eq!(numbers(&broker), Vec::from_iter(0..900));
+        // The broker closes five at the whole batch, one at a half and one at a quarter. Eight parts would need four more.
+        let connections = broker.requests_of(ApiKey::ApiVersions).len();
+        assert!(connections <= 9, "{connections}");
+    });
+}
+
+#[test]
 fn the_halves_of_a_batch_that_was_written_before_its_connection_closed_are_no_duplicates() {
     run(async {
         let broker = broker(1);

@@ -145,6 +145,8 @@ pub(super) struct Batch {
     /// It takes no further record.
     pub(super) is_closed: bool,
     pub(super) fate: Fate,
+    /// Whether these bytes have been in a request. Those of a part of a batch in doubt have not.
+    pub(super) was_transmitted: bool,
     /// These are fixed when it is transmitted.
     pub(super) sequence: Option<Sequence>,
     pub(super) topic_id: Option<Uuid>,

@@ -190,7 +190,8 @@ impl Writer {
         (chosen, bytes)
     }
 
-    /// Returns the partition's next batch. An unsent one is rebuilt first, if it has records with a result or exceeds a limit.
+    /// Returns the partition's next batch. An unsent one is rebuilt first, if it has records with a result or exceeds a limit. So is
+    /// a part of a batch in doubt that exceeds the request limit, or each such part would cost another connection.
     fn prepare(&mut self, id: QueueId, request_limit: usize) -> Option<&Batch> {
         let queue = &mut self.queues[id];
         let (to, batch) = (&queue.destination, queue.next()?);
@@ -199,7 +200,12 @@ impl Writer {
         let is_too_large = batch.uncompressed_size() > topic_limit
             || batch.size() > request_limit
             || batch.len() > most;
-        if batch.fate == Fate::Unsent && (batch.has_gaps() || (is_too_large && batch.len() > 1)) {
+        let is_rebuilt = match batch.fate {
+            Fate::Unsent => batch.has_gaps() || (is_too_large && batch.len() > 1),
+            _ if batch.was_transmitted || batch.has_gaps() => false,
+            _ => batch.size() > request_limit && batch.len() > 1,
+        };
+        if is_rebuilt {
             let limit = topic_limit.min(request_limit);
             queue.rebuild(&mut self.pool, queue.round.transmitted, limit, most);
         }
@@ -220,6 +226,7 @@ impl Writer {
             if batch.fate == Fate::Unsent {
                 (batch.fate, batch.sequence, batch.topic_id) = (Fate::InFlight, sequence, topic.id);
             }
+            batch.was_transmitted = true;
             batch.share()
         });
         if self.config.transactions.is_some() {
