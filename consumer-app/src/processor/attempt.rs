@@ -372,7 +372,7 @@ impl Drop for Attempt {
     fn drop(&mut self) {
         if let Some(work) = self.work.take() {
             let (shared, now) = (&self.shared, actor_kit::now());
-            shared.with(|state| state.outbox.abandon(&mut state.scheduler, work, now));
+            shared.with(|state| state.scheduler.abandon(work, now));
         }
     }
 }

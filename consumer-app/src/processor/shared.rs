@@ -19,7 +19,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use actor_kit::Jitter;
-use processor_machine::{Finish, Outbox, RouteId, RouteSet, Scheduler, Stop, Work};
+use processor_machine::{Finish, RouteId, RouteSet, Scheduler, Stop, Work, Written};
 use producer_actor::{Message, Partitioner, Producer, RetriedError, Ticket};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, OnceCell, Semaphore, SetOnce, oneshot};
@@ -55,8 +55,8 @@ pub(crate) struct Shared {
     pub(crate) stopping: SetOnce<()>,
     /// More records are wanted, a partition can be resumed, or there are acknowledgements.
     pub(crate) intake_changed: Notify,
-    /// The producer has started, or the outbox has withdrawn writes.
-    pub(crate) outbox_changed: Notify,
+    /// The producer has started, or the scheduler has withdrawn writes.
+    pub(crate) writes_changed: Notify,
     /// The earliest backoff has changed.
     pub(crate) retry_changed: Notify,
     /// A route has more slots, or has run more calls at once than before.
@@ -79,7 +79,6 @@ pub(crate) struct Shared {
 
 pub(crate) struct State {
     pub(crate) scheduler: Scheduler<Arc<Received>>,
-    pub(crate) outbox: Outbox<Arc<Received>>,
     /// The tasks that wait for the acknowledgements of dead letters.
     pub(crate) awaited_letters: BTreeMap<Ticket, oneshot::Sender<()>>,
     pub(crate) assignments: BTreeMap<TopicPartition, Arc<Assignment>>,
@@ -147,7 +146,6 @@ impl Shared {
         let scheduler = Scheduler::new(limits, routes, Jitter::new(fastrand::u64(..)));
         let mut state = State {
             scheduler,
-            outbox: Outbox::default(),
             awaited_letters: BTreeMap::new(),
             assignments: BTreeMap::new(),
             takeovers: 0,
@@ -178,7 +176,7 @@ impl Shared {
             stopping: SetOnce::new(),
             intake_changed: Notify::new(),
             retry_changed: Notify::new(),
-            outbox_changed: Notify::new(),
+            writes_changed: Notify::new(),
             is_stream_waiting: false.into(),
             workers_wanted: Notify::new(),
             assigned_changed: Notify::new(),
@@ -198,7 +196,7 @@ impl Shared {
         let start =
             || (self.consumer).producer(self.settings.writes(), self.settings.topic_policy());
         let producer = self.producer.get_or_try_init(start).await?;
-        self.outbox_changed.notify_one();
+        self.writes_changed.notify_one();
         Ok(producer)
     }
 
@@ -248,7 +246,7 @@ impl Shared {
         let new = Signals {
             is_intake_due: state.scheduler.is_intake_due() || !state.acknowledgements.is_empty(),
             is_commit_urgent: state.scheduler.is_commit_urgent(),
-            has_withdrawals: state.outbox.has_withdrawals(),
+            has_withdrawals: state.scheduler.has_withdrawals(),
             next_retry: state.scheduler.next_retry(),
             startable: state.scheduler.startable(),
         };
@@ -273,7 +271,7 @@ impl Shared {
             self.transactions.wanted.notify_one();
         }
         if new.has_withdrawals && !old.has_withdrawals {
-            self.outbox_changed.notify_one();
+            self.writes_changed.notify_one();
         }
         if new.next_retry != old.next_retry {
             self.retry_changed.notify_one();
@@ -308,7 +306,7 @@ impl Shared {
         outputs: &[Message],
         now: Instant,
     ) -> Option<Ticket> {
-        if (outputs.is_empty() && !state.outbox.orders(&work))
+        if (outputs.is_empty() && !state.scheduler.follows_write(&work))
             || self.completion.outputs() == Outputs::Staged
         {
             self.completion.finish(state, work, how, outputs, now);
@@ -319,20 +317,24 @@ impl Shared {
             state.scheduler.abandon(work, now);
             return None;
         }
-        let ticket = (state.outbox).add(&mut state.scheduler, work, how, outputs, now);
+        let Some(ticket) = state.scheduler.write(work, outputs, how, now) else {
+            self.count_written(state);
+            return None;
+        };
         // The key may be free already, so only the lock keeps its next outputs behind these.
-        if let Some(ticket) = ticket.filter(|_| !outputs.is_empty()) {
-            let producer = self.started_producer().expect("the caller has started it");
-            producer.write(ticket, outputs);
-        }
-        self.settle_written(state, now);
-        ticket
+        let producer = self.started_producer().expect("the caller has started it");
+        producer.write(ticket, outputs);
+        Some(ticket)
     }
 
-    pub(crate) fn settle_written(&self, state: &mut State, now: Instant) {
-        while let Some((work, how)) = state.outbox.pop_finished() {
-            self.completion.finish(state, work, how, &[], now);
+    /// Completes the records that have waited for writes. Returns them, so that the caller can free them outside the lock.
+    pub(crate) fn count_written(&self, state: &mut State) -> Vec<Written<Arc<Received>>> {
+        let written = state.scheduler.take_written();
+        for Written { record, route, how } in &written {
+            state.count(*route, *how, 1);
+            self.completion.finished(state, record, *how);
         }
+        written
     }
 
     /// Begins a shutdown.

@@ -98,11 +98,6 @@ impl Budget {
         self.pool.saturating_sub(self.pool_used)
     }
 
-    /// Whether the rest of the pool should be left to partitions that have no writes to wait for.
-    pub(crate) const fn is_pool_short(&self) -> bool {
-        self.pool_free() <= self.pool / 16
-    }
-
     /// The bytes by which outputs have exceeded the pool.
     pub(crate) const fn pool_overdrawn(&self) -> u64 {
         self.pool_used.saturating_sub(self.pool)

@@ -106,11 +106,11 @@ pub use queue::{OrderKey, PendingRecord};
 pub use released::{Job, Planner, Strain};
 pub use scheduler::{
     Allowed, Arrival, Chain, Contact, Control, Cut, Drain, Due, Fault, Finish, Floor, Intent,
-    LastDeliveries, Limits, LogId, LogView, Lookup, MAX_ROUTES, Mark, Next, OldestRecord, Outbox,
-    Outcome, OverloadSignal, Oversized, Progress, Quota, Rate, RecordId, RecordResult, Remains,
-    Report, Retry, RouteId, RouteLimits, RouteReport, RouteSet, Scheduler, Selection, Shortage,
+    LastDeliveries, Limits, LogId, LogView, Lookup, MAX_ROUTES, Mark, Next, OldestRecord, Outcome,
+    OverloadSignal, Oversized, Progress, Quota, Rate, RecordId, RecordResult, Remains, Report,
+    Retry, RouteId, RouteLimits, RouteReport, RouteSet, Scheduler, Selection, Shortage,
     SlowPartitions, Source, Staged, Stop, Sweep, Verdict, Wait, Withdrawal, Work, WriteLimits,
-    output_bytes,
+    Written, output_bytes,
 };
 pub use tracker::{Checkpoint, Commit, Position, Receipt, Tracker};
 pub use wall_time::WallTime;

@@ -28,7 +28,7 @@ impl OrderKey {
 
 /// An [`OrderKey`] is already a keyed hash.
 #[derive(Default)]
-struct Identity(u64);
+pub(crate) struct Identity(u64);
 
 impl Hasher for Identity {
     fn write(&mut self, bytes: &[u8]) {

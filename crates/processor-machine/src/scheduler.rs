@@ -19,7 +19,6 @@ mod drain;
 mod ends;
 #[cfg(test)]
 pub(crate) mod invariants;
-mod outbox;
 mod partition;
 mod pauses;
 mod rate;
@@ -28,7 +27,6 @@ mod retries;
 mod retry_backoff;
 mod rounds;
 mod route;
-mod side_writes;
 mod sink;
 mod solo;
 mod staging;
@@ -52,14 +50,13 @@ pub use self::acquisition::last_deliveries::{Allowed, LastDeliveries, RecordId};
 pub use self::adaptive::{Floor, OverloadSignal};
 use self::admission::Overdraft;
 pub use self::admission::{Arrival, Oversized, Quota};
+use self::changes::Changes;
 pub use self::changes::Sweep;
-use self::changes::{Changes, List};
 use self::delay::Delays;
 pub use self::delay::{Due, LogId, LogView};
 use self::drain::{Closing, Life};
 pub use self::drain::{Drain, Stop};
 pub use self::ends::{Cut, Lookup, Progress};
-pub use self::outbox::Outbox;
 use self::partition::Partition;
 use self::pauses::Reviews;
 pub use self::pauses::Shortage;
@@ -71,8 +68,8 @@ use self::rounds::Backlog;
 use self::route::Route;
 pub use self::route::{Control, MAX_ROUTES, RouteId, RouteLimits, RouteSet};
 pub use self::sink::{Chain, RecordResult, Remains, WriteLimits};
-use self::staging::Staging;
-pub use self::staging::{Selection, Staged, output_bytes};
+use self::staging::{Acknowledgements, Staging};
+pub use self::staging::{Selection, Staged, Written, output_bytes};
 use self::turns::Turn;
 pub use self::verdict::{Fault, Mark, Next, Verdict};
 pub use self::wait::{Intent, Wait};
@@ -159,6 +156,7 @@ pub struct Scheduler<T: 'static> {
     jitter: Jitter,
     budget: Budget,
     staging: Staging,
+    acknowledgements: Acknowledgements<T>,
     overdraft: Option<Overdraft>,
     sequence: u64,
     /// The number of the latest call or lookup.
@@ -207,6 +205,7 @@ impl<T> Scheduler<T> {
             jitter,
             budget: Budget::new(limits.bytes, &[]),
             staging: Staging::default(),
+            acknowledgements: Acknowledgements::default(),
             overdraft: None,
             sequence: 0,
             calls: 0,
@@ -258,7 +257,8 @@ impl<T> Scheduler<T> {
         id
     }
 
-    /// Discards the waiting records of these partitions. The outcome of their running records will be ignored.
+    /// Discards the waiting records of these partitions. The outcome of their running records will be ignored. Writes outside
+    /// a transaction must have been cancelled.
     pub fn revoke(&mut self, names: &[TopicPartition]) {
         self.revision += 1;
         let mut discarded = Vec::new();
@@ -369,7 +369,7 @@ impl<T> Scheduler<T> {
             purpose,
             records,
             stage: Stage::InHandler,
-            detached: None,
+            is_detached: false,
             is_metered: route.meter(self.limiter.as_mut(), Limiter::reserve),
             retry: Retry::Backoff,
         }
@@ -431,7 +431,7 @@ impl<T> Scheduler<T> {
         let (first, rest) = (work.first, work.rest);
         let end = CallEnd { call, outcome, now };
         self.settle_part(work.owner, Batch { first, rest }, end);
-        call.detached = None;
+        call.is_detached = false;
         for (owner, batch) in work.others {
             self.settle_part(owner, batch, CallEnd { call, outcome, now });
         }
@@ -445,11 +445,7 @@ impl<T> Scheduler<T> {
     fn settle_part(&mut self, owner: Owner, mut batch: Batch<T>, end: CallEnd<'_>) {
         let CallEnd { call, outcome, now } = end;
         let (id, dispatch) = (owner.partition, self.routes[call.route.0].dispatch());
-        self.end_part(id, batch.len(), call, now);
-        if let Some(acquisition) = &mut self.acquisition {
-            let acquired = &mut self.partitions[id].acquired;
-            acquisition.call_ended(acquired, &self.routes[call.route.0], &mut batch, outcome);
-        }
+        self.end_part(id, &mut batch, end);
         if self.partitions[id].revocations != owner.revocations {
             batch.jobs_mut().for_each(|job| self.remove(id, job));
         } else if outcome.is_finish() {
@@ -476,22 +472,24 @@ impl<T> Scheduler<T> {
     }
 
     /// Stops counting one partition's records of a call as running.
-    fn end_part(&mut self, id: usize, records: usize, call: &Call, now: Instant) {
+    fn end_part(&mut self, id: usize, batch: &mut Batch<T>, end: CallEnd<'_>) {
+        let CallEnd { call, outcome, now } = end;
         self.revision += 1;
-        self.running_records -= records;
-        match call.detached {
-            Some(detached) => {
-                detached.end(&mut self.partitions[id], &mut self.routes[call.route.0])
-            }
-            None => self.charge_slot(id, call, now),
+        self.running_records -= batch.len();
+        match call.is_detached {
+            true => self.partitions[id].detached -= 1,
+            false => self.charge_slot(id, call, now),
         }
         // Another partition may be waiting for the overdraft.
         self.is_intake_due |= self.holds_overdraft(id);
         self.partitions[id].end_call(now.saturating_duration_since(call.started));
+        if let Some(acquisition) = &mut self.acquisition {
+            let acquired = &mut self.partitions[id].acquired;
+            acquisition.call_ended(acquired, &self.routes[call.route.0], batch, outcome);
+        }
     }
 
-    /// Adds a call to its partition's slot time when it returns the slot. If that waited for the acknowledgement of its outputs, the
-    /// partition would keep its turn for a whole round trip.
+    /// Adds a call to its partition's slot time when it returns the slot.
     #[inline]
     fn charge_slot(&mut self, id: usize, call: &Call, now: Instant) {
         let route = &self.routes[call.route.0];
@@ -501,16 +499,20 @@ impl<T> Scheduler<T> {
     }
 
     fn remove(&mut self, id: usize, job: &mut PendingRecord<T>) {
+        self.uncount(id, job);
+        self.end_overdraft(job);
+        self.partitions[id].queue.release(job);
+    }
+
+    /// Stops counting a record that needs no further call. It may still hold its key, and be the overdraft.
+    fn uncount(&mut self, id: usize, job: &mut PendingRecord<T>) {
         let Partition { route, topic, .. } = self.partitions[id];
         self.routes[route.0].record_left(topic, job);
         if let Some(acquisition) = &mut self.acquisition {
             acquisition.removed(&mut self.partitions[id].acquired, job);
         }
-        self.overdraft
-            .take_if(|overdraft| overdraft.sequence == job.sequence);
         let partition = &mut self.partitions[id];
         partition.jobs -= 1;
-        partition.queue.release(job);
         self.budget.release(&mut partition.bytes, job.bytes);
     }
 
@@ -539,11 +541,7 @@ impl<T> Scheduler<T> {
         route.request_permits(id, partition, is_exempt);
         let fresh = partition.startable_fresh();
         route.fresh = route.fresh - std::mem::replace(&mut partition.counted_fresh, fresh) + fresh;
-        partition.wait = partition.wait_with(fresh, partition.are_writes_full(&self.budget));
-        // Another partition's change can free the pool.
-        if partition.wait == Some(Wait::SideWrites) {
-            self.changes.add_to(List::Review, id);
-        }
+        partition.wait = partition.wait_with(fresh, self.staging.wait());
         let is_expected = self.request_records(id);
 
         let partition = &mut self.partitions[id];

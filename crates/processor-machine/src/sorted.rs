@@ -103,8 +103,11 @@ impl<K: Ord + Copy + Into<i128>, V> SortedMap<K, V> {
         }
     }
 
-    /// The key's index in `tail`, or where it belongs. Keys are mostly consecutive, which saves the binary search.
+    /// The key's index in `tail`, or where it belongs. Keys are mostly the first or consecutive, which saves the binary search.
     fn search(&self, key: K) -> Result<usize, usize> {
+        if self.tail.front().is_some_and(|(first, _)| *first == key) {
+            return Ok(0);
+        }
         let guess = || {
             let distance = usize::try_from(self.tail.back()?.0.into() - key.into()).ok()?;
             let index = (self.tail.len() - 1).checked_sub(distance)?;

@@ -2,10 +2,16 @@
 
 use crate::ProduceError;
 
-/// The caller's number for the outputs of one input record.
+/// Names the input record of an output. The producer only compares and returns it.
 #[doc(hidden)]
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Ticket(pub u64);
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Ticket {
+    /// The caller's numbers for the input's partition, and for the input.
+    pub partition: u32,
+    pub sequence: u64,
+    /// Tells an input's dead letter from its withdrawn outputs, whose results may still arrive.
+    pub write: u32,
+}
 
 /// A ticket appears here once for each of its outputs, except those that were withdrawn.
 #[doc(hidden)]

@@ -11,30 +11,36 @@ use super::Attempt;
 use crate::processor::model::error::{Failure, Permanent, ProcessorError};
 use crate::processor::model::unwritable_topic::UnwritableTopic;
 use crate::processor::shared::Shared;
+use crate::processor::shared::completion::Outputs;
 
 /// The results that are applied under one lock, so that a large response does not stop the handlers for long.
 const RESULTS_PER_LOCK: usize = 256;
 
 pub(crate) async fn follow_writes(shared: &Arc<Shared>) -> Infallible {
+    let is_written = shared.completion.outputs() == Outputs::Written;
     let producer = loop {
-        match shared.started_producer() {
+        match shared.started_producer().filter(|_| is_written) {
             Some(producer) => break producer,
-            None => shared.outbox_changed.notified().await,
+            None => shared.writes_changed.notified().await,
         }
     };
     loop {
-        let results = tokio::select! {
+        let mut results = tokio::select! {
             biased;
             results = producer.output_results() => results,
-            () = shared.outbox_changed.notified() => Default::default(),
+            () = shared.writes_changed.notified() => Default::default(),
         };
-        (results.written.chunks(RESULTS_PER_LOCK)).for_each(|tickets| acknowledge(shared, tickets));
+        results.written.sort();
+        for tickets in results.written.chunks(RESULTS_PER_LOCK) {
+            acknowledge(shared, tickets);
+        }
         // A rejection that stops the processor has withdrawn the later writes of its key when this returns.
         for (ticket, error) in &results.failed {
             reject(shared, *ticket, error.clone());
         }
-        let withdrawn = shared.with_quietly(|state| {
-            let mut withdrawn = state.outbox.take_withdrawals();
+        let withdrawn = shared.with(|state| {
+            state.scheduler.end_response();
+            let mut withdrawn = state.scheduler.take_withdrawals();
             withdrawn.extend(results.failed.iter().map(|(ticket, _)| *ticket));
             for ticket in &withdrawn {
                 state.awaited_letters.remove(ticket);
@@ -50,23 +56,23 @@ pub(crate) async fn follow_writes(shared: &Arc<Shared>) -> Infallible {
 }
 
 fn acknowledge(shared: &Shared, tickets: &[Ticket]) {
-    let now = actor_kit::now();
-    shared.with(|state| {
-        for ticket in tickets {
-            if state.outbox.acknowledged(*ticket, now)
-                && let Some(caller) = state.awaited_letters.remove(ticket)
-            {
-                // The runtime may be shutting down.
-                let _ = caller.send(());
-            }
-            shared.settle_written(state, now);
+    let finished = shared.with(|state| {
+        state.scheduler.acknowledged(tickets, actor_kit::now());
+        for caller in tickets
+            .iter()
+            .filter_map(|it| state.awaited_letters.remove(it))
+        {
+            // The runtime may be shutting down.
+            let _ = caller.send(());
         }
+        shared.count_written(state)
     });
+    drop(finished);
 }
 
 fn reject(shared: &Arc<Shared>, ticket: Ticket, error: ProduceError) {
     let Some((work, how)) =
-        shared.with(|state| state.outbox.rejected(&mut state.scheduler, ticket))
+        shared.with(|state| state.scheduler.write_failed(ticket, actor_kit::now()))
     else {
         return;
     };

@@ -71,15 +71,19 @@ impl Completion for Acknowledgements {
         _: &[Message],
         now: Instant,
     ) {
+        for job in work.jobs() {
+            self.finished(state, &job.record, how);
+        }
+        Offsets.finish(state, work, how, &[], now);
+    }
+
+    fn finished(&self, state: &mut State, record: &Arc<Received>, how: Finish) {
         // A dead letter is accepted, because a reject could make the broker write a second one.
         let kind = match how {
             Finish::Skipped => AcknowledgeType::Reject,
             _ => AcknowledgeType::Accept,
         };
-        let records = work.jobs().map(|job| (Arc::clone(&job.record), kind));
-        state.acknowledgements.extend(records);
-        state.count(work.route(), how, work.len());
-        state.scheduler.settle(work, how.outcome(), now);
+        state.acknowledgements.push((Arc::clone(record), kind));
     }
 
     /// The feed acquires records only while the stream waits for one.

@@ -331,8 +331,6 @@ async fn withdraw(
             let last_error = scheduler.last_error(partition, offset).map(str::to_owned);
             let withdrawal = if assignment.is_too_late_for(Task::Dismissal) {
                 Withdrawal::NotUnfinished
-            } else if let Some(work) = state.outbox.withdraw(scheduler, partition, offset) {
-                Withdrawal::Taken(Box::new(work))
             } else {
                 scheduler.withdraw(partition, offset, actor_kit::now())
             };

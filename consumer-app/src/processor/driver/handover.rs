@@ -176,17 +176,16 @@ pub(crate) fn cancel(shared: &Shared, partitions: &[TopicPartition]) {
         });
         if let Some(assignment) = assignment {
             assignment.cancel();
+            shared.with(|state| state.scheduler.cancel_writes(partition, actor_kit::now()));
         }
     }
-    let now = actor_kit::now();
-    shared.with(|state| state.outbox.cancel(&mut state.scheduler, partitions, now));
 }
 
 /// Cancels the handlers of these partitions and forgets their records, without a commit.
 pub(crate) fn release(shared: &Shared, partitions: &[TopicPartition]) {
     cancel(shared, partitions);
     shared.with(|state| {
-        state.outbox.revoke(&mut state.scheduler, partitions);
+        state.scheduler.revoke(partitions);
         for partition in partitions {
             state.assignments.remove(partition);
             state.commits.forget(partition);

@@ -29,6 +29,9 @@ pub(crate) trait Completion: Send + Sync {
         now: Instant,
     );
 
+    /// A record has finished outside a transaction.
+    fn finished(&self, _: &mut State, _: &Arc<Received>, _: Finish) {}
+
     /// Prepares the state at the start.
     fn prepare(&self, _: &mut State, _budget: u64) {}
 

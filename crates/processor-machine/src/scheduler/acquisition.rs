@@ -183,7 +183,7 @@ impl Acquisition {
             false => RUN.max(route.capacity() / partitions),
         };
         // The shares make up one half of the memory, so records that may stay for long must not exceed the other.
-        let is_hoarding = (failing.records > 0 || partition.detached_bytes > 0)
+        let is_hoarding = (failing.records > 0 || partition.detached + partition.stage.count() > 0)
             && partition.bytes >= budget.share()
             && budget.used() >= budget.limit() / 2;
         failing.run >= longest_run
@@ -220,8 +220,8 @@ impl Acquisition {
         }
     }
 
-    pub(super) fn removed<T>(&mut self, acquired: &mut Acquired, job: &PendingRecord<T>) {
-        if job.is_failing {
+    pub(super) fn removed<T>(&mut self, acquired: &mut Acquired, job: &mut PendingRecord<T>) {
+        if std::mem::take(&mut job.is_failing) {
             acquired.failing.remove();
             self.failing.remove();
         }

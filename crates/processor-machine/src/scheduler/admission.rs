@@ -163,7 +163,7 @@ impl<T> Scheduler<T> {
         // would then find no room, and each transaction would commit a few records and reopen the gates of all partitions.
         let may_crowd_pool = partition.records() < route.enough()
             && (route.fresh >= route.low_water(&self.limits)
-                || route.has_outputs && partition.detached == 0);
+                || route.has_outputs && partition.stage.count() == 0);
         let left_by_round = if may_crowd_pool {
             left.max(budget.pool() / 2)
         } else {
@@ -192,7 +192,7 @@ impl<T> Scheduler<T> {
             self.budget.pool()
         } else if partition.records() < if route.has_outputs { 1 } else { needed } {
             0
-        } else if route.has_outputs && partition.records() - partition.detached < needed {
+        } else if route.has_outputs && partition.jobs < needed {
             // Inputs that left the pool short would make the partition wait for the write of each single record.
             self.budget.pool() / 8
         } else if route.has_outputs || partition.detached > 0 || self.staging.has_outputs() {
@@ -210,12 +210,19 @@ impl<T> Scheduler<T> {
         self.overdraft.is_some_and(|record| record.partition == id)
     }
 
+    /// Lets another record be the overdraft, if this one is. Returns its size, or else 0.
+    #[inline]
+    pub(super) fn end_overdraft(&mut self, job: &PendingRecord<T>) -> u64 {
+        let ended = self.overdraft.take_if(|it| it.sequence == job.sequence);
+        ended.map_or(0, |record| record.bytes)
+    }
+
     /// Whether there is no overdraft, or one that is in backoff or whose route is stopped.
     pub(super) fn can_overdraw(&self) -> bool {
         self.overdraft.is_none_or(|record| {
             let partition = &self.partitions[record.partition];
             let is_ready = partition.queue.fresh() > 0 || partition.permits.allows_retry();
-            partition.running == 0 && (!is_ready || self.route_of(record.partition).is_stopped())
+            !partition.is_busy() && (!is_ready || self.route_of(record.partition).is_stopped())
         })
     }
 

@@ -37,9 +37,11 @@ pub(super) enum List {
     Waiters,
     /// The partitions that expect a turn in each intake round.
     Round,
+    /// The partitions whose gate was not open.
+    Gated,
 }
 
-const LISTS: usize = 4;
+const LISTS: usize = 5;
 
 /// The lists that every change of a partition concerns.
 const FOLLOWERS: [List; 3] = [List::Commit, List::Review, List::Waiters];
@@ -140,7 +142,7 @@ impl<T> Scheduler<T> {
         self.changes.retain(List::Commit, |id| {
             let assigned = (self.partitions.get(id)).filter(|it| it.assigned.tracker.is_some());
             names.extend(assigned.map(|partition| partition.name.clone()));
-            assigned.is_some_and(|partition| partition.stage.count() > 0)
+            assigned.is_some_and(|partition| partition.stage.uncommitted() > 0)
         });
         names
     }

@@ -96,11 +96,16 @@ impl<T> Scheduler<T> {
 
     /// Ends a call that has no result. Its records are retried, unless a share group is stopping, whose close releases them.
     pub fn abandon(&mut self, work: Work<T>, now: Instant) {
-        let outcome = match self.life {
+        if let Some(work) = self.abandon_recalled(work, now) {
+            self.settle(work, self.abandonment(), now);
+        }
+    }
+
+    pub(super) const fn abandonment(&self) -> Outcome {
+        match self.life {
             Life::UsingUpAcquired => Outcome::GivenUp,
             Life::Running | Life::Stopping | Life::Halted => Outcome::Abandoned,
-        };
-        self.settle(work, outcome, now);
+        }
     }
 
     /// Starts no further record of the partition.
@@ -116,8 +121,8 @@ impl<T> Scheduler<T> {
         self.refresh(id);
     }
 
-    /// Lets the partition start the records of `drain` for as long as their calls can end within `period`. Returns whether a call is
-    /// running or still to come. Call it after each change, until it returns `false`.
+    /// Lets the partition start the records of `drain` for as long as their calls can end within `period`. Returns whether a call or
+    /// a write is running, or a call is still to come. Call it after each change, until it returns `false`.
     pub fn drain(
         &mut self,
         name: &TopicPartition,
@@ -157,7 +162,7 @@ impl<T> Scheduler<T> {
             Some(Wait::Backoff | Wait::Outage | Wait::StoreDown(_)) if drain == Drain::All => true,
             wait => wait.is_none_or(|wait| wait.ends_by(last)),
         });
-        will_start || self.partitions[id].running > 0
+        will_start || self.partitions[id].is_busy()
     }
 
     /// Closes the draining partitions whose time is up. A worker takes its next call before the drain can look again.
@@ -182,11 +187,11 @@ impl<T> Scheduler<T> {
         }
     }
 
-    /// Whether a share group has a call that is running, or that can start by `deadline`.
+    /// Whether a share group has a call or a write that is running, or a call that can start by `deadline`.
     pub fn is_busy(&self, deadline: Instant) -> bool {
         // A partition without a turn has no record ready, and no drain waits for the reason.
         let mut ready = self.routes[RouteId::ONLY.0].turns.partitions();
         let will_start = |id| self.wait_of(id).is_none_or(|wait| wait.ends_by(deadline));
-        self.running_records > 0 || ready.any(will_start)
+        self.running_records + self.acknowledgements.awaited > 0 || ready.any(will_start)
     }
 }

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use super::Scheduler;
-use super::wait::Wait;
 
 pub(crate) fn check_invariants<T>(scheduler: &Scheduler<T>) {
     let partitions = || scheduler.partitions.iter();
@@ -20,10 +19,15 @@ pub(crate) fn check_invariants<T>(scheduler: &Scheduler<T>) {
             "{name}: bytes"
         );
 
+        let (stage, written) = (&partition.stage, partition.stage.writes.recount());
+        assert!(
+            stage.uncommitted() > 0 || stage.bytes() == written,
+            "{name}: writes"
+        );
+
         let fresh = partition.startable_fresh();
         assert_eq!(partition.counted_fresh, fresh, "{name}: ready records");
-        // The memory of other partitions decides about side writes, and a review follows its changes.
-        let wait = partition.wait_with(fresh, partition.wait == Some(Wait::SideWrites));
+        let wait = partition.wait_with(fresh, scheduler.staging.wait());
         assert_eq!(
             partition.wait.is_none(),
             wait.is_none(),
@@ -58,6 +62,8 @@ pub(crate) fn check_invariants<T>(scheduler: &Scheduler<T>) {
             "route {index}: slots"
         );
     }
+    let writes = partitions().map(|(_, found)| found.stage.writes.len());
+    assert_eq!(scheduler.acknowledgements.awaited, writes.sum::<usize>());
     let delayed = partitions().filter_map(|(id, found)| Some((found.assigned.delay.until()?, id)));
     assert_eq!(*scheduler.delays.waiting(), BTreeSet::from_iter(delayed));
     assert_eq!(

@@ -38,9 +38,8 @@ pub(super) struct Partition<T> {
     pub(super) running: usize,
     /// Only a share group keeps it.
     pub(super) acquired: Acquired,
-    /// The running calls that are [detached](super::side_writes), and the part of `bytes` that they hold.
+    /// The running calls that are [detached](super::Scheduler::detach).
     pub(super) detached: usize,
-    pub(super) detached_bytes: u64,
     pub(super) stage: Stage<T>,
     /// The open transactions that include it.
     pub(super) selections: usize,
@@ -106,7 +105,6 @@ impl<T> Partition<T> {
             running: 0,
             acquired: Acquired::default(),
             detached: 0,
-            detached_bytes: 0,
             stage: Stage::default(),
             selections: 0,
             batch_bytes: 0,
@@ -130,6 +128,11 @@ impl<T> Partition<T> {
     /// The records in memory, including the staged ones.
     pub(super) const fn records(&self) -> usize {
         self.jobs + self.stage.count()
+    }
+
+    /// Whether one of its records waits for a handler, or for the acknowledgement of a write.
+    pub(super) fn is_busy(&self) -> bool {
+        self.running > 0 || self.stage.writes.len() > 0
     }
 
     pub(super) const fn has_unfinished(&self) -> bool {
@@ -167,7 +170,7 @@ impl<T> Partition<T> {
         match tracker.room(limit) {
             room if room > limit / STEP => room,
             // A single record overtakes nothing, so it needs no metadata.
-            _ => usize::from(self.jobs == 0),
+            _ => usize::from(self.jobs + self.stage.writes.len() == 0),
         }
     }
 
@@ -236,7 +239,6 @@ impl<T> Partition<T> {
         self.slot_time += self.stint.add(share, may_continue);
     }
 
-    /// `duration` includes the write of the call's outputs, because that also limits how fast the partition takes records.
     pub(super) fn end_call(&mut self, duration: Duration) {
         let mean = self.call_time.unwrap_or(duration);
         let (mean, latest) = (mean.as_nanos() as u64, duration.as_nanos() as u64);
@@ -263,7 +265,7 @@ impl<T> Partition<T> {
     /// For how long the partition has not advanced; zero if it only waits for a slot.
     pub(super) fn silence(&self, now: Instant) -> Duration {
         match self.advanced_at {
-            Some(at) if self.running > 0 || self.counted_fresh == 0 => {
+            Some(at) if self.is_busy() || self.counted_fresh == 0 => {
                 now.saturating_duration_since(at)
             }
             _ => Duration::ZERO,

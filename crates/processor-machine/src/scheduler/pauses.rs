@@ -308,7 +308,7 @@ impl<T> Scheduler<T> {
         }
         let is_overdraft_stalled = (self.overdraft).is_some_and(|record| {
             let holder = &self.partitions[record.partition];
-            holder.running > 0 && holder.silence(now) >= STALL
+            holder.is_busy() && holder.silence(now) >= STALL
         });
         let (reviews, share) = (&mut self.reviews, self.budget.share());
         let has_changed =

@@ -135,12 +135,11 @@ impl<T> Scheduler<T> {
     pub fn is_blocked_by_keys(&self, name: &TopicPartition) -> bool {
         self.by_name.get(name).is_some_and(|&id| {
             let partition = &self.partitions[id];
-            let outputs = partition.stage.bytes() + partition.detached_bytes;
             // A job also pauses a partition that has reached its end.
             (self.is_full(id) || partition.assigned.is_paused)
                 && partition.is_reading()
                 && partition.jobs > partition.running
-                && outputs <= partition.bytes / 2
+                && partition.stage.bytes() <= partition.bytes / 2
                 && partition.metadata_room(&self.limits) > 0
                 && matches!(
                     partition.wait,
@@ -198,10 +197,12 @@ impl<T> Scheduler<T> {
             }
         });
         Report {
-            running: self.running_records,
+            running: self.running_records + self.acknowledgements.awaited,
             waiting,
             retrying: unfinished - self.running_records - waiting,
-            staged: partitions().map(|(_, found)| found.stage.count()).sum(),
+            staged: partitions()
+                .map(|(_, found)| found.stage.uncommitted())
+                .sum(),
             held_bytes: self.budget.used() + self.overdraft.map_or(0, |record| record.bytes),
             failing_keys: self.failing_keys(),
             oldest: oldest.collect(),

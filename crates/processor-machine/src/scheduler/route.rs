@@ -178,8 +178,6 @@ pub(super) struct Route {
     pub(super) running: usize,
     /// A bound on `running` so far. It doubles when it is exceeded.
     pub(super) busiest: usize,
-    /// The [detached](super::side_writes) calls whose outputs have found the budget used up.
-    pub(super) beyond_budget: usize,
     /// Its handler has returned outputs that are written outside a transaction.
     pub(super) has_outputs: bool,
     /// The running calls that are no retries.
@@ -218,7 +216,6 @@ impl Route {
             slot_time: Duration::ZERO,
             running: 0,
             busiest: FIRST_WORKERS / 2,
-            beyond_budget: 0,
             has_outputs: false,
             first_attempts: 0,
             fresh: 0,

@@ -1,11 +1,18 @@
-//! Holds finished records with their outputs until a transaction has committed them.
+//! Holds records whose last call has ended, until their outputs are durable.
 //!
-//! A *staged* record has released its key and its slot, but is still unfinished for the tracker, and still counts against the budget.
-//! The records of a key are staged in offset order, and a [selection] keeps that order. Staging survives an abort, so
-//! no handler has to run again.
+//! A *staged* record has released its slot, but is still unfinished for the tracker. It counts against the budget with its outputs,
+//! and the [gates] keep those within the memory. The records of a key are staged in offset order.
+//!
+//! | | where the outputs wait | what finishes the record |
+//! |---|---|---|
+//! | with transactions | beside the record, until a [selection] takes it | the commit; an abort leaves it staged, so no handler runs again |
+//! | without | in the producer's batches | their [acknowledgements] |
 
+mod acknowledgements;
 mod gates;
+mod recent_topics;
 mod selection;
+mod writes;
 
 use std::collections::BTreeSet;
 use std::time::Instant;
@@ -14,13 +21,16 @@ use kafka_types::TopicPartition;
 use producer_actor::{Message, Packer};
 use smallvec::SmallVec;
 
+pub(super) use self::acknowledgements::Acknowledgements;
+pub use self::acknowledgements::Written;
 pub(super) use self::gates::Backpressure;
 use self::gates::ExcessMemory;
 pub use self::selection::Selection;
+use self::writes::Writes;
 use super::changes::{List, SWEPT};
 use super::partition::Partition;
 use super::work::CallEnd;
-use super::{Finish, Outcome, RouteId, Scheduler, Work};
+use super::{Finish, Outcome, RouteId, Scheduler, Wait, Work};
 use crate::budget::Budget;
 use crate::queue::{Batch, PendingRecord};
 use crate::sorted::SortedMap;
@@ -81,7 +91,7 @@ impl<T> Staged<T> {
 /// The staged records of all partitions together, on which each partition's [`Backpressure`] depends.
 #[derive(Debug, Default)]
 pub(super) struct Staging {
-    /// The most bytes that staging a record has added since a transaction last left room. It is 0 without transactions.
+    /// The most bytes that staging a record has added, since a transaction or a response last left room.
     largest: u64,
     /// The partitions with [`ExcessMemory::Repaying`].
     repaying: usize,
@@ -91,6 +101,8 @@ pub(super) struct Staging {
     new_bytes: u64,
     /// Since the latest transaction began, staged records have kept a partition from starting or taking others.
     is_waiting_for_commit: bool,
+    /// A record has been staged for a transaction.
+    has_transactions: bool,
 }
 
 impl Staging {
@@ -98,16 +110,26 @@ impl Staging {
     pub(super) const fn has_outputs(&self) -> bool {
         self.largest > 0
     }
+
+    /// What a partition with a closed gate waits for.
+    pub(super) const fn wait(&self) -> Wait {
+        match self.has_transactions {
+            true => Wait::Commit,
+            false => Wait::SideWrites,
+        }
+    }
 }
 
 /// One partition's staged records.
 #[derive(Debug)]
 pub(super) struct Stage<T> {
-    /// By offset. Those of the open transaction are in its [`Selection`] instead.
+    /// Those that wait for acknowledgements.
+    pub(super) writes: Writes<T>,
+    /// Those that wait for a transaction, by offset. Those of the open transaction are in its [`Selection`] instead.
     records: SortedMap<i64, Staged<T>>,
     /// The offsets in the open transaction, ascending.
     selected: Vec<i64>,
-    /// Including those in the open transaction.
+    /// The records of both kinds, including those in the open transaction.
     count: usize,
     /// The memory of those records.
     bytes: u64,
@@ -135,6 +157,7 @@ pub(super) struct Stage<T> {
 impl<T> Default for Stage<T> {
     fn default() -> Self {
         Self {
+            writes: Writes::default(),
             records: SortedMap::default(),
             selected: Vec::new(),
             count: 0,
@@ -155,6 +178,11 @@ impl<T> Default for Stage<T> {
 impl<T> Stage<T> {
     pub(super) const fn count(&self) -> usize {
         self.count
+    }
+
+    /// The records that wait for a transaction.
+    pub(super) fn uncommitted(&self) -> usize {
+        self.count - self.writes.len()
     }
 
     pub(super) const fn bytes(&self) -> u64 {
@@ -215,7 +243,7 @@ impl<T> Stage<T> {
 
     /// Whether the open transaction or the next one frees memory, even if no further record finishes.
     pub(super) fn can_commit(&self, tracker: &Tracker) -> bool {
-        self.count > self.records.len()
+        self.uncommitted() > self.records.len()
             || self.needed(tracker).is_some_and(|offset| {
                 self.contains(offset) && self.held.is_none_or(|held| offset < held)
             })
@@ -229,7 +257,7 @@ impl<T> Partition<T> {
         while let Some(record) = records.pop_first() {
             match self.is_unfinished(record.job.receipt) {
                 true => self.stage.records.insert(record.offset(), record),
-                false => self.unstage(budget, &record, true),
+                false => self.unstage(budget, &record.job, true),
             }
         }
         let stage = &mut self.stage;
@@ -248,12 +276,12 @@ impl<T> Partition<T> {
     }
 
     /// `is_counted` is false after a revocation, which has reset the count.
-    const fn unstage(&mut self, budget: &mut Budget, record: &Staged<T>, is_counted: bool) {
+    const fn unstage(&mut self, budget: &mut Budget, job: &PendingRecord<T>, is_counted: bool) {
         if is_counted {
             self.stage.count -= 1;
-            self.stage.bytes -= record.job.bytes;
+            self.stage.bytes -= job.bytes;
         }
-        budget.release(&mut self.bytes, record.job.bytes);
+        budget.release(&mut self.bytes, job.bytes);
     }
 }
 
@@ -267,7 +295,7 @@ impl<T> Scheduler<T> {
     }
 
     /// Like [`settle`](Self::settle) for a finished record, which now waits for a transaction.
-    pub fn stage(&mut self, mut work: Work<T>, outputs: &[Message], how: Finish, now: Instant) {
+    pub fn stage(&mut self, work: Work<T>, outputs: &[Message], how: Finish, now: Instant) {
         let id = work.owner.partition;
         let partition = &self.partitions[id];
         let is_current = partition.revocations == work.owner.revocations
@@ -275,45 +303,64 @@ impl<T> Scheduler<T> {
         if !is_current {
             return self.settle(work, how.outcome(), now);
         }
-        // The overdraft's own job has no size, and the record is still needed.
-        let sequence = work.first.sequence;
-        let overdraft = self.overdraft.filter(|record| record.sequence == sequence);
-        let added =
-            overdraft.map_or(0, |record| record.bytes) + output_bytes(outputs).max(INLINE_OUTPUT);
-        let bytes = work.first.bytes + added;
+        // The overdraft's own job has no size. The transaction may need other oversized records before it can commit this one.
+        self.is_intake_due |= self.holds_overdraft(id);
+        let added = self.end_overdraft(&work.first) + output_bytes(outputs).max(INLINE_OUTPUT);
+        self.staging.has_transactions = true;
+        self.end_last_call(work, how, added, now, |partition, mut job| {
+            partition.queue.release(&job);
+            job.holds_key = false;
+            let offset = job.receipt.offset;
+            partition.advance(offset, now);
+            let stage = &mut partition.stage;
+            stage.rejected.remove(&offset);
+            let copies = outputs.iter().map(|output| stage.packer.copy(output));
+            let record = Staged {
+                job,
+                outputs: copies.collect(),
+                how,
+                is_accepted: false,
+                timeouts: 0,
+            };
+            stage.records.insert(offset, record);
+        });
+    }
+
+    /// Ends the call of one record, and counts the record as staged with `added` bytes for its outputs. `store` must put it into the
+    /// stage, and decides whether it keeps its key.
+    fn end_last_call(
+        &mut self,
+        mut work: Work<T>,
+        how: Finish,
+        added: u64,
+        now: Instant,
+        store: impl FnOnce(&mut Partition<T>, PendingRecord<T>),
+    ) {
+        let id = work.owner.partition;
         self.staging.largest = self.staging.largest.max(added);
         if self.budget.favour_pool(added) {
             self.budget = self.divide_budget();
         }
         self.end_call(&mut work.call, how.outcome(), now);
-        let (call, outcome, mut job) = (&work.call, how.outcome(), work.first);
-        self.end_part(id, 1, call, now);
+        let (call, outcome, mut batch) = (&work.call, how.outcome(), Batch::single(work.first));
+        let end = CallEnd { call, outcome, now };
+        self.end_part(id, &mut batch, end);
+        let mut job = batch.first;
         if outcome == Outcome::Succeeded {
             self.routes[call.route.0].record_succeeded(id, &mut self.partitions[id], &job, call);
         }
-        self.remove(id, &mut job);
+        self.uncount(id, &mut job);
         self.routes[call.route.0].close_unfounded_breaker(call.route, &self.partitions);
-        (job.bytes, job.holds_key) = (bytes, false);
-        let (partition, offset) = (&mut self.partitions[id], job.receipt.offset);
-        self.budget.charge(&mut partition.bytes, bytes);
-        self.staging.new_bytes += bytes;
-        partition.advance(offset, now);
+        job.bytes += added;
+        let partition = &mut self.partitions[id];
+        self.budget.charge(&mut partition.bytes, job.bytes);
+        self.staging.new_bytes += job.bytes * u64::from(self.staging.has_transactions);
         let stage = &mut partition.stage;
         stage.count += 1;
-        stage.bytes += bytes;
+        stage.bytes += job.bytes;
         stage.usual_bytes = added.max(stage.usual_bytes - stage.usual_bytes / 8);
-        stage.rejected.remove(&offset);
-        let copies = outputs.iter().map(|output| stage.packer.copy(output));
-        let record = Staged {
-            job,
-            outputs: copies.collect(),
-            how,
-            is_accepted: false,
-            timeouts: 0,
-        };
-        stage.records.insert(offset, record);
-        let dispatch = self.routes[call.route.0].dispatch();
-        dispatch.finished(self, id, CallEnd { call, outcome, now });
+        store(partition, job);
+        self.routes[call.route.0].dispatch().finished(self, id, end);
         self.refresh(id);
         self.grant_permits(call.route, now);
     }
@@ -327,9 +374,10 @@ impl<T> Scheduler<T> {
             partition.gate == Backpressure::Open,
             partition.stage.count > 0,
         );
-        // Another partition's commit can open the gate.
+        // Another partition's commit or acknowledgement can open the gate.
         if !is_open {
             self.changes.add_to(List::Review, id);
+            self.changes.add_to(List::Gated, id);
         }
         if self.staging.new_bytes > 0 {
             self.staging.is_waiting_for_commit |= !is_open || (has_staged && self.is_full(id));
@@ -372,7 +420,7 @@ impl<T> Scheduler<T> {
             if is_owned && let Some(tracker) = &mut self.partitions[id].assigned.tracker {
                 tracker.finish_for_good(record.job.receipt);
             }
-            self.partitions[id].unstage(&mut self.budget, record, is_owned);
+            self.partitions[id].unstage(&mut self.budget, &record.job, is_owned);
         }
         self.partitions[id].stage.is_resumed &= !is_owned || selection.records.is_empty();
         self.end_selection(id);
@@ -387,7 +435,7 @@ impl<T> Scheduler<T> {
             if is_owned && partition.is_unfinished(record.job.receipt) {
                 partition.stage.records.insert(record.offset(), record);
             } else {
-                partition.unstage(&mut self.budget, &record, is_owned);
+                partition.unstage(&mut self.budget, &record.job, is_owned);
             }
         }
         self.end_selection(id);
@@ -422,14 +470,21 @@ impl<T> Scheduler<T> {
     ) -> Option<(Work<T>, Finish)> {
         let partition = &mut self.partitions[id];
         let staged = partition.stage.records.remove(offset)?;
-        partition.stage.count -= 1;
-        partition.stage.bytes -= staged.job.bytes;
         partition.stage.rejected.insert(offset);
         partition.stage.held.take_if(|held| *held == offset);
+        let added = output_bytes(&staged.outputs);
+        Some((self.resume(id, staged.job, added, now), staged.how))
+    }
+
+    /// Counts a record that has left the stage as running again, without the bytes that its outputs have `added`.
+    fn resume(&mut self, id: usize, job: PendingRecord<T>, added: u64, now: Instant) -> Work<T> {
+        let partition = &mut self.partitions[id];
+        partition.stage.count -= 1;
+        partition.stage.bytes -= job.bytes;
         partition.jobs += 1;
-        let mut work = self.dismissal(id, Batch::single(staged.job), now);
-        self.set_extra_bytes(&mut work, output_bytes(&staged.outputs), 0);
-        Some((work, staged.how))
+        let mut work = self.dismissal(id, Batch::single(job), now);
+        self.set_extra_bytes(&mut work, added, 0);
+        work
     }
 
     /// Whether the record has finished, and waits for a transaction to commit.

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use super::dependency::{Blame, Last};
 use super::partition::Partition;
 use super::route::Route;
+use super::work::Stage;
 use super::{Outcome, OverloadSignal, Retry, Scheduler, Work};
 use crate::wall_time::WallTime;
 
@@ -95,6 +96,23 @@ impl<T> Partition<T> {
 }
 
 impl<T> Scheduler<T> {
+    /// Returns the call's slot while its record keeps running, as while the application stores its dead letter. The result is always
+    /// `true`.
+    pub fn detach(&mut self, work: &mut Work<T>, now: Instant) -> bool {
+        self.returned(work, now);
+        let (id, call) = (work.owner.partition, &mut work.call);
+        if !std::mem::replace(&mut call.is_detached, true) {
+            self.charge_slot(id, call, now);
+            self.partitions[id].detached += 1;
+        }
+        if call.stage == Stage::Returned {
+            call.stage = Stage::Detached;
+            self.routes[call.route.0].running -= 1;
+        }
+        self.refresh(id);
+        true
+    }
+
     /// Ends a call that has failed, and schedules its retry unless its record must be given up.
     pub fn failed(&mut self, mut work: Work<T>, fault: Fault<'_>, now: Instant) -> Verdict<T> {
         self.returned(&mut work, now);

@@ -130,18 +130,17 @@ impl Route {
 
 impl<T> Partition<T> {
     /// Why none of the partition's records is ready, whatever its route allows. [`Scheduler::refresh`] caches the result.
-    pub(super) fn wait_with(&self, startable_fresh: usize, are_writes_full: bool) -> Option<Wait> {
+    /// `for_outputs` is the wait while staged outputs fill the memory.
+    pub(super) fn wait_with(&self, startable_fresh: usize, for_outputs: Wait) -> Option<Wait> {
         if !self.assigned.is_open {
             Some(Wait::Closed)
-        } else if are_writes_full {
-            Some(Wait::SideWrites)
         } else if startable_fresh > 0 || self.has_startable_retry() {
             None
         } else if self.gate != Backpressure::Open {
-            Some(Wait::Commit)
+            Some(for_outputs)
         } else if self.permits.is_probing() {
             Some(Wait::Outage)
-        } else if self.running == 0 && self.jobs > 0 {
+        } else if !self.is_busy() && self.jobs > 0 {
             Some(Wait::Backoff)
         } else if self.jobs == 0 && self.is_delayed() {
             Some(Wait::Delay)
@@ -165,8 +164,6 @@ impl<T> Scheduler<T> {
             Some(Wait::RateLimit(limiter.reopens_at()))
         } else if !route.has_slot() {
             Some(Wait::Slots)
-        } else if route.are_writes_full(&self.budget) {
-            Some(Wait::SideWrites)
         } else {
             None
         }
@@ -238,7 +235,7 @@ impl<T> Scheduler<T> {
         }
         .intent(is_paced);
         let is_untried =
-            has_outlived_error || partition.running == 0 && partition.assigned.last_error.is_none();
+            has_outlived_error || !partition.is_busy() && partition.assigned.last_error.is_none();
         intent.filter(|intent| is_untried || *intent == Intent::Pause)
     }
 }

@@ -39,7 +39,8 @@ impl<T> Scheduler<T> {
             None if stage.is_selected(offset) => return Withdrawal::InTransaction,
             _ => {}
         }
-        if let Some((work, _)) = self.recall(id, offset, now) {
+        let staged = self.recall(id, offset, now);
+        if let Some((work, _)) = staged.or_else(|| self.recall_write_at(id, offset, now)) {
             return Withdrawal::Taken(Box::new(work));
         }
         let has_record = |batch: &Batch<T>| batch.jobs().any(|job| job.receipt.offset == offset);
@@ -78,7 +79,7 @@ impl<T> Scheduler<T> {
             purpose: Purpose::Dismissal,
             records: 1,
             stage: Stage::WithoutSlot,
-            detached: None,
+            is_detached: false,
             is_metered: false,
             retry: Retry::Backoff,
         };

@@ -3,7 +3,6 @@
 use std::time::{Duration, Instant};
 
 use super::RouteId;
-use super::side_writes::Detached;
 use crate::queue::{Batch, PendingRecord};
 
 /// The records of one handler call. They count as running until it is passed to [`Scheduler::settle`](super::Scheduler::settle).
@@ -38,7 +37,8 @@ pub(super) struct Call {
     pub(super) size: u32,
     pub(super) partitions: u32,
     pub(super) stage: Stage,
-    pub(super) detached: Option<Detached>,
+    /// Its partition counts it as [detached](super::Scheduler::detach).
+    pub(super) is_detached: bool,
     pub(super) is_metered: bool,
     pub(super) is_solo: bool,
     pub(super) wants_workers: bool,
@@ -91,7 +91,7 @@ pub(super) enum Stage {
     InHandler,
     /// The handler has returned, and the slot is still taken, as for a dead letter.
     Returned,
-    /// The slot is free during that [write](super::side_writes), but the call's outcome has yet to pace the route.
+    /// The slot is free while a sink stores that letter, but the call's outcome has yet to pace the route.
     Detached,
     WithoutSlot,
 }

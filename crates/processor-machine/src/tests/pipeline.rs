@@ -6,7 +6,7 @@ use actor_kit::{Backoff, Jitter};
 use kafka_types::TopicPartition;
 use producer_actor::Message;
 
-use crate::{Arrival, Finish, Limits, Outbox, Oversized, RouteId, RouteLimits, Scheduler, Tracker};
+use crate::{Arrival, Finish, Limits, Oversized, RouteId, RouteLimits, Scheduler, Tracker};
 
 const RECORD_BYTES: u64 = 591;
 const CALL: Duration = Duration::from_micros(2);
@@ -15,7 +15,6 @@ const WRITE: Duration = Duration::from_millis(100);
 /// Each partition has an endless backlog.
 struct Pipeline {
     scheduler: Scheduler<usize>,
-    outbox: Outbox<usize>,
     /// Each with its next offset.
     partitions: Vec<(TopicPartition, i64)>,
     now: Instant,
@@ -23,8 +22,12 @@ struct Pipeline {
 
 impl Pipeline {
     fn new(partitions: i32) -> Self {
+        Self::with_slots(partitions, 16)
+    }
+
+    fn with_slots(partitions: i32, slots: usize) -> Self {
         let route = RouteLimits::new(
-            16,
+            slots,
             Backoff {
                 base: WRITE,
                 max: WRITE,
@@ -39,7 +42,6 @@ impl Pipeline {
         );
         Self {
             scheduler,
-            outbox: Outbox::default(),
             partitions: names.map(|name| (name, 0)).collect(),
             now: actor_kit::now(),
         }
@@ -80,24 +82,16 @@ impl Pipeline {
             Message::keyed("out".into(), None, None, Vec::new()),
         );
         self.now += CALL;
-        self.outbox.add(
-            &mut self.scheduler,
-            work,
-            Finish::Succeeded,
-            &[output],
-            self.now,
-        );
+        self.scheduler
+            .write(work, &[output], Finish::Succeeded, self.now);
         Some(partition)
     }
 
     fn acknowledge_all(&mut self) {
         self.now += WRITE;
-        for ticket in Vec::from_iter(self.outbox.tickets()) {
-            self.outbox.acknowledged(ticket, self.now);
-        }
-        while let Some((work, how)) = self.outbox.pop_finished() {
-            self.scheduler.settle(work, how.outcome(), self.now);
-        }
+        let tickets = self.scheduler.tickets();
+        self.scheduler.acknowledged(&tickets, self.now);
+        self.scheduler.end_response();
     }
 }
 
@@ -115,7 +109,7 @@ fn rounds_admit_many_records_until_unacknowledged_outputs_fill_the_memory() {
         }
         let (records, rounds): (usize, _) = (rounds.iter().sum(), rounds.len());
         assert!(
-            records > 15_000 && records >= 250 * rounds,
+            records > 28_000 && records >= 250 * rounds,
             "{partitions} partitions: {records} records in {rounds} rounds"
         );
     }
@@ -133,4 +127,47 @@ fn partitions_take_turns_regardless_of_their_writes() {
         calls[pipeline.call().unwrap()] += 1;
     }
     assert_eq!(calls, [100; 3]);
+}
+
+#[test]
+fn an_oversized_record_keeps_the_next_one_out_until_its_output_is_acknowledged() {
+    const BYTES: u64 = 40 << 20;
+    let mut pipeline = Pipeline::new(2);
+    let offer = |pipeline: &mut Pipeline, index: usize| {
+        let (name, now) = (&pipeline.partitions[index].0, pipeline.now);
+        let verdict = (pipeline.scheduler).oversized(name, 0, None, None, BYTES, now);
+        if verdict == Oversized::Overdraw {
+            let arrival = Arrival::new(index, 0, None, None, BYTES);
+            pipeline.scheduler.admit_overdraft(name, arrival, now);
+        }
+        verdict
+    };
+    assert_eq!(offer(&mut pipeline, 0), Oversized::Overdraw);
+    assert_eq!(pipeline.call(), Some(0));
+    assert_eq!(offer(&mut pipeline, 1), Oversized::Wait);
+    pipeline.acknowledge_all();
+    assert_eq!(offer(&mut pipeline, 1), Oversized::Overdraw);
+}
+
+#[test]
+fn a_stuck_dead_letter_does_not_stop_the_records_that_fill_the_memory() {
+    // With this many slots, waiting records may take the whole pool.
+    let mut pipeline = Pipeline::with_slots(1, 100_000);
+    let admitted: usize = (0..1_000).map(|_| pipeline.round()).sum();
+    let (scheduler, now) = (&mut pipeline.scheduler, pipeline.now);
+    let letter = Message::keyed(
+        "dead".into(),
+        None,
+        Some(vec![0; 10_000].into()),
+        Vec::new(),
+    );
+    let failed = scheduler.start(RouteId::ONLY, now).unwrap();
+    scheduler.write(failed, &[letter], Finish::DeadLettered, now);
+    let mut finished = 0;
+    while let Some(work) = scheduler.start(RouteId::ONLY, now) {
+        scheduler.settle(work, Finish::Succeeded.outcome(), now);
+        finished += 1;
+    }
+    assert!(admitted > 50_000, "{admitted}");
+    assert_eq!(finished, admitted - 1);
 }

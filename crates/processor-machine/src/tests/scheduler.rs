@@ -1,5 +1,5 @@
 mod intake;
-mod outbox;
+mod writes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -16,9 +16,7 @@ use crate::scheduler::{
     Limits, Outcome, RecordResult, RouteId, RouteLimits, Scheduler, Withdrawal, Work, WriteLimits,
 };
 use crate::tracker::{Checkpoint, Tracker};
-use crate::{
-    Fault, Finish, Outbox, Progress, Rate, Selection, Source, TransactionPlanner, WallTime,
-};
+use crate::{Fault, Finish, Progress, Rate, Selection, Source, TransactionPlanner, WallTime};
 
 const RECORDS: i64 = 60;
 const LARGEST: u64 = 100;
@@ -69,7 +67,6 @@ struct Model {
     /// Of 10 calls, how many fail.
     failures: u8,
     completion: Completion,
-    outbox: Outbox<Item>,
     transaction: Vec<(usize, Selection<Item>)>,
     /// When each call started.
     starts: Vec<Instant>,
@@ -189,7 +186,6 @@ impl Model {
             now,
             failures: 2,
             completion,
-            outbox: Outbox::default(),
             transaction: Vec::new(),
             starts: Vec::new(),
             checkpoints: Default::default(),
@@ -357,7 +353,6 @@ impl Model {
 
     fn give_up(&mut self, partition: usize) {
         let offset = self.rng.i64(0..RECORDS);
-        self.skip_written(partition, offset);
         if let Withdrawal::Taken(work) = self.scheduler.withdraw(&name(partition), offset, self.now)
         {
             let log = &mut self.logs[partition];
@@ -368,6 +363,9 @@ impl Model {
             );
             assert_eq!((work.len(), work.first.record.offset), (1, offset));
             self.finish(*work, Finish::Skipped);
+            let is_written = self.completion == Completion::Written;
+            let waits = self.logs[partition].staged.contains(&offset);
+            assert!(!(is_written && waits), "seed {}: the skip waits", self.seed);
         }
     }
 
@@ -470,9 +468,8 @@ impl Model {
             "seed {}",
             self.seed
         );
-        self.outbox
-            .cancel(&mut self.scheduler, &[name(partition)], self.now);
-        self.outbox.revoke(&mut self.scheduler, &[name(partition)]);
+        self.scheduler.cancel_writes(&name(partition), self.now);
+        self.scheduler.revoke(&[name(partition)]);
         self.scheduler.assign([(
             name(partition),
             RouteId(partition % self.routes.len()),
@@ -539,7 +536,7 @@ fn explore(sweep: &Sweep, feed: Feed) {
             let overdrawn = (2 * slots + 3)
                 * match model.completion {
                     Completion::Settled => 0,
-                    Completion::Written => LARGEST + outbox::WRITTEN,
+                    Completion::Written => LARGEST + writes::WRITTEN,
                     Completion::Staged => LARGEST + STAGED,
                 };
             assert!(

@@ -24,7 +24,7 @@ pub(super) struct Counted {
 impl Counted {
     const fn of<T>(partition: &Partition<T>) -> Self {
         Self {
-            is_occupied: partition.jobs > 0 || partition.detached_bytes > 0,
+            is_occupied: partition.records() > 0,
             call_time: partition.call_time,
         }
     }

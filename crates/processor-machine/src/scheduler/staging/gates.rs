@@ -23,6 +23,10 @@ use crate::tracker::Receipt;
 /// The most records that start without room before the first of them has committed. It bounds the search for the next one.
 const MAX_REACH: usize = 32;
 
+/// A partition's dead letters close its gate only beyond this fraction of its share. For all partitions together, that is the part of
+/// the budget that no input takes.
+const LETTERS: u64 = 8;
+
 /// Which of a partition's records may start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::scheduler) enum Backpressure {
@@ -41,7 +45,7 @@ pub(super) enum ExcessMemory {
     None,
     /// The open transaction or the next one frees some of the partition's memory.
     Repaying,
-    /// Its outputs wait for the retry of a transaction.
+    /// Its outputs wait for the retry of a transaction, or for acknowledgements that may never come.
     Held,
 }
 
@@ -67,9 +71,17 @@ impl Staging {
         route: &Route,
         budget: &Budget,
     ) -> Option<u64> {
-        (self.has_outputs() && budget.pool_free() == 0).then(|| match partition.stage.usual_bytes {
-            own @ 1.. if self.may_overdraw(route, budget) => own.min(self.largest),
-            _ => self.largest,
+        // The calls of a route without outputs free memory, so they continue beside a few stuck dead letters.
+        let is_exempt = || {
+            !(route.has_outputs || self.has_transactions)
+                && partition.stage.bytes <= budget.share() / LETTERS
+                && budget.free() > 0
+        };
+        (self.has_outputs() && budget.pool_free() == 0 && !is_exempt()).then(|| {
+            match partition.stage.usual_bytes {
+                own @ 1.. if self.may_overdraw(route, budget) => own.min(self.largest),
+                _ => self.largest,
+            }
         })
     }
 
@@ -126,7 +138,7 @@ impl Staging {
         }
     }
 
-    /// Whether the partition's gate can change. This saves a processor without transactions several updates per call.
+    /// Whether the partition's gate can change. This saves a processor without outputs several updates per call.
     #[inline]
     pub(in crate::scheduler) fn concerns<T>(&self, partition: &Partition<T>) -> bool {
         let Partition { stage, gate, .. } = partition;
@@ -144,7 +156,9 @@ impl Staging {
     ) {
         let new = match partition.bytes > budget.share() {
             true if partition.can_commit() => ExcessMemory::Repaying,
-            true if partition.stage.held.is_some() => ExcessMemory::Held,
+            true if partition.stage.held.is_some() || partition.stage.writes.len() > 0 => {
+                ExcessMemory::Held
+            }
             _ => ExcessMemory::None,
         };
         let old = std::mem::replace(&mut partition.stage.excess, new);
