@@ -400,6 +400,27 @@ fn later_records_of_a_key_wait_for_the_letter_of_a_named_one() {
 }
 
 #[test]
+fn a_fast_store_that_hangs_above_a_size_rarely_gets_that_size() {
+    run(async {
+        let (broker, timeouts) = (keyed(4, 2000, 2000), Counter::default());
+        let sink = processor(&broker)
+            .handler_timeout(SECOND * 2)
+            .retry_for(HOUR);
+        let counted = timeouts.clone();
+        spawn_local(sink.run_sink(800, SECOND, move |rows: Vec<Delivery>| {
+            counted.count_if(rows.len() > 150);
+            async move {
+                sleep(SECOND / 10).await;
+                hang_if(rows.len() > 150).await
+            }
+        }));
+        until(|| (0..4).all(|partition| committed(&broker, partition) == 2000)).await;
+        // Three halvings reach a size that works, and one more attempt shows that the size was the cause.
+        assert_eq!(timeouts.get(), 4);
+    });
+}
+
+#[test]
 fn a_size_that_times_out_is_not_tried_again_and_a_hang_does_not_keep_the_batches_small() {
     for (millis_per_row, hang, most_timeouts, largest) in [(10, 0, 2, 200), (1, 100, 60, 500)] {
         run(async {

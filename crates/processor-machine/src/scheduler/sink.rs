@@ -3,6 +3,7 @@
 //! The [`collector`] knows what could be written next, [`writes`] starts a write, [`search`] narrows a failed one down, and
 //! [`partial_writes`] ends a write whose records have different results.
 
+mod batch_size;
 mod collector;
 mod partial_writes;
 mod search;

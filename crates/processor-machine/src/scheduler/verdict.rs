@@ -122,7 +122,9 @@ impl<T> Scheduler<T> {
             .dependency
             .failed(&work.call, route.concurrency(), now);
         if fault.strain == Some(OverloadSignal::TimedOut) {
-            route.collector.timed_out(&work.call, now);
+            let time = now.saturating_duration_since(work.call.started);
+            let retry_at = now + route.backoff.max();
+            (route.collector.batch_size).timed_out(work.call.records, time, retry_at);
         }
         let relieves = |cause| route.adapt_to_strain(&work.call, cause, now);
         let is_relieved = fault.strain.is_some_and(relieves);

@@ -9,16 +9,13 @@ use std::time::{Duration, Instant};
 
 use actor_kit::earlier;
 
+use super::batch_size::BatchSize;
 use crate::scheduler::Source;
 use crate::scheduler::dependency::FailedWrites;
 use crate::scheduler::partition::Partition;
-use crate::scheduler::work::Call;
 
 /// The shared batches that may precede each write of the other tracks, which leaves healthy partitions most of their rate.
 const SHARED_STREAK: u8 = 2;
-
-/// The part of a timeout that a write should take.
-const TIMEOUT_PART: f64 = 0.75;
 
 /// When a sink's batch is complete, apart from its number of records.
 #[derive(Debug, Clone, Copy)]
@@ -151,11 +148,7 @@ struct Batches {
 #[derive(Debug)]
 pub(in crate::scheduler) struct Collector {
     pub(super) limits: WriteLimits,
-    /// The records per write, of which the application allows `max_batch_size`.
-    pub(super) batch_size: usize,
-    max_batch_size: usize,
-    /// After how long a write has last timed out.
-    timeout: Option<Duration>,
+    pub(in crate::scheduler) batch_size: BatchSize,
     source: Source,
     /// For [`Track::Shared`] and [`Track::Trial`].
     batches: [Batches; 2],
@@ -179,9 +172,7 @@ impl Collector {
     ) -> Self {
         Self {
             limits: limits.unwrap_or(WriteLimits::new(Duration::ZERO, 0, 0)),
-            batch_size,
-            max_batch_size: batch_size,
-            timeout: None,
+            batch_size: BatchSize::new(batch_size),
             source,
             batches: Default::default(),
             searches: BTreeSet::new(),
@@ -191,21 +182,6 @@ impl Collector {
             rotation: [Track::Trial, Track::Search, Track::Retry],
             shared_streak: 0,
             has_found_partition: false,
-        }
-    }
-
-    /// Keeps the next writes below a size that has timed out, also after its search has ended.
-    pub(in crate::scheduler) fn timed_out(&mut self, call: &Call, now: Instant) {
-        self.timeout = Some(now.saturating_duration_since(call.started));
-        self.batch_size = self.batch_size.min(call.records.div_ceil(2));
-    }
-
-    /// Allows the size that would have taken [`TIMEOUT_PART`], so that the batches grow back quickly after a hang.
-    pub(super) fn stored(&mut self, records: usize, time: Duration) {
-        if let Some(timeout) = self.timeout {
-            let fitting = records as f64 * TIMEOUT_PART * timeout.div_duration_f64(time);
-            let size = self.batch_size.max(records + 1).max(fitting as usize);
-            self.batch_size = size.min(self.max_batch_size);
         }
     }
 
@@ -280,7 +256,7 @@ impl Collector {
                 self.waits_until(batches()).is_none()
                     || is_urgent
                     || !batches().full.is_empty()
-                    || batches().records >= self.batch_size
+                    || batches().records >= self.batch_size.get()
                     || batches().bytes >= self.limits.bytes
             }
         }

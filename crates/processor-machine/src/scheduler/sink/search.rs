@@ -68,7 +68,8 @@ impl Collector {
     pub(super) fn write_ended(&mut self, CallEnd { call, outcome, now }: CallEnd<'_>) {
         match outcome {
             Outcome::Succeeded => {
-                self.stored(call.records, now.saturating_duration_since(call.started))
+                let time = now.saturating_duration_since(call.started);
+                self.batch_size.stored(call.records, time, now);
             }
             Outcome::Failed if call.purpose == Purpose::FirstAttempt => {
                 self.has_found_partition = call.partitions == 1;

@@ -20,7 +20,7 @@ pub(super) struct Draft<'a, T: 'static> {
 impl<'a, T> Draft<'a, T> {
     pub(super) fn new(scheduler: &'a mut Scheduler<T>, route: RouteId, now: Instant) -> Self {
         let collector = &scheduler.routes[route.0].collector;
-        let room = Room::new(collector.batch_size, collector.limits.bytes);
+        let room = Room::new(collector.batch_size.get(), collector.limits.bytes);
         Self {
             scheduler,
             route,
