@@ -270,6 +270,29 @@ fn e08_one_partition_of_many_recovers_within_about_a_backoff() {
 }
 
 #[test]
+fn the_report_of_failing_calls_does_not_lapse_between_their_timeouts() {
+    run(async {
+        // Twelve records hang together in the sixteen slots.
+        let broker = keyed(1, 12, 12);
+        let processor = processor(&broker)
+            .handler_timeout(SECOND * 10)
+            .retry_for(SECOND * 3600);
+        let service = Service::start(processor, |_| hang_if(true));
+        let consumer = service.handle.consumer().await.unwrap();
+        sleep(SECOND * 16).await;
+        for _ in 0..8 {
+            let health = consumer.health().await;
+            let mut kinds = health.problems.iter().map(|problem| problem.kind);
+            assert!(
+                kinds.any(|kind| kind == ProblemKind::FailingCalls),
+                "{health}"
+            );
+            sleep(SECOND / 2).await;
+        }
+    });
+}
+
+#[test]
 fn the_health_says_when_failing_calls_hold_most_slots() {
     for (one_in, is_reported) in [(2, true), (400, false)] {
         run(async {

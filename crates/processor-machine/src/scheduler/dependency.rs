@@ -109,6 +109,8 @@ pub(super) struct Dependency {
     overload: Option<Rejections>,
     /// The time in which failed calls have used more than half of the slots. Each such call moves its end.
     crowded: Option<Range<Instant>>,
+    /// A call counts only when it has failed, so that time may continue until the running ones would have.
+    crowded_until: Option<Instant>,
 }
 
 impl Dependency {
@@ -119,6 +121,7 @@ impl Dependency {
             writes: FailedWrites::default(),
             overload: None,
             crowded: None,
+            crowded_until: None,
         }
     }
 
@@ -148,12 +151,16 @@ impl Dependency {
         let start = earlier
             .filter(|time| time.end >= call.started)
             .map_or(now, |time| time.start);
-        self.crowded = Some(start..end.min(now + time + PROBE_INTERVAL));
+        let next_failure = now + time + PROBE_INTERVAL;
+        self.crowded = Some(start..end.min(next_failure));
+        if now < end {
+            self.crowded_until = Some(next_failure);
+        }
     }
 
     /// Since when failed calls have been using more than half of the slots.
     pub(super) fn crowded_since(&self, now: Instant) -> Option<Instant> {
-        (self.crowded.as_ref()).and_then(|time| (now < time.end).then_some(time.start))
+        Some(self.crowded.as_ref()?.start).filter(|_| Some(now) < self.crowded_until)
     }
 
     /// A call was rejected for load. Returns until when the route should wait if it has no slot left to give up; `None` if the
