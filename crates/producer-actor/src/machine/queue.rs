@@ -155,6 +155,10 @@ impl Queue {
         let (mut sequence, kept) = (old.sequence, (old.fate, old.topic_id, old.closes));
         for (index, mut new) in (index..).zip(old.rebuild(pool, limit, first)) {
             (new.sequence, (new.fate, new.topic_id, new.closes)) = (sequence, kept);
+            // The closes at a larger batch justify further halving, but not the failure of one of its records.
+            if new.len() == 1 {
+                new.closes = 0;
+            }
             sequence = new.next_sequence();
             self.memory += new.memory();
             self.batches.insert(index, new);
