@@ -88,11 +88,10 @@ impl<'a> Report<'a> {
             .filter(|program| *program != Program::Ours);
         let least = match target {
             Target::TimesBest(times) => times * others.filter_map(rate).reduce(f64::max)?,
-            Target::Franz => rate(Program::Franz)?,
-            Target::Producer(times) => times * rate(Program::Franz)?,
+            Target::Franz(times) => times * rate(Program::Franz)?,
         };
         let ours = cell(Program::Ours)?;
-        let is_too_large = matches!(target, Target::Producer(_)) && ours.memory > MOST_MEMORY;
+        let is_too_large = matches!(target, Target::Franz(_)) && ours.memory > MOST_MEMORY;
         Some((target, ours.rate >= least && !is_too_large))
     }
 
@@ -106,8 +105,7 @@ impl<'a> Report<'a> {
         let outcome = if is_met { "met" } else { "**missed**" };
         Some(match target {
             Target::TimesBest(times) => format!("{times} × best: {outcome}"),
-            Target::Franz => format!("franz-go: {outcome}"),
-            Target::Producer(times) => {
+            Target::Franz(times) => {
                 format!("{times} × franz-go, {MOST_MEMORY:.0} MB: {outcome}")
             }
         })
@@ -191,7 +189,9 @@ mod tests {
             ("produce-2ms", 1_000.0),
             ("produce-100ms", 1_200.0),
             ("produce-storage", 1_200.0),
-            ("pipeline-2ms", 1_000.0),
+            ("pipeline-2ms", 1_100.0),
+            ("pipeline-100ms", 2_000.0),
+            ("pipeline-storage", 1_800.0),
         ] {
             let is_met = |ours| Report::of(&runs(row, ours)).meets_targets();
             assert!(is_met(least + 1.0) && !is_met(least - 1.0), "{row}");

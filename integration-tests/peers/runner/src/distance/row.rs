@@ -152,9 +152,8 @@ pub(super) const KEY_BYTES: u32 = 10;
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Target {
     TimesBest(f64),
-    Franz,
-    /// A multiple of franz-go's rate, within the producer's target for its memory.
-    Producer(f64),
+    /// A multiple of franz-go's rate, within the target for this client's memory.
+    Franz(f64),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
@@ -189,9 +188,11 @@ impl Row {
             (Workload::Read(Backlog::OneOfTwelve), _) => Some(Target::TimesBest(8.0)),
             (Workload::Read(Backlog::Twelve), _) => Some(Target::TimesBest(2.0)),
             (Workload::Read(Backlog::TwoHundred), _) => Some(Target::TimesBest(0.9)),
-            (Workload::Produce, Link::Zone) => Some(Target::Producer(1.0)),
-            (Workload::Produce, Link::Region | Link::Storage) => Some(Target::Producer(1.2)),
-            (Workload::Pipeline, _) => Some(Target::Franz),
+            (Workload::Produce, Link::Zone) => Some(Target::Franz(1.0)),
+            (Workload::Produce, Link::Region | Link::Storage) => Some(Target::Franz(1.2)),
+            (Workload::Pipeline, Link::Zone) => Some(Target::Franz(1.1)),
+            (Workload::Pipeline, Link::Region) => Some(Target::Franz(2.0)),
+            (Workload::Pipeline, Link::Storage) => Some(Target::Franz(1.8)),
         }
     }
 
