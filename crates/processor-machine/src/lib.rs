@@ -71,7 +71,7 @@
 //! | Which of them are old enough? | [`Due`] | `scheduler/delay.rs` |
 //! | Which partitions does a round, a review or a commit visit? | [`Sweep`] | `scheduler/changes.rs`, `scheduler/rounds.rs`, `scheduler/waiters.rs` |
 //! | What still starts before a partition is handed back? | [`Drain`] | `scheduler/drain.rs` |
-//! | When does a record with outputs finish, without transactions? | `Outbox` | `scheduler/outbox.rs`, `scheduler/side_writes.rs` |
+//! | When does a record with outputs finish, without transactions? | `Scheduler::acknowledged` | `scheduler/staging/acknowledgements.rs`, `scheduler/staging/writes.rs` |
 //! | What may be committed? | [`Tracker`] | `tracker.rs`, `commit_metadata.rs` |
 //! | What does a transaction take, and what follows its abort? | [`TransactionPlanner`] | `planner.rs`, `scheduler/staging/selection.rs`, `scheduler/staging/gates.rs` |
 //!
