@@ -23,6 +23,17 @@ pub enum Partitioner {
 }
 
 impl Partitioner {
+    /// In the order of their declarations.
+    pub(crate) const ALL: [Self; 7] = [
+        Self::Random,
+        Self::Consistent,
+        Self::ConsistentRandom,
+        Self::Murmur2,
+        Self::Murmur2Random,
+        Self::Fnv1a,
+        Self::Fnv1aRandom,
+    ];
+
     /// The partition of `key` among `count`, which includes partitions without a leader. `None` if the record is spread,
     /// or if there are no partitions.
     pub(crate) fn partition_of(self, key: Option<&[u8]>, count: i32) -> Option<i32> {

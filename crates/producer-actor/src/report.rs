@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crate::{Message, ProduceError, SendFailure};
+use crate::{Message, ProduceError, SendFailure, View};
 
 /// How the writes of one transaction went, whether or not it committed.
 #[derive(Debug, Clone, Default)]
@@ -63,8 +63,12 @@ impl Unavailable {
 
     /// The partition for `message`, by this partition count. `None` for a record that can go to any partition.
     pub fn partition_for(&self, message: &Message) -> Option<i32> {
-        let (_, count) = self.partition?;
-        message.placement.partition(message.key.as_deref(), count)
+        self.partition_of(message.view())
+    }
+
+    #[doc(hidden)]
+    pub fn partition_of(&self, record: View<'_>) -> Option<i32> {
+        record.placement.partition(record.key, self.partition?.1)
     }
 }
 

@@ -11,11 +11,13 @@ use kafka_wire::WireError;
 use uuid::Uuid;
 
 use crate::error::suffix;
-use crate::{Message, ProduceError, RetriedError, SendFailure, Unavailable};
+use crate::{Message, PackedMessages, ProduceError, RetriedError, SendFailure, Unavailable};
 
 /// Records and input offsets that commit together. See [`Producer::transact`](crate::Producer::transact).
 pub struct Transaction {
     pub(crate) messages: Vec<Message>,
+    /// These follow `messages`.
+    pub(crate) packed: Vec<PackedMessages>,
     pub(crate) member: Member,
     pub(crate) offsets: BTreeMap<TopicPartition, InputOffset>,
 }
@@ -30,16 +32,28 @@ impl Transaction {
     ) -> Self {
         Self {
             messages,
+            packed: Vec::new(),
             member,
             offsets,
         }
+    }
+
+    /// Adds a processor's outputs.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_packed(self, packed: Vec<PackedMessages>) -> Self {
+        Self { packed, ..self }
+    }
+
+    pub(crate) fn records(&self) -> usize {
+        self.messages.len() + self.packed.iter().map(PackedMessages::count).sum::<usize>()
     }
 }
 
 impl fmt::Debug for Transaction {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Transaction")
-            .field("messages", &self.messages.len())
+            .field("messages", &self.records())
             .field("member", &self.member)
             .field("offsets", &self.offsets)
             .finish()

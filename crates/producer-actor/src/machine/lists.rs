@@ -22,7 +22,7 @@ impl Lists {
             0 => writer.effects.push(Effect::CompleteSend(id, Ok(()))),
             count => self.pending.extend([(id, count)]),
         }
-        writer.enqueue(id, messages);
+        writer.enqueue(id, messages, &[]);
     }
 
     /// Ends a list without a result.

@@ -381,7 +381,7 @@ impl Transactions {
                 let cause = AbortCause::Membership(ErrorCode::UNKNOWN_MEMBER_ID);
                 Err(TransactionError::Aborted(cause))
             }
-            (Job::Whole(it, _), _) if it.messages.is_empty() && it.offsets.is_empty() => Ok(()),
+            (Job::Whole(it, _), _) if it.offsets.is_empty() && it.records() == 0 => Ok(()),
             (Job::Whole(whole, suspects), _) => {
                 self.active = Some(Active {
                     watch: suspects.map(|it| Watch::begin(writer, it, self.config.timeout)),
@@ -389,7 +389,7 @@ impl Transactions {
                     offsets: requests::by_identification(whole.offsets),
                     ..Active::new(call, Feed::List, writer.now)
                 });
-                writer.enqueue(call, &whole.messages);
+                writer.enqueue(call, &whole.messages, &whole.packed);
                 return self.enter(Step::Route);
             }
         };

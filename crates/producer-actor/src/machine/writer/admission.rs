@@ -16,7 +16,7 @@ use crate::machine::CallId;
 use crate::machine::batch::{Batch, Entry};
 use crate::machine::brokers::Standing;
 use crate::machine::queue::{Destination, Queue, QueueId, State};
-use crate::{Cause, Message, ProduceError, Ticket, View};
+use crate::{Cause, Message, PackedMessages, ProduceError, Ticket, View};
 
 /// The batches of a topic without a partition count are never sent, and are decoded one at a time.
 const UNPLACED_BATCH_BYTES: usize = 1 << 20;
@@ -103,10 +103,19 @@ impl Writer {
     }
 
     /// Appends the records of a list.
-    pub(in crate::machine) fn enqueue(&mut self, set: CallId, messages: &[Message]) {
-        for (index, record) in messages.iter().map(Message::view).enumerate() {
+    pub(in crate::machine) fn enqueue(
+        &mut self,
+        set: CallId,
+        messages: &[Message],
+        packed: &[PackedMessages],
+    ) {
+        let mut index = 0;
+        let mut admit = |record: View<'_>| {
             self.admit_unbounded(Entry::new(record, set, index, (self.now, self.wall)));
-        }
+            index += 1;
+        };
+        messages.iter().map(Message::view).for_each(&mut admit);
+        PackedMessages::visit(packed, admit);
     }
 
     /// Admits a record regardless of the memory. It fails at once if no broker could accept it.
