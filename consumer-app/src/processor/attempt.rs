@@ -7,6 +7,7 @@ pub(crate) mod outputs;
 pub(crate) mod span;
 
 use std::future::poll_fn;
+use std::iter::once;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -22,13 +23,10 @@ use tokio::task::coop;
 use tracing::{Instrument, Span};
 
 use crate::processor::model::assignment::{Assignment, Task};
-use crate::processor::model::delivery::{Delivery, Received};
+use crate::processor::model::delivery::{Delivery, Input, Received};
 use crate::processor::model::error::{BoxError, Failure, Outage, ProcessorError, Unavailable};
-use crate::processor::shared::Shared;
 use crate::processor::shared::time_slice::TimeSlice;
-
-/// Tokio makes a task yield after 128 operations. Each yield can move the work to another thread, which costs as much as many solo calls.
-const SOLO_CALLS_PER_OPERATION: u32 = 8;
+use crate::processor::shared::{Shared, State};
 
 /// For how long the records of an interrupted call wait for the operator's request.
 const WITHDRAWAL_DELAY: Duration = Duration::from_millis(100);
@@ -37,7 +35,7 @@ const WITHDRAWAL_DELAY: Duration = Duration::from_millis(100);
 pub(crate) struct Attempt {
     pub(crate) shared: Arc<Shared>,
     /// `None` once settled.
-    work: Option<Work<Arc<Received>>>,
+    work: Option<Work<Input>>,
     pub(crate) meter: Option<Meter>,
     pub(crate) first: Delivery,
     pub(crate) span: Span,
@@ -54,11 +52,25 @@ impl Drop for Meter {
     }
 }
 
-fn delivery(job: &PendingRecord<Arc<Received>>) -> Delivery {
-    Delivery {
-        received: Arc::clone(&job.record),
+/// `None` for a packed record.
+#[inline]
+fn delivery(job: &PendingRecord<Input>) -> Option<Delivery> {
+    Some(Delivery {
+        received: job.record.clone()?,
         attempt: job.failures.saturating_add(1),
-    }
+    })
+}
+
+/// The first record of a call that the scheduler has just handed out.
+fn first_delivery(state: &State, work: &Work<Input>) -> Delivery {
+    delivery(&work.first).unwrap_or_else(|| {
+        let (partition, record) = state.scheduler.packed(work).expect("it has no allocation");
+        let assignment = Arc::clone(&state.assignments[partition]);
+        Delivery {
+            received: Arc::new(Received::new(assignment, record.into())),
+            attempt: work.first.failures.saturating_add(1),
+        }
+    })
 }
 
 fn poll_call<T, E: Into<BoxError>>(
@@ -72,10 +84,11 @@ fn poll_call<T, E: Into<BoxError>>(
 }
 
 impl Attempt {
-    pub(crate) fn new(shared: &Arc<Shared>, work: Work<Arc<Received>>) -> Self {
+    /// It must be dropped outside the lock.
+    pub(crate) fn new(shared: &Arc<Shared>, state: &State, work: Work<Input>) -> Self {
         Self {
             shared: Arc::clone(shared),
-            first: delivery(&work.first),
+            first: first_delivery(state, &work),
             work: Some(work),
             meter: None,
             span: Span::none(),
@@ -83,17 +96,27 @@ impl Attempt {
         }
     }
 
-    /// Cancel-safe.
+    /// Waits for a free slot and a ready record. Cancel-safe.
     pub(crate) async fn next(shared: &Arc<Shared>, route: RouteId, slice: &mut TimeSlice) -> Self {
-        let mut attempt = Self::new(shared, shared.next_work(route, slice).await);
-        attempt.prepare_call();
-        attempt
+        loop {
+            let now = slice.yield_if_over(&shared.signal).await;
+            let start = |state: &mut State| {
+                let work = state.scheduler.start(route, now)?;
+                Some(Self::new(shared, state, work))
+            };
+            if let Some(mut attempt) = shared.with(start) {
+                attempt.prepare_call();
+                return attempt;
+            }
+            shared.work_ready[route.index()].notified().await;
+            slice.restart(actor_kit::now());
+        }
     }
 
     /// For a record that is given up between its attempts. It counts those that have failed, or one.
-    pub(crate) fn without_call(shared: &Arc<Shared>, work: Work<Arc<Received>>) -> Self {
+    pub(crate) fn without_call(shared: &Arc<Shared>, state: &State, work: Work<Input>) -> Self {
         let failures = work.first.failures;
-        let mut attempt = Self::new(shared, work);
+        let mut attempt = Self::new(shared, state, work);
         attempt.first.attempt = failures.max(1);
         attempt.task = Task::Dismissal;
         attempt
@@ -113,7 +136,13 @@ impl Attempt {
     }
 
     pub(crate) fn deliveries(&self) -> impl Iterator<Item = Delivery> {
-        self.work.iter().flat_map(Work::jobs).map(delivery)
+        let others = self.work.iter().flat_map(Work::jobs).skip(1);
+        once(self.first.clone()).chain(others.filter_map(delivery))
+    }
+
+    fn records(&self) -> impl Iterator<Item = &Received> {
+        let others = self.work.iter().flat_map(Work::jobs).skip(1);
+        once(&*self.first.received).chain(others.filter_map(|job| job.record.as_deref()))
     }
 
     /// The assignment of the first record.
@@ -124,7 +153,7 @@ impl Attempt {
     /// The assignments of a sink's write, apart from that of its first record.
     pub(crate) fn other_assignments(&self) -> impl Iterator<Item = &Assignment> {
         let heads = self.work.iter().flat_map(Work::other_heads);
-        heads.map(|job| &*job.record.assignment)
+        heads.filter_map(|job| Some(&*job.record.as_ref()?.assignment))
     }
 
     fn is_cancelled(&self) -> bool {
@@ -134,10 +163,9 @@ impl Attempt {
 
     /// Reports to the breaker and the adaptive limit whether the call has used the dependency for a record whose index `counts`.
     pub(crate) fn note_contact(&mut self, has_waited: bool, counts: impl Fn(usize) -> bool) {
+        let is_excluded = (self.records().enumerate())
+            .all(|(index, record)| !counts(index) || record.is_excluded.load(Ordering::Relaxed));
         let Some(work) = &mut self.work else { return };
-        let mut counted = work.jobs().enumerate().filter(|(index, _)| counts(*index));
-        let is_excluded = counted.all(|(_, job)| job.record.is_excluded.load(Ordering::Relaxed));
-        drop(counted);
         work.set_contact(match (is_excluded, has_waited) {
             (true, _) => Contact::None,
             (false, true) => Contact::Likely,
@@ -156,11 +184,11 @@ impl Attempt {
         let timeout = policy.handler_timeout;
         let needs_contact = policy.has_breaker() || policy.target_call_time.is_some();
 
-        let (mut now, mut solo_calls) = (actor_kit::now(), 0_u32);
+        let mut now = actor_kit::now();
         loop {
-            let is_solo = self.work.as_ref().is_some_and(Work::is_solo);
+            let has_route = self.work.as_ref().is_some_and(Work::is_solo);
             // Other workers may have delayed this one at the lock, which says nothing about the handler.
-            let entered = if is_solo { now } else { actor_kit::now() };
+            let entered = if has_route { now } else { actor_kit::now() };
             let mut has_waited = false;
             let result = {
                 let (mut call, meter) = (pin!(None), self.meter.take());
@@ -171,7 +199,7 @@ impl Attempt {
                     Poll::Ready(result) => result,
                     Poll::Pending => {
                         has_waited = true;
-                        if is_solo {
+                        if has_route {
                             self.shared.with(|state| state.scheduler.waited(route));
                         }
                         self.supervise_from(call, timeout, true).await
@@ -203,25 +231,42 @@ impl Attempt {
             // A task that is about to yield takes no record, and `consume_budget` does not yield otherwise.
             let may_continue =
                 coop::has_budget_remaining() && !slice.is_over(now, &self.shared.signal);
-            let unused = self.shared.with(|state| {
+            let mut is_same_turn = false;
+            self.shared.between_calls(|state| {
+                let Some(work) = self.work.take() else {
+                    return false;
+                };
                 match has_waited {
                     true => state.scheduler.waited(route),
                     false => state.scheduler.returned_at_once(route, now - entered),
                 }
-                let (shared, work) = (&self.shared, self.work.take()?);
-                shared.finish(state, work, Finish::Succeeded, &outputs, now);
-                self.work = may_continue.then(|| state.scheduler.start(route, now))?;
-                let next = delivery(&self.work.as_ref()?.first);
-                let finished = std::mem::replace(&mut self.first, next).received;
-                state.spent.offer(finished)
+                if may_continue {
+                    state.scheduler.keep_turn(&work);
+                }
+                (self.shared).finish(state, work, Finish::Succeeded, &outputs, now);
+                self.work = may_continue
+                    .then(|| state.scheduler.start(route, now))
+                    .flatten();
+                if let Some(work) = &self.work {
+                    is_same_turn = work.continues_turn();
+                    let unused = Arc::get_mut(&mut self.first.received).filter(|_| is_same_turn);
+                    match unused.zip(state.scheduler.packed(work)) {
+                        Some((old, (_, record))) => {
+                            (old.record, old.is_excluded) = (record.into(), false.into());
+                            self.first.attempt = work.first.failures.saturating_add(1);
+                        }
+                        None => self.first = first_delivery(state, work),
+                    }
+                }
+                is_same_turn
             });
-            drop((unused, outputs));
+            drop(outputs);
             if self.work.is_none() {
                 return;
             }
             self.prepare_call();
-            solo_calls = solo_calls.wrapping_add(is_solo.into());
-            if !is_solo || solo_calls.is_multiple_of(SOLO_CALLS_PER_OPERATION) {
+            // Each yield can move the work to another thread, which costs as much as many short calls.
+            if !is_same_turn {
                 coop::consume_budget().await;
             }
         }
@@ -328,8 +373,7 @@ impl Attempt {
 
     async fn interruption_of(&self, assignment: &Assignment) {
         let is_in_call = |offset| {
-            let mut records = self.work.iter().flat_map(Work::jobs).map(|job| &job.record);
-            records.any(|record| {
+            self.records().any(|record| {
                 record.offset() == offset && std::ptr::eq(&*record.assignment, assignment)
             })
         };
@@ -342,7 +386,7 @@ impl Attempt {
 
     /// Whether this is a sink's write of which only deleted topics are cancelled, so that its result counts for the others.
     fn outlasts_deletion(&self) -> bool {
-        let first = std::iter::once(self.assignment());
+        let first = once(self.assignment());
         let mut all = first.chain(self.other_assignments());
         self.has_existing_topic() && all.all(|one| one.is_deleted() || !one.is_cancelled())
     }

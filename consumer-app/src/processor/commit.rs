@@ -1,6 +1,5 @@
-//! The three ways in which finished records become final: plain commits, transactions and a share group's acknowledgements.
+//! The two ways in which a consumer group's finished records become final: plain commits and transactions.
 
-pub(crate) mod completions;
 mod offsets;
 mod transactions;
 

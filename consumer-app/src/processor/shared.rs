@@ -1,43 +1,38 @@
 //! The scheduler behind a lock, and the signals between the driver and the handlers. No application code runs under the lock.
 //! The producer's lock may be taken under it, but never the other way round.
 
-pub(crate) mod awaited;
 pub(crate) mod commit_state;
-pub(crate) mod completion;
 pub(crate) mod log;
 pub(crate) mod outage_log;
 pub(crate) mod position;
 pub(crate) mod renewal;
-pub(crate) mod spent;
 pub(crate) mod standing;
 pub(crate) mod time_slice;
 pub(crate) mod transaction_state;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Instant;
 
 use actor_kit::Jitter;
-use processor_machine::{Finish, RouteId, RouteSet, Scheduler, Stop, Work, Written};
+use processor_machine::{Finish, Receipt, RouteId, RouteSet, Scheduler, Stop, Work, Written};
 use producer_actor::{Message, Partitioner, Producer, RetriedError, Ticket};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, OnceCell, Semaphore, SetOnce, oneshot};
 use tracing::error;
 
 use self::commit_state::CommitState;
-use self::completion::{Completion, Outputs};
 use self::log::ErrorLog;
 use self::outage_log::OutageLog;
-use self::spent::Spent;
-use self::time_slice::{Signal, TimeSlice};
+use self::time_slice::Signal;
 use self::transaction_state::Transactions;
 use crate::processor::model::assignment::Assignment;
-use crate::processor::model::delivery::Received;
+use crate::processor::model::delivery::{Input, Received};
 use crate::processor::model::error::ProcessorError;
 use crate::processor::model::lock;
-use crate::processor::model::settings::{Settings, Stopper};
-use crate::reports::{GivenUp, ProcessorMetrics};
+use crate::processor::model::settings::{GroupKind, Settings, Stopper};
+use crate::reports::{GivenUp, ProcessorMetrics, TransactionMetrics};
 use crate::share::AcknowledgeType;
 use crate::{ConsumerHandle, Error, TopicPartition, producer_keys};
 
@@ -46,7 +41,6 @@ const MIN_LETTER_WRITES: usize = 16;
 
 pub(crate) struct Shared {
     pub(crate) settings: Settings,
-    pub(crate) completion: &'static dyn Completion,
     pub(crate) consumer: ConsumerHandle,
     pub(crate) partitioner: Partitioner,
     /// The application's runtime.
@@ -72,15 +66,17 @@ pub(crate) struct Shared {
     /// Wakes the tasks in [`until`](Self::until).
     changed: Notify,
     /// For each route.
-    work_ready: Vec<Notify>,
+    pub(crate) work_ready: Vec<Notify>,
     error_log: ErrorLog,
     state: Mutex<State>,
 }
 
 pub(crate) struct State {
-    pub(crate) scheduler: Scheduler<Arc<Received>>,
+    pub(crate) scheduler: Scheduler<Input>,
     /// The tasks that wait for the acknowledgements of dead letters.
     pub(crate) awaited_letters: BTreeMap<Ticket, oneshot::Sender<()>>,
+    /// The same for the commits of their transactions.
+    pub(crate) staged_letters: BTreeMap<Receipt, oneshot::Sender<()>>,
     pub(crate) assignments: BTreeMap<TopicPartition, Arc<Assignment>>,
     /// How often partitions were assigned. A removal that was observed earlier does not concern them.
     pub(crate) takeovers: u64,
@@ -96,7 +92,6 @@ pub(crate) struct State {
     pub(crate) error: Option<ProcessorError>,
     /// The result if there is no other error.
     pub(crate) interruption: Option<ProcessorError>,
-    pub(crate) spent: Spent,
     /// The revision of the scheduler that the tasks in [`Shared::until`] have seen, if there are any.
     watched: Option<u64>,
     /// As of the latest access.
@@ -104,13 +99,12 @@ pub(crate) struct State {
 }
 
 impl State {
-    pub(crate) fn count(&mut self, route: RouteId, how: Finish, records: usize) {
-        self.totals.count(how, records);
+    #[inline]
+    pub(crate) fn count(&mut self, route: RouteId, how: Finish) {
+        self.totals.count(how, 1);
         let own = &mut self.given_up[route.index()];
-        own.finished += records as u64;
-        if how != Finish::Succeeded {
-            own.records += records as u64;
-        }
+        own.finished += 1;
+        own.records += u64::from(how != Finish::Succeeded);
     }
 }
 
@@ -132,12 +126,7 @@ enum Wake {
 }
 
 impl Shared {
-    pub(crate) fn new(
-        settings: Settings,
-        completion: &'static dyn Completion,
-        consumer: ConsumerHandle,
-        runtime: Handle,
-    ) -> Self {
+    pub(crate) fn new(settings: Settings, consumer: ConsumerHandle, runtime: Handle) -> Self {
         // The consumer was started with one half of the configured budget; this is the other.
         let bytes = consumer.config().buffer_memory();
         let poll_records = usize::try_from(consumer.config().max_poll_records()).unwrap_or(1);
@@ -147,6 +136,7 @@ impl Shared {
         let mut state = State {
             scheduler,
             awaited_letters: BTreeMap::new(),
+            staged_letters: BTreeMap::new(),
             assignments: BTreeMap::new(),
             takeovers: 0,
             is_assignment_settled: false,
@@ -158,12 +148,10 @@ impl Shared {
             watched: None,
             error: None,
             interruption: None,
-            spent: Spent::new(0),
             signals: Signals::default(),
         };
-        completion.prepare(&mut state, bytes);
+        state.totals.transactions = (settings.is_transactional()).then(TransactionMetrics::default);
         Self {
-            completion,
             // The start has rejected an invalid value.
             partitioner: producer_keys::partitioner(consumer.config()).unwrap_or_default(),
             state: Mutex::new(state),
@@ -240,9 +228,23 @@ impl Shared {
         }
     }
 
+    /// Like [`with`](Self::with), for a worker between two calls. A long turn wakes no task until it ends.
+    #[inline]
+    pub(crate) fn between_calls(&self, is_same_turn: impl FnOnce(&mut State) -> bool) {
+        let mut state = lock(&self.state);
+        if !is_same_turn(&mut state) {
+            self.wake(state, Wake::Startable);
+        }
+    }
+
     fn access<R>(&self, wake: Wake, access: impl FnOnce(&mut State) -> R) -> R {
         let mut state = lock(&self.state);
         let result = access(&mut state);
+        self.wake(state, wake);
+        result
+    }
+
+    fn wake(&self, mut state: MutexGuard<'_, State>, wake: Wake) {
         let new = Signals {
             is_intake_due: state.scheduler.is_intake_due() || !state.acknowledgements.is_empty(),
             is_commit_urgent: state.scheduler.is_commit_urgent(),
@@ -276,23 +278,6 @@ impl Shared {
         if new.next_retry != old.next_retry {
             self.retry_changed.notify_one();
         }
-        result
-    }
-
-    /// Waits for a free slot and a ready record. Cancel-safe.
-    pub(crate) async fn next_work(
-        &self,
-        route: RouteId,
-        slice: &mut TimeSlice,
-    ) -> Work<Arc<Received>> {
-        loop {
-            let now = slice.yield_if_over(&self.signal).await;
-            if let Some(work) = self.with(|state| state.scheduler.start(route, now)) {
-                return work;
-            }
-            self.work_ready[route.index()].notified().await;
-            slice.restart(actor_kit::now());
-        }
     }
 
     /// Ends a call whose records need no further one. If it has outputs, the producer must have started. Returns the ticket of their
@@ -301,40 +286,48 @@ impl Shared {
     pub(crate) fn finish(
         &self,
         state: &mut State,
-        work: Work<Arc<Received>>,
+        work: Work<Input>,
         how: Finish,
         outputs: &[Message],
         now: Instant,
     ) -> Option<Ticket> {
-        if (outputs.is_empty() && !state.scheduler.follows_write(&work))
-            || self.completion.outputs() == Outputs::Staged
-        {
-            self.completion.finish(state, work, how, outputs, now);
-            return None;
-        }
-        // The partition may have another owner by the time these outputs would be written.
-        if work.first.record.assignment.is_cancelled() {
-            state.scheduler.abandon(work, now);
-            return None;
-        }
-        let Some(ticket) = state.scheduler.write(work, outputs, how, now) else {
+        if self.settings.is_transactional() {
+            state.scheduler.stage(work, outputs, how, now);
+        } else if outputs.is_empty() && !state.scheduler.follows_write(&work) {
+            for job in work.jobs() {
+                self.count(state, &job.record, work.route(), how);
+            }
+            state.scheduler.settle(work, how.outcome(), now);
+        } else if let Some(ticket) = state.scheduler.write(work, outputs, how, now) {
+            // The key may be free already, so only the lock keeps its next outputs behind these.
+            let producer = self.started_producer().expect("the caller has started it");
+            producer.write(ticket, outputs, now);
+            return Some(ticket);
+        } else {
             self.count_written(state);
-            return None;
-        };
-        // The key may be free already, so only the lock keeps its next outputs behind these.
-        let producer = self.started_producer().expect("the caller has started it");
-        producer.write(ticket, outputs);
-        Some(ticket)
+        }
+        None
     }
 
-    /// Completes the records that have waited for writes. Returns them, so that the caller can free them outside the lock.
-    pub(crate) fn count_written(&self, state: &mut State) -> Vec<Written<Arc<Received>>> {
-        let written = state.scheduler.take_written();
-        for Written { record, route, how } in &written {
-            state.count(*route, *how, 1);
-            self.completion.finished(state, record, *how);
+    /// Counts the records that have waited for writes.
+    pub(crate) fn count_written(&self, state: &mut State) {
+        for Written { record, route, how } in state.scheduler.take_written() {
+            self.count(state, &record, route, how);
         }
-        written
+    }
+
+    /// A record has finished outside a transaction. A share group acknowledges it with its next poll.
+    #[inline]
+    fn count(&self, state: &mut State, record: &Input, route: RouteId, how: Finish) {
+        state.count(route, how);
+        if let (Some(record), GroupKind::Share) = (record, self.settings.group) {
+            // A dead letter is accepted, because a reject could make the broker write a second one.
+            let kind = match how {
+                Finish::Skipped => AcknowledgeType::Reject,
+                _ => AcknowledgeType::Accept,
+            };
+            state.acknowledgements.push((Arc::clone(record), kind));
+        }
     }
 
     /// Begins a shutdown.

@@ -13,8 +13,8 @@
 //! ```
 //!
 //! A record is *unfinished* in every state but the last, and no commit passes an unfinished record. A record waits until the earlier
-//! ones of its key have left the first three states, and then until no [`Wait`] applies. Only an exactly-once processor stages
-//! records. A revocation discards the records in every state, and the next owner reads them again.
+//! ones of its key have left the first three states, and then until no [`Wait`] applies. A record with outputs is staged
+//! until they are durable. A revocation discards the records in every state, and the next owner reads them again.
 //!
 //! # An example
 //!
@@ -67,11 +67,13 @@
 //! | How many calls may run at once? | [`OverloadSignal`] | `scheduler/route.rs`, `scheduler/adaptive.rs`; per partition `scheduler/turns.rs` |
 //! | Which records does a call get? | [`Work`] | `scheduler/dispatch.rs`, `queue.rs`; for a sink `scheduler/sink.rs` |
 //! | What follows a failed call? | [`Verdict`] | `scheduler/verdict.rs`, `scheduler/dependency.rs` |
+//! | For how many calls does a partition keep its turn? | `Scheduler::keep_turn` | `scheduler/turns/current.rs` |
+//! | Where is an unfinished record, and in which state? | [`Receipt`] | `segments.rs`, `state.rs` |
 //! | How many records may a partition take? | [`Quota`] | `scheduler/admission.rs`, `budget.rs`, `scheduler/pauses.rs` |
 //! | Which of them are old enough? | [`Due`] | `scheduler/delay.rs` |
 //! | Which partitions does a round, a review or a commit visit? | [`Sweep`] | `scheduler/changes.rs`, `scheduler/rounds.rs`, `scheduler/waiters.rs` |
 //! | What still starts before a partition is handed back? | [`Drain`] | `scheduler/drain.rs` |
-//! | When does a record with outputs finish, without transactions? | `Scheduler::acknowledged` | `scheduler/staging/acknowledgements.rs`, `scheduler/staging/writes.rs` |
+//! | When does a record with outputs finish, without transactions? | `Scheduler::acknowledged` | `scheduler/staging/acknowledgements.rs`, `scheduler/staging/chains.rs` |
 //! | What may be committed? | [`Tracker`] | `tracker.rs`, `commit_metadata.rs` |
 //! | What does a transaction take, and what follows its abort? | [`TransactionPlanner`] | `planner.rs`, `scheduler/staging/selection.rs`, `scheduler/staging/gates.rs` |
 //!
@@ -88,7 +90,9 @@ mod queue;
 mod released;
 mod scheduler;
 mod seen_metadata;
+mod segments;
 mod sorted;
+mod state;
 #[cfg(test)]
 mod tests;
 mod tracker;
@@ -103,14 +107,16 @@ pub use planner::{
     TransactionPlanner,
 };
 pub use queue::{OrderKey, PendingRecord};
-pub use released::{Job, Planner, Strain};
+pub use released::{Job, Planner, Staged, Strain, output_bytes};
 pub use scheduler::{
-    Allowed, Arrival, Chain, Contact, Control, Cut, Drain, Due, Fault, Finish, Floor, Intent,
+    Allowed, Arrival, Chain, Contact, Control, Cut, Drain, Due, Fault, Floor, Incoming, Intent,
     LastDeliveries, Limits, LogId, LogView, Lookup, MAX_ROUTES, Mark, Next, OldestRecord, Outcome,
     OverloadSignal, Oversized, Progress, Quota, Rate, RecordId, RecordResult, Remains, Report,
     Retry, RouteId, RouteLimits, RouteReport, RouteSet, Scheduler, Selection, Shortage,
-    SlowPartitions, Source, Staged, Stop, Sweep, Verdict, Wait, Withdrawal, Work, WriteLimits,
-    Written, output_bytes,
+    SlowPartitions, Source, Stop, Sweep, Taken, Verdict, Wait, Withdrawal, Work, WriteLimits,
+    Written,
 };
-pub use tracker::{Checkpoint, Commit, Position, Receipt, Tracker};
+pub use segments::{LARGEST_PACKED, Receipt};
+pub use state::{Finish, Outputs};
+pub use tracker::{Checkpoint, Commit, Position, Tracker};
 pub use wall_time::WallTime;

@@ -33,7 +33,8 @@ use self::outages::Outages;
 pub use self::outcome::{Conclusion, Ending, NextTransaction, Rejection, RejectionCause};
 use self::size::SizeLimit;
 pub use self::topic_ids::TopicIdCheck;
-use crate::scheduler::{Finish, Scheduler, Staged};
+use crate::scheduler::{Scheduler, Taken};
+use crate::state::Finish;
 
 /// The longest wait for a heartbeat after the coordinator has rejected the membership.
 const HEARTBEAT_WAIT: Duration = Duration::from_secs(15);
@@ -204,13 +205,14 @@ impl TransactionPlanner {
     }
 
     /// Decides about a record of a partition that has `taken` bytes of its `share`.
-    pub(crate) fn choose<T>(&mut self, record: &Staged<T>, taken: u64, share: u64) -> Choice {
-        let draft = &self.draft;
-        if self.outages.hold(&record.outputs) || (record.timeouts > 0 && draft.is_resting) {
+    pub(crate) fn choose(&mut self, record: &Taken, taken: u64, share: u64) -> Choice {
+        let (draft, outputs) = (&self.draft, &record.outputs);
+        if self.outages.hold(&outputs.messages) || (outputs.timeouts > 0 && draft.is_resting) {
             return Choice::Hold;
         }
-        let is_risky =
-            !record.is_accepted && record.how == Finish::Succeeded && !record.outputs.is_empty();
+        let is_risky = !outputs.is_accepted
+            && outputs.how == Finish::Succeeded
+            && outputs.messages.count() > 0;
         if is_risky && !draft.takes_untried {
             return Choice::Skip;
         }
@@ -222,10 +224,10 @@ impl TransactionPlanner {
     }
 
     /// Notes what a partition has taken. `is_held` says that a record waits for a retry.
-    pub(crate) fn selected<T>(
+    pub(crate) fn selected(
         &mut self,
         partition: &TopicPartition,
-        records: &[Staged<T>],
+        records: &[Taken],
         cutoff: Option<Cutoff>,
         is_held: bool,
     ) {
@@ -239,7 +241,7 @@ impl TransactionPlanner {
         if cutoff.is_some() && records.is_empty() {
             self.starved.push_back(partition.clone());
         }
-        (self.outages).include(records.iter().flat_map(|record| &record.outputs));
+        (self.outages).include(records.iter().map(|record| &record.outputs.messages));
     }
 
     /// The partitions that the producer should distrust in this transaction.

@@ -7,22 +7,23 @@ mod writes;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::hash::{BuildHasherDefault, Hasher};
+use std::num::NonZeroU64;
 use std::time::Duration;
 
 use self::writes::Unclaimed;
 pub(crate) use self::writes::{Pick, Room, UNLIMITED};
-use crate::sorted::SortedMap;
-use crate::tracker::Receipt;
+use crate::segments::Receipt;
+use crate::sorted::{SortedMap, shrink};
 
 /// Records with the same value run one after another. A hash collision only costs concurrency.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
-pub struct OrderKey(pub(crate) u64);
+pub struct OrderKey(NonZeroU64);
 
 impl OrderKey {
     /// The key with this hash, which must be hard for a producer to predict.
     pub const fn new(hash: u64) -> Self {
-        Self(hash)
+        Self(NonZeroU64::MIN.saturating_add(hash))
     }
 }
 
@@ -31,10 +32,12 @@ impl OrderKey {
 pub(crate) struct Identity(u64);
 
 impl Hasher for Identity {
+    #[inline]
     fn write(&mut self, bytes: &[u8]) {
         self.0 = u64::from_ne_bytes(bytes.try_into().unwrap_or_default());
     }
 
+    #[inline]
     fn finish(&self) -> u64 {
         self.0
     }
@@ -50,8 +53,6 @@ pub struct PendingRecord<T> {
     pub receipt: Receipt,
     pub(crate) key: Option<OrderKey>,
     pub(crate) bytes: u64,
-    /// Lower numbers start first.
-    pub(crate) sequence: u64,
     /// Failures that count towards `max_attempts`.
     pub failures: u32,
     /// All failures, which set the backoff.
@@ -77,6 +78,31 @@ pub struct PendingRecord<T> {
 }
 
 impl<T> PendingRecord<T> {
+    pub(crate) const fn new(
+        record: T,
+        receipt: Receipt,
+        key: Option<OrderKey>,
+        bytes: u64,
+    ) -> Self {
+        Self {
+            record,
+            receipt,
+            key,
+            bytes,
+            failures: 0,
+            retries: 0,
+            slot_micros: 0,
+            holds_key: false,
+            is_isolated: false,
+            is_failing: false,
+            is_in_outage: false,
+            has_delay: false,
+            is_delayed: false,
+            batch_limit: UNLIMITED,
+            first_failure: 0,
+        }
+    }
+
     pub(crate) const fn slot_time(&self) -> Duration {
         Duration::from_micros(self.slot_micros as u64)
     }
@@ -145,12 +171,14 @@ pub(crate) enum Claim {
 
 #[derive(Debug)]
 pub(crate) struct Queue<T> {
-    /// Jobs that may have their first attempt.
-    fresh: SortedMap<u64, PendingRecord<T>>,
+    /// Jobs that may have their first attempt, by their numbers.
+    fresh: SortedMap<PendingRecord<T>>,
+    /// The newest jobs, whose keys have yet to be examined. Calls that follow each other then find no key held.
+    arrived: VecDeque<PendingRecord<T>>,
     /// Failed calls whose backoff has ended.
     retries: VecDeque<Batch<T>>,
     retried_records: usize,
-    /// The first record of each of those calls, by its sequence number.
+    /// The first record of each of those calls, by its number.
     retries_by_age: BTreeMap<u64, Receipt>,
     /// The jobs that wait for each key, oldest first. No list is empty.
     blocked: BTreeMap<OrderKey, VecDeque<PendingRecord<T>>>,
@@ -166,7 +194,8 @@ type Keys = HashSet<OrderKey, BuildHasherDefault<Identity>>;
 impl<T> Queue<T> {
     pub(crate) fn new(claim: Claim) -> Self {
         Self {
-            fresh: SortedMap::default(),
+            fresh: SortedMap::new(),
+            arrived: VecDeque::new(),
             retries: VecDeque::new(),
             retried_records: 0,
             retries_by_age: BTreeMap::new(),
@@ -182,13 +211,54 @@ impl<T> Queue<T> {
         self.retried_records > 0
     }
 
-    /// The jobs that are ready for their first attempt.
+    /// The jobs that are ready for their first attempt, or have yet to be [examined](Self::examine).
     pub(crate) fn fresh(&self) -> usize {
-        self.fresh.len()
+        self.fresh.len() + self.arrived.len()
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.fresh.len() + self.retried_records + self.blocked_records
+        self.fresh() + self.retried_records + self.blocked_records
+    }
+
+    #[inline]
+    pub(crate) fn arrive(&mut self, job: PendingRecord<T>) {
+        self.arrived.push_back(job);
+    }
+
+    /// Lets the jobs that have arrived take their keys, until `wanted` jobs are certain to be fresh.
+    #[inline]
+    pub(crate) fn examine(&mut self, wanted: usize) {
+        while self.fresh.len() < wanted
+            && let Some(job) = self.next_arrived()
+        {
+            match self.claim {
+                Claim::OnArrival => self.make_ready(job),
+                Claim::OnWrite => self.push_unclaimed(job),
+            }
+        }
+    }
+
+    #[inline]
+    fn next_arrived(&mut self) -> Option<PendingRecord<T>> {
+        shrink(&mut self.arrived);
+        loop {
+            let job = self.arrived.pop_front()?;
+            match job.key.filter(|_| self.claim == Claim::OnArrival) {
+                Some(key) if !self.held_keys.insert(key) => self.block(key, job),
+                _ => return Some(job),
+            }
+        }
+    }
+
+    /// Takes the oldest job that can start.
+    #[inline]
+    pub(crate) fn pop_single(&mut self) -> Option<Batch<T>> {
+        let mut job = match self.fresh.len() {
+            0 => self.next_arrived()?,
+            _ => self.fresh.remove_nth(0)?,
+        };
+        job.holds_key = true;
+        Some(Batch::single(job))
     }
 
     /// Adds a job that does not hold its key.
@@ -204,7 +274,7 @@ impl<T> Queue<T> {
         self.blocked_records += 1;
         // Many keys block only one job, and the budget does not count unused capacity.
         let jobs = (self.blocked.entry(key)).or_insert_with(|| VecDeque::with_capacity(1));
-        let is_older = |other: &PendingRecord<T>| other.sequence < job.sequence;
+        let is_older = |other: &PendingRecord<T>| other.receipt.number < job.receipt.number;
         match jobs.back().is_none_or(is_older) {
             true => jobs.push_back(job),
             false => jobs.insert(jobs.partition_point(is_older), job),
@@ -229,12 +299,12 @@ impl<T> Queue<T> {
 
     fn make_ready(&mut self, mut job: PendingRecord<T>) {
         job.holds_key = true;
-        self.fresh.insert(job.sequence, job);
+        self.fresh.insert(job.receipt.number, job);
     }
 
     pub(crate) fn push_retry(&mut self, batch: Batch<T>) {
         self.retried_records += batch.len();
-        (self.retries_by_age).insert(batch.first.sequence, batch.first.receipt);
+        (self.retries_by_age).insert(batch.first.receipt.number, batch.first.receipt);
         self.retries.push_back(batch);
     }
 
@@ -251,11 +321,12 @@ impl<T> Queue<T> {
 
     /// Takes the waiting call that has the record at `offset`. This takes linear time.
     pub(crate) fn take_containing(&mut self, offset: i64) -> Option<Batch<T>> {
+        self.examine(usize::MAX);
         let is_wanted = |job: &PendingRecord<T>| job.receipt.offset == offset;
         if let Some(index) = (self.retries.iter()).position(|batch| batch.jobs().any(is_wanted)) {
             return self.take_retry(index);
         }
-        let index = self.fresh.iter().position(|(_, job)| is_wanted(job));
+        let index = self.fresh.values().position(is_wanted);
         if let Some(index) = index {
             return self.pop_nth(index);
         }
@@ -265,10 +336,7 @@ impl<T> Queue<T> {
     }
 
     fn take_fresh(&mut self, index: usize) -> Option<PendingRecord<T>> {
-        let job = match index {
-            0 => self.fresh.pop_first()?,
-            _ => self.fresh.remove_nth(index)?,
-        };
+        let job = self.fresh.remove_nth(index)?;
         if !job.holds_key {
             self.unclaimed.remove(&job);
         }
@@ -287,17 +355,15 @@ impl<T> Queue<T> {
     /// Takes the call of the [`oldest_retry`](Self::oldest_retry). This takes linear time.
     pub(crate) fn pop_oldest_retry(&mut self) -> Option<Batch<T>> {
         let oldest = *self.retries_by_age.keys().next()?;
-        let index = (self.retries.iter()).position(|batch| batch.first.sequence == oldest)?;
+        let index = (self.retries.iter()).position(|batch| batch.first.receipt.number == oldest)?;
         self.take_retry(index)
     }
 
     fn take_retry(&mut self, index: usize) -> Option<Batch<T>> {
         let batch = self.retries.remove(index)?;
         self.retried_records -= batch.len();
-        self.retries_by_age.remove(&batch.first.sequence);
-        if self.retries.capacity() > 16 + 4 * self.retries.len() {
-            self.retries.shrink_to_fit();
-        }
+        self.retries_by_age.remove(&batch.first.receipt.number);
+        shrink(&mut self.retries);
         Some(batch)
     }
 
@@ -308,7 +374,7 @@ impl<T> Queue<T> {
 
     /// Takes the oldest fresh job, and others that may follow it in a batch of `size`, oldest first.
     pub(crate) fn pop_fresh(&mut self, size: usize) -> Option<Batch<T>> {
-        let first = self.fresh.pop_first()?;
+        let first = self.fresh.remove_nth(0)?;
         let mut rest: Vec<PendingRecord<T>> = Vec::new();
         // The next job of each key in the batch.
         let mut successors = BTreeMap::new();
@@ -317,12 +383,12 @@ impl<T> Queue<T> {
                 && let Some(next) = self.blocked.get(&key).and_then(VecDeque::front)
                 && !next.is_isolated
             {
-                successors.insert(next.sequence, key);
+                successors.insert(next.receipt.number, key);
             }
             let oldest = successors.keys().next().copied().unwrap_or(u64::MAX);
-            let next = match self.fresh.first() {
-                Some((sequence, fresh)) if *sequence < oldest && !fresh.is_isolated => {
-                    self.fresh.pop_first()
+            let next = match self.first_fresh() {
+                Some(fresh) if fresh.receipt.number < oldest && !fresh.is_isolated => {
+                    self.fresh.remove_nth(0)
                 }
                 _ => (successors.pop_first()).and_then(|(_, key)| self.take_blocked(key, 0)),
             };
@@ -355,9 +421,10 @@ impl<T> Queue<T> {
         (self.retried_records, self.blocked_records) = (0, 0);
         self.retries_by_age.clear();
         self.unclaimed = Unclaimed::default();
-        let mut fresh = std::mem::take(&mut self.fresh);
+        let mut fresh = std::mem::replace(&mut self.fresh, SortedMap::new());
         let retries = std::mem::take(&mut self.retries);
-        std::iter::from_fn(move || fresh.pop_first())
+        std::iter::from_fn(move || fresh.remove_nth(0))
+            .chain(std::mem::take(&mut self.arrived))
             .chain(retries.into_iter().flat_map(Batch::into_jobs))
             .chain(std::mem::take(&mut self.blocked).into_values().flatten())
     }

@@ -6,7 +6,7 @@
 //! A route's free slot goes to its partition with the fewest running calls, and among those to the one that has used the least slot
 //! time. A partition with slow calls therefore gets no more of the handlers than one with fast calls. Within a partition the oldest
 //! ready record goes first, which advances the committed offset and keeps a busy key running. A [sink]'s writes span partitions.
-//! Calls that return at once run [solo].
+//! While calls return at once, a [turn](turns::current) lasts for many of them.
 
 mod acquisition;
 mod adaptive;
@@ -28,7 +28,6 @@ mod retry_backoff;
 mod rounds;
 mod route;
 mod sink;
-mod solo;
 mod staging;
 mod turns;
 mod verdict;
@@ -49,7 +48,7 @@ pub use self::acquisition::SlowPartitions;
 pub use self::acquisition::last_deliveries::{Allowed, LastDeliveries, RecordId};
 pub use self::adaptive::{Floor, OverloadSignal};
 use self::admission::Overdraft;
-pub use self::admission::{Arrival, Oversized, Quota};
+pub use self::admission::{Arrival, Incoming, Oversized, Quota};
 use self::changes::Changes;
 pub use self::changes::Sweep;
 use self::delay::Delays;
@@ -69,14 +68,14 @@ use self::route::Route;
 pub use self::route::{Control, MAX_ROUTES, RouteId, RouteLimits, RouteSet};
 pub use self::sink::{Chain, RecordResult, Remains, WriteLimits};
 use self::staging::{Acknowledgements, Staging};
-pub use self::staging::{Selection, Staged, Written, output_bytes};
+pub use self::staging::{Selection, Taken, Written};
 use self::turns::Turn;
 pub use self::verdict::{Fault, Mark, Next, Verdict};
 pub use self::wait::{Intent, Wait};
 use self::waiters::Waiters;
 pub use self::withdrawal::Withdrawal;
 use self::work::{Call, CallEnd, Owner, Purpose, Stage};
-pub use self::work::{Contact, Finish, Outcome, Retry, Work};
+pub use self::work::{Contact, Outcome, Retry, Work};
 use crate::budget::Budget;
 use crate::handler_time::HandlerTime;
 use crate::queue::{Batch, PendingRecord, Queue};
@@ -156,7 +155,10 @@ pub struct Scheduler<T: 'static> {
     jitter: Jitter,
     budget: Budget,
     staging: Staging,
-    acknowledgements: Acknowledgements<T>,
+    acknowledgements: Acknowledgements,
+    written: Vec<Written<T>>,
+    /// Makes the `T` of a packed record.
+    blank: Option<fn() -> T>,
     overdraft: Option<Overdraft>,
     sequence: u64,
     /// The number of the latest call or lookup.
@@ -206,6 +208,8 @@ impl<T> Scheduler<T> {
             budget: Budget::new(limits.bytes, &[]),
             staging: Staging::default(),
             acknowledgements: Acknowledgements::default(),
+            written: Vec::new(),
+            blank: None,
             overdraft: None,
             sequence: 0,
             calls: 0,
@@ -270,7 +274,8 @@ impl<T> Scheduler<T> {
                 self.set_backlog(id, Backlog::None);
                 self.delays.suspend(id, &mut self.partitions[id]);
                 discarded.extend(self.partitions[id].revoke().map(|job| (id, job)));
-                self.partitions[id].prune_stage(&mut self.budget);
+                let Partition { stage, bytes, .. } = &mut self.partitions[id];
+                self.budget.release(bytes, stage.clear());
                 self.refresh(id);
             }
         }
@@ -330,6 +335,9 @@ impl<T> Scheduler<T> {
 
     /// Takes a slot and the records of the route's next call, if one may start.
     pub fn start(&mut self, route: RouteId, now: Instant) -> Option<Work<T>> {
+        if let Some(work) = self.continue_turn(route, now) {
+            return Some(work);
+        }
         self.routes[route.0].end_waits(self.limiter.as_mut(), now);
         self.grant_permits(route, now);
         self.check_next_gate(route);
@@ -354,28 +362,14 @@ impl<T> Scheduler<T> {
         route.last_call = self.calls;
         route.turns.call_started(now);
         route.adapt(|adaptive| adaptive.started(self.calls, now));
-        let wants_workers = route.running > route.busiest;
-        route.busiest <<= u32::from(wants_workers);
-
-        Call {
-            wants_workers,
-            is_solo: false,
-            size: u32::try_from(records).unwrap_or(u32::MAX),
-            partitions: 1,
-            contact: Contact::Likely,
-            route: id,
-            number: self.calls,
-            started: now,
-            purpose,
-            records,
-            stage: Stage::InHandler,
-            is_detached: false,
-            is_metered: route.meter(self.limiter.as_mut(), Limiter::reserve),
-            retry: Retry::Backoff,
-        }
+        let mut call = Call::new(id, self.calls, purpose, records, now);
+        call.wants_workers = route.running > route.busiest;
+        route.busiest <<= u32::from(call.wants_workers);
+        call.is_metered = route.meter(self.limiter.as_mut(), Limiter::reserve);
+        call
     }
 
-    /// Counts records that have left the partition's queue as running.
+    /// Counts records that have left the partition's queue as running. The caller must then [derive](Self::derive) its state.
     fn run(&mut self, id: usize, batch: &Batch<T>) -> Owner {
         let partition = &mut self.partitions[id];
         let route = &mut self.routes[partition.route.0];
@@ -389,7 +383,6 @@ impl<T> Scheduler<T> {
         if self.acquisition.is_some() {
             partition.acquired.call_started(batch);
         }
-        self.derive(id);
         Owner {
             partition: id,
             revocations: self.partitions[id].revocations,
@@ -398,13 +391,22 @@ impl<T> Scheduler<T> {
 
     /// Reports that the handler has returned. Without this call, the time until [`settle`](Self::settle) counts as handler time.
     pub fn returned(&mut self, work: &mut Work<T>, now: Instant) {
-        self.routes[work.call.route.0].returned(&mut work.call, &mut self.handler_time, now);
+        self.end_handler(&mut work.call, now);
+    }
+
+    #[inline]
+    fn end_handler(&mut self, call: &mut Call, now: Instant) {
+        let route = &mut self.routes[call.route.0];
+        if call.stage == Stage::InHandler && route.turn.has_call(call.number) {
+            self.end_turn(call.route);
+        }
+        self.routes[call.route.0].returned(call, &mut self.handler_time, now);
     }
 
     /// Returns the call's slot, and lets its outcome pace the route.
     fn end_call(&mut self, call: &mut Call, outcome: Outcome, now: Instant) {
+        self.end_handler(call, now);
         let route = &mut self.routes[call.route.0];
-        route.returned(call, &mut self.handler_time, now);
         match std::mem::replace(&mut call.stage, Stage::WithoutSlot) {
             Stage::InHandler | Stage::Returned => route.running -= 1,
             Stage::Detached => {}
@@ -476,13 +478,14 @@ impl<T> Scheduler<T> {
         let CallEnd { call, outcome, now } = end;
         self.revision += 1;
         self.running_records -= batch.len();
+        let duration = now.saturating_duration_since(call.started);
         match call.is_detached {
             true => self.partitions[id].detached -= 1,
-            false => self.charge_slot(id, call, now),
+            false => self.charge_slot(id, duration),
         }
         // Another partition may be waiting for the overdraft.
         self.is_intake_due |= self.holds_overdraft(id);
-        self.partitions[id].end_call(now.saturating_duration_since(call.started));
+        self.partitions[id].end_call(duration);
         if let Some(acquisition) = &mut self.acquisition {
             let acquired = &mut self.partitions[id].acquired;
             acquisition.call_ended(acquired, &self.routes[call.route.0], batch, outcome);
@@ -491,11 +494,9 @@ impl<T> Scheduler<T> {
 
     /// Adds a call to its partition's slot time when it returns the slot.
     #[inline]
-    fn charge_slot(&mut self, id: usize, call: &Call, now: Instant) {
-        let route = &self.routes[call.route.0];
-        let spacing = route.spacing(self.limiter.as_ref());
-        let duration = now.saturating_duration_since(call.started);
-        self.partitions[id].charge_slot(duration, spacing, route.turns.is_crowded());
+    fn charge_slot(&mut self, id: usize, duration: Duration) {
+        let spacing = self.route_of(id).spacing(self.limiter.as_ref());
+        self.partitions[id].charge_slot(duration, spacing);
     }
 
     fn remove(&mut self, id: usize, job: &mut PendingRecord<T>) {
@@ -525,10 +526,22 @@ impl<T> Scheduler<T> {
 
     /// Updates what is derived from a partition's state, which other partitions can affect without a change of its own.
     fn derive(&mut self, id: usize) {
+        let partition = &mut self.partitions[id];
+        let route = &self.routes[partition.route.0];
+        if route.turn.is_between(id) {
+            return;
+        }
         #[cfg(test)]
         {
             self.visits += 1;
         }
+        // The running call of a long turn would block the records of its key, although it has ended before the next one starts.
+        if route.turn.partition() != Some(id) {
+            // A batch and a probe choose among all fresh records.
+            let needs_all = !route.is_single() || partition.permits.is_probing();
+            (partition.queue).examine(if needs_all { usize::MAX } else { 1 });
+        }
+        partition.charge_waste(&mut self.budget);
         let is_exempt = self.holds_overdraft(id);
         if self.staging.concerns(&self.partitions[id]) {
             self.refresh_gate(id);

@@ -15,14 +15,29 @@ mod dependency;
 mod growth;
 mod pipeline;
 mod scheduler;
+mod segments;
 mod sink;
 mod stuck_keys;
 mod successors;
 mod tracker;
+mod turns;
 mod world;
 
 fn no_view() -> crate::LogView {
     panic!("a route without a delay has read the clocks")
+}
+
+/// What `Record::pack` writes for a record with this timestamp and value, and a null key.
+fn packed(timestamp: i64, value: &[u8]) -> Vec<u8> {
+    let length = (value.len() as u16).to_ne_bytes();
+    [
+        &timestamp.to_ne_bytes()[..],
+        &[0xff; 2],
+        &length,
+        &[1],
+        value,
+    ]
+    .concat()
 }
 
 /// The number of random histories. `.ci/full simulation` raises it with `SEEDS`.

@@ -15,7 +15,7 @@ mod restored;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::{Arc, OnceLock};
+use std::sync::OnceLock;
 use std::time::Instant;
 
 use buffer_actor::{CommittedOffset, JumpCause};
@@ -24,8 +24,9 @@ pub use self::checkpoint::{Checkpoint, Commit};
 use self::folding::Fold;
 use self::overtakers::Overtakers;
 use self::restored::Restored;
-use crate::fingerprint::Keyed;
-use crate::sorted::SortedMap;
+use crate::queue::OrderKey;
+use crate::segments::{Contents, Receipt, Reception, Segments, Stored};
+use crate::state::State;
 use crate::wall_time::WallTime;
 
 /// An offset to read next, with the leader epoch of the record before it.
@@ -54,40 +55,26 @@ impl From<CommittedOffset> for Position {
     }
 }
 
-/// Identifies one reception of a record. The same offset gets another receipt after a rewind.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
-pub struct Receipt {
-    /// The record's offset.
-    pub offset: i64,
-    rewinds: u64,
-}
-
-#[derive(Debug)]
-struct Unfinished {
-    previous_epoch: Option<i32>,
-    since: Instant,
-    rewinds: u64,
-    /// Without it, the record can only be listed as a hole.
-    record: Option<Arc<dyn Keyed>>,
-}
-
 /// The unfinished offsets of one partition.
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct Tracker {
     position: Option<Position>,
-    unfinished: SortedMap<i64, Unfinished>,
+    pub(crate) unfinished: Segments,
+    /// The records that each rewind has left behind. They are still handled, but no commit depends on them.
+    stale: Vec<Segments>,
+    /// The number of the latest receipt.
+    pub(crate) receptions: u64,
     overtakers: Overtakers,
     fold: OnceLock<Box<Fold>>,
     restored: Restored,
     restored_epoch: Option<i32>,
-    /// When each record with a retry deadline first failed, possibly under an earlier owner. A record that a rewind has made stale is
-    /// still retried, and its offset may name another record by then.
+    /// When each record with a retry deadline first failed.
     failing_since: BTreeMap<Receipt, WallTime>,
+    /// The same from an earlier owner, for the record at this offset, until that is received.
+    restored_failure: Option<(i64, WallTime)>,
     /// Under transactions, the end of the offsets whose outputs are committed. Every commit must keep the ranges below it.
     written_end: i64,
-    rewinds: u64,
     /// The position at a change of the topic id that kept it. What finished below it may belong to the previous topic.
     foreign_end: i64,
     /// Offsets arrive in any order, so a lower one may be new.
@@ -105,18 +92,12 @@ impl Tracker {
 
     /// Continues from an earlier owner's commit.
     pub fn restore(Checkpoint { position, finished }: Checkpoint) -> Self {
-        let receipt = Receipt {
-            offset: position.offset,
-            rewinds: 0,
-        };
         Self {
             position: Some(position),
             written_end: finished.end().unwrap_or(0),
             restored: Restored::new(finished.ranges, &finished.entries),
             restored_epoch: finished.leader_epoch,
-            failing_since: (finished.failing_since.iter())
-                .map(|since| (receipt, *since))
-                .collect(),
+            restored_failure: finished.failing_since.map(|since| (position.offset, since)),
             ..Self::default()
         }
     }
@@ -130,18 +111,14 @@ impl Tracker {
             return;
         }
         self.fold.take();
-        // The restored time concerns a record that has yet to be received.
-        if let Some(offset) = known {
-            let rewinds = self.rewinds;
-            self.failing_since.remove(&Receipt { offset, rewinds });
-        }
+        self.restored_failure = None;
         let is_new_topic = cause == JumpCause::NewTopic;
         let is_rewind = is_new_topic || known > Some(to.offset);
         if is_rewind {
             let from = if is_new_topic { i64::MIN } else { to.offset };
-            self.unfinished.truncate(from);
+            self.stale.retain(|records| records.len() > 0);
+            self.stale.push(self.unfinished.split_off(Some(from)));
             self.overtakers.rewind(from);
-            self.rewinds += 1;
             self.written_end = self.written_end.min(from);
             self.foreign_end = self.foreign_end.min(from.max(0));
             self.restored_epoch = None;
@@ -207,17 +184,24 @@ impl Tracker {
 
     /// Registers a record, and keeps it until it has finished. Returns `None` if it needs no handler call.
     #[inline]
-    pub fn receive(
+    pub(crate) fn add(
         &mut self,
-        offset: i64,
-        leader_epoch: Option<i32>,
-        record: Option<Arc<dyn Keyed>>,
-        now: Instant,
+        Position {
+            offset,
+            leader_epoch,
+        }: Position,
+        key: Option<OrderKey>,
+        contents: Contents<'_>,
+        at: Instant,
     ) -> Option<Receipt> {
+        let raw_key = || match &contents {
+            Contents::Packed(record) => Some(record.key()),
+            Contents::Own(record) => Some(record.as_ref()?.key()),
+        };
         let (previous, is_received) = (self.position, self.is_received(offset));
         let is_restored = self.is_restored(offset, leader_epoch)
-            && match &record {
-                Some(record) => !self.restored.excepts(offset, record.key()),
+            && match raw_key() {
+                Some(key) => !self.restored.excepts(offset, key),
                 None => !self.restored.has_entries(),
             };
         self.advance(Position::new(offset.saturating_add(1), leader_epoch));
@@ -225,8 +209,9 @@ impl Tracker {
             return None;
         }
         if is_restored {
-            if self.oldest().is_some() {
-                self.overtake(offset, record.as_deref());
+            if self.unfinished.len() > 0 {
+                self.overtakers.add(offset, raw_key());
+                self.overtakers.prune(&self.unfinished);
             }
             return None;
         }
@@ -235,15 +220,20 @@ impl Tracker {
             Some(previous) if previous.offset == offset => previous.leader_epoch,
             _ => leader_epoch,
         };
-        let rewinds = self.rewinds;
-        let unfinished = Unfinished {
+        self.receptions += 1;
+        let number = self.receptions;
+        let receipt = Receipt { offset, number };
+        if let Some((_, since)) = self.restored_failure.take_if(|(own, _)| *own == offset) {
+            self.failing_since.insert(receipt, since);
+        }
+        let reception = Reception {
+            receipt,
+            at,
+            leader_epoch,
             previous_epoch,
-            since: now,
-            rewinds,
-            record,
         };
-        self.unfinished.insert(offset, unfinished);
-        Some(Receipt { offset, rewinds })
+        (self.unfinished).push(reception, contents, (key, State::Pending));
+        Some(receipt)
     }
 
     /// All records before `to` have been received.
@@ -268,65 +258,78 @@ impl Tracker {
     }
 
     /// Forgets a record, so that commits can pass it. A stale receipt leaves the offset's new record unfinished.
+    #[inline]
     pub fn finish(&mut self, receipt: Receipt) {
         if (self.fold.get()).is_some_and(|fold| !self.outlasts(fold, receipt.offset)) {
             self.fold.take();
         }
-        if let Some(removed) = self.unfinished.remove(receipt.offset) {
-            if removed.rewinds != receipt.rewinds {
-                self.unfinished.insert(receipt.offset, removed);
-            } else if self.unfinished.has_overtaken(receipt.offset) {
-                self.overtake(receipt.offset, removed.record.as_deref());
-            } else if !self.overtakers.is_empty() {
-                let oldest = self.oldest().map(|(offset, _)| offset);
-                self.overtakers.release(oldest);
-            }
+        if !self.is_unordered
+            && self
+                .first()
+                .is_some_and(|first| first.number < receipt.number)
+            && let Some(record) = self.unfinished.get(receipt.number)
+        {
+            self.overtakers.add(receipt.offset, record.key());
+            self.overtakers.prune(&self.unfinished);
+        }
+        self.all_mut().for_each(|all| all.finish(receipt.number));
+        if !self.overtakers.is_empty() {
+            self.overtakers.release(self.first().map(|it| it.offset));
         }
         self.failing_since.remove(&receipt);
     }
 
-    /// Notes a finished record that has an unfinished one before it.
-    fn overtake(&mut self, offset: i64, record: Option<&dyn Keyed>) {
-        self.overtakers.add(offset, record);
-        if self.overtakers.needs_pruning() {
-            let unfinished = self.unfinished.iter();
-            (self.overtakers)
-                .prune(unfinished.map(|(offset, own)| (*offset, own.record.as_deref())));
-        }
+    /// The unfinished records, and the stale ones.
+    #[inline]
+    pub(crate) fn all(&self) -> impl Iterator<Item = &Segments> {
+        std::iter::once(&self.unfinished).chain(&self.stale)
     }
 
-    /// Frees an unfinished record whose copy the scheduler has dropped.
-    pub(crate) fn drop_record(&mut self, receipt: Receipt) {
-        if let Some(unfinished) = self.unfinished.get_mut(receipt.offset)
-            && unfinished.rewinds == receipt.rewinds
-        {
-            unfinished.record = None;
-        }
+    #[inline]
+    pub(crate) fn all_mut(&mut self) -> impl Iterator<Item = &mut Segments> {
+        std::iter::once(&mut self.unfinished).chain(&mut self.stale)
+    }
+
+    #[inline]
+    pub(crate) fn get(&self, number: u64) -> Option<Stored<'_>> {
+        (self.unfinished.get(number)).or_else(|| self.stale.iter().find_map(|it| it.get(number)))
+    }
+
+    #[inline]
+    pub(crate) fn state_mut(&mut self, number: u64) -> Option<(&mut State, Option<OrderKey>)> {
+        let mut stale = self.stale.iter_mut();
+        (self.unfinished.state_mut(number)).or_else(|| stale.find_map(|it| it.state_mut(number)))
+    }
+
+    /// Returns the record's part of its segment's memory.
+    #[inline]
+    pub(crate) fn set_state(&mut self, number: u64, state: State) -> Option<u64> {
+        *self.state_mut(number)?.0 = state;
+        Some(self.get(number)?.bytes())
+    }
+
+    /// The unfinished record that was received first.
+    #[inline]
+    pub(crate) fn first(&self) -> Option<Receipt> {
+        Some(self.unfinished.first()?.receipt())
     }
 
     /// Like [`finish`](Self::finish), for a record whose outputs a transaction has committed.
     pub(crate) fn finish_for_good(&mut self, receipt: Receipt) {
         if self.is_unfinished(receipt) {
             self.written_end = self.written_end.max(receipt.offset.saturating_add(1));
-            self.finish(receipt);
         }
+        self.finish(receipt);
     }
 
     /// Whether this reception of the record has neither finished nor been rewound.
     pub fn is_unfinished(&self, receipt: Receipt) -> bool {
-        (self.unfinished.get(receipt.offset))
-            .is_some_and(|record| record.rewinds == receipt.rewinds)
+        self.unfinished.get(receipt.number).is_some()
     }
 
     /// Whether a checkpoint would not list records that finish out of order, because they may belong to a previous topic.
     pub(crate) fn omits_ranges(&self) -> bool {
-        self.oldest()
-            .is_some_and(|(offset, _)| offset < self.foreign_end)
-    }
-
-    /// The unfinished offsets, ascending.
-    pub fn unfinished(&self) -> impl Iterator<Item = i64> {
-        self.unfinished.iter().map(|(offset, _)| *offset)
+        self.first().is_some_and(|it| it.offset < self.foreign_end)
     }
 
     /// Registers a failure of an unfinished record, and keeps the time of its first. Another host's clock may be ahead.
@@ -341,8 +344,8 @@ impl Tracker {
     }
 
     /// When the record was received, if it is unfinished.
-    pub(crate) fn received_at(&self, offset: i64) -> Option<Instant> {
-        Some(self.unfinished.get(offset)?.since)
+    pub(crate) fn received_at(&self, receipt: Receipt) -> Option<Instant> {
+        Some(self.unfinished.get(receipt.number)?.reception().at)
     }
 
     /// The offset after the received records.
@@ -352,12 +355,15 @@ impl Tracker {
 
     /// The lowest unfinished offset, and when its record was received.
     pub fn oldest(&self) -> Option<(i64, Instant)> {
-        let (offset, record) = self.unfinished.first()?;
-        Some((*offset, record.since))
+        let reception = self.lowest()?.reception();
+        Some((reception.receipt.offset, reception.at))
     }
 
-    pub(crate) fn oldest_timestamp(&self) -> Option<i64> {
-        self.unfinished.first()?.1.record.as_ref()?.timestamp()
+    pub(crate) fn lowest(&self) -> Option<Stored<'_>> {
+        match self.is_unordered {
+            true => self.unfinished.from(0).min_by_key(|it| it.receipt()),
+            false => self.unfinished.first(),
+        }
     }
 
     /// How many finished records it remembers.

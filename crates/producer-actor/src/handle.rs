@@ -82,14 +82,16 @@ impl Producer {
     /// Encodes the outputs of one input record into their batches, on the caller's thread. A transient error is retried without a
     /// deadline. The producer must not be transactional.
     #[doc(hidden)]
-    pub fn write(&self, ticket: Ticket, outputs: &[Message]) {
-        (self.shared).with_actor(&self.actor, |intake| intake.write(ticket, outputs));
+    pub fn write(&self, ticket: Ticket, outputs: &[Message], now: std::time::Instant) {
+        (self.shared).with_actor(&self.actor, now, |intake| intake.write(ticket, outputs));
     }
 
     /// Drops the outputs of these tickets. A batch that was already sent may still write them.
     #[doc(hidden)]
     pub fn withdraw(&self, tickets: &BTreeSet<Ticket>) {
-        (self.shared).with_actor(&self.actor, |intake| intake.withdraw(tickets));
+        (self.shared).with_actor(&self.actor, actor_kit::now(), |intake| {
+            intake.withdraw(tickets)
+        });
     }
 
     /// Waits for the next results of [`write`](Self::write). Only one task may call this. Cancel-safe.

@@ -49,7 +49,11 @@ impl Shared {
     /// Sets the machine's time and runs `change`, and then wakes the tasks that it has released. A waker may run any code, so it is
     /// called without the lock.
     pub(crate) fn with<R>(&self, change: impl FnOnce(&mut machine::Intake) -> R) -> R {
-        let (now, mut guard) = (actor_kit::now(), lock(&self.intake));
+        self.with_at(actor_kit::now(), change)
+    }
+
+    fn with_at<R>(&self, now: Instant, change: impl FnOnce(&mut machine::Intake) -> R) -> R {
+        let mut guard = lock(&self.intake);
         let (intake, (read_at, wall)) = &mut *guard;
         if now - *read_at >= WALL_CLOCK_INTERVAL {
             (*read_at, *wall) = (now, UNIX_EPOCH.elapsed().unwrap_or_default());
@@ -66,9 +70,10 @@ impl Shared {
     pub(crate) fn with_actor<R>(
         &self,
         actor: &Addr<ProducerActor>,
+        now: Instant,
         change: impl FnOnce(&mut machine::Intake) -> R,
     ) -> R {
-        let (result, is_due) = self.with(|intake| (change(intake), intake.take_call()));
+        let (result, is_due) = self.with_at(now, |intake| (change(intake), intake.take_call()));
         if is_due {
             actor.do_send(Command::Wake);
         }

@@ -17,7 +17,6 @@ use crate::processor::model::dead_letter::{DeadLetter, Destination};
 use crate::processor::model::error::Failure;
 use crate::processor::model::unwritable_topic::UnwritableTopic;
 use crate::processor::shared::Shared;
-use crate::processor::shared::completion::Outputs;
 
 impl Attempt {
     /// Returns whether the letter was written, or staged for a transaction.
@@ -66,7 +65,7 @@ impl Attempt {
             let ticket = shared.finish(state, work, Finish::DeadLettered, &letters, now)?;
             state.awaited_letters.insert(ticket, caller)
         });
-        self.shared.completion.outputs() == Outputs::Staged || acknowledged.await.is_ok()
+        self.shared.settings.is_transactional() || acknowledged.await.is_ok()
     }
 }
 

@@ -51,17 +51,14 @@ impl Attempt {
             state.scheduler.note_error(&work, error);
             let remains = state.scheduler.settle_each(work, results, now);
             for single in remains.finished {
-                shared
-                    .completion
-                    .finish(state, single, Finish::Succeeded, &[], now);
+                shared.finish(state, single, Finish::Succeeded, &[], now);
             }
-            remains.chains
+            let mut link = |(index, work)| (Self::new(shared, state, work), errors.remove(&index));
+            let chains = remains.chains.into_iter();
+            Vec::from_iter(chains.map(|chain| Vec::from_iter(chain.into_iter().map(&mut link))))
         });
         for chain in chains {
-            let links = chain
-                .into_iter()
-                .map(|(index, work)| (Self::new(shared, work), errors.remove(&index)));
-            shared.runtime.spawn(finish_chain(links.collect()));
+            shared.runtime.spawn(finish_chain(chain));
         }
     }
 }

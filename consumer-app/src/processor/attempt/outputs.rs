@@ -11,13 +11,12 @@ use super::Attempt;
 use crate::processor::model::error::{Failure, Permanent, ProcessorError};
 use crate::processor::model::unwritable_topic::UnwritableTopic;
 use crate::processor::shared::Shared;
-use crate::processor::shared::completion::Outputs;
 
 /// The results that are applied under one lock, so that a large response does not stop the handlers for long.
 const RESULTS_PER_LOCK: usize = 256;
 
 pub(crate) async fn follow_writes(shared: &Arc<Shared>) -> Infallible {
-    let is_written = shared.completion.outputs() == Outputs::Written;
+    let is_written = !shared.settings.is_transactional();
     let producer = loop {
         match shared.started_producer().filter(|_| is_written) {
             Some(producer) => break producer,
@@ -56,7 +55,7 @@ pub(crate) async fn follow_writes(shared: &Arc<Shared>) -> Infallible {
 }
 
 fn acknowledge(shared: &Shared, tickets: &[Ticket]) {
-    let finished = shared.with(|state| {
+    shared.with(|state| {
         state.scheduler.acknowledged(tickets, actor_kit::now());
         for caller in tickets
             .iter()
@@ -65,18 +64,17 @@ fn acknowledge(shared: &Shared, tickets: &[Ticket]) {
             // The runtime may be shutting down.
             let _ = caller.send(());
         }
-        shared.count_written(state)
+        shared.count_written(state);
     });
-    drop(finished);
 }
 
 fn reject(shared: &Arc<Shared>, ticket: Ticket, error: ProduceError) {
-    let Some((work, how)) =
-        shared.with(|state| state.scheduler.write_failed(ticket, actor_kit::now()))
-    else {
+    let Some((attempt, how)) = shared.with(|state| {
+        let (work, how) = state.scheduler.write_failed(ticket, actor_kit::now())?;
+        Some((Attempt::new(shared, state, work), how))
+    }) else {
         return;
     };
-    let attempt = Attempt::new(shared, work);
     let fails_input = error.is_caused_by_record()
         || (error.unwritable_topic().is_some()
             && shared.settings.unwritable_topic == UnwritableTopic::FailRecord);

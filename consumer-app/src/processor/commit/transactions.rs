@@ -20,15 +20,15 @@ use processor_machine::{
     Checkpoint, Ending, NextTransaction, Selection, TopicIdCheck, TransactionPlanner,
 };
 use producer_actor::{
-    FatalError, InputOffset, Member, Message, Producer, Resource, Transaction, TransactionError,
-    Unavailable, WriteReport,
+    FatalError, InputOffset, Member, PackedMessages, Producer, Resource, Transaction,
+    TransactionError, Unavailable, WriteReport,
 };
 use tokio::time::{Instant, sleep, sleep_until};
 use uuid::Uuid;
 
 use self::settlement::{count, has_committed, report, settle};
 use crate::config::GroupProtocol;
-use crate::processor::model::delivery::Received;
+use crate::processor::model::delivery::Input;
 use crate::processor::model::error::ProcessorError;
 use crate::processor::model::settings::Guarantee;
 use crate::processor::shared::position::{synchronise, take_uncommitted};
@@ -44,7 +44,7 @@ struct Part {
     partition: TopicPartition,
     topic_id: Option<Uuid>,
     next: OffsetAndMetadata,
-    selection: Selection<Arc<Received>>,
+    selection: Selection<Input>,
 }
 
 pub(super) async fn run(shared: &Arc<Shared>) -> Infallible {
@@ -194,9 +194,8 @@ async fn commit(
     parts: &[Part],
     suspects: Vec<Unavailable>,
 ) -> (Option<TransactionError>, WriteReport) {
-    let records = parts.iter().flat_map(|part| &part.selection.records);
-    let mut messages = Vec::with_capacity(records.clone().map(|record| record.outputs.len()).sum());
-    records.for_each(|record| messages.extend_from_slice(&record.outputs));
+    let records = parts.iter().flat_map(|part| &part.selection.taken);
+    let messages = Vec::from_iter(records.map(|record| record.outputs.messages.clone()));
     let offsets = parts
         .iter()
         .map(|part| (&part.partition, part.topic_id, &part.next));
@@ -213,7 +212,7 @@ async fn commit(
 async fn transact(
     shared: &Shared,
     producer: &Producer,
-    (messages, suspects): (Vec<Message>, Vec<Unavailable>),
+    (messages, suspects): (Vec<PackedMessages>, Vec<Unavailable>),
     member: Member,
     offsets: impl Iterator<Item = (&TopicPartition, Option<Uuid>, &OffsetAndMetadata)>,
 ) -> (Result<(), TransactionError>, WriteReport) {
@@ -221,7 +220,7 @@ async fn transact(
         let next = InputOffset::new(next.offset, next.leader_epoch, next.metadata.clone());
         (partition.clone(), next.with_topic_id(topic_id))
     });
-    let transaction = Transaction::new(messages, member, offsets.collect());
+    let transaction = Transaction::new(Vec::new(), member, offsets.collect()).with_packed(messages);
     let call = producer.transact_isolating(transaction, suspects);
     let wait = TransactionWait::Outcome(actor_kit::now());
     shared.transactions.wait_for(wait, call).await
@@ -256,11 +255,11 @@ fn select(shared: &Shared, planner: &mut TransactionPlanner) -> Vec<Part> {
             };
             let scheduler = &mut state.scheduler;
             let (selection, mut next) =
-                scheduler.select(&partition, is_in_order, planner, encode)?;
+                scheduler.take_staged(&partition, is_in_order, planner, encode)?;
             scheduler.store_delay(&partition, next.offset, &mut next.metadata, limit);
             let stored = state.commits.stored_for(&partition, topic_id);
             let is_stored = stored.is_some_and(|stored| is_same(stored, &next));
-            if selection.records.is_empty() && is_stored {
+            if selection.taken.is_empty() && is_stored {
                 state.scheduler.omitted(selection);
                 return None;
             }

@@ -4,6 +4,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use processor_machine::{Control, Finish, Receipt, Withdrawal};
+use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout, timeout_at};
 use tracing::{info, warn};
 
@@ -16,8 +17,7 @@ use crate::processor::model::error::Failure;
 use crate::processor::model::settings::{
     CONCURRENCY_RULE, LastResort, RATE_RULE, is_concurrency, is_rate, rate,
 };
-use crate::processor::shared::Shared;
-use crate::processor::shared::completion::Outputs;
+use crate::processor::shared::{Shared, State};
 use crate::producer_keys::transaction_timeout;
 
 const WITHDRAWAL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -242,7 +242,7 @@ impl ProcessorHandle {
         let shared = self.running(partition, offset)?;
         let _dismissal = shared.transactions.begin_dismissal(partition);
         let (attempt, receipt, _) = withdraw(&shared, partition, offset).await?;
-        (shared.transactions.awaited).dropped(&attempt.first.received.assignment, receipt);
+        shared.with(|state| state.staged_letters.remove(&receipt));
         warn!(%partition, offset, "skipping a record at the application's request");
         attempt.finish(Finish::Skipped);
         Ok(())
@@ -274,22 +274,30 @@ impl ProcessorHandle {
         let cause = last_error.map_or_else(String::new, |error| format!("; last error: {error}"));
         let failure =
             Failure::Error(format!("given up through the processor's handle{cause}").into());
-        let is_staged = shared.completion.outputs() == Outputs::Staged
-            && matches!(destination, Destination::Topic(_));
-        let assignment = Arc::clone(&attempt.first.received.assignment);
-        let awaited = is_staged.then(|| shared.transactions.awaited.add(assignment, receipt));
+        let is_staged =
+            shared.settings.is_transactional() && matches!(destination, Destination::Topic(_));
+        let (caller, mut committed) = oneshot::channel();
+        shared.with(|state| {
+            state
+                .staged_letters
+                .extend(is_staged.then_some((receipt, caller)))
+        });
         // A task, so that dropping this future does not abandon the write.
         let write = shared.runtime.spawn(async move {
             let _dismissal = dismissal;
             attempt.write_dead_letter(destination, failure).await
         });
-        let is_written = match (write.await, awaited) {
-            (Ok(true), Some(record)) => {
-                shared.transactions.wanted.notify_one();
-                record.committed(&shared).await
-            }
-            (result, _) => result.unwrap_or(false),
-        };
+        let mut is_written = write.await.unwrap_or(false);
+        if is_written && is_staged {
+            shared.transactions.wanted.notify_one();
+            // A revocation, a rewind or the processor's end may come before the commit.
+            let has_left = |state: &mut State| {
+                let tracker = state.scheduler.tracker(partition);
+                (!tracker.is_some_and(|it| it.is_unfinished(receipt))).then_some(())
+            };
+            shared.until(has_left).await;
+            is_written = committed.try_recv().is_ok();
+        }
         is_written.then_some(()).ok_or(ControlError::NotWritten)
     }
 
@@ -325,22 +333,30 @@ async fn withdraw(
     let mut turn = None;
     loop {
         let mut revision = 0;
-        let (withdrawal, last_error) = shared.with(|state| {
+        let found = shared.with(|state| {
             let scheduler = &mut state.scheduler;
             revision = scheduler.revision();
             let last_error = scheduler.last_error(partition, offset).map(str::to_owned);
-            let withdrawal = if assignment.is_too_late_for(Task::Dismissal) {
-                Withdrawal::NotUnfinished
-            } else {
-                scheduler.withdraw(partition, offset, actor_kit::now())
-            };
-            (withdrawal, last_error)
-        });
-        match withdrawal {
-            Withdrawal::Taken(work) => {
-                let receipt = work.first.receipt;
-                return Ok((Attempt::without_call(shared, *work), receipt, last_error));
+            if assignment.is_too_late_for(Task::Dismissal) {
+                return Err(Withdrawal::NotUnfinished);
             }
+            match scheduler.withdraw(partition, offset, actor_kit::now()) {
+                Withdrawal::Taken(work) => {
+                    let receipt = work.first.receipt;
+                    Ok((
+                        Attempt::without_call(shared, state, *work),
+                        receipt,
+                        last_error,
+                    ))
+                }
+                other => Err(other),
+            }
+        });
+        let withdrawal = match found {
+            Ok(taken) => return Ok(taken),
+            Err(withdrawal) => withdrawal,
+        };
+        match withdrawal {
             // One transaction can follow another at once, so only their turn is certain to find the record between two.
             Withdrawal::InTransaction if turn.is_none() => {
                 let limit = transaction_timeout(shared.consumer.config()).unwrap_or_default()

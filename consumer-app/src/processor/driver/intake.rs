@@ -1,6 +1,5 @@
 //! Polls the consumer and copies records into the scheduler, as far as each partition has demand and room.
 
-use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::future::poll_fn;
 use std::hash::{BuildHasher, Hasher, RandomState};
@@ -11,8 +10,10 @@ use std::time::{Duration, Instant};
 use buffer_actor::{MovedEnds, PartitionState, ReadLimit};
 use futures_util::future::Either;
 use kafka_types::Recurrence;
-use processor_machine::{Arrival, LogId, LogView, OrderKey, Oversized, Position, Shortage};
-use record_batch::{PackedRecord, Record};
+use processor_machine::{
+    Arrival, Incoming, LARGEST_PACKED, LogId, LogView, OrderKey, Oversized, Position, Shortage,
+};
+use record_batch::Record;
 use tokio::time::sleep;
 use tracing::warn;
 use uuid::Uuid;
@@ -20,7 +21,7 @@ use uuid::Uuid;
 use crate::facade::read_limit;
 use crate::processor::model::assignment::Assignment;
 use crate::processor::model::dead_letter::Origin;
-use crate::processor::model::delivery::Received;
+use crate::processor::model::delivery::{Input, Received};
 use crate::processor::model::settings::{Order, RECORD_OVERHEAD};
 use crate::processor::shared::position::follow_jump;
 use crate::processor::shared::{Shared, State};
@@ -37,8 +38,6 @@ const LONGEST_SESSION: Duration = Duration::from_secs(60);
 pub(crate) struct Intake<'a> {
     shared: &'a Shared,
     hasher: RandomState,
-    /// Finished records, oldest first, until the next review.
-    spent: VecDeque<Arc<Received>>,
     next_review: Instant,
     /// Whether a partition had a backlog at the last review or since.
     has_backlog: bool,
@@ -58,7 +57,6 @@ impl<'a> Intake<'a> {
         Self {
             shared,
             hasher: RandomState::new(),
-            spent: VecDeque::new(),
             next_review: actor_kit::now(),
             has_backlog: false,
             shortage: None,
@@ -122,8 +120,6 @@ impl<'a> Intake<'a> {
             return;
         }
         self.next_review = now + REVIEW_INTERVAL;
-        drop(self.shared.with(|state| state.spent.take()));
-        self.spent = VecDeque::new();
         let (ports, read_limit) = (&consumer.ports, read_limit(consumer.config()));
         let previous = self.shortage;
         self.shortage = ports.memory.shortage().map(|wait| {
@@ -178,16 +174,9 @@ impl<'a> Intake<'a> {
         origin.map(Box::new)
     }
 
-    /// Overwrites `spent` if nothing else refers to it.
-    fn copy(
-        &mut self,
-        record: Record<'_>,
-        assignment: &Arc<Assignment>,
-        mut spent: Option<Arc<Received>>,
-    ) -> Arrival<Arc<Received>> {
-        let settings = &self.shared.settings;
-        let order = settings.policy_of(assignment.route).order;
-        let key = match order.unwrap_or_default() {
+    #[inline]
+    fn order_key(&self, record: Record<'_>, order: Option<Order>) -> Option<OrderKey> {
+        match order.unwrap_or_default() {
             Order::NonNullKey if record.key().is_none() => None,
             Order::NonNullKey | Order::Key => Some(OrderKey::new(record.key().map_or(0, |key| {
                 let mut hasher = self.hasher.build_hasher();
@@ -196,28 +185,22 @@ impl<'a> Intake<'a> {
             }))),
             Order::Partition => Some(OrderKey::new(0)),
             Order::Unordered => None,
-        };
+        }
+    }
+
+    /// Gives the record its own allocation.
+    fn copy(&mut self, record: Record<'_>, assignment: &Arc<Assignment>) -> Arrival<Input> {
+        let settings = &self.shared.settings;
+        let key = self.order_key(record, settings.policy_of(assignment.route).order);
         let origin = (settings.is_redrive).then(|| self.origin(record, &assignment.partition));
-        let (packed, origin) = (PackedRecord::from(record), origin.flatten());
-        let bytes = packed.size() as u64 + RECORD_OVERHEAD;
-        let received = match spent.as_mut().and_then(Arc::get_mut) {
-            Some(old) => {
-                if !Arc::ptr_eq(&old.assignment, assignment) {
-                    old.assignment = Arc::clone(assignment);
-                }
-                (old.record, old.lookups, old.origin) = (packed, 0.into(), origin);
-                old.is_excluded = false.into();
-                spent.expect("it has just been overwritten")
-            }
-            None => Arc::new(Received {
-                origin,
-                ..Received::new(Arc::clone(assignment), packed)
-            }),
-        };
-        let keyed = Arc::clone(&received);
-        let mut arrival =
-            Arrival::new(received, record.offset(), record.leader_epoch(), key, bytes);
-        arrival.keyed = Some(keyed);
+        let received = Arc::new(Received {
+            origin: origin.flatten(),
+            ..Received::new(Arc::clone(assignment), record.into())
+        });
+        let (offset, epoch) = (record.offset(), record.leader_epoch());
+        let bytes = received.record.size() as u64 + RECORD_OVERHEAD;
+        let mut arrival = Arrival::new(Some(Arc::clone(&received)), offset, epoch, key, bytes);
+        arrival.keyed = Some(received);
         arrival
     }
 }
@@ -252,21 +235,26 @@ impl Sink for Intake<'_> {
     }
 
     fn accept(&mut self, partition: &PartitionState, records: &Records) {
-        let assignment = self.shared.with_quietly(|state| {
-            if self.spent.len() < records.len() {
-                self.spent.extend(state.spent.take());
-            }
-            state.assignments.get(partition.name()).cloned()
-        });
-        let Some(assignment) = assignment else { return };
-        let mut arrivals = Vec::with_capacity(records.len());
-        for record in records {
-            let spent = self.spent.pop_front();
-            arrivals.push(self.copy(record.inner, &assignment, spent));
+        let assignment = |state: &mut State| state.assignments.get(partition.name()).cloned();
+        let Some(assignment) = self.shared.with_quietly(assignment) else {
+            return;
+        };
+        let (settings, route) = (&self.shared.settings, assignment.route);
+        // The calls of batches can hold all records at once, which would then be in memory twice.
+        let may_pack = settings.kind_of(route).batch_size() == 1 && !settings.is_redrive;
+        let (order, mut arrivals) = (
+            settings.policy_of(route).order,
+            Vec::with_capacity(records.len()),
+        );
+        for record in records.iter().map(|record| record.inner) {
+            arrivals.push(match may_pack && record.packed_size() <= LARGEST_PACKED {
+                true => Incoming::Packed(record, self.order_key(record, order)),
+                false => Incoming::Own(self.copy(record, &assignment)),
+            });
         }
         let (next_offsets, now) = (records.next_offsets(), actor_kit::now());
         self.shared.with(|State { scheduler, .. }| {
-            scheduler.admit(partition.name(), arrivals, now);
+            scheduler.admit_packed(partition.name(), arrivals, now);
             for (name, next) in &next_offsets {
                 let position = Position::new(next.offset, next.leader_epoch);
                 scheduler.advance(name, position);
@@ -288,7 +276,7 @@ impl Sink for Intake<'_> {
         if verdict == Oversized::Overdraw
             && let Some(assignment) = self.shared.assignment(name)
         {
-            let arrival = self.copy(record, &assignment, None);
+            let arrival = self.copy(record, &assignment);
             self.shared
                 .with(|state| state.scheduler.admit_overdraft(name, arrival, now));
         }

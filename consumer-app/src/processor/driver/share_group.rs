@@ -19,7 +19,7 @@ use tracing::warn;
 use self::full_polls::FullPolls;
 use super::handover::{self, CANCEL_TIMEOUT};
 use crate::processor::model::assignment::Assignment;
-use crate::processor::model::delivery::Received;
+use crate::processor::model::delivery::{Input, Received};
 use crate::processor::model::settings::{
     CLOSE_TIMEOUT, EntryPoint, LOCK_OVERHEAD, RECORD_OVERHEAD,
 };
@@ -309,7 +309,7 @@ impl Feed<'_> {
         delivered: ShareRecord<'_>,
         assignment: &Arc<Assignment>,
         now: std::time::Instant,
-    ) -> Option<Arrival<Arc<Received>>> {
+    ) -> Option<Arrival<Input>> {
         let (offset, record) = (delivered.offset(), PackedRecord::from(delivered.inner));
         let id = (offset, assignment.partition.clone());
         self.latest.push(id.clone());
@@ -329,7 +329,7 @@ impl Feed<'_> {
         });
         self.receipts
             .insert(id, (Arc::clone(&record), delivered.receipt()));
-        Some(Arrival::new(record, offset, None, None, bytes))
+        Some(Arrival::new(Some(record), offset, None, None, bytes))
     }
 
     fn acknowledge(&mut self) {

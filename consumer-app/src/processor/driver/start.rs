@@ -23,11 +23,9 @@ use super::{Member, drive};
 use crate::ConsumerBuilder;
 use crate::builder::ActorThread;
 use crate::handle::start::HeldStarts;
-use crate::processor::commit::completions::{Acknowledgements, Offsets, Transactional};
 use crate::processor::model::error::ProcessorError;
-use crate::processor::model::settings::{GroupKind, Guarantee, Settings};
+use crate::processor::model::settings::{GroupKind, Settings};
 use crate::processor::model::topics::{self, Topics};
-use crate::processor::shared::completion::Completion;
 use crate::processor::shared::{Shared, log};
 use crate::producer_keys::{self, Writes};
 use crate::{Error, ShareConsumer};
@@ -145,12 +143,7 @@ impl<S> Processor<S> {
                 Member::Consumer(Box::new(consumer), first)
             }
         };
-        let completion: &dyn Completion = match (self.settings.group, self.settings.guarantee) {
-            (GroupKind::Share, _) => &Acknowledgements,
-            (GroupKind::Consumer, Guarantee::AtLeastOnce) => &Offsets,
-            (GroupKind::Consumer, _) => &Transactional,
-        };
-        let shared = Arc::new(Shared::new(self.settings, completion, handle, runtime));
+        let shared = Arc::new(Shared::new(self.settings, handle, runtime));
         {
             let mut early = self.early.lock();
             for (route, control) in early.drain(..) {
@@ -183,7 +176,7 @@ fn configure(
         let (builder, events) = builder.for_share_processor();
         return (builder, Some(events));
     }
-    if settings.guarantee != Guarantee::AtLeastOnce {
+    if settings.is_transactional() {
         // Outputs of an aborted input could not be taken back.
         builder = builder.set("isolation.level", "read_committed");
     }

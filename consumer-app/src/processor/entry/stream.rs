@@ -12,7 +12,7 @@ use crate::processor::attempt::Attempt;
 use crate::processor::driver::start::Processor;
 use crate::processor::model::delivery::Delivery;
 use crate::processor::model::error::{BoxError, Failure, ProcessorError};
-use crate::processor::model::settings::EntryPoint;
+use crate::processor::model::settings::{EntryPoint, GroupKind};
 use crate::processor::shared::time_slice::TimeSlice;
 
 impl<S: Future + Send + 'static> Processor<S> {
@@ -65,7 +65,10 @@ impl<S: Future + Send + 'static> Processor<S> {
             let (mut running, mut slice) = state?;
             let shared = Arc::clone(&running.shared);
             shared.is_stream_waiting.store(true, Ordering::Relaxed);
-            shared.completion.stream_waits(&shared);
+            // A share group acquires records only while the stream waits for one.
+            if shared.settings.group == GroupKind::Share {
+                shared.intake_changed.notify_one();
+            }
             tokio::select! {
                 biased;
                 mut attempt = Attempt::next(&shared, RouteId::ONLY, &mut slice) => {

@@ -28,6 +28,9 @@ pub(crate) struct Received {
     pub(crate) origin: Option<Box<Origin>>,
 }
 
+/// A record in the scheduler. `None` is a small one, which stays in its segment and is copied for each call.
+pub(crate) type Input = Option<Arc<Received>>;
+
 impl Received {
     #[inline]
     pub(crate) fn new(assignment: Arc<Assignment>, record: PackedRecord) -> Self {

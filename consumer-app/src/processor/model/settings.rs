@@ -21,7 +21,7 @@ use crate::wall_clock;
 /// Longer durations are shortened to this, so that deadlines cannot overflow.
 pub(crate) const FOREVER: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
-/// The memory that an unfinished record takes besides its data: its allocations, and entries in half-full collections.
+/// The memory that an unfinished record takes besides its data, unless it is packed: its allocations, and entries in half-full collections.
 pub(crate) const RECORD_OVERHEAD: u64 = 480;
 
 /// The memory of a record's entries in the share group's feed and in the share actor.
@@ -355,6 +355,11 @@ impl Settings {
 
     fn has_kind(&self, is_wanted: fn(HandlerKind) -> bool) -> bool {
         self.routes.iter().any(|route| is_wanted(route.kind))
+    }
+
+    #[inline]
+    pub(crate) fn is_transactional(&self) -> bool {
+        self.guarantee != Guarantee::AtLeastOnce
     }
 
     pub(crate) fn writes(&self) -> Writes {

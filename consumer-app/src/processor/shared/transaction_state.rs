@@ -2,7 +2,6 @@
 
 use tokio::sync::{Mutex, Notify, watch};
 
-use super::awaited::AwaitedRecords;
 use crate::TopicPartition;
 use crate::reports::TransactionWait;
 
@@ -14,7 +13,6 @@ pub(crate) struct Transactions {
     pub(crate) wanted: Notify,
     pub(crate) rounds: watch::Sender<Rounds>,
     wait: watch::Sender<Option<TransactionWait>>,
-    pub(crate) awaited: AwaitedRecords,
 }
 
 impl Transactions {

@@ -1,4 +1,4 @@
-//! Handlers that return at once. On the paused clock their calls take no time, so they run solo and their records are reused.
+//! Handlers that return at once. On the paused clock their calls take no time, so turns are long and deliveries are reused.
 
 use super::*;
 use crate::support::run;

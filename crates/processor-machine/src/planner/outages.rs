@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use producer_actor::{Message, Unavailable, WriteReport};
+use producer_actor::{PackedMessages, Unavailable, WriteReport};
 
 const FIRST_BACKOFF: Duration = Duration::from_millis(250);
 const MAX_BACKOFF: Duration = Duration::from_secs(4);
@@ -50,9 +50,9 @@ impl Outages {
     }
 
     /// Whether a record with these outputs must wait.
-    pub(super) fn hold(&mut self, outputs: &[Message]) -> bool {
+    pub(super) fn hold(&mut self, outputs: &PackedMessages) -> bool {
         let mut is_held = false;
-        self.visit(outputs, |outage| {
+        self.visit([outputs], |outage| {
             if matches!(outage.role, Role::Closed | Role::Holding) {
                 (outage.role, is_held) = (Role::Holding, true);
             }
@@ -61,28 +61,28 @@ impl Outages {
     }
 
     /// Notes that the transaction writes these outputs.
-    pub(super) fn include<'a>(&mut self, outputs: impl IntoIterator<Item = &'a Message>) {
+    pub(super) fn include<'a>(&mut self, outputs: impl IntoIterator<Item = &'a PackedMessages>) {
         self.visit(outputs, |outage| outage.role = Role::Retried);
     }
 
     /// Calls `visit` for the outages that concern each output.
     fn visit<'a>(
         &mut self,
-        outputs: impl IntoIterator<Item = &'a Message>,
+        outputs: impl IntoIterator<Item = &'a PackedMessages>,
         mut visit: impl FnMut(&mut UnavailableOutput),
     ) {
         if self.0.is_empty() {
             return;
         }
-        for output in outputs {
-            let Some(partitions) = self.0.get_mut(output.topic()) else {
-                continue;
+        PackedMessages::visit(outputs, |output| {
+            let Some(partitions) = self.0.get_mut(output.topic) else {
+                return;
             };
             partitions.get_mut(&None).into_iter().for_each(&mut visit);
             let Some(last) = partitions.values().next_back().map(|outage| &outage.found) else {
-                continue;
+                return;
             };
-            match (last.partition_for(output), last.partition) {
+            match (last.partition_of(output), last.partition) {
                 (Some(partition), _) => {
                     (partitions.get_mut(&Some(partition)).into_iter()).for_each(&mut visit);
                 }
@@ -92,7 +92,7 @@ impl Outages {
                 }
                 (None, _) => {}
             }
-        }
+        });
     }
 
     /// Applies a transaction's report. Returns whether the next transaction omits a partition that has failed this one.

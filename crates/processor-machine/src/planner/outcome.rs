@@ -8,7 +8,7 @@ use producer_actor::{AbortCause, ProduceError, TransactionError, TransientCause,
 
 use super::{Cutoff, Scope, TransactionPlanner};
 use crate::scheduler::Selection;
-use crate::tracker::Receipt;
+use crate::segments::Receipt;
 
 /// For how long transactions omit a partition whose topic the coordinator does not know, so that the others can commit.
 const UNKNOWN_TOPIC_BACKOFF: Duration = Duration::from_secs(5);
@@ -166,7 +166,7 @@ impl TransactionPlanner {
             _ if !rejections.is_empty() => {
                 (self.accepted, is_corrected) = (count_accepted(selections), true);
                 for rejection in &rejections {
-                    let partition = selections[rejection.selection].partition();
+                    let partition = selections[rejection.selection].owner.partition;
                     self.failed_partitions
                         .add(partition, accepted_before > 0, now);
                 }
@@ -235,28 +235,34 @@ impl TransactionPlanner {
         }
         let (selection, record) =
             (selections.iter_mut().enumerate()).find_map(|(index, selection)| {
-                let mut records = selection.records.iter_mut();
-                let lone = records.find(|record| record.bytes() >= bytes - bytes / COMPANY)?;
+                let mut records = selection.taken.iter_mut();
+                let lone = records.find(|record| record.bytes >= bytes - bytes / COMPANY)?;
                 Some((index, lone))
             })?;
-        record.timeouts += 1;
+        record.outputs.timeouts += 1;
         let is_throttled = !report.throttle_time.is_zero();
         let most = match is_throttled {
             true => MAX_THROTTLED_TIMEOUTS,
             false => MAX_TIMEOUTS,
         };
-        if record.timeouts < most {
+        if record.outputs.timeouts < most {
             self.rest_until = now + report.total_time.min(report.timeout) + report.throttle_left;
             return None;
         }
         Some(Rejection {
             selection,
-            receipt: record.job.receipt,
+            receipt: record.receipt,
             cause: RejectionCause::TooSlow {
-                outputs: record.outputs.len(),
-                bytes: record.outputs.iter().map(|output| output.size()).sum(),
+                outputs: record.outputs.messages.count(),
+                bytes: (record
+                    .outputs
+                    .messages
+                    .to_messages()
+                    .iter()
+                    .map(|it| it.size()))
+                .sum(),
                 timeout: report.timeout,
-                attempts: record.timeouts,
+                attempts: record.outputs.timeouts,
                 is_throttled,
             },
         })
@@ -264,8 +270,8 @@ impl TransactionPlanner {
 }
 
 fn count_accepted<T>(selections: &[&mut Selection<T>]) -> usize {
-    let records = selections.iter().flat_map(|selection| &selection.records);
-    records.filter(|record| record.is_accepted).count()
+    let records = selections.iter().flat_map(|selection| &selection.taken);
+    records.filter(|record| record.outputs.is_accepted).count()
 }
 
 /// Maps the report's indices to records. After a rejection, it marks those whose outputs were all accepted.
@@ -274,21 +280,21 @@ fn attribute<T>(selections: &mut [&mut Selection<T>], report: &WriteReport) -> P
     let (mut rejected, mut unwritten) = (&report.rejected[..], &report.unwritten[..]);
     for (index, selection) in selections.iter_mut().enumerate() {
         let mut is_leading = true;
-        for record in &mut selection.records {
-            let outputs = record.outputs.len();
+        for record in &mut selection.taken {
+            let outputs = record.outputs.messages.count();
             end += outputs;
             let (failures, missing);
             (failures, rejected) = rejected.split_at(rejected.partition_point(|it| it.index < end));
             (missing, unwritten) = unwritten.split_at(unwritten.partition_point(|it| *it < end));
             is_leading &= missing.is_empty();
-            progress.leading += if is_leading { record.bytes() } else { 0 };
+            progress.leading += if is_leading { record.bytes } else { 0 };
             let done = outputs.saturating_sub(missing.len()) as u64;
-            progress.written += record.bytes() / outputs.max(1) as u64 * done;
-            record.is_accepted |=
+            progress.written += record.bytes / outputs.max(1) as u64 * done;
+            record.outputs.is_accepted |=
                 !report.rejected.is_empty() && failures.is_empty() && missing.is_empty();
             (progress.rejections).extend(failures.first().map(|failure| Rejection {
                 selection: index,
-                receipt: record.job.receipt,
+                receipt: record.receipt,
                 cause: RejectionCause::Output(failure.error.clone()),
             }));
         }

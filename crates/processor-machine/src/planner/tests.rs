@@ -84,8 +84,11 @@ impl Pipeline {
                 (self.scheduler).select(&partition, self.is_in_order, &mut self.planner, Some);
             self.open.extend(found.map(|(selection, _)| selection));
         }
-        let records = self.open.iter().flat_map(|selection| &selection.records);
-        records.map(|record| record.job.record).collect()
+        let records = self.open.iter().flat_map(|selection| {
+            let partition = selection.owner.partition as i32;
+            (selection.records.iter()).map(move |record| (partition, record.offset()))
+        });
+        records.collect()
     }
 
     fn end(&mut self, ending: &Ending, report: &WriteReport) -> Conclusion {
@@ -241,7 +244,7 @@ fn a_timeout_of_the_coordinator_does_not_limit_the_size() {
 #[test]
 fn under_a_quota_a_transaction_takes_one_request_until_the_throttling_has_ended() {
     let mut test = Pipeline::new();
-    test.stage(0, 0..2000, &[output("out", 10_000)]);
+    test.stage(0, 0..2000, &[output("out", 10_022)]);
     assert_eq!([(); 2].map(|()| test.commit().len()), [25, 200]);
     let mut writes = cut_short(200..1604);
     (writes.requests, writes.throttle_time) = (2, TIMEOUT);

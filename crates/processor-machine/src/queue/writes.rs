@@ -85,7 +85,7 @@ pub(super) struct Unclaimed {
     suspects: usize,
     /// Every other fresh job shares a key with a suspect. Remembering this saves a scan before each write of the search.
     is_overtaking_futile: bool,
-    /// The key and the sequence number of each delayed job. Only the later jobs of that key wait for it.
+    /// The key and the number of each delayed job. Only the later jobs of that key wait for it.
     delayed: BTreeSet<(OrderKey, u64)>,
 }
 
@@ -108,15 +108,15 @@ impl Unclaimed {
     }
 
     #[inline]
-    fn has_delayed_before(&self, key: OrderKey, sequence: u64) -> bool {
-        let earlier = (key, 0)..(key, sequence);
+    fn has_delayed_before(&self, key: OrderKey, number: u64) -> bool {
+        let earlier = (key, 0)..(key, number);
         !self.delayed.is_empty() && self.delayed.range(earlier).next().is_some()
     }
 }
 
 impl<T> Queue<T> {
     pub(crate) fn first_fresh(&self) -> Option<&PendingRecord<T>> {
-        Some(self.fresh.first()?.1)
+        self.fresh.values().next()
     }
 
     pub(crate) const fn suspects(&self) -> usize {
@@ -133,7 +133,7 @@ impl<T> Queue<T> {
 
     pub(super) fn push_unclaimed(&mut self, job: PendingRecord<T>) {
         self.unclaimed.add(&job);
-        self.fresh.insert(job.sequence, job);
+        self.fresh.insert(job.receipt.number, job);
     }
 
     /// Returns a job of a write or of a delay to its place, and releases its key.
@@ -183,7 +183,7 @@ impl<T> Queue<T> {
         self.release(job);
         (job.holds_key, job.is_delayed) = (false, true);
         if let Some(key) = job.key {
-            self.unclaimed.delayed.insert((key, job.sequence));
+            self.unclaimed.delayed.insert((key, job.receipt.number));
         }
     }
 
@@ -191,7 +191,7 @@ impl<T> Queue<T> {
     pub(super) fn unblock_after(&mut self, job: &PendingRecord<T>) {
         let delayed = &mut self.unclaimed.delayed;
         if let Some(key) = job.key
-            && (job.holds_key || (job.is_delayed && delayed.remove(&(key, job.sequence))))
+            && (job.holds_key || (job.is_delayed && delayed.remove(&(key, job.receipt.number))))
         {
             for job in self.blocked.remove(&key).into_iter().flatten() {
                 self.blocked_records -= 1;
@@ -211,11 +211,11 @@ impl<T> Queue<T> {
         let vacant = room.records.saturating_sub(room.taken);
         jobs.reserve(self.fresh.len().min(vacant));
         let (mut overtaken, mut overtaken_keys) = (Vec::new(), Keys::default());
-        while let Some((_, next)) = self.fresh.first() {
+        while let Some(next) = self.first_fresh() {
             let is_own = next.key.is_some_and(|key| own_keys.contains(&key));
             let held = next.key.filter(|key| {
                 (!is_own && self.held_keys.contains(key))
-                    || self.unclaimed.has_delayed_before(*key, next.sequence)
+                    || self.unclaimed.has_delayed_before(*key, next.receipt.number)
             });
             let is_overtaken =
                 !pick.takes(next) || next.key.is_some_and(|key| overtaken_keys.contains(&key));

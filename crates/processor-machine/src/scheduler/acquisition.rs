@@ -183,7 +183,7 @@ impl Acquisition {
             false => RUN.max(route.capacity() / partitions),
         };
         // The shares make up one half of the memory, so records that may stay for long must not exceed the other.
-        let is_hoarding = (failing.records > 0 || partition.detached + partition.stage.count() > 0)
+        let is_hoarding = (failing.records > 0 || partition.detached + partition.stage.count > 0)
             && partition.bytes >= budget.share()
             && budget.used() >= budget.limit() / 2;
         failing.run >= longest_run

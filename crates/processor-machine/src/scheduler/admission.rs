@@ -7,21 +7,23 @@
 //! consumer's position stays before it. If it fails while another partition needs the overdraft, its copy can therefore be dropped and
 //! made again later. Stuck partitions thus cannot stop a healthy one, however large the records are.
 
-use std::sync::Arc;
+mod arrivals;
+
 use std::time::Instant;
 
 use buffer_actor::JumpCause;
 use kafka_types::TopicPartition;
 
+pub use self::arrivals::{Arrival, Incoming};
 use super::changes::List;
 use super::partition::Partition;
 use super::rounds::Backlog;
 use super::route::Route;
 use super::{Due, Limits, LogView, Scheduler, Source, Wait};
 use crate::budget::Budget;
-use crate::fingerprint::Keyed;
-use crate::queue::{OrderKey, PendingRecord, UNLIMITED};
-use crate::tracker::{Position, Receipt};
+use crate::queue::PendingRecord;
+use crate::segments::Receipt;
+use crate::tracker::Position;
 
 /// The most that a partition may take from the consumer in one intake round.
 #[derive(Debug, Clone, Copy)]
@@ -36,43 +38,6 @@ pub struct Quota {
     pub bytes: u64,
     /// The records that it may take, if its route has a delay.
     pub due: Option<Due>,
-}
-
-/// A polled record.
-#[non_exhaustive]
-pub struct Arrival<T> {
-    /// The caller's record.
-    pub record: T,
-    /// Its offset.
-    pub offset: i64,
-    /// The leader epoch of its batch.
-    pub leader_epoch: Option<i32>,
-    /// `None` if it needs no order.
-    pub key: Option<OrderKey>,
-    /// What it counts against the budget.
-    pub bytes: u64,
-    /// The same record, from which a commit reads the key if the record is stuck.
-    pub keyed: Option<Arc<dyn Keyed>>,
-}
-
-impl<T> Arrival<T> {
-    /// The record at `offset`.
-    pub const fn new(
-        record: T,
-        offset: i64,
-        leader_epoch: Option<i32>,
-        key: Option<OrderKey>,
-        bytes: u64,
-    ) -> Self {
-        Self {
-            record,
-            offset,
-            leader_epoch,
-            key,
-            bytes,
-            keyed: None,
-        }
-    }
 }
 
 /// The decision about a record that exceeds its partition's quota.
@@ -99,7 +64,7 @@ struct Room {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Overdraft {
     pub(super) partition: usize,
-    pub(super) sequence: u64,
+    pub(super) number: u64,
     pub(super) bytes: u64,
     /// The end of its latest backoff.
     pub(super) retry_at: Option<Instant>,
@@ -163,7 +128,7 @@ impl<T> Scheduler<T> {
         // would then find no room, and each transaction would commit a few records and reopen the gates of all partitions.
         let may_crowd_pool = partition.records() < route.enough()
             && (route.fresh >= route.low_water(&self.limits)
-                || route.has_outputs && partition.stage.count() == 0);
+                || route.has_outputs && partition.stage.count == 0);
         let left_by_round = if may_crowd_pool {
             left.max(budget.pool() / 2)
         } else {
@@ -213,7 +178,7 @@ impl<T> Scheduler<T> {
     /// Lets another record be the overdraft, if this one is. Returns its size, or else 0.
     #[inline]
     pub(super) fn end_overdraft(&mut self, job: &PendingRecord<T>) -> u64 {
-        let ended = self.overdraft.take_if(|it| it.sequence == job.sequence);
+        let ended = self.overdraft.take_if(|it| it.number == job.receipt.number);
         ended.map_or(0, |record| record.bytes)
     }
 
@@ -360,7 +325,7 @@ impl<T> Scheduler<T> {
         partition.assigned.last_finish = None;
         partition.assigned.last_error = None;
         self.revision += 1;
-        self.partitions[id].prune_stage(&mut self.budget);
+        self.prune_stage(id);
         self.delays.reset(id, &mut self.partitions[id], is_rewind);
         if is_rewind {
             self.reset_end(id);
@@ -404,6 +369,7 @@ impl<T> Scheduler<T> {
         let Some(&id) = self.by_name.get(name) else {
             return Oversized::Wait;
         };
+        self.partitions[id].compact(&mut self.budget);
         let partition = &self.partitions[id];
         let (deferred, tracker) = (partition.assigned.deferred, partition.tracker());
         let is_deferred = deferred.is_some_and(|record| record.receipt.offset == offset);
@@ -438,7 +404,7 @@ impl<T> Scheduler<T> {
         };
         let id = overdraft.partition;
         let batch = (overdraft.retry_at)
-            .and_then(|due| self.backoffs.remove(due, overdraft.sequence))
+            .and_then(|due| self.backoffs.remove(due, overdraft.number))
             .or_else(|| self.partitions[id].queue.pop_retry())
             .or_else(|| self.partitions[id].queue.pop_nth(0));
         let Some(mut job) = batch.map(|batch| batch.first) else {
@@ -450,7 +416,7 @@ impl<T> Scheduler<T> {
             Some(tracker) if overdraft.is_passed => tracker.finish(job.receipt),
             tracker => {
                 if let Some(tracker) = tracker {
-                    tracker.drop_record(job.receipt);
+                    tracker.unfinished.drop_record(job.receipt.number);
                 }
                 partition.assigned.deferred = Some(Deferred {
                     receipt: job.receipt,
@@ -462,88 +428,5 @@ impl<T> Scheduler<T> {
             }
         }
         self.refresh(id);
-    }
-
-    /// Queues the record for which [`oversized`](Self::oversized) has just returned [`Oversized::Overdraw`].
-    pub fn admit_overdraft(
-        &mut self,
-        name: &TopicPartition,
-        mut arrival: Arrival<T>,
-        now: Instant,
-    ) {
-        let Some(&id) = self.by_name.get(name) else {
-            return;
-        };
-        let bytes = std::mem::take(&mut arrival.bytes);
-        if self.enqueue(id, arrival, now) {
-            self.overdraft = Some(Overdraft {
-                partition: id,
-                sequence: self.sequence,
-                bytes,
-                retry_at: None,
-                is_passed: false,
-            });
-        }
-        self.partitions[id].assigned.served = self.sequence;
-        self.refresh(id);
-    }
-
-    /// Queues records of an assigned partition, except those that need no handler call.
-    pub fn admit(
-        &mut self,
-        name: &TopicPartition,
-        arrivals: impl IntoIterator<Item = Arrival<T>>,
-        now: Instant,
-    ) {
-        if let Some(&id) = self.by_name.get(name) {
-            for arrival in arrivals {
-                self.enqueue(id, arrival, now);
-            }
-            self.partitions[id].assigned.served = self.sequence;
-            self.refresh(id);
-        }
-    }
-
-    /// Returns whether the record became a job.
-    fn enqueue(&mut self, id: usize, arrival: Arrival<T>, now: Instant) -> bool {
-        let partition = &mut self.partitions[id];
-        let is_wanted = arrival.offset < partition.bound();
-        let Some(tracker) = partition.assigned.tracker.as_mut().filter(|_| is_wanted) else {
-            return false;
-        };
-        partition.assigned.claim = None;
-        let (offset, deferred) = (arrival.offset, &mut partition.assigned.deferred);
-        let mut deferred = deferred.take_if(|record| record.receipt.offset <= offset);
-        // An operator may be waiting to withdraw the deferred record.
-        self.revision += u64::from(deferred.is_some());
-        if let Some(compacted) = deferred.take_if(|record| record.receipt.offset < offset) {
-            tracker.finish(compacted.receipt);
-        }
-        let receive = || tracker.receive(offset, arrival.leader_epoch, arrival.keyed, now);
-        let receipt = deferred.map(|record| record.receipt).or_else(receive);
-        let failures = deferred.map_or(0, |record| record.failures);
-        let Some(receipt) = receipt else { return false };
-        self.sequence += 1;
-        self.budget.charge(&mut partition.bytes, arrival.bytes);
-        partition.jobs += 1;
-        partition.queue.push(PendingRecord {
-            record: arrival.record,
-            receipt,
-            key: arrival.key,
-            bytes: arrival.bytes,
-            sequence: self.sequence,
-            failures,
-            retries: deferred.map_or(0, |record| record.retries),
-            slot_micros: 0,
-            holds_key: false,
-            is_isolated: failures > 0,
-            is_failing: false,
-            is_in_outage: false,
-            has_delay: false,
-            is_delayed: false,
-            batch_limit: if failures > 0 { 1 } else { UNLIMITED },
-            first_failure: deferred.map_or(0, |record| record.first_failure),
-        });
-        true
     }
 }

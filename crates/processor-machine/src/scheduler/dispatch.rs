@@ -87,17 +87,7 @@ impl<T> Dispatch<T> for PerPartition {
 
     fn take(&self, scheduler: &mut Scheduler<T>, route: RouteId, now: Instant) -> Option<Work<T>> {
         let id = scheduler.routes[route.0].turns.first()?.partition;
-        let partition = &mut scheduler.partitions[id];
-        let batch_size = scheduler.routes[route.0].batch_size;
-        let (batch, purpose) = partition.pop(batch_size)?;
-        if batch.first.retries == 0 && !partition.permits.is_failing() {
-            partition.advanced_at = Some(now);
-        }
-        expect_traffic(scheduler, id, now);
-        let mut call = scheduler.begin_call(route, purpose, batch.len(), now);
-        let route = &mut scheduler.routes[route.0];
-        call.is_solo = route.solo.begin(call.number, route.fresh, now);
-        Some(Work::new(call, scheduler.run(id, &batch), batch))
+        scheduler.start_call(id, now)
     }
 
     fn finished(&self, scheduler: &mut Scheduler<T>, id: usize, end: CallEnd<'_>) {
@@ -137,6 +127,27 @@ impl<T> Dispatch<T> for PerPartition {
 
     fn flush_margin(&self, _: Duration) -> Option<Duration> {
         None
+    }
+}
+
+impl<T> Scheduler<T> {
+    /// Takes a slot and the partition's next records.
+    #[inline]
+    pub(super) fn start_call(&mut self, id: usize, now: Instant) -> Option<Work<T>> {
+        let partition = &mut self.partitions[id];
+        let (route, waiting) = (partition.route, partition.queue.len());
+        let (batch, purpose) = partition.pop(self.routes[route.0].batch_size)?;
+        if batch.first.retries == 0 && !partition.permits.is_failing() {
+            partition.advanced_at = Some(now);
+        }
+        expect_traffic(self, id, now);
+        let mut call = self.begin_call(route, purpose, batch.len(), now);
+        let (owner, own) = (self.run(id, &batch), &mut self.routes[route.0]);
+        call.turn_place = (own.turn).call_started((id, call.number), waiting.max(own.fresh), now);
+        if call.turn_place <= 1 {
+            self.derive(id);
+        }
+        Some(Work::new(call, owner, batch))
     }
 }
 

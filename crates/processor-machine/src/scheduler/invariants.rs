@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::Scheduler;
+use crate::segments::Segments;
+use crate::tracker::Tracker;
 
 pub(crate) fn check_invariants<T>(scheduler: &Scheduler<T>) {
     let partitions = || scheduler.partitions.iter();
@@ -15,15 +17,17 @@ pub(crate) fn check_invariants<T>(scheduler: &Scheduler<T>) {
         );
         assert!(
             partition.bytes == 0
-                || partition.jobs + partition.stage.count() + partition.selections > 0,
+                || partition.jobs + partition.stage.count + partition.selections > 0,
             "{name}: bytes"
         );
 
-        let (stage, written) = (&partition.stage, partition.stage.writes.recount());
-        assert!(
-            stage.uncommitted() > 0 || stage.bytes() == written,
-            "{name}: writes"
-        );
+        partition.stage.check(partition.stored());
+        let segments = partition.tracker().into_iter().flat_map(Tracker::all);
+        segments.for_each(Segments::check);
+        // What is derived from a partition's state waits for the end of its turn.
+        if scheduler.route_of(id).turn.partition() == Some(id) {
+            continue;
+        }
 
         let fresh = partition.startable_fresh();
         assert_eq!(partition.counted_fresh, fresh, "{name}: ready records");
@@ -62,7 +66,7 @@ pub(crate) fn check_invariants<T>(scheduler: &Scheduler<T>) {
             "route {index}: slots"
         );
     }
-    let writes = partitions().map(|(_, found)| found.stage.writes.len());
+    let writes = partitions().map(|(_, found)| found.stage.writing);
     assert_eq!(scheduler.acknowledgements.awaited, writes.sum::<usize>());
     let delayed = partitions().filter_map(|(id, found)| Some((found.assigned.delay.until()?, id)));
     assert_eq!(*scheduler.delays.waiting(), BTreeSet::from_iter(delayed));

@@ -13,14 +13,18 @@ use super::ends::End;
 use super::rounds::Backlog;
 use super::sink::Writer;
 use super::staging::{Backpressure, Stage};
-use super::turns::Stint;
 use super::work::Purpose;
 use super::{Limits, RouteId, Wait};
+use crate::budget::Budget;
 use crate::queue::{Batch, PendingRecord, Queue};
-use crate::tracker::{Receipt, Tracker};
+use crate::segments::{Receipt, Segments, Stored};
+use crate::tracker::Tracker;
 
 /// The least slot time of a call, so that partitions take turns even if the clock does not advance.
 const SHORTEST_CALL: Duration = Duration::from_nanos(100);
+
+/// Finished records may take this fraction of a partition's memory before the others are copied out of their segments.
+const WASTE: u64 = 32;
 
 /// Outlives its assignment while handlers are running, so that they keep their keys if the partition is assigned again.
 #[derive(Debug)]
@@ -35,6 +39,8 @@ pub(super) struct Partition<T> {
     /// The records that are waiting, running or in backoff.
     pub(super) jobs: usize,
     pub(super) bytes: u64,
+    /// The part of `bytes` that finished records take in segments with unfinished ones.
+    waste: u64,
     pub(super) running: usize,
     /// Only a share group keeps it.
     pub(super) acquired: Acquired,
@@ -48,7 +54,6 @@ pub(super) struct Partition<T> {
     pub(super) batch_bytes: u64,
     /// For how long the partition has used slots. Simultaneous calls count once.
     pub(super) slot_time: Duration,
-    stint: Stint,
     /// The moving average of its calls' durations.
     pub(super) call_time: Option<Duration>,
     /// When a record last finished or had its first attempt, other than as a probe.
@@ -102,14 +107,14 @@ impl<T> Partition<T> {
             permits: Permits::default(),
             jobs: 0,
             bytes: 0,
+            waste: 0,
             running: 0,
             acquired: Acquired::default(),
             detached: 0,
-            stage: Stage::default(),
+            stage: Stage::new(),
             selections: 0,
             batch_bytes: 0,
             slot_time: Duration::ZERO,
-            stint: Stint::default(),
             call_time: None,
             advanced_at: None,
             wait: Some(Wait::Closed),
@@ -125,14 +130,36 @@ impl<T> Partition<T> {
         self.assigned.tracker.as_ref()
     }
 
+    /// The entries of its unfinished and its stale records.
+    pub(super) fn stored(&self) -> impl Iterator<Item = Stored<'_>> {
+        (self.tracker().into_iter().flat_map(Tracker::all)).flat_map(|all| all.from(0))
+    }
+
+    #[inline]
+    pub(super) fn charge_waste(&mut self, budget: &mut Budget) {
+        let waste = (self.tracker()).map_or(0, |it| it.all().map(Segments::waste).sum());
+        budget.release(&mut self.bytes, std::mem::replace(&mut self.waste, waste));
+        budget.charge(&mut self.bytes, waste);
+    }
+
+    pub(super) fn compact(&mut self, budget: &mut Budget) {
+        if self.waste > self.bytes / WASTE {
+            let tracker = self.assigned.tracker.iter_mut();
+            tracker
+                .flat_map(Tracker::all_mut)
+                .for_each(Segments::compact);
+            self.charge_waste(budget);
+        }
+    }
+
     /// The records in memory, including the staged ones.
     pub(super) const fn records(&self) -> usize {
-        self.jobs + self.stage.count()
+        self.jobs + self.stage.count
     }
 
     /// Whether one of its records waits for a handler, or for the acknowledgement of a write.
     pub(super) fn is_busy(&self) -> bool {
-        self.running > 0 || self.stage.writes.len() > 0
+        self.running > 0 || self.stage.writing > 0
     }
 
     pub(super) const fn has_unfinished(&self) -> bool {
@@ -170,7 +197,7 @@ impl<T> Partition<T> {
         match tracker.room(limit) {
             room if room > limit / STEP => room,
             // A single record overtakes nothing, so it needs no metadata.
-            _ => usize::from(self.jobs + self.stage.writes.len() == 0),
+            _ => usize::from(self.jobs + self.stage.writing == 0),
         }
     }
 
@@ -205,9 +232,13 @@ impl<T> Partition<T> {
     }
 
     /// Takes the records of the next call. A retry goes first, because the retry budget has already made it wait for its turn.
+    #[inline]
     pub(super) fn pop(&mut self, batch_size: usize) -> Option<(Batch<T>, Purpose)> {
+        if batch_size > 1 || self.permits.is_probing() {
+            self.queue.examine(usize::MAX);
+        }
         if self.gate == Backpressure::OldestFresh {
-            return Some((self.queue.pop_nth(0)?, Purpose::FirstAttempt));
+            return Some((self.queue.pop_single()?, Purpose::FirstAttempt));
         }
         if self.has_startable_retry() {
             self.permits.spend(Attempt::Retry);
@@ -220,7 +251,7 @@ impl<T> Partition<T> {
         let newest = self.startable_fresh().checked_sub(1)?;
         let batch = match batch_size {
             1 if self.permits.is_probing() => self.queue.pop_nth(newest),
-            1 => self.queue.pop_nth(0),
+            1 => self.queue.pop_single(),
             _ => self.queue.pop_fresh(batch_size),
         };
         self.permits.spend(Attempt::First);
@@ -229,14 +260,12 @@ impl<T> Partition<T> {
 
     /// A call counts for at least `spacing`, the time for which it uses up a rate limit. Otherwise a partition with short calls would
     /// get the whole limit.
-    pub(super) fn charge_slot(&mut self, duration: Duration, spacing: Duration, is_crowded: bool) {
+    pub(super) fn charge_slot(&mut self, duration: Duration, spacing: Duration) {
         let share = match self.running - self.detached {
             0 | 1 => duration,
             calls => duration / u32::try_from(calls).unwrap_or(u32::MAX),
         };
-        let share = share.max(spacing).max(SHORTEST_CALL);
-        let may_continue = is_crowded && self.queue.len() > 0;
-        self.slot_time += self.stint.add(share, may_continue);
+        self.slot_time += share.max(spacing).max(SHORTEST_CALL);
     }
 
     pub(super) fn end_call(&mut self, duration: Duration) {

@@ -321,6 +321,7 @@ impl<T> Scheduler<T> {
         self.reviews.has_backlog &= !visits_all;
         for id in ids {
             let partition = &mut self.partitions[id];
+            partition.compact(&mut self.budget);
             if let Some(deferred) = &mut partition.assigned.deferred {
                 deferred.retry_at.take_if(|due| *due <= now);
             }

@@ -126,7 +126,7 @@ impl<T> Scheduler<T> {
             let is_held_back = found.metadata_room(&self.limits) == 0
                 && found.is_reading()
                 && found.wait.is_some();
-            is_held_back || found.stage.waits_for_metadata()
+            is_held_back || found.stage.is_metadata_full && found.stage.count > 0
         })
     }
 
@@ -139,7 +139,7 @@ impl<T> Scheduler<T> {
             (self.is_full(id) || partition.assigned.is_paused)
                 && partition.is_reading()
                 && partition.jobs > partition.running
-                && partition.stage.bytes() <= partition.bytes / 2
+                && partition.stage.bytes <= partition.bytes / 2
                 && partition.metadata_room(&self.limits) > 0
                 && matches!(
                     partition.wait,
@@ -151,8 +151,8 @@ impl<T> Scheduler<T> {
 
     /// The offset and the timestamp of the partition's lowest unfinished record.
     pub fn next_unfinished(&self, name: &TopicPartition) -> Option<(i64, Option<i64>)> {
-        let tracker = self.tracker(name)?;
-        Some((tracker.oldest()?.0, tracker.oldest_timestamp()))
+        let record = self.tracker(name)?.lowest()?;
+        Some((record.receipt().offset, record.fields().and_then(|it| it.1)))
     }
 
     /// Takes time in proportion to the number of partitions.

@@ -11,7 +11,7 @@ use super::work::CallEnd;
 use super::{Outcome, Retry, RouteId, Scheduler};
 use crate::queue::{Batch, PendingRecord};
 
-/// Calls and their partitions, by the end of the backoff and the sequence number of the first job.
+/// Calls and their partitions, by the end of the backoff and the number of the first job.
 #[derive(Debug)]
 pub(super) struct Backoffs<T>(BTreeMap<(Instant, u64), (usize, Batch<T>)>);
 
@@ -22,8 +22,8 @@ impl<T> Default for Backoffs<T> {
 }
 
 impl<T> Backoffs<T> {
-    pub(super) fn remove(&mut self, due: Instant, sequence: u64) -> Option<Batch<T>> {
-        Some(self.0.remove(&(due, sequence))?.1)
+    pub(super) fn remove(&mut self, due: Instant, number: u64) -> Option<Batch<T>> {
+        Some(self.0.remove(&(due, number))?.1)
     }
 
     /// Removes the calls that `is_removed` selects by their partition and their records.
@@ -119,7 +119,7 @@ impl<T> Scheduler<T> {
         }
         self.backoffs
             .0
-            .insert((due, batch.first.sequence), (id, batch));
+            .insert((due, batch.first.receipt.number), (id, batch));
     }
 
     /// When to call [`end_backoffs`](Self::end_backoffs).
@@ -149,11 +149,14 @@ impl<T> Scheduler<T> {
             self.refresh(id);
         }
         self.end_delays(now);
-        for route in &mut self.routes {
+        for id in (0..self.routes.len()).map(RouteId) {
+            let route = &mut self.routes[id.0];
             route.end_waits(self.limiter.as_mut(), now);
-            route.solo.check(now);
             route.adapt(|adaptive| adaptive.check(now));
+            if route.turn.is_blocked(now) {
+                self.waited(id);
+            }
+            self.grant_permits(id, now);
         }
-        (0..self.routes.len()).for_each(|route| self.grant_permits(RouteId(route), now));
     }
 }

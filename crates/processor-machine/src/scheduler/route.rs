@@ -10,7 +10,7 @@ use super::dispatch::{Dispatch, PerPartition};
 use super::rate::{Limiter, Rate};
 use super::retry_backoff::RetryBackoff;
 use super::sink::{Collector, Sink, WriteLimits};
-use super::solo::Solo;
+use super::turns::current::CurrentTurn;
 use super::turns::{Turn, Turns, spare};
 use super::work::{Call, Purpose, Stage};
 use super::{Limits, Scheduler, Source};
@@ -186,7 +186,7 @@ pub(super) struct Route {
     pub(super) fresh: usize,
     /// The number of its latest call.
     pub(super) last_call: u64,
-    pub(super) solo: Solo,
+    pub(super) turn: CurrentTurn,
 }
 
 impl Route {
@@ -220,7 +220,7 @@ impl Route {
             first_attempts: 0,
             fresh: 0,
             last_call: 0,
-            solo: Solo::default(),
+            turn: CurrentTurn::NONE,
         }
     }
 
@@ -230,6 +230,12 @@ impl Route {
             DispatchKind::PerPartition => &PerPartition,
             DispatchKind::Sink => &Sink,
         }
+    }
+
+    /// Whether each call has one record, and starts as soon as it has a slot.
+    #[inline]
+    pub(super) fn is_single(&self) -> bool {
+        self.batch_size == 1 && self.dispatch == DispatchKind::PerPartition
     }
 
     /// The records that can be in its calls at once.
@@ -329,7 +335,6 @@ impl Route {
         }
         call.stage = Stage::Returned;
         self.first_attempts -= usize::from(call.purpose != Purpose::Retry);
-        self.solo.end(call.number);
         let duration = now.saturating_duration_since(call.started);
         self.last_return = Some(now);
         let decayed = self.recent_call_nanos - self.recent_call_nanos / 8;
@@ -447,7 +452,7 @@ impl Route {
         let reopens_at = self.limiter.as_ref().and_then(Limiter::reopens_at);
         let hold = self.hold.filter(|_| !self.is_paused());
         let mut next = earlier(hold.map(|hold| hold.until), reopens_at);
-        next = earlier(earlier(next, self.solo.next_check()), self.next_permit());
+        next = earlier(earlier(next, self.turn.next_check()), self.next_permit());
         if let Some(adaptive) = self.adaptive() {
             next = earlier(next, adaptive.next_check());
         }

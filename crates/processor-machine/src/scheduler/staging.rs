@@ -1,7 +1,8 @@
 //! Holds records whose last call has ended, until their outputs are durable.
 //!
 //! A *staged* record has released its slot, but is still unfinished for the tracker. It counts against the budget with its outputs,
-//! and the [gates] keep those within the memory. The records of a key are staged in offset order.
+//! and the [gates] keep those within the memory. The records of a key are staged in offset order. A packed record that has never failed
+//! is then nothing but its entry in the [state array](crate::segments).
 //!
 //! | | where the outputs wait | what finishes the record |
 //! |---|---|---|
@@ -9,81 +10,62 @@
 //! | without | in the producer's batches | their [acknowledgements] |
 
 mod acknowledgements;
+mod chains;
 mod gates;
 mod recent_topics;
 mod selection;
-mod writes;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use kafka_types::TopicPartition;
-use producer_actor::{Message, Packer};
-use smallvec::SmallVec;
+use producer_actor::{Message, PackedMessages};
 
 pub(super) use self::acknowledgements::Acknowledgements;
 pub use self::acknowledgements::Written;
+use self::chains::Chains;
 pub(super) use self::gates::Backpressure;
 use self::gates::ExcessMemory;
-pub use self::selection::Selection;
-use self::writes::Writes;
+pub use self::selection::{Selection, Taken};
 use super::changes::{List, SWEPT};
-use super::partition::Partition;
 use super::work::CallEnd;
-use super::{Finish, Outcome, RouteId, Scheduler, Wait, Work};
-use crate::budget::Budget;
+use super::{Outcome, Scheduler, Wait, Work};
 use crate::queue::{Batch, PendingRecord};
-use crate::sorted::SortedMap;
-use crate::tracker::{Receipt, Tracker};
+use crate::segments::{Receipt, Stored};
+use crate::state::{Finish, Outputs, State};
+use crate::tracker::Tracker;
 
 /// A transaction begins early when staged records take this fraction of the budget, so that handlers can fill the rest meanwhile.
 const EARLY_COMMIT: u64 = 4;
 
-/// A staged record has room for one output even if it has none, in a queue that may be half empty.
-const INLINE_OUTPUT: u64 = 2 * size_of::<Message>() as u64;
+/// The allocation of a record's outputs, and its entries in the lists of a transaction.
+const STAGED_OVERHEAD: u64 = 96;
 
-/// The memory that an output takes besides its data: its allocations, and its copy in a transaction.
-const OUTPUT_OVERHEAD: u64 = 320;
+/// This much of a transaction's copy of the outputs counts too. Counting all of it would halve the large outputs that can wait.
+const COUNTED_COPY: u64 = 224;
 
-/// What these outputs count against the budget.
-pub fn output_bytes(outputs: &[Message]) -> u64 {
-    outputs
-        .iter()
-        .map(|output| output.size() as u64 + OUTPUT_OVERHEAD)
-        .sum()
+impl State {
+    /// What a staged record's outputs add to its memory.
+    pub(crate) fn added_bytes(&self) -> u64 {
+        match self {
+            Self::Writing(write) => write.bytes.into(),
+            Self::Staged(outputs) => {
+                let size = outputs.messages.bytes() as u64;
+                size + size.min(COUNTED_COPY) + STAGED_OVERHEAD
+            }
+            Self::Pending | Self::Recalled(_) | Self::Finished => 0,
+        }
+    }
 }
 
-/// A record that has finished, and waits for a transaction to commit its outputs.
-#[derive(Debug)]
-#[non_exhaustive]
-pub struct Staged<T> {
-    pub(crate) job: PendingRecord<T>,
-    /// What the transaction writes for it.
-    pub outputs: SmallVec<[Message; 1]>,
-    /// How it has ended.
-    pub how: Finish,
-    /// Brokers have accepted all its outputs, in a transaction that another record's rejection has aborted.
-    pub(crate) is_accepted: bool,
-    /// How often it has timed out as the only record of a transaction.
-    pub(crate) timeouts: u8,
-}
-
-impl<T> Staged<T> {
-    /// The offset of the input record.
-    pub const fn offset(&self) -> i64 {
-        self.job.receipt.offset
-    }
-
-    /// The memory of the record and its outputs.
-    pub(crate) const fn bytes(&self) -> u64 {
-        self.job.bytes
-    }
-
-    /// What it counts against the size limit of a transaction. A record that has timed out alone stays alone, however the limit grows.
-    pub(crate) const fn weight(&self) -> u64 {
-        match self.timeouts {
-            0 => self.job.bytes,
-            _ => u64::MAX,
+impl Outputs {
+    pub(crate) fn new(messages: &[Message], how: Finish) -> Self {
+        Self {
+            messages: PackedMessages::new(messages),
+            how,
+            is_selected: false,
+            is_accepted: false,
+            timeouts: 0,
         }
     }
 }
@@ -123,45 +105,55 @@ impl Staging {
 /// One partition's staged records.
 #[derive(Debug)]
 pub(super) struct Stage<T> {
-    /// Those that wait for acknowledgements.
-    pub(super) writes: Writes<T>,
-    /// Those that wait for a transaction, by offset. Those of the open transaction are in its [`Selection`] instead.
-    records: SortedMap<i64, Staged<T>>,
-    /// The offsets in the open transaction, ascending.
-    selected: Vec<i64>,
+    /// Those that their entries cannot describe, by their numbers.
+    objects: BTreeMap<u64, PendingRecord<T>>,
+    chains: Chains,
+    /// The partition writes nothing more outside a transaction.
+    is_cancelled: bool,
+    /// The records that wait for acknowledgements.
+    pub(super) writing: usize,
     /// The records of both kinds, including those in the open transaction.
-    count: usize,
+    pub(super) count: usize,
     /// The memory of those records.
-    bytes: u64,
+    pub(super) bytes: u64,
+    /// The part of it that is in the open transaction.
+    selected_bytes: u64,
+    /// No record with a lower number waits for a transaction.
+    first: u64,
     /// The lowest record that is not staged, if the latest selection could take none of those before it. The first failure time of
     /// that record can displace a range from full commit metadata.
-    awaited: Option<i64>,
+    awaited: Option<Receipt>,
     /// The latest selection could not take every record that has overtaken an unfinished one.
     is_sequential: bool,
     /// The commit metadata could not list all records of the latest selection.
-    is_metadata_full: bool,
+    pub(super) is_metadata_full: bool,
     /// The lowest record that the latest selection has left for a retry.
-    held: Option<i64>,
+    held: Option<Receipt>,
     /// The most bytes that staging one of its recent records has added; 0 before the first.
     usual_bytes: u64,
     /// The partition continues from an earlier run's commit, and has committed no record since.
     is_resumed: bool,
     /// These records have left the stage to be given up. Later records wait until they are back.
-    rejected: BTreeSet<i64>,
-    /// Each transaction starts a new one, so that its commit frees whole buffers.
-    packer: Packer,
+    rejected: BTreeSet<Receipt>,
     /// How [`Staging`] has counted the partition.
     excess: ExcessMemory,
 }
 
-impl<T> Default for Stage<T> {
-    fn default() -> Self {
+fn is_staged(record: Stored<'_>) -> bool {
+    matches!(record.state(), State::Staged(_))
+}
+
+impl<T> Stage<T> {
+    pub(super) fn new() -> Self {
         Self {
-            writes: Writes::default(),
-            records: SortedMap::default(),
-            selected: Vec::new(),
+            objects: BTreeMap::new(),
+            chains: Chains::default(),
+            is_cancelled: false,
+            writing: 0,
             count: 0,
             bytes: 0,
+            selected_bytes: 0,
+            first: 0,
             awaited: None,
             is_sequential: false,
             is_metadata_full: false,
@@ -169,119 +161,79 @@ impl<T> Default for Stage<T> {
             usual_bytes: 0,
             is_resumed: false,
             rejected: BTreeSet::new(),
-            packer: Packer::default(),
             excess: ExcessMemory::None,
         }
     }
-}
 
-impl<T> Stage<T> {
-    pub(super) const fn count(&self) -> usize {
-        self.count
+    /// Drops all records, and returns the memory that this frees. The open transaction keeps its outputs until it ends.
+    pub(super) fn clear(&mut self) -> u64 {
+        let old = std::mem::replace(self, Self::new());
+        self.excess = old.excess;
+        old.bytes - old.selected_bytes
     }
 
     /// The records that wait for a transaction.
-    pub(super) fn uncommitted(&self) -> usize {
-        self.count - self.writes.len()
+    pub(super) const fn uncommitted(&self) -> usize {
+        self.count - self.writing
     }
 
-    pub(super) const fn bytes(&self) -> u64 {
-        self.bytes
+    /// The memory of a staged record and its outputs.
+    fn bytes_of(&self, record: Stored<'_>) -> u64 {
+        let object = self.objects.get(&record.receipt().number);
+        object.map_or(record.bytes(), |job| job.bytes) + record.state().added_bytes()
     }
 
-    pub(super) const fn waits_for_metadata(&self) -> bool {
-        self.is_metadata_full && self.count > 0
-    }
-
-    pub(super) fn contains(&self, offset: i64) -> bool {
-        self.records.get(offset).is_some()
-    }
-
-    /// An estimate of the bytes that a transaction can take, at least 1. Records that wait take none.
-    pub(super) fn claim(&self) -> u64 {
-        match self.held.or(self.awaited) {
-            Some(_) => 1,
-            None => self.bytes.max(1),
-        }
-    }
-
-    pub(super) fn is_selected(&self, offset: i64) -> bool {
-        self.selected.binary_search(&offset).is_ok()
-    }
-
-    pub(super) fn how(&self, offset: i64) -> Option<Finish> {
-        Some(self.records.get(offset)?.how)
-    }
-
-    /// The records that a transaction may take, in offset order.
-    pub(super) fn candidates(&self) -> impl Iterator<Item = (&i64, &Staged<T>)> {
-        let end = self.rejected.first().copied().unwrap_or(i64::MAX);
-        (self.records.iter()).take_while(move |(offset, _)| **offset < end)
-    }
-
-    /// Removes the records at these ascending offsets, which include all below `skipped`.
-    pub(super) fn take(&mut self, offsets: &[i64], skipped: Option<i64>) -> Vec<Staged<T>> {
-        let first = offsets.partition_point(|offset| skipped.is_none_or(|at| *offset < at));
-        let mut records = self.records.take_first(first);
-        records.extend((offsets[first..].iter()).filter_map(|offset| self.records.remove(*offset)));
-        records
-    }
-
-    /// The offset of the record whose staging is certain to let a transaction free some of the partition's memory.
-    pub(super) fn needed(&self, tracker: &Tracker) -> Option<i64> {
-        self.awaited.or_else(|| Some(tracker.oldest()?.0))
+    /// The record whose staging is certain to let a transaction free some of the partition's memory.
+    fn needed(&self, tracker: &Tracker) -> Option<Receipt> {
+        self.awaited.or_else(|| tracker.first())
     }
 
     /// The lowest record that is not staged, if later outputs wait for it and fewer than `reach` staged records precede it.
-    pub(super) fn next_in_line(&self, tracker: &Tracker, reach: usize) -> Option<i64> {
-        if !self.is_sequential || self.held.is_some() {
-            return None;
-        }
-        let mut first = tracker.unfinished().take(reach.min(self.count));
-        first.find(|offset| !self.contains(*offset) && !self.is_selected(*offset))
+    fn next_in_line(&self, tracker: &Tracker, reach: usize) -> Option<Receipt> {
+        (self.is_sequential && self.held.is_none()).then_some(())?;
+        let mut first = tracker.unfinished.from(0).take(reach.min(self.count));
+        Some(first.find(|record| !is_staged(*record))?.receipt())
     }
 
     /// Whether the open transaction or the next one frees memory, even if no further record finishes.
-    pub(super) fn can_commit(&self, tracker: &Tracker) -> bool {
-        self.uncommitted() > self.records.len()
-            || self.needed(tracker).is_some_and(|offset| {
-                self.contains(offset) && self.held.is_none_or(|held| offset < held)
+    fn can_commit(&self, tracker: &Tracker) -> bool {
+        self.selected_bytes > 0
+            || self.needed(tracker).is_some_and(|needed| {
+                tracker.get(needed.number).is_some_and(is_staged)
+                    && self.held.is_none_or(|held| needed < held)
             })
     }
-}
 
-impl<T> Partition<T> {
-    /// Drops the staged records that a revocation or a rewind has made stale.
-    pub(super) fn prune_stage(&mut self, budget: &mut Budget) {
-        let mut records = std::mem::take(&mut self.stage.records);
-        while let Some(record) = records.pop_first() {
-            match self.is_unfinished(record.job.receipt) {
-                true => self.stage.records.insert(record.offset(), record),
-                false => self.unstage(budget, &record.job, true),
-            }
-        }
-        let stage = &mut self.stage;
-        (stage.awaited, stage.held) = (None, None);
-        match &self.assigned.tracker {
-            Some(tracker) => {
-                (stage.rejected).retain(|offset| tracker.received_at(*offset).is_some())
-            }
-            None => {
-                *stage = Stage {
-                    excess: stage.excess,
-                    ..Stage::default()
+    /// Recomputes the counts and the chains from the state array.
+    #[cfg(test)]
+    pub(super) fn check<'a>(&self, records: impl Iterator<Item = Stored<'a>>) {
+        let (mut counts, mut writes) = ((0, 0, 0, 0), Vec::new());
+        for record in records {
+            let (number, bytes) = (record.receipt().number, self.bytes_of(record));
+            match record.state() {
+                State::Writing(write) => {
+                    writes.push((record.order_key(), number, *write, false));
+                    counts = (counts.0 + 1, counts.1 + 1, counts.2 + bytes, counts.3);
                 }
+                State::Staged(outputs) => {
+                    assert!(self.first <= number);
+                    let selected = bytes * u64::from(outputs.is_selected);
+                    counts = (
+                        counts.0,
+                        counts.1 + 1,
+                        counts.2 + bytes,
+                        counts.3 + selected,
+                    );
+                }
+                State::Recalled(write) => writes.push((record.order_key(), number, *write, true)),
+                State::Pending | State::Finished => assert!(!self.objects.contains_key(&number)),
             }
         }
-    }
-
-    /// `is_counted` is false after a revocation, which has reset the count.
-    const fn unstage(&mut self, budget: &mut Budget, job: &PendingRecord<T>, is_counted: bool) {
-        if is_counted {
-            self.stage.count -= 1;
-            self.stage.bytes -= job.bytes;
-        }
-        budget.release(&mut self.bytes, job.bytes);
+        assert_eq!(
+            counts,
+            (self.writing, self.count, self.bytes, self.selected_bytes)
+        );
+        self.chains.check(&writes);
     }
 }
 
@@ -296,47 +248,31 @@ impl<T> Scheduler<T> {
 
     /// Like [`settle`](Self::settle) for a finished record, which now waits for a transaction.
     pub fn stage(&mut self, work: Work<T>, outputs: &[Message], how: Finish, now: Instant) {
-        let id = work.owner.partition;
-        let partition = &self.partitions[id];
-        let is_current = partition.revocations == work.owner.revocations
-            && partition.is_unfinished(work.first.receipt);
-        if !is_current {
+        let (partition, receipt) = (
+            &mut self.partitions[work.owner.partition],
+            work.first.receipt,
+        );
+        if partition.revocations != work.owner.revocations || !partition.is_unfinished(receipt) {
             return self.settle(work, how.outcome(), now);
         }
-        // The overdraft's own job has no size. The transaction may need other oversized records before it can commit this one.
-        self.is_intake_due |= self.holds_overdraft(id);
-        let added = self.end_overdraft(&work.first) + output_bytes(outputs).max(INLINE_OUTPUT);
+        partition.advance(receipt.offset, now);
+        partition.stage.rejected.remove(&receipt);
+        partition.stage.first = partition.stage.first.min(receipt.number);
         self.staging.has_transactions = true;
-        self.end_last_call(work, how, added, now, |partition, mut job| {
-            partition.queue.release(&job);
-            job.holds_key = false;
-            let offset = job.receipt.offset;
-            partition.advance(offset, now);
-            let stage = &mut partition.stage;
-            stage.rejected.remove(&offset);
-            let copies = outputs.iter().map(|output| stage.packer.copy(output));
-            let record = Staged {
-                job,
-                outputs: copies.collect(),
-                how,
-                is_accepted: false,
-                timeouts: 0,
-            };
-            stage.records.insert(offset, record);
-        });
+        self.end_last_call(work, State::Staged(Outputs::new(outputs, how)), now);
     }
 
-    /// Ends the call of one record, and counts the record as staged with `added` bytes for its outputs. `store` must put it into the
-    /// stage, and decides whether it keeps its key.
-    fn end_last_call(
-        &mut self,
-        mut work: Work<T>,
-        how: Finish,
-        added: u64,
-        now: Instant,
-        store: impl FnOnce(&mut Partition<T>, PendingRecord<T>),
-    ) {
-        let id = work.owner.partition;
+    /// Ends the call of one record, and stages the record in this state.
+    fn end_last_call(&mut self, mut work: Work<T>, state: State, now: Instant) {
+        let (id, route) = (work.owner.partition, work.call.route);
+        let (how, holds_key, overdrawn) = match &state {
+            State::Writing(write) => (write.how, write.holds_key, 0),
+            // The overdraft's own job has no size. The transaction may need other oversized records before it can commit this one.
+            State::Staged(outputs) => (outputs.how, false, self.end_overdraft(&work.first)),
+            _ => unreachable!("no staged record has this state"),
+        };
+        self.is_intake_due |= overdrawn > 0;
+        let added = state.added_bytes() + overdrawn;
         self.staging.largest = self.staging.largest.max(added);
         if self.budget.favour_pool(added) {
             self.budget = self.divide_budget();
@@ -347,22 +283,113 @@ impl<T> Scheduler<T> {
         self.end_part(id, &mut batch, end);
         let mut job = batch.first;
         if outcome == Outcome::Succeeded {
-            self.routes[call.route.0].record_succeeded(id, &mut self.partitions[id], &job, call);
+            self.routes[route.0].record_succeeded(id, &mut self.partitions[id], &job, call);
         }
         self.uncount(id, &mut job);
-        self.routes[call.route.0].close_unfounded_breaker(call.route, &self.partitions);
-        job.bytes += added;
+        self.routes[route.0].close_unfounded_breaker(route, &self.partitions);
+
+        let (partition, number) = (&mut self.partitions[id], job.receipt.number);
+        if !holds_key {
+            partition.queue.release(&job);
+            job.holds_key = false;
+        }
+        let (stage, is_written) = (&mut partition.stage, matches!(state, State::Writing(_)));
+        let tracker = partition.assigned.tracker.as_mut();
+        let own_bytes = match tracker.and_then(|it| it.set_state(number, state)) {
+            Some(packed @ 1..) if job.failures == 0 => packed,
+            _ => {
+                job.bytes += overdrawn;
+                stage.objects.entry(number).or_insert(job).bytes
+            }
+        };
+        let bytes = own_bytes + added - overdrawn;
+        self.budget.charge(&mut partition.bytes, bytes);
+        (stage.count, stage.bytes) = (stage.count + 1, stage.bytes + bytes);
+        stage.usual_bytes = added.max(stage.usual_bytes - stage.usual_bytes / 8);
+        stage.writing += usize::from(is_written);
+        self.acknowledgements.awaited += usize::from(is_written);
+        self.staging.new_bytes += bytes * u64::from(!is_written);
+        self.routes[route.0].dispatch().finished(self, id, end);
+        self.refresh(id);
+        self.grant_permits(route, now);
+    }
+
+    /// Stops counting a staged record, and returns it. The caller must finish it, or change its state.
+    #[inline]
+    fn unstage(&mut self, id: usize, number: u64) -> Option<(PendingRecord<T>, Finish)> {
+        let partition = &mut self.partitions[id];
+        let (record, stage) = (
+            partition.assigned.tracker.as_ref()?.get(number)?,
+            &mut partition.stage,
+        );
+        let (how, holds_key) = match record.state() {
+            State::Writing(write) => (write.how, write.holds_key),
+            State::Staged(outputs) => (outputs.how, false),
+            State::Pending | State::Recalled(_) | State::Finished => return None,
+        };
+        let mut job = stage.objects.remove(&number).or_else(|| {
+            let (receipt, key) = (record.receipt(), record.order_key());
+            Some(PendingRecord::new(
+                self.blank?(),
+                receipt,
+                key,
+                record.bytes(),
+            ))
+        })?;
+        job.holds_key = holds_key;
+        let bytes = job.bytes + record.state().added_bytes();
+        self.budget.release(&mut partition.bytes, bytes);
+        (stage.count, stage.bytes) = (stage.count - 1, stage.bytes - bytes);
+        if let State::Writing(_) = record.state() {
+            stage.writing -= 1;
+            self.acknowledgements.awaited -= 1;
+            // A processor that writes only a rare dead letter must not expect outputs from then on.
+            self.staging.largest *= u64::from(self.acknowledgements.awaited > 0);
+        }
+        Some((job, how))
+    }
+
+    /// Takes a record out of the stage without its outputs, and returns it as running.
+    pub(super) fn recall(
+        &mut self,
+        id: usize,
+        number: u64,
+        now: Instant,
+    ) -> Option<(Work<T>, Finish)> {
+        let (job, how) = self.unstage(id, number)?;
         let partition = &mut self.partitions[id];
         self.budget.charge(&mut partition.bytes, job.bytes);
-        self.staging.new_bytes += job.bytes * u64::from(self.staging.has_transactions);
-        let stage = &mut partition.stage;
-        stage.count += 1;
-        stage.bytes += job.bytes;
-        stage.usual_bytes = added.max(stage.usual_bytes - stage.usual_bytes / 8);
-        store(partition, job);
-        self.routes[call.route.0].dispatch().finished(self, id, end);
-        self.refresh(id);
-        self.grant_permits(call.route, now);
+        partition.jobs += 1;
+        let (state, key) = partition.assigned.tracker.as_mut()?.state_mut(number)?;
+        if let State::Writing(write) = std::mem::replace(state, State::Pending) {
+            *state = State::Recalled(write);
+            self.withdraw_write(id, key, number, write);
+        } else {
+            partition.stage.rejected.insert(job.receipt);
+            partition.stage.held.take_if(|held| *held == job.receipt);
+        }
+        Some((self.dismissal(id, Batch::single(job), now), how))
+    }
+
+    /// Drops the staged records that a rewind has made stale, unless the open transaction has them.
+    pub(super) fn prune_stage(&mut self, id: usize) {
+        let partition = &mut self.partitions[id];
+        let Some(tracker) = &partition.assigned.tracker else {
+            return;
+        };
+        (partition.stage.awaited, partition.stage.held) = (None, None);
+        (partition.stage.rejected).retain(|receipt| tracker.is_unfinished(*receipt));
+        let stale = tracker.all().skip(1).flat_map(|records| records.from(0));
+        let stale = stale.filter(|it| matches!(it.state(), State::Staged(own) if !own.is_selected));
+        for receipt in Vec::from_iter(stale.map(Stored::receipt)) {
+            self.finish_staged(id, receipt);
+        }
+    }
+
+    fn finish_staged(&mut self, id: usize, receipt: Receipt) {
+        self.unstage(id, receipt.number);
+        let tracker = self.partitions[id].assigned.tracker.iter_mut();
+        tracker.for_each(|tracker| tracker.finish_for_good(receipt));
     }
 
     #[inline(never)]
@@ -386,7 +413,7 @@ impl<T> Scheduler<T> {
 
     /// Updates the gate of the partition whose turn it is, which the outputs of another may have closed since its last change. Doing
     /// that for all partitions at once would cost each call in proportion to their number.
-    pub(super) fn check_next_gate(&mut self, route: RouteId) {
+    pub(super) fn check_next_gate(&mut self, route: super::RouteId) {
         while self.staging.has_outputs()
             && let route = &self.routes[route.0]
             && let Some(turn) = route.turns.first()
@@ -408,46 +435,6 @@ impl<T> Scheduler<T> {
         (self.staging.new_bytes, self.staging.is_waiting_for_commit) = (0, false);
     }
 
-    /// Whether the selection's partition has been assigned without interruption since.
-    pub fn is_owned(&self, selection: &Selection<T>) -> bool {
-        self.partitions[selection.owner.partition].revocations == selection.owner.revocations
-    }
-
-    /// Finishes the records of a committed transaction. Returns them, so that the caller can free them outside its lock.
-    pub fn committed(&mut self, selection: Selection<T>) -> Vec<Staged<T>> {
-        let (is_owned, id) = (self.is_owned(&selection), selection.owner.partition);
-        for record in &selection.records {
-            if is_owned && let Some(tracker) = &mut self.partitions[id].assigned.tracker {
-                tracker.finish_for_good(record.job.receipt);
-            }
-            self.partitions[id].unstage(&mut self.budget, &record.job, is_owned);
-        }
-        self.partitions[id].stage.is_resumed &= !is_owned || selection.records.is_empty();
-        self.end_selection(id);
-        selection.records
-    }
-
-    /// Stages the records of an aborted transaction again, unless they have been revoked or rewound.
-    pub fn aborted(&mut self, selection: Selection<T>) {
-        let (is_owned, id) = (self.is_owned(&selection), selection.owner.partition);
-        for record in selection.records {
-            let partition = &mut self.partitions[id];
-            if is_owned && partition.is_unfinished(record.job.receipt) {
-                partition.stage.records.insert(record.offset(), record);
-            } else {
-                partition.unstage(&mut self.budget, &record.job, is_owned);
-            }
-        }
-        self.end_selection(id);
-    }
-
-    /// Ends a selection that has no records and would repeat the stored commit. Unlike an abort, that is no change of its partition.
-    pub fn omitted(&mut self, selection: Selection<T>) {
-        debug_assert!(selection.records.is_empty());
-        self.partitions[selection.owner.partition].selections -= 1;
-        self.derive(selection.owner.partition);
-    }
-
     /// Drops the outputs of a staged record that cannot be written, and returns it as running, to be given up.
     pub fn reject(
         &mut self,
@@ -455,50 +442,15 @@ impl<T> Scheduler<T> {
         receipt: Receipt,
         now: Instant,
     ) -> Option<(Work<T>, Finish)> {
-        let id = *self.by_name.get(name)?;
-        let record = self.partitions[id].stage.records.get(receipt.offset)?;
-        (record.job.receipt == receipt).then_some(())?;
-        self.recall(id, receipt.offset, now)
-    }
-
-    /// Takes a record out of the stage without its outputs, and returns it as running.
-    pub(super) fn recall(
-        &mut self,
-        id: usize,
-        offset: i64,
-        now: Instant,
-    ) -> Option<(Work<T>, Finish)> {
-        let partition = &mut self.partitions[id];
-        let staged = partition.stage.records.remove(offset)?;
-        partition.stage.rejected.insert(offset);
-        partition.stage.held.take_if(|held| *held == offset);
-        let added = output_bytes(&staged.outputs);
-        Some((self.resume(id, staged.job, added, now), staged.how))
-    }
-
-    /// Counts a record that has left the stage as running again, without the bytes that its outputs have `added`.
-    fn resume(&mut self, id: usize, job: PendingRecord<T>, added: u64, now: Instant) -> Work<T> {
-        let partition = &mut self.partitions[id];
-        partition.stage.count -= 1;
-        partition.stage.bytes -= job.bytes;
-        partition.jobs += 1;
-        let mut work = self.dismissal(id, Batch::single(job), now);
-        self.set_extra_bytes(&mut work, added, 0);
-        work
+        self.recall(*self.by_name.get(name)?, receipt.number, now)
     }
 
     /// Whether the record has finished, and waits for a transaction to commit.
     pub fn is_staged(&self, name: &TopicPartition, offset: i64) -> bool {
-        self.get(name).is_some_and(|partition| {
-            partition.stage.contains(offset) || partition.stage.is_selected(offset)
-        })
-    }
-
-    fn end_selection(&mut self, id: usize) {
-        self.revision += 1;
-        self.partitions[id].selections -= 1;
-        self.partitions[id].stage.selected = Vec::new();
-        self.refresh(id);
+        let record = self
+            .tracker(name)
+            .and_then(|it| it.unfinished.at_offset(offset));
+        record.is_some_and(is_staged)
     }
 
     /// The pool may have room again for partitions that were not in the transaction.

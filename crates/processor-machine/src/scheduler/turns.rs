@@ -4,6 +4,8 @@
 //! of another partition then hang, its next record waits for their timeout. No call is interrupted, so the slots must be kept free
 //! before a hang begins. The [allowance](Turns::allowance) does that.
 
+pub(super) mod current;
+
 use std::time::{Duration, Instant};
 
 /// For how long a partition that has caught up is expected to receive more records, and a success at half of the slots counts.
@@ -26,37 +28,6 @@ pub(super) struct Turn {
     pub(super) running: usize,
     pub(super) slot_time: Duration,
     pub(super) partition: usize,
-}
-
-/// While more partitions than this wait for a slot, a turn lasts for a [`Stint`].
-const CROWD: usize = 500;
-
-/// A partition's latest calls, whose slot time does not count yet, so that it keeps its turn.
-///
-/// If thousands of partitions took turns after every call, each record would need its own intake turn and its own offset in a commit,
-/// and would find its partition's state outside the CPU cache.
-#[derive(Debug, Default)]
-pub(super) struct Stint {
-    calls: u32,
-    slot_time: Duration,
-}
-
-impl Stint {
-    const MAX_CALLS: u32 = 16;
-    const MAX_TIME: Duration = Duration::from_millis(1);
-
-    /// Adds a call, and returns the slot time that counts now.
-    #[inline]
-    pub(super) fn add(&mut self, slot_time: Duration, may_continue: bool) -> Duration {
-        if !may_continue && self.calls == 0 {
-            return slot_time;
-        }
-        (self.calls, self.slot_time) = (self.calls + 1, self.slot_time + slot_time);
-        match may_continue && self.calls < Self::MAX_CALLS && self.slot_time < Self::MAX_TIME {
-            true => Duration::ZERO,
-            false => std::mem::take(self).slot_time,
-        }
-    }
 }
 
 /// A binary heap that knows the place of each partition, because every call changes a turn twice.
@@ -146,10 +117,6 @@ impl Turns {
 
     pub(super) const fn is_empty(&self) -> bool {
         self.heap.is_empty()
-    }
-
-    pub(super) const fn is_crowded(&self) -> bool {
-        self.len() > CROWD
     }
 
     /// Adds or replaces a partition's turn.

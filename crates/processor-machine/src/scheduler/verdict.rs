@@ -102,7 +102,7 @@ impl<T> Scheduler<T> {
         self.returned(work, now);
         let (id, call) = (work.owner.partition, &mut work.call);
         if !std::mem::replace(&mut call.is_detached, true) {
-            self.charge_slot(id, call, now);
+            self.charge_slot(id, now.saturating_duration_since(call.started));
             self.partitions[id].detached += 1;
         }
         if call.stage == Stage::Returned {

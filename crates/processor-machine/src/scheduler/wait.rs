@@ -50,7 +50,7 @@ pub enum Wait {
     RateLimit(Option<Instant>),
     /// All slots of the route are taken. An adaptive limit changes their number.
     Slots,
-    /// The route's calls are so short that they run one after another.
+    /// Never returned: a call that waits for short ones waits for its [`Turn`](Self::Turn).
     Solo,
     /// A sink is waiting for its batch to fill.
     Batch,
@@ -154,8 +154,8 @@ impl<T> Scheduler<T> {
     /// Why the route starts no call, whichever records are ready.
     #[inline]
     pub(super) fn route_wait(&self, route: &Route) -> Option<Wait> {
-        if route.solo.is_running() {
-            Some(Wait::Solo)
+        if route.turn.partition().is_some() {
+            Some(Wait::Turn)
         } else if let Some(wait) = route.own_wait() {
             Some(wait)
         } else if self.is_suspended {

@@ -5,8 +5,9 @@ use std::time::Instant;
 use kafka_types::TopicPartition;
 
 use super::work::{Call, Purpose, Stage};
-use super::{Finish, Retry, Scheduler, Work};
+use super::{Scheduler, Work};
 use crate::queue::Batch;
+use crate::state::{Finish, State};
 
 /// The result of [`Scheduler::withdraw`].
 #[derive(Debug)]
@@ -25,22 +26,20 @@ pub enum Withdrawal<T> {
 impl<T> Scheduler<T> {
     /// Takes time in proportion to the number of unfinished records. A staged record loses its outputs.
     pub fn withdraw(&mut self, name: &TopicPartition, offset: i64, now: Instant) -> Withdrawal<T> {
-        let is_unfinished = |id: &usize| {
-            let tracker = self.partitions[*id].tracker();
-            tracker.is_some_and(|tracker| tracker.received_at(offset).is_some())
-        };
-        let Some(id) = self.by_name.get(name).copied().filter(is_unfinished) else {
+        let found = self.by_name.get(name).and_then(|id| {
+            let mut records = self.partitions[*id].tracker()?.unfinished.from(0);
+            Some((*id, records.find(|it| it.receipt().offset == offset)?))
+        });
+        let Some((id, record)) = found else {
             return Withdrawal::NotUnfinished;
         };
-        let stage = &self.partitions[id].stage;
-        match stage.how(offset) {
+        match record.state() {
+            State::Staged(outputs) if outputs.is_selected => return Withdrawal::InTransaction,
             // A skipped record has no outputs, and only waits for the next commit.
-            Some(Finish::Skipped) => return Withdrawal::NotUnfinished,
-            None if stage.is_selected(offset) => return Withdrawal::InTransaction,
+            State::Staged(it) if it.how == Finish::Skipped => return Withdrawal::NotUnfinished,
             _ => {}
         }
-        let staged = self.recall(id, offset, now);
-        if let Some((work, _)) = staged.or_else(|| self.recall_write_at(id, offset, now)) {
+        if let Some((work, _)) = self.recall(id, record.receipt().number, now) {
             return Withdrawal::Taken(Box::new(work));
         }
         let has_record = |batch: &Batch<T>| batch.jobs().any(|job| job.receipt.offset == offset);
@@ -67,22 +66,11 @@ impl<T> Scheduler<T> {
     }
 
     pub(super) fn dismissal(&mut self, id: usize, batch: Batch<T>, now: Instant) -> Work<T> {
-        let call = Call {
-            is_solo: false,
-            wants_workers: false,
-            size: 1,
-            partitions: 1,
-            contact: super::Contact::Likely,
-            route: self.partitions[id].route,
-            number: self.calls,
-            started: now,
-            purpose: Purpose::Dismissal,
-            records: 1,
-            stage: Stage::WithoutSlot,
-            is_detached: false,
-            is_metered: false,
-            retry: Retry::Backoff,
-        };
-        Work::new(call, self.run(id, &batch), batch)
+        let route = self.partitions[id].route;
+        let mut call = Call::new(route, self.calls, Purpose::Dismissal, 1, now);
+        call.stage = Stage::WithoutSlot;
+        let owner = self.run(id, &batch);
+        self.derive(id);
+        Work::new(call, owner, batch)
     }
 }

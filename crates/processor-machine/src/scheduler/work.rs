@@ -4,13 +4,14 @@ use std::time::{Duration, Instant};
 
 use super::RouteId;
 use crate::queue::{Batch, PendingRecord};
+use crate::state::Finish;
 
 /// The records of one handler call. They count as running until it is passed to [`Scheduler::settle`](super::Scheduler::settle).
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Work<T> {
     pub(super) call: Call,
-    pub(super) owner: Owner,
+    pub(crate) owner: Owner,
     /// The call's first record.
     pub first: PendingRecord<T>,
     pub(super) rest: Vec<PendingRecord<T>>,
@@ -20,8 +21,8 @@ pub struct Work<T> {
 
 /// A partition and one period of owning it. A call that outlasts a revocation must not finish the next period's records.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Owner {
-    pub(super) partition: usize,
+pub(crate) struct Owner {
+    pub(crate) partition: usize,
     pub(super) revocations: u64,
 }
 
@@ -40,13 +41,40 @@ pub(super) struct Call {
     /// Its partition counts it as [detached](super::Scheduler::detach).
     pub(super) is_detached: bool,
     pub(super) is_metered: bool,
-    pub(super) is_solo: bool,
+    /// Its place in a [long turn](super::turns::current), from 1; 0 if it is in none.
+    pub(super) turn_place: u32,
     pub(super) wants_workers: bool,
     pub(super) retry: Retry,
     pub(super) contact: Contact,
 }
 
 impl Call {
+    #[inline]
+    pub(super) fn new(
+        route: RouteId,
+        number: u64,
+        purpose: Purpose,
+        records: usize,
+        started: Instant,
+    ) -> Self {
+        Self {
+            route,
+            number,
+            started,
+            purpose,
+            records,
+            size: u32::try_from(records).unwrap_or(u32::MAX),
+            partitions: 1,
+            stage: Stage::InHandler,
+            is_detached: false,
+            is_metered: false,
+            turn_place: 0,
+            wants_workers: false,
+            retry: Retry::Backoff,
+            contact: Contact::Likely,
+        }
+    }
+
     /// Whether it must have used the dependency: it has waited, or its record has failed before.
     pub(super) const fn needs_dependency(&self) -> bool {
         matches!(
@@ -136,18 +164,6 @@ impl Outcome {
     }
 }
 
-/// How a record has ended.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Finish {
-    /// Its handler has succeeded.
-    Succeeded,
-    /// It was given up without a trace.
-    Skipped,
-    /// It was given up as a dead letter.
-    DeadLettered,
-}
-
 impl Finish {
     /// The outcome of the call that ends a record in this way.
     pub const fn outcome(self) -> Outcome {
@@ -187,7 +203,13 @@ impl<T> Work<T> {
 
     /// Whether this call keeps the route's other calls from starting until [`Scheduler::waited`](super::Scheduler::waited).
     pub const fn is_solo(&self) -> bool {
-        self.call.is_solo
+        self.call.turn_place > 0
+    }
+
+    /// Whether its start has changed nothing for the route's other partitions.
+    #[doc(hidden)]
+    pub const fn continues_turn(&self) -> bool {
+        self.call.turn_place > 1
     }
 
     /// Whether its start has raised [`Scheduler::workers`](super::Scheduler::workers).

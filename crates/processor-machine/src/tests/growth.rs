@@ -213,18 +213,3 @@ fn a_backlog_on_many_partitions_leaves_room_for_outputs() {
     }
     assert!(staged >= 2000, "a transaction of {staged} records");
 }
-
-#[test]
-fn among_many_partitions_a_turn_lasts_for_several_quick_calls_or_one_slow_call() {
-    let quick = Duration::from_micros(1);
-    for (partitions, call_time, served) in [(200, quick, 160), (600, quick, 10), (600, TICK, 160)] {
-        let mut world = World::new(partitions, Some(20), |_| {});
-        world.scheduler.take_uncommitted();
-        for _ in 0..160 {
-            let work = world.scheduler.start(RouteId::ONLY, world.now).unwrap();
-            world.now += call_time;
-            world.scheduler.settle(work, Outcome::Succeeded, world.now);
-        }
-        assert_eq!(world.scheduler.take_uncommitted().len(), served);
-    }
-}

@@ -21,10 +21,13 @@ use crate::{Fault, Finish, Progress, Rate, Selection, Source, TransactionPlanner
 const RECORDS: i64 = 60;
 const LARGEST: u64 = 100;
 
-/// What staging adds to a record without outputs.
-const STAGED: u64 = 2 * size_of::<producer_actor::Message>() as u64;
+/// What a packed record counts besides its size.
+const PACKED: u64 = 352;
 
-#[derive(Debug, Clone, Copy)]
+/// What staging adds to a record without outputs.
+const STAGED: u64 = 98;
+
+#[derive(Debug, Clone, Copy, Default)]
 struct Item {
     partition: usize,
     offset: i64,
@@ -41,6 +44,7 @@ struct Log {
     /// The records that need a call.
     unfinished: BTreeSet<i64>,
     staged: BTreeSet<i64>,
+    skipped: BTreeSet<i64>,
     keys: BTreeMap<i64, OrderKey>,
 }
 
@@ -67,6 +71,10 @@ struct Model {
     /// Of 10 calls, how many fail.
     failures: u8,
     completion: Completion,
+    /// Most records are packed, and calls are often short.
+    is_packed: bool,
+    /// The calls that have continued a turn.
+    continued: usize,
     transaction: Vec<(usize, Selection<Item>)>,
     /// When each call started.
     starts: Vec<Instant>,
@@ -98,19 +106,20 @@ impl Model {
             _ => Completion::Settled,
         };
         let has_outputs = completion != Completion::Settled;
+        let is_packed = writes.is_none() && !is_shared && seed % 24 < 12;
         let most = match writes {
             Some(_) => 40,
-            None if has_outputs => 2,
+            None if has_outputs || is_packed => 2,
             None => 5,
         };
         let limits = Limits {
             batch_size: rng.usize(1..most),
-            poll_records: rng.usize(1..20),
+            poll_records: rng.usize(1..if is_packed { 60 } else { 20 }),
             bytes: rng.u64(50..5000)
-                * if completion == Completion::Written {
-                    10
-                } else {
-                    1
+                * match completion {
+                    _ if is_packed => 30,
+                    Completion::Written => 10,
+                    Completion::Settled | Completion::Staged => 1,
                 },
             rate: (rng.u8(..4) == 0).then(|| Rate::new(rng.u32(1..4), Duration::from_millis(10))),
             writes: None,
@@ -139,22 +148,24 @@ impl Model {
             writes,
         };
         let mut routes = vec![route];
-        routes.extend((rng.bool() && !is_shared).then(|| match has_outputs {
-            true => route,
-            false => RouteLimits {
-                batch_size: Some(rng.usize(1..10)),
-                writes: rng.bool().then_some(write_limits),
-                target_call_time: None,
-                delay: None,
-                ..route
-            },
-        }));
+        routes.extend(
+            (rng.bool() && !is_shared).then(|| match has_outputs || is_packed {
+                true => route,
+                false => RouteLimits {
+                    batch_size: Some(rng.usize(1..10)),
+                    writes: rng.bool().then_some(write_limits),
+                    target_call_time: None,
+                    delay: None,
+                    ..route
+                },
+            }),
+        );
         let keys = [0, 1, 3, 7, 50][rng.usize(..5)];
         let logs = (0..3).map(|_| Log {
             unfinished: (0..RECORDS).collect(),
             keys: (0..RECORDS)
                 .filter(|_| keys > 0 && !is_shared)
-                .map(|offset| (offset, OrderKey(rng.u64(..keys))))
+                .map(|offset| (offset, OrderKey::new(rng.u64(..keys))))
                 .collect(),
             sizes: (0..RECORDS).map(|_| rng.u64(1..=LARGEST)).collect(),
             ..Log::default()
@@ -186,6 +197,8 @@ impl Model {
             now,
             failures: 2,
             completion,
+            is_packed,
+            continued: 0,
             transaction: Vec::new(),
             starts: Vec::new(),
             checkpoints: Default::default(),
@@ -202,10 +215,31 @@ impl Model {
             self.seed
         );
         let route = RouteId(self.rng.usize(..self.routes.len()));
+        self.take(route);
+    }
+
+    /// Identifies a packed record by its bytes.
+    fn load(&self, mut work: Work<Item>) -> Work<Item> {
+        if let Some((name, record)) = self.scheduler.packed(&work) {
+            let (partition, offset) = (name.partition() as usize, record.offset());
+            let size = self.logs[partition].sizes[offset as usize] as usize;
+            assert_eq!(record.value(), Some(&vec![offset as u8; size][..]));
+            work.first.record = Item {
+                partition,
+                offset,
+                assignment: record.timestamp() as u32,
+            };
+        }
+        work
+    }
+
+    fn take(&mut self, route: RouteId) {
         let limits = self.routes[route.0];
         let Some(work) = self.scheduler.start(route, self.now) else {
             return;
         };
+        let work = self.load(work);
+        self.continued += usize::from(work.continues_turn());
         if let Some(rate) = self.limits.rate {
             self.scheduler.entered(route, self.now);
             self.starts.push(self.now);
@@ -311,7 +345,16 @@ impl Model {
             };
             return self.scheduler.settle(work, outcome, self.now);
         }
+        let (route, continues) = (work.route(), self.is_packed && self.rng.u8(..8) > 0);
+        if continues {
+            // Every step takes a millisecond, so the calls have to be reported as short.
+            (0..400).for_each(|_| self.scheduler.returned_at_once(route, Duration::ZERO));
+            self.scheduler.keep_turn(&work);
+        }
         self.finish(work, Finish::Succeeded);
+        if continues {
+            self.take(route);
+        }
     }
 
     fn settle_each(&mut self, work: Work<Item>) {
@@ -355,6 +398,7 @@ impl Model {
         let offset = self.rng.i64(0..RECORDS);
         if let Withdrawal::Taken(work) = self.scheduler.withdraw(&name(partition), offset, self.now)
         {
+            let work = self.load(*work);
             let log = &mut self.logs[partition];
             assert!(
                 log.staged.remove(&offset) || log.unfinished.contains(&offset),
@@ -362,7 +406,7 @@ impl Model {
                 self.seed
             );
             assert_eq!((work.len(), work.first.record.offset), (1, offset));
-            self.finish(*work, Finish::Skipped);
+            self.finish(work, Finish::Skipped);
             let is_written = self.completion == Completion::Written;
             let waits = self.logs[partition].staged.contains(&offset);
             assert!(!(is_written && waits), "seed {}: the skip waits", self.seed);
@@ -374,6 +418,8 @@ impl Model {
             let log = &mut self.logs[item.partition];
             if item.assignment == log.assignment {
                 log.unfinished.remove(&item.offset);
+                log.skipped
+                    .extend((how == Finish::Skipped).then_some(item.offset));
                 log.staged
                     .extend((self.completion != Completion::Settled).then_some(item.offset));
             }
@@ -404,7 +450,7 @@ impl Model {
         for (partition, selection) in std::mem::take(&mut self.transaction) {
             if commits && self.scheduler.is_owned(&selection) {
                 for record in self.scheduler.committed(selection) {
-                    let offset = record.job.record.offset;
+                    let offset = record.offset();
                     assert!(
                         self.logs[partition].staged.remove(&offset),
                         "seed {}: committed twice",
@@ -494,6 +540,7 @@ fn a_share_group_keeps_its_limits_and_acquires_every_record(sweep: &Sweep) {
 }
 
 fn explore(sweep: &Sweep, feed: Feed) {
+    let mut continued = 0;
     for seed in 0..super::seeds(sweep.size(8, 150)) {
         let mut model = Model::new(seed, feed);
         let mut steps = 0..50_000;
@@ -517,6 +564,7 @@ fn explore(sweep: &Sweep, feed: Feed) {
                 53..60 if model.completion == Completion::Staged => model.transact(),
                 53..65 if model.completion == Completion::Written => model.respond(),
                 _ if feed == Feed::ShareGroup => model.acquire(partition),
+                _ if model.is_packed => (0..model.rng.u8(1..20)).for_each(|_| model.admit()),
                 _ => model.admit(),
             }
             model.now += Duration::from_millis(1);
@@ -533,14 +581,15 @@ fn explore(sweep: &Sweep, feed: Feed) {
                 .iter()
                 .map(|route| route.concurrency as u64)
                 .sum();
+            let largest = LARGEST + if model.is_packed { PACKED } else { 0 };
             let overdrawn = (2 * slots + 3)
                 * match model.completion {
                     Completion::Settled => 0,
-                    Completion::Written => LARGEST + writes::WRITTEN,
-                    Completion::Staged => LARGEST + STAGED,
+                    Completion::Written => largest + writes::WRITTEN,
+                    Completion::Staged => largest + STAGED,
                 };
             assert!(
-                metrics.held_bytes <= model.limits.bytes + LARGEST + overdrawn,
+                metrics.held_bytes <= model.limits.bytes + largest + overdrawn,
                 "seed {seed}"
             );
         }
@@ -553,5 +602,7 @@ fn explore(sweep: &Sweep, feed: Feed) {
             (0, 0),
             "seed {seed}"
         );
+        continued += model.continued;
     }
+    assert!(continued > 0 || feed != Feed::Backlog, "no turn was long");
 }

@@ -11,7 +11,8 @@ use kafka_types::TopicPartition;
 
 use crate::commit_metadata::{Finished, MAX_METADATA_LENGTH};
 use crate::fingerprint::{Fingerprint, Keyed};
-use crate::tracker::{Checkpoint, Commit, Position, Receipt, Tracker};
+use crate::segments::Receipt;
+use crate::tracker::{Checkpoint, Commit, Position, Tracker};
 
 const END: i64 = 500;
 

@@ -9,7 +9,8 @@ use kafka_types::TopicPartition;
 
 use crate::commit_metadata::{Finished, KeyEntry};
 use crate::fingerprint::{Fingerprint, Keyed};
-use crate::tracker::{Checkpoint, Position, Receipt, Tracker};
+use crate::segments::Receipt;
+use crate::tracker::{Checkpoint, Position, Tracker};
 
 /// Room for two entries, but not for the holes of a stuck key.
 const LIMIT: usize = 120;

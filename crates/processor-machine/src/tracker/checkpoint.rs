@@ -8,7 +8,7 @@ use std::ops::Range;
 use kafka_types::TopicPartition;
 
 use super::folding::Fold;
-use super::{Position, Receipt, Tracker};
+use super::{Position, Tracker};
 use crate::commit_metadata::{Finished, MAX_METADATA_LENGTH, room_for_holes};
 
 /// The content of a commit.
@@ -43,12 +43,7 @@ pub struct Commit {
 impl Tracker {
     /// What may be committed now, with a hole for each unfinished record; `None` before the position is known.
     pub fn checkpoint(&self) -> Option<Checkpoint> {
-        self.checkpoint_with(self.holes(i64::MIN))
-    }
-
-    fn holes(&self, from: i64) -> impl Iterator<Item = Range<i64>> {
-        let runs = self.unfinished.runs(from);
-        runs.map(|(first, last)| first..last.saturating_add(1))
+        self.checkpoint_with(self.unfinished.holes(i64::MIN))
     }
 
     /// The commit that lists the most finished records in `limit` characters.
@@ -62,7 +57,10 @@ impl Tracker {
         let is_whole = |Checkpoint { position, finished }: &Checkpoint| {
             finished.fit(partition, position.offset, limit).end == finished.end()
         };
-        let extend = |fold: &Fold| self.extend(fold, self.holes(fold.end)).filter(is_whole);
+        let extend = |fold: &Fold| {
+            self.extend(fold, self.unfinished.holes(fold.end))
+                .filter(is_whole)
+        };
         let extended = self.fold.get().map(Box::as_ref).and_then(extend);
         let Checkpoint { position, finished } = extended.or_else(|| self.checkpoint())?;
         let fit = |finished: &Finished| finished.fit(partition, position.offset, limit);
@@ -84,8 +82,8 @@ impl Tracker {
 
     /// How many more records it may receive, if each commit must be complete in `limit` characters.
     pub(crate) fn room(&self, limit: usize) -> usize {
-        let bounds = self.oldest().zip(self.next_offset());
-        let span = bounds.map_or(0, |((oldest, _), next)| next.abs_diff(oldest));
+        let bounds = self.first().zip(self.next_offset());
+        let span = bounds.map_or(0, |(oldest, next)| next.abs_diff(oldest.offset));
         room_for_holes(limit, self.unfinished.len(), span)
     }
 
@@ -106,7 +104,7 @@ impl Tracker {
         encode(checkpoint.clone()).or_else(|| {
             let mut overtakers = self.overtakers.clone();
             for offset in overtaking {
-                overtakers.add(offset, self.unfinished.get(offset)?.record.as_deref());
+                overtakers.add(offset, self.unfinished.at_offset(offset)?.key());
             }
             let folded = self.fold(&checkpoint.finished, &overtakers)?;
             encode(Checkpoint::new(checkpoint.position, folded)).inspect(|_| _ = self.keep_fold())
@@ -121,7 +119,10 @@ impl Tracker {
     ) -> Option<(Checkpoint, Vec<i64>)> {
         let (mut finishing, mut end) = (finishing.peekable(), self.written_end);
         let (mut rest, mut overtaking) = (Vec::new(), Vec::new());
-        for mut hole in self.holes(fold.map_or(i64::MIN, |fold| fold.end)) {
+        for mut hole in self
+            .unfinished
+            .holes(fold.map_or(i64::MIN, |fold| fold.end))
+        {
             while let Some(offset) = finishing.next_if(|offset| hole.contains(offset)) {
                 if hole.start < offset {
                     rest.push(hole.start..offset);
@@ -154,7 +155,10 @@ impl Tracker {
     fn checkpoint_with(&self, holes: impl Iterator<Item = Range<i64>>) -> Option<Checkpoint> {
         let (next, mut holes) = (self.position?, holes.peekable());
         let mut position = match holes.peek().map(|hole| hole.start) {
-            Some(oldest) => Position::new(oldest, self.unfinished.get(oldest)?.previous_epoch),
+            Some(at) => Position::new(
+                at,
+                self.unfinished.at_offset(at)?.reception().previous_epoch,
+            ),
             None => next,
         };
         let leader_epoch = next.leader_epoch.max(self.restored_epoch);
@@ -183,13 +187,17 @@ impl Tracker {
             ranges.retain(|range| !range.is_empty());
         }
         entries.retain(|entry| ranges.last().is_some_and(|last| entry.from < last.end));
-        let (offset, record) = (position.offset, self.unfinished.get(position.offset));
-        let rewinds = record.map_or(self.rewinds, |record| record.rewinds);
+        let failing_since = match self.unfinished.at_offset(position.offset) {
+            Some(record) => self.failing_since(record.receipt()),
+            None => {
+                (self.restored_failure).and_then(|(at, it)| (at == position.offset).then_some(it))
+            }
+        };
         let finished = Finished {
             ranges,
             entries,
             leader_epoch,
-            failing_since: self.failing_since(Receipt { offset, rewinds }),
+            failing_since,
         };
         Some(Checkpoint { position, finished })
     }

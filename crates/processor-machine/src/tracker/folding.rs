@@ -50,7 +50,7 @@ impl Tracker {
         (self.fold.get().is_none() && self.restored.is_empty() && !self.omits_ranges())
             .then_some(())?;
         let folded = self.fold(&self.checkpoint()?.finished, &self.overtakers)?;
-        let mut end = self.oldest()?.0;
+        let mut end = self.first()?.offset;
         let hole_before = |range: &Range<i64>| std::mem::replace(&mut end, range.end)..range.start;
         let fold = Fold {
             holes: folded.ranges.iter().map(hole_before).collect(),
@@ -63,8 +63,7 @@ impl Tracker {
     /// Whether the fold still holds once this record has finished. An entry of its key would declare it unfinished (K3).
     #[cold]
     pub(super) fn outlasts(&self, fold: &Fold, offset: i64) -> bool {
-        let record = (self.unfinished.get(offset)).and_then(|own| own.record.as_ref());
-        let key = record.map(|record| Fingerprint::of(record.key()));
+        let key = (self.unfinished.at_offset(offset)).and_then(|it| it.key().map(Fingerprint::of));
         (0..MAX_GROWTH).contains(&offset.saturating_sub(fold.end))
             && key.is_some_and(|key| fold.entries.iter().all(|entry| entry.key != key))
     }
@@ -114,7 +113,7 @@ impl Tracker {
         ranges: &[Range<i64>],
         overtakers: &Overtakers,
     ) -> (Vec<Candidate<'_>>, Vec<Option<Vec<usize>>>) {
-        let (floor_of, mut unfinished) = (overtakers.floors(), self.unfinished.iter().peekable());
+        let (floor_of, mut unfinished) = (overtakers.floors(), self.unfinished.from(0).peekable());
         let (mut candidates, mut indices) = (Vec::new(), HashMap::new());
         let candidate = |key| {
             // The restored ranges do not say which keys have finished in them, unless a key has an entry already.
@@ -130,10 +129,11 @@ impl Tracker {
             }
         };
         let holes = ranges.array_windows().map(|[previous, next]| {
-            while (unfinished.next_if(|(offset, _)| **offset < previous.end)).is_some() {}
+            while (unfinished.next_if(|it| it.receipt().offset < previous.end)).is_some() {}
             let keys = (previous.end..next.start).map(|offset| {
-                let (_, found) = unfinished.next_if(|(other, _)| **other == offset)?;
-                let key = found.record.as_ref()?.key();
+                let key = unfinished
+                    .next_if(|it| it.receipt().offset == offset)?
+                    .key()?;
                 let index = *indices.entry(key).or_insert_with(|| {
                     candidates.push(candidate(key));
                     candidates.len() - 1

@@ -7,7 +7,7 @@
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hasher};
 
-use crate::fingerprint::Keyed;
+use crate::segments::Segments;
 
 /// Shorter lists are not worth pruning or shrinking.
 const MIN_LENGTH: usize = 64;
@@ -37,11 +37,12 @@ impl Overtakers {
         self.records.is_empty()
     }
 
-    pub(super) fn add(&mut self, offset: i64, record: Option<&dyn Keyed>) {
+    /// `key` is `None` if it is unknown.
+    pub(super) fn add(&mut self, offset: i64, key: Option<Option<&[u8]>>) {
         let end = offset.saturating_add(1);
-        match record {
-            Some(record) => {
-                self.records.push((hash(record.key()), end));
+        match key {
+            Some(key) => {
+                self.records.push((hash(key), end));
                 self.end = self.end.max(end);
             }
             None => self.add_unknown(end),
@@ -70,24 +71,19 @@ impl Overtakers {
         }
     }
 
-    pub(super) const fn needs_pruning(&self) -> bool {
-        self.records.len() > MIN_LENGTH + self.prune_at
-    }
-
-    /// Keeps the last record of each key that has an earlier unfinished one. `unfinished` ascends. The next pruning is due after as
-    /// many further records as this one has visited, so each record pays a constant part of it.
-    pub(super) fn prune<'a>(
-        &mut self,
-        unfinished: impl Iterator<Item = (i64, Option<&'a dyn Keyed>)>,
-    ) {
-        let mut unfinished = unfinished
-            .take_while(|(offset, _)| *offset < self.end)
-            .peekable();
+    /// Keeps the last record of each key that has an earlier unfinished one. The next pruning is due after as many further records as
+    /// this one has visited, so each record pays a constant part of it.
+    pub(super) fn prune(&mut self, unfinished: &Segments) {
+        if self.records.len() <= MIN_LENGTH + self.prune_at {
+            return;
+        }
+        let unfinished = unfinished.from(0).map(|it| (it.receipt().offset, it));
+        let mut unfinished = unfinished.take_while(|it| it.0 < self.end).peekable();
         let oldest = unfinished.peek().map_or(i64::MAX, |(offset, _)| *offset);
         self.records.retain(|(_, end)| *end > oldest);
         let (mut ends, mut kept, mut visited) = (self.highest_ends(), Vec::new(), 0);
         for (offset, record) in unfinished {
-            let found = record.and_then(|record| ends.remove_entry(&hash(record.key())));
+            let found = record.key().and_then(|key| ends.remove_entry(&hash(key)));
             kept.extend(found.filter(|(_, end)| *end > offset));
             visited += 1;
         }

@@ -63,7 +63,8 @@ impl Drop for Place<'_> {
 
 impl Core {
     fn with<R>(&self, change: impl FnOnce(&mut Intake) -> R) -> R {
-        self.shared.with_actor(&self.actor, change)
+        self.shared
+            .with_actor(&self.actor, actor_kit::now(), change)
     }
 
     fn close(&self, timeout: Duration) {

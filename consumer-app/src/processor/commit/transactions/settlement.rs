@@ -6,7 +6,7 @@ use std::time::Duration;
 use actor_kit::Backoff;
 use coordinator_actor::BoundOffset;
 use processor_machine::{Finish, Rejection, RejectionCause, RouteId, TransactionPlanner};
-use producer_actor::{AbortCause, TransactionError, TransientCause, WriteReport};
+use producer_actor::{AbortCause, PackedMessages, TransactionError, TransientCause, WriteReport};
 use tokio::time::{Instant, sleep};
 use tracing::{debug, warn};
 use uuid::Uuid;
@@ -33,7 +33,9 @@ pub(super) fn settle(
     rejections: Vec<Rejection>,
 ) {
     let unavailable = planner.unavailable().map(ToString::to_string);
-    let (finished, rejected) = shared.with(|state| {
+    // The last references to the outputs, which are freed outside the lock.
+    let mut outputs = Vec::new();
+    let rejected = shared.with(|state| {
         let totals = state.totals.transactions.get_or_insert_default();
         totals.unavailable_output = unavailable;
         totals.throttle_time_ms += writes.throttle_time.as_millis() as u64;
@@ -42,21 +44,20 @@ pub(super) fn settle(
             (state.scheduler.is_owned(&part.selection)).then(|| (part.partition.clone(), rejection))
         });
         let owned = Vec::from_iter(owned);
-        let awaited = &shared.transactions.awaited;
-        let finished = awaited.observe(state, |state| end(shared, state, parts, error));
-        let rejected = owned.into_iter().filter_map(|(partition, rejection)| {
-            let found = (state.scheduler).reject(&partition, rejection.receipt, actor_kit::now());
-            Some((found?, rejection.cause))
-        });
-        (finished, Vec::from_iter(rejected))
+        end(shared, state, parts, error, &mut outputs);
+        Vec::from_iter(owned.into_iter().filter_map(|(partition, rejection)| {
+            let (receipt, now) = (rejection.receipt, actor_kit::now());
+            let (work, how) = state.scheduler.reject(&partition, receipt, now)?;
+            Some((Attempt::new(shared, state, work), how, rejection.cause))
+        }))
     });
-    drop(finished);
-    for ((work, how), cause) in rejected {
+    drop(outputs);
+    for (attempt, how, cause) in rejected {
         let cause = match cause {
             RejectionCause::Output(error) => Permanent::new(error),
             cause => Permanent::new(cause),
         };
-        let (attempt, failure) = (Attempt::new(shared, work), Failure::Error(cause.into()));
+        let failure = Failure::Error(cause.into());
         match how {
             Finish::DeadLettered => attempt.dead_letter_failed(failure),
             _ => attempt.reject(failure),
@@ -97,7 +98,7 @@ pub(super) async fn has_committed(shared: &Shared, parts: &[Part]) -> bool {
     loop {
         // A part with records always changes the commit. One match suffices, since a deleted topic loses its offsets.
         let owned = |part: &&Part| {
-            !part.selection.records.is_empty()
+            !part.selection.taken.is_empty()
                 && shared.with(|state| state.scheduler.is_owned(&part.selection))
         };
         let parts: Vec<_> = parts.iter().filter(owned).collect();
@@ -123,14 +124,15 @@ pub(super) async fn has_committed(shared: &Shared, parts: &[Part]) -> bool {
     }
 }
 
-/// Applies a transaction's outcome. Returns what it has finished, to be freed outside the lock.
+/// Applies a transaction's outcome.
 fn end(
     shared: &Shared,
     state: &mut State,
     parts: Vec<Part>,
     error: Option<&TransactionError>,
-) -> impl Sized + use<> {
-    let (mut finished, now, has_run) = (Vec::new(), Instant::now(), !parts.is_empty());
+    finished: &mut Vec<PackedMessages>,
+) {
+    let (now, has_run) = (Instant::now(), !parts.is_empty());
     for part in parts {
         let (partition, next, selection) = (part.partition, part.next, part.selection);
         let is_owned = state.scheduler.is_owned(&selection);
@@ -146,10 +148,13 @@ fn end(
             continue;
         }
         let route = (state.assignments.get(&partition)).map_or(RouteId::ONLY, |own| own.route);
-        for record in &selection.records {
-            state.count(route, record.how, 1);
+        for record in &selection.taken {
+            state.count(route, record.outputs.how);
+            finished.push(record.outputs.messages.clone());
+            // The caller may have stopped waiting.
+            (state.staged_letters.remove(&record.receipt)).map(|caller| caller.send(()));
         }
-        finished.push(state.scheduler.committed(selection));
+        state.scheduler.committed(selection);
         if is_owned {
             acknowledge(shared, &partition, part.topic_id, next.offset);
             state.commits.renewal.committed(&partition, now);
@@ -161,7 +166,6 @@ fn end(
     if has_run {
         count(state, error);
     }
-    finished
 }
 
 /// The consumer does not see a transaction's commit. It would count its lag from an older offset, and take an offset that a deleted

@@ -1,6 +1,6 @@
 //! Names the input whose output or dead letter cannot be written.
 
-use producer_actor::{FatalError, TransactionError};
+use producer_actor::{FatalError, Message, TransactionError};
 
 use super::Part;
 use crate::processor::model::error::ProcessorError;
@@ -13,9 +13,10 @@ pub(super) fn stop(parts: &[Part], error: &TransactionError) -> Option<Processor
     };
     let topic = &**cause.unwritable_topic()?;
     parts.iter().find_map(|part| {
-        let mut records = part.selection.records.iter();
-        let first = records.find(|record| record.outputs.iter().any(|it| it.topic() == topic))?;
-        let (partition, offset, cause) = (&part.partition, first.offset(), error.clone());
+        let has_topic = |outputs: Vec<Message>| outputs.iter().any(|it| it.topic() == topic);
+        let mut records = part.selection.taken.iter();
+        let first = records.find(|record| has_topic(record.outputs.messages.to_messages()))?;
+        let (partition, offset, cause) = (&part.partition, first.receipt.offset, error.clone());
         Some(ProcessorError::cannot_write(partition, offset, cause))
     })
 }

@@ -73,7 +73,7 @@ pub(in crate::scheduler) struct Permits {
 
 impl Permits {
     #[inline]
-    const fn is_in_use(&self) -> bool {
+    pub(in crate::scheduler) const fn is_in_use(&self) -> bool {
         self.is_failing() || !matches!(self.permits, [Permit::Unwanted, Permit::Unwanted])
     }
 

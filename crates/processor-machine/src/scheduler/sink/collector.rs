@@ -318,7 +318,7 @@ impl<T> Partition<T> {
         };
         let due = || {
             let oldest = self.queue.first_fresh()?;
-            let received = self.tracker()?.received_at(oldest.receipt.offset)?;
+            let received = self.tracker()?.received_at(oldest.receipt)?;
             // Records that return from a backoff wait for a batch again, or each of many would cause a write of its own.
             // So does the rest of a share group's full batch, to which nothing could be added while that was written.
             let rest = (oldest.retries > 0 || source == Source::ShareGroup).then_some(wait);

@@ -62,6 +62,7 @@ impl<'a, T> Draft<'a, T> {
         let batch = partition.queue.pop_retry()?;
         partition.permits.spend(Attempt::Retry);
         self.parts.push((self.scheduler.run(id, &batch), batch));
+        self.scheduler.derive(id);
         Some(Purpose::Retry)
     }
 
@@ -118,6 +119,7 @@ impl<'a, T> Draft<'a, T> {
         partition.advanced_at = Some(self.now);
         partition.permits.spend(Attempt::First);
         self.parts.push((scheduler.run(id, &batch), batch));
+        scheduler.derive(id);
         true
     }
 }

@@ -9,33 +9,28 @@ use std::time::Instant;
 use kafka_types::TopicPartition;
 use producer_actor::{Message, Ticket};
 
-use super::recent_topics::{PROMPT, RecentTopics, Topics};
-use super::writes::{State, Write};
-use crate::queue::Claim;
+use super::chains::follows;
+use super::recent_topics::{PROMPT, RecentTopics, topics_of};
+use crate::queue::OrderKey;
 use crate::scheduler::changes::List;
 use crate::scheduler::work::Purpose;
-use crate::scheduler::{Finish, RouteId, Scheduler, Work};
+use crate::scheduler::{RouteId, Scheduler, Work};
+use crate::state::{Finish, State, Write};
 
-/// The memory of a write and its place in a chain, less that of the record's place in the queue, which its own size includes.
-const WRITE_OVERHEAD: u64 = 192;
+/// The memory of a key's entry among the [chains](super::chains).
+const CHAIN_BYTES: usize = 48;
 
-/// An output exists only in its batch, with a ticket in a list that may be half empty.
-fn write_bytes(outputs: &[Message]) -> u64 {
-    let sizes = outputs.iter().map(|it| it.size() + 2 * size_of::<Ticket>());
-    WRITE_OVERHEAD + sizes.sum::<usize>() as u64
+/// An output exists only in its batch, with a ticket.
+fn write_bytes(outputs: &[Message]) -> u32 {
+    let sizes = outputs.iter().map(|it| it.size() + size_of::<Ticket>());
+    u32::try_from(CHAIN_BYTES + sizes.sum::<usize>()).unwrap_or(u32::MAX)
 }
 
-/// The size of a write if it is a dead letter, or else 0.
-fn letter_bytes(how: Finish, bytes: u64) -> u64 {
-    bytes * u64::from(how == Finish::DeadLettered)
-}
-
-fn ticket(id: usize, sequence: u64, write: u32) -> Ticket {
-    let partition = id as u32;
+fn ticket(id: usize, number: u64, write: Write) -> Ticket {
     Ticket {
-        partition,
-        sequence,
-        write,
+        partition: id as u32,
+        sequence: number,
+        write: write.recalls.into(),
     }
 }
 
@@ -49,26 +44,12 @@ pub struct Written<T> {
 }
 
 /// What concerns the writes of all partitions.
-#[derive(Debug)]
-pub(in crate::scheduler) struct Acknowledgements<T> {
+#[derive(Debug, Default)]
+pub(in crate::scheduler) struct Acknowledgements {
     /// The records that wait for one.
     pub(in crate::scheduler) awaited: usize,
-    last_write: u32,
     topics: RecentTopics,
     withdrawn: BTreeSet<Ticket>,
-    written: Vec<Written<T>>,
-}
-
-impl<T> Default for Acknowledgements<T> {
-    fn default() -> Self {
-        Self {
-            awaited: 0,
-            last_write: 0,
-            topics: RecentTopics::default(),
-            withdrawn: BTreeSet::new(),
-            written: Vec::new(),
-        }
-    }
 }
 
 #[doc(hidden)]
@@ -76,8 +57,7 @@ impl<T> Scheduler<T> {
     /// Whether the record must be passed to [`write`](Self::write) instead of being settled, even if it has no outputs.
     #[inline]
     pub fn follows_write(&self, work: &Work<T>) -> bool {
-        let writes = &self.partitions[work.owner.partition].stage.writes;
-        (writes.chain(&work.first)).is_some_and(|chain| chain.orders(work.first.sequence))
+        (self.partitions[work.owner.partition].stage.chains).contains(work.first.key)
     }
 
     /// Like [`stage`](Self::stage), without a transaction. Returns the ticket with which the caller must pass the outputs to the
@@ -89,51 +69,57 @@ impl<T> Scheduler<T> {
         how: Finish,
         now: Instant,
     ) -> Option<Ticket> {
-        let (id, sequence) = (work.owner.partition, work.first.sequence);
-        let (partition, route) = (
-            &mut self.partitions[id],
-            &mut self.routes[work.call.route.0],
-        );
-        let chain = partition.stage.writes.chain(&work.first);
-        if chain.is_some_and(|chain| chain.is_abandoned(sequence)) {
-            self.abandon(work, now);
+        let (id, number) = (work.owner.partition, work.first.receipt.number);
+        let recalled = self.recalled(&work);
+        let (partition, place) = (&mut self.partitions[id], recalled.map(|it| it.place));
+        let (stage, route) = (&mut partition.stage, &mut self.routes[work.call.route.0]);
+        // The partition may have another owner by the time these outputs would be written.
+        if stage.is_cancelled
+            || partition.revocations != work.owner.revocations
+            || stage.chains.is_abandoned(work.first.key, place)
+        {
+            self.settle(work, self.abandonment(), now);
             return None;
         }
-        let (topics, bytes) = (Topics::of(outputs), write_bytes(outputs));
-        route.has_outputs |= topics.is_some() && how == Finish::Succeeded;
+        route.has_outputs |= !outputs.is_empty() && how == Finish::Succeeded;
         // A batch could not wait for the earlier records of each of its keys, so there the record keeps its key.
-        let is_single = route.batch_size == 1 && route.dispatch::<T>().claim() == Claim::OnArrival;
-        let (key, shared) = (
-            work.first.key.filter(|_| is_single),
-            &mut self.acknowledgements,
-        );
-        let runs_ahead = key.is_some()
-            && chain.is_none_or(|chain| now < chain.since + PROMPT)
-            && topics.is_none_or(|it| shared.topics.will_accept(it, letter_bytes(how, bytes), now));
-        if let Some(key) = key {
-            partition.stage.writes.link(key, sequence, now);
-        }
-        shared.last_write = shared.last_write.wrapping_add(1);
-        let write = shared.last_write;
-        let state = topics.map_or(State::Written, |topics| State::Writing {
-            topics,
-            write,
+        let key = work.first.key.filter(|_| route.is_single());
+        let link = key.map(|key| stage.chains.link(key, place, now));
+        let mut write = Write {
+            topics: topics_of(outputs),
             unacknowledged: u32::try_from(outputs.len()).unwrap_or(u32::MAX),
-        });
-        self.begin_write(work, (state, how), bytes, runs_ahead, now);
-        if topics.is_none() && self.finish_from(id, sequence, now) {
+            bytes: write_bytes(outputs),
+            place: link.map_or(0, |(place, _)| place),
+            recalls: recalled.map_or(0, |earlier| earlier.recalls.wrapping_add(1)),
+            how,
+            is_dismissed: work.call.purpose == Purpose::Dismissal,
+            holds_key: work.first.holds_key,
+        };
+        write.holds_key &= link.is_none_or(|(_, waited)| waited >= PROMPT)
+            || !(outputs.is_empty() || self.acknowledgements.topics.will_accept(write, now));
+        self.end_last_call(work, State::Writing(write), now);
+        if outputs.is_empty() && self.finish_written(id, key, (number, write), now) {
             self.writes_finished(id, now);
         }
-        topics.map(|_| ticket(id, sequence, write))
+        (!outputs.is_empty()).then(|| ticket(id, number, write))
     }
 
     /// Kafka has acknowledged one output for each of these tickets. Records finish fastest if the tickets ascend.
     pub fn acknowledged(&mut self, tickets: &[Ticket], now: Instant) {
         for own in tickets.chunk_by(|one, next| one.partition == next.partition) {
             let (id, mut has_finished) = (own[0].partition as usize, false);
-            for ticket in own {
-                has_finished |= self.count_acknowledgement(*ticket, now)
-                    && self.finish_from(id, ticket.sequence, now);
+            for &ticket in own {
+                let Some((write, key)) = self.awaited_write(ticket) else {
+                    continue;
+                };
+                write.unacknowledged -= 1;
+                if let write @ Write {
+                    unacknowledged: 0, ..
+                } = *write
+                {
+                    self.acknowledgements.topics.acknowledged(write, now);
+                    has_finished |= self.finish_written(id, key, (ticket.sequence, write), now);
+                }
             }
             if has_finished {
                 self.writes_finished(id, now);
@@ -156,16 +142,16 @@ impl<T> Scheduler<T> {
     /// Returns a record whose write has failed, as running. The caller gives it up, or abandons it.
     pub fn write_failed(&mut self, ticket: Ticket, now: Instant) -> Option<(Work<T>, Finish)> {
         self.awaited_write(ticket)?;
-        let (mut work, how) = self.recall_write(ticket.partition as usize, ticket.sequence, now)?;
+        let (mut work, how) = self.recall(ticket.partition as usize, ticket.sequence, now)?;
         work.call.purpose = Purpose::FirstAttempt;
         Some((work, how))
     }
 
-    /// Abandons the records of a partition that starts no further call, and withdraws their writes.
+    /// Abandons the records of a partition that starts no further call, and withdraws their writes, including later ones.
     pub fn cancel_writes(&mut self, name: &TopicPartition, now: Instant) {
         if let Some(&id) = self.by_name.get(name) {
-            let all = self.partitions[id].stage.writes.abandon_all();
-            self.abandon_writes(id, all, now);
+            self.partitions[id].stage.is_cancelled = self.partitions[id].tracker().is_some();
+            self.abandon_writes(id, |_, _| true, now);
         }
     }
 
@@ -180,102 +166,58 @@ impl<T> Scheduler<T> {
     }
 
     /// The records that [`write`](Self::write) and [`acknowledged`](Self::acknowledged) have finished.
-    pub fn take_written(&mut self) -> Vec<Written<T>> {
-        std::mem::take(&mut self.acknowledgements.written)
+    pub fn take_written(&mut self) -> impl Iterator<Item = Written<T>> + use<T> {
+        std::mem::take(&mut self.written).into_iter()
     }
 }
 
 impl<T> Scheduler<T> {
-    fn begin_write(
-        &mut self,
-        work: Work<T>,
-        (state, how): (State, Finish),
-        bytes: u64,
-        releases_key: bool,
-        now: Instant,
-    ) {
-        let is_dismissed = work.call.purpose == Purpose::Dismissal;
-        self.acknowledgements.awaited += 1;
-        self.end_last_call(work, how, bytes, now, |partition, mut job| {
-            if releases_key {
-                partition.queue.release(&job);
-                job.holds_key = false;
-            }
-            let began = now;
-            partition.stage.writes.insert(Write {
-                job,
-                state,
-                how,
-                is_dismissed,
-                bytes,
-                began,
-            });
-        });
-    }
-
-    /// `None` if the ticket's write was withdrawn. Its partition may be gone too.
-    fn awaited_write(&mut self, ticket: Ticket) -> Option<&mut Write<T>> {
+    /// The ticket's write and its record's key; `None` if it was withdrawn. Its partition may be gone too.
+    #[inline]
+    fn awaited_write(&mut self, ticket: Ticket) -> Option<(&mut Write, Option<OrderKey>)> {
         let partition = self.partitions.get_mut(ticket.partition as usize)?;
-        let found = partition.stage.writes.get_mut(ticket.sequence)?;
-        matches!(found.state, State::Writing { write, .. } if write == ticket.write)
-            .then_some(found)
+        match (partition.assigned.tracker.as_mut()?).state_mut(ticket.sequence)? {
+            (State::Writing(write), key) if ticket.write == write.recalls.into() => {
+                Some((write, key)).filter(|(write, _)| write.unacknowledged > 0)
+            }
+            _ => None,
+        }
     }
 
-    /// Returns whether the output was its record's last.
-    fn count_acknowledgement(&mut self, ticket: Ticket, now: Instant) -> bool {
-        let Some(Write {
-            state, how, bytes, ..
-        }) = self.awaited_write(ticket)
-        else {
-            return false;
-        };
-        match state {
-            State::Writing {
-                unacknowledged: left @ 2..,
-                ..
-            } => *left -= 1,
-            &mut State::Writing { topics, .. } => {
-                *state = State::Written;
-                let letter = letter_bytes(*how, *bytes);
-                self.acknowledgements
-                    .topics
-                    .acknowledged(topics, letter, now);
-                return true;
-            }
-            State::Written | State::Interrupted => {}
+    /// The write from which a running record was recalled.
+    #[inline]
+    fn recalled(&self, work: &Work<T>) -> Option<Write> {
+        let tracker = self.partitions[work.owner.partition].tracker()?;
+        match tracker.get(work.first.receipt.number)?.state() {
+            State::Recalled(write) => Some(*write),
+            _ => None,
         }
-        false
     }
 
     /// Finishes a written record if it can, and then the later ones of its key that have only waited for it. Returns whether it could.
-    fn finish_from(&mut self, id: usize, sequence: u64, now: Instant) -> bool {
-        let (mut next, awaited) = (Some(sequence), self.acknowledgements.awaited);
-        while let partition = &mut self.partitions[id]
-            && let Some((Write { job, how, .. }, later)) =
-                next.and_then(|sequence| partition.stage.writes.finish(sequence))
-        {
+    #[inline]
+    fn finish_written(
+        &mut self,
+        id: usize,
+        key: Option<OrderKey>,
+        write: (u64, Write),
+        now: Instant,
+    ) -> bool {
+        let finished = self.partitions[id].stage.chains.written(key, write, now);
+        for &number in &finished {
+            let Some((job, how)) = self.unstage(id, number) else {
+                continue;
+            };
+            let partition = &mut self.partitions[id];
             partition.queue.release(&job);
             partition.finish(job.receipt, now);
-            partition.unstage(&mut self.budget, &job, true);
             let route = partition.route;
             // Another partition may be waiting for the overdraft.
             self.is_intake_due |= self.end_overdraft(&job) > 0;
             let record = job.record;
-            self.acknowledgements
-                .written
-                .push(Written { record, route, how });
-            self.end_write();
-            next = later;
+            self.written.push(Written { record, route, how });
         }
-        self.acknowledgements.awaited < awaited
-    }
-
-    /// A processor that writes only a rare dead letter must not expect outputs from then on.
-    const fn end_write(&mut self) {
-        self.acknowledgements.awaited -= 1;
-        if self.acknowledgements.awaited == 0 {
-            self.staging.largest = 0;
-        }
+        !finished.is_empty()
     }
 
     /// Follows up on the memory and the keys that a partition's records have freed.
@@ -287,35 +229,18 @@ impl<T> Scheduler<T> {
         self.grant_permits(route, now);
     }
 
-    /// Withdraws a record's write, and returns the record as running.
-    fn recall_write(
+    pub(super) fn withdraw_write(
         &mut self,
         id: usize,
-        sequence: u64,
-        now: Instant,
-    ) -> Option<(Work<T>, Finish)> {
-        let found = self.partitions[id].stage.writes.recall(sequence)?;
-        if let State::Writing { write, .. } = found.state {
-            self.acknowledgements
-                .withdrawn
-                .insert(ticket(id, sequence, write));
+        key: Option<OrderKey>,
+        number: u64,
+        write: Write,
+    ) {
+        if write.unacknowledged > 0 {
+            (self.acknowledgements.withdrawn).insert(ticket(id, number, write));
+        } else if let Some(key) = key {
+            self.partitions[id].stage.chains.recall(key, write.place);
         }
-        self.end_write();
-        Some((self.resume(id, found.job, found.bytes, now), found.how))
-    }
-
-    /// Like [`recall_write`](Self::recall_write), for an operator. This takes linear time.
-    pub(in crate::scheduler) fn recall_write_at(
-        &mut self,
-        id: usize,
-        offset: i64,
-        now: Instant,
-    ) -> Option<(Work<T>, Finish)> {
-        let partition = &self.partitions[id];
-        let sequence = (partition.stage.writes.iter().map(|write| &write.job))
-            .find(|job| job.receipt.offset == offset && partition.is_unfinished(job.receipt))?
-            .sequence;
-        self.recall_write(id, sequence, now)
     }
 
     /// Handles a recalled record that has got no result, and returns any other. The record is not called again, since later ones of
@@ -325,26 +250,39 @@ impl<T> Scheduler<T> {
         work: Work<T>,
         now: Instant,
     ) -> Option<Work<T>> {
-        let (id, sequence) = (work.owner.partition, work.first.sequence);
-        let chain = self.partitions[id].stage.writes.chain(&work.first);
-        match chain.filter(|chain| chain.contains(sequence)) {
-            Some(chain) if !chain.is_abandoned(sequence) && !self.is_halted() => {
-                let state = (State::Interrupted, Finish::Skipped);
-                self.begin_write(work, state, 0, false, now);
-                return None;
-            }
-            Some(_) => {
-                let later = self.partitions[id].stage.writes.abandon_from(&work.first);
-                self.abandon_writes(id, later, now);
-            }
-            None => {}
+        let (id, key, is_halted) = (work.owner.partition, work.first.key, self.is_halted());
+        let recalled = self.recalled(&work).filter(|_| self.follows_write(&work));
+        let stage = &mut self.partitions[id].stage;
+        let Some((mut write, own)) = recalled.zip(key).filter(|(write, _)| {
+            !stage.is_cancelled && !stage.chains.is_abandoned(key, Some(write.place))
+        }) else {
+            return Some(work);
+        };
+        if !is_halted {
+            // An operator has interrupted its dead letter, and is about to withdraw it. No ticket has this number.
+            (write.recalls, write.unacknowledged) = (write.recalls.wrapping_add(1), 1);
+            (write.how, write.holds_key) = (Finish::Skipped, work.first.holds_key);
+            self.end_last_call(work, State::Writing(write), now);
+            return None;
+        }
+        if stage.chains.abandon(own, write.place) {
+            let is_later = |other, later: Write| other == key && follows(later.place, write.place);
+            self.abandon_writes(id, is_later, now);
         }
         Some(work)
     }
 
-    fn abandon_writes(&mut self, id: usize, sequences: Vec<u64>, now: Instant) {
-        for sequence in sequences {
-            if let Some((work, _)) = self.recall_write(id, sequence, now) {
+    fn abandon_writes(
+        &mut self,
+        id: usize,
+        is_abandoned: impl Fn(Option<OrderKey>, Write) -> bool,
+        now: Instant,
+    ) {
+        let records = self.partitions[id].stored().filter(|record| {
+            matches!(record.state(), State::Writing(write) if is_abandoned(record.order_key(), *write))
+        });
+        for number in Vec::from_iter(records.map(|record| record.receipt().number)) {
+            if let Some((work, _)) = self.recall(id, number, now) {
                 self.settle(work, self.abandonment(), now);
             }
         }
@@ -354,14 +292,12 @@ impl<T> Scheduler<T> {
     #[cfg(test)]
     pub(crate) fn tickets(&self) -> Vec<Ticket> {
         let tickets = self.partitions.iter().flat_map(|(id, partition)| {
-            partition
-                .stage
-                .writes
-                .iter()
-                .filter_map(move |it| match it.state {
-                    State::Writing { write, .. } => Some(ticket(id, it.job.sequence, write)),
-                    State::Written | State::Interrupted => None,
-                })
+            partition.stored().filter_map(move |it| match it.state() {
+                State::Writing(write) if write.unacknowledged > 0 => {
+                    Some(ticket(id, it.receipt().number, *write))
+                }
+                _ => None,
+            })
         });
         tickets.collect()
     }

@@ -18,7 +18,7 @@ use super::Staging;
 use crate::budget::Budget;
 use crate::scheduler::partition::Partition;
 use crate::scheduler::route::Route;
-use crate::tracker::Receipt;
+use crate::segments::Receipt;
 
 /// The most records that start without room before the first of them has committed. It bounds the search for the next one.
 const MAX_REACH: usize = 32;
@@ -53,12 +53,12 @@ impl<T> Partition<T> {
     /// Whether a commit needs the record. One that a rewind has made stale counts too: it may hold the needed key, and stages nothing.
     fn is_needed(&self, receipt: Receipt) -> bool {
         self.tracker().is_some_and(|tracker| {
-            !tracker.is_unfinished(receipt) || self.stage.needed(tracker) == Some(receipt.offset)
+            !tracker.is_unfinished(receipt) || self.stage.needed(tracker) == Some(receipt)
         })
     }
 
     fn can_commit(&self) -> bool {
-        self.stage.count() > 0 && self.tracker().is_some_and(|own| self.stage.can_commit(own))
+        self.stage.count > 0 && self.tracker().is_some_and(|own| self.stage.can_commit(own))
     }
 }
 
@@ -108,7 +108,8 @@ impl Staging {
             .map_or(0, |bytes| bytes.saturating_mul(partition.running as u64))
     }
 
-    pub(super) fn gate<T>(
+    #[inline]
+    pub(in crate::scheduler) fn gate<T>(
         &self,
         partition: &Partition<T>,
         route: &Route,
@@ -126,7 +127,7 @@ impl Staging {
         let reach = (route.concurrency() / 2).min(MAX_REACH);
         let next = tracker.and_then(|tracker| partition.stage.next_in_line(tracker, reach));
         let is_exempt = |receipt: Receipt| {
-            next == Some(receipt.offset)
+            next == Some(receipt)
                 || (self.allows_exemption(route, budget) && partition.is_needed(receipt))
         };
         if (partition.queue.first_fresh()).is_some_and(|job| is_exempt(job.receipt)) {
@@ -156,7 +157,7 @@ impl Staging {
     ) {
         let new = match partition.bytes > budget.share() {
             true if partition.can_commit() => ExcessMemory::Repaying,
-            true if partition.stage.held.is_some() || partition.stage.writes.len() > 0 => {
+            true if partition.stage.held.is_some() || partition.stage.writing > 0 => {
                 ExcessMemory::Held
             }
             _ => ExcessMemory::None,

@@ -9,86 +9,122 @@
 use std::collections::BTreeSet;
 
 use kafka_types::TopicPartition;
-use producer_actor::Packer;
 
-use super::{Stage, Staged};
+use super::{Stage, is_staged};
 use crate::planner::{Choice, Cutoff, TransactionPlanner};
+use crate::released::Staged;
 use crate::scheduler::Scheduler;
 use crate::scheduler::work::Owner;
-use crate::tracker::Checkpoint;
+use crate::segments::{Receipt, Stored};
+use crate::state::{Outputs, State};
+use crate::tracker::{Checkpoint, Tracker};
 
 /// The records of one partition in a transaction. It must be passed back to the scheduler.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Selection<T> {
-    pub(super) owner: Owner,
+    pub(crate) owner: Owner,
     /// The records, in offset order.
+    #[doc(hidden)]
+    pub taken: Vec<Taken>,
+    /// The records, in offset order. Only [`Scheduler::select`] makes these copies.
     pub records: Vec<Staged<T>>,
 }
 
-impl<T> Selection<T> {
-    pub(crate) const fn partition(&self) -> usize {
-        self.owner.partition
-    }
+/// A record in a transaction.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct Taken {
+    pub receipt: Receipt,
+    pub outputs: Outputs,
+    /// The memory of the record and its outputs.
+    pub(crate) bytes: u64,
+}
 
-    /// The memory of the records and their outputs.
+impl Taken {
+    /// What it counts against the size limit of a transaction. A record that has timed out alone stays alone, however the limit grows.
+    pub(crate) const fn weight(&self) -> u64 {
+        match self.outputs.timeouts {
+            0 => self.bytes,
+            _ => u64::MAX,
+        }
+    }
+}
+
+impl<T> Selection<T> {
     pub(crate) fn bytes(&self) -> u64 {
-        self.records.iter().map(Staged::bytes).sum()
+        self.taken.iter().map(|record| record.bytes).sum()
     }
 }
 
 /// The planner's choices for one partition.
 #[derive(Default)]
 struct Chosen {
-    offsets: Vec<i64>,
+    records: Vec<Taken>,
     /// The lowest record that was passed over.
-    skipped: Option<i64>,
+    skipped: Option<Receipt>,
     /// The lowest record that waits for a retry.
-    held: Option<i64>,
+    held: Option<Receipt>,
     /// The record at which the choice has ended, and why.
-    stopped: Option<(i64, Cutoff)>,
+    stopped: Option<(Receipt, Cutoff)>,
 }
 
 fn choose<T>(
-    id: usize,
-    stage: &Stage<T>,
+    (id, stage, tracker): (usize, &mut Stage<T>, &Tracker),
     is_in_order: bool,
     planner: &mut TransactionPlanner,
 ) -> Chosen {
     let mut chosen = Chosen::default();
-    if stage.count() == 0 {
+    if stage.count == 0 {
         return chosen;
     }
     let (share, mut taken, mut waiting_keys) = (planner.next_share(id), 0_u64, BTreeSet::new());
-    let mut has_outputs = false;
-    for (&offset, record) in stage.candidates() {
+    let staged = tracker
+        .unfinished
+        .from(stage.first)
+        .filter(|it| is_staged(*it));
+    stage.first = (staged.clone().next()).map_or(stage.first, |it| it.receipt().number);
+    let (end, mut has_outputs) = (stage.rejected.first().copied(), false);
+    for stored in staged.take(stage.count) {
+        let (receipt, key) = (stored.receipt(), stored.order_key());
+        let outputs = match stored.state() {
+            _ if end.is_some_and(|end| end < receipt) => break,
+            State::Staged(outputs) if !outputs.is_selected => outputs.clone(),
+            _ => continue,
+        };
         if stage.is_resumed && has_outputs {
-            chosen.stopped = Some((offset, Cutoff::FirstRecord));
+            chosen.stopped = Some((receipt, Cutoff::FirstRecord));
             break;
         }
-        let choice = match record.job.key {
+        let bytes = stage.bytes_of(stored);
+        let record = Taken {
+            receipt,
+            outputs,
+            bytes,
+        };
+        let choice = match key {
             Some(key) if waiting_keys.contains(&key) => Choice::Skip,
-            _ => planner.choose(record, taken, share),
+            _ => planner.choose(&record, taken, share),
         };
         match choice {
             Choice::Take => {
-                chosen.offsets.push(offset);
                 taken = taken.saturating_add(record.weight());
-                has_outputs |= !record.outputs.is_empty();
+                has_outputs |= record.outputs.messages.count() > 0;
+                chosen.records.push(record);
                 continue;
             }
             Choice::Stop => {
-                chosen.stopped = Some((offset, Cutoff::SizeLimit));
+                chosen.stopped = Some((receipt, Cutoff::SizeLimit));
                 break;
             }
-            Choice::Hold => chosen.held = chosen.held.or(Some(offset)),
+            Choice::Hold => chosen.held = chosen.held.or(Some(receipt)),
             Choice::Skip => {}
         }
-        chosen.skipped.get_or_insert(offset);
+        chosen.skipped.get_or_insert(receipt);
         if is_in_order {
             break;
         }
-        waiting_keys.extend(record.job.key);
+        waiting_keys.extend(key);
     }
     chosen
 }
@@ -101,15 +137,18 @@ impl<T> Scheduler<T> {
         }
     }
 
-    /// An estimate of the bytes that a partition has for a transaction; 0 if it has no staged record.
+    /// An estimate of the bytes that a partition has for a transaction; 0 if it has no staged record, and 1 if its records wait.
     pub(crate) fn claim(&self, name: &TopicPartition) -> u64 {
-        let staged = self.get(name).filter(|found| found.stage.count() > 0);
-        staged.map_or(0, |found| found.stage.claim())
+        self.get(name).map_or(0, |found| match &found.stage {
+            stage if stage.held.or(stage.awaited).is_some() => stage.bytes.min(1),
+            stage => stage.bytes,
+        })
     }
 
     /// Takes the most of the planner's choices whose checkpoint `encode` accepts, and returns its result. With `is_in_order`, it takes
     /// none after an unfinished record.
-    pub fn select<C>(
+    #[doc(hidden)]
+    pub fn take_staged<C>(
         &mut self,
         name: &TopicPartition,
         is_in_order: bool,
@@ -118,22 +157,22 @@ impl<T> Scheduler<T> {
     ) -> Option<(Selection<T>, C)> {
         let id = *self.by_name.get(name)?;
         let partition = &mut self.partitions[id];
-        let (tracker, stage) = (partition.assigned.tracker.as_ref()?, &mut partition.stage);
+        let (tracker, stage) = (partition.assigned.tracker.as_mut()?, &mut partition.stage);
         let is_in_order = is_in_order || tracker.omits_ranges();
-        let mut chosen = choose(id, stage, is_in_order, planner);
-        let staged = chosen.offsets.iter().copied();
+        let chosen = choose((id, stage, tracker), is_in_order, planner);
+        let mut taken = chosen.records;
+        let staged = taken.iter().map(|record| record.receipt);
         // The record at which the choice has stopped counts too, to find out whether a larger transaction could have taken it.
-        let wanted = staged
-            .clone()
-            .chain(chosen.stopped.map(|(offset, _)| offset));
+        let wanted = staged.clone().chain(chosen.stopped.map(|(at, _)| at));
         let reachable = match is_in_order {
-            true => (wanted.zip(tracker.unfinished()))
-                .take_while(|(own, lowest)| own == lowest)
+            true => (wanted.zip(tracker.unfinished.from(0)))
+                .take_while(|(own, lowest)| *own == lowest.receipt())
                 .count(),
             false => wanted.count(),
         };
-        let most = reachable.min(chosen.offsets.len());
-        let commit = |count| tracker.commit_after(staged.clone().take(count), &encode);
+        let most = reachable.min(taken.len());
+        let offsets = staged.map(|receipt| receipt.offset);
+        let commit = |count| tracker.commit_after(offsets.clone().take(count), &encode);
         let best = commit(most).map(|commit| (most, commit)).or_else(|| {
             // More records usually need more ranges, and any count that fits is correct.
             let (mut low, mut high, mut best) = (0, most, commit(0).map(|commit| (0, commit)));
@@ -147,30 +186,93 @@ impl<T> Scheduler<T> {
             best
         });
         let is_stalled = most > 0 && best.as_ref().is_none_or(|(count, _)| *count == 0);
-        let mut unfinished = tracker.unfinished();
+        let unstaged = || tracker.unfinished.from(0).find(|it| !is_staged(*it));
         // No record after one that was passed over is certain to let a transaction commit.
-        stage.awaited = is_stalled
-            .then(|| unfinished.find(|offset| !stage.contains(*offset)))
-            .flatten()
-            .filter(|offset| chosen.skipped.is_none_or(|skipped| *offset < skipped));
-        drop(unfinished);
+        stage.awaited = (is_stalled.then(unstaged).flatten().map(Stored::receipt))
+            .filter(|own| chosen.skipped.is_none_or(|skipped| *own < skipped));
         stage.held = chosen.held;
         stage.is_metadata_full = best.as_ref().map_or(0, |(count, _)| *count) < most;
         let (count, commit) = best?;
         stage.is_sequential = is_in_order || count < most;
-        chosen.offsets.truncate(count);
-        let records = stage.take(&chosen.offsets, chosen.skipped);
-        stage.selected = chosen.offsets;
-        stage.packer = Packer::default();
+        taken.truncate(count);
+        for record in &taken {
+            if let Some((State::Staged(outputs), _)) = tracker.state_mut(record.receipt.number) {
+                outputs.is_selected = true;
+                stage.selected_bytes += record.bytes;
+            }
+        }
         let stopped = chosen.stopped.filter(|_| count == most && reachable > most);
         let cutoff = stopped.map(|(_, cutoff)| cutoff);
-        planner.selected(name, &records, cutoff, chosen.held.is_some());
+        planner.selected(name, &taken, cutoff, chosen.held.is_some());
         // The partition must outlive its selection, as it outlives a running call.
         partition.selections += 1;
         let owner = Owner {
             partition: id,
             revocations: partition.revocations,
         };
-        Some((Selection { owner, records }, commit))
+        let records = Vec::new();
+        Some((
+            Selection {
+                owner,
+                taken,
+                records,
+            },
+            commit,
+        ))
+    }
+
+    /// Whether the selection's partition has been assigned without interruption since.
+    pub fn is_owned(&self, selection: &Selection<T>) -> bool {
+        self.partitions[selection.owner.partition].revocations == selection.owner.revocations
+    }
+
+    /// Finishes the records of a committed transaction, and returns [them](Selection::records).
+    pub fn committed(&mut self, selection: Selection<T>) -> Vec<Staged<T>> {
+        let id = selection.owner.partition;
+        if self.is_owned(&selection) {
+            for record in &selection.taken {
+                self.finish_staged(id, record.receipt);
+            }
+            self.partitions[id].stage.is_resumed &= selection.taken.is_empty();
+        }
+        self.end_selection(&selection);
+        selection.records
+    }
+
+    /// Stages the records of an aborted transaction again, unless they have been revoked or rewound.
+    pub fn aborted(&mut self, selection: Selection<T>) {
+        let (id, is_owned) = (selection.owner.partition, self.is_owned(&selection));
+        for Taken {
+            receipt, outputs, ..
+        } in selection.taken.iter().filter(|_| is_owned)
+        {
+            match &mut self.partitions[id].assigned.tracker {
+                Some(tracker) if tracker.is_unfinished(*receipt) => {
+                    tracker.set_state(receipt.number, State::Staged(outputs.clone()));
+                }
+                _ => self.finish_staged(id, *receipt),
+            }
+        }
+        self.end_selection(&selection);
+    }
+
+    /// Ends a selection that has no records and would repeat the stored commit. Unlike an abort, that is no change of its partition.
+    pub fn omitted(&mut self, selection: Selection<T>) {
+        debug_assert!(selection.taken.is_empty());
+        self.partitions[selection.owner.partition].selections -= 1;
+        self.derive(selection.owner.partition);
+    }
+
+    fn end_selection(&mut self, selection: &Selection<T>) {
+        let (id, is_owned) = (selection.owner.partition, self.is_owned(selection));
+        let partition = &mut self.partitions[id];
+        let bytes = selection.bytes();
+        match is_owned {
+            true => partition.stage.selected_bytes -= bytes,
+            false => self.budget.release(&mut partition.bytes, bytes),
+        }
+        partition.selections -= 1;
+        self.revision += 1;
+        self.refresh(id);
     }
 }

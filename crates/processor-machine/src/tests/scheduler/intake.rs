@@ -3,8 +3,11 @@
 use std::iter::repeat;
 use std::time::{Duration, Instant};
 
-use super::{Item, Log, Model, RECORDS, name};
-use crate::{Arrival, Cut, LogId, LogView, Oversized, Position, WallTime};
+use record_batch::Record;
+
+use super::{Item, Log, Model, PACKED, RECORDS, name};
+use crate::tests::packed;
+use crate::{Arrival, Cut, Incoming, LogId, LogView, Oversized, Position, WallTime};
 
 /// The time between two records of a growing log. The system clock starts at zero.
 const GAP_MILLIS: i64 = 20;
@@ -91,7 +94,9 @@ impl Model {
                 log.is_parked = self.scheduler.park(&name);
                 continue;
             };
-            let arrival = log.next_arrival(partition);
+            let mut arrival = log.next_arrival(partition);
+            let (size, is_packed) = (arrival.bytes as usize, self.is_packed && log.next % 9 > 0);
+            arrival.bytes += if is_packed { PACKED } else { 0 };
             let (offset, bytes, timestamp) = (arrival.offset, arrival.bytes, timestamp(log.next));
             if quota
                 .due
@@ -109,7 +114,12 @@ impl Model {
             match verdict {
                 Oversized::Deliver => {
                     log.next += 1;
-                    self.scheduler.admit(&name, [arrival], self.now);
+                    let bytes = packed(log.assignment.into(), &vec![offset as u8; size]);
+                    let record = match Record::unpack(&bytes, offset, None) {
+                        Some(record) if is_packed => Incoming::Packed(record, arrival.key),
+                        _ => Incoming::Own(arrival),
+                    };
+                    self.scheduler.admit_packed(&name, [record], self.now);
                     let next = Position {
                         offset: log.next,
                         leader_epoch: None,

@@ -1,9 +1,11 @@
 //! The model's steps for outputs that are written outside a transaction, and acknowledged or rejected in any order.
 
+use std::collections::BTreeSet;
+
 use producer_actor::Message;
 
-use super::{Item, Model};
-use crate::{Finish, Work, Written};
+use super::{Item, Model, name};
+use crate::{Finish, Work};
 
 /// The most that a record's write and output add.
 pub(super) const WRITTEN: u64 = 400;
@@ -31,7 +33,7 @@ impl Model {
         };
         if self.rng.u8(..8) == 0 {
             let (work, _) = self.scheduler.write_failed(ticket, self.now).unwrap();
-            self.write(work, Finish::DeadLettered);
+            self.write(self.load(work), Finish::DeadLettered);
             // The result of the record's other output says nothing about its letter.
             let tickets = self.scheduler.tickets();
             self.scheduler.acknowledged(&[ticket; 2], self.now);
@@ -44,16 +46,28 @@ impl Model {
     }
 
     fn check_written(&mut self) {
-        for Written { record, how, .. } in self.scheduler.take_written() {
-            let (log, offset) = (&mut self.logs[record.partition], record.offset);
-            let key = log.keys.get(&offset);
-            let has_overtaken = (log.staged.range(..offset))
-                .any(|earlier| key.is_some() && log.keys.get(earlier) == key);
-            assert!(
-                log.staged.remove(&offset) && (how == Finish::Skipped || !has_overtaken),
-                "seed {}: finished out of order",
-                self.seed
-            );
+        let mut finished = 0;
+        for (partition, log) in self.logs.iter_mut().enumerate() {
+            let tracker = self.scheduler.tracker(&name(partition)).unwrap();
+            let unfinished = BTreeSet::from_iter(tracker.unfinished());
+            for offset in &log.staged - &unfinished {
+                let key = log.keys.get(&offset);
+                let has_overtaken = (log.staged.range(..offset))
+                    .any(|earlier| key.is_some() && log.keys.get(earlier) == key);
+                assert!(
+                    log.skipped.contains(&offset) || !has_overtaken,
+                    "seed {}: finished out of order",
+                    self.seed
+                );
+                log.staged.remove(&offset);
+                finished += 1;
+            }
         }
+        assert_eq!(
+            self.scheduler.take_written().count(),
+            finished,
+            "seed {}",
+            self.seed
+        );
     }
 }

@@ -1,0 +1,199 @@
+//! Registers polled records with their partition's tracker, and queues them.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use kafka_types::TopicPartition;
+use record_batch::Record;
+
+use super::Overdraft;
+use crate::fingerprint::Keyed;
+use crate::queue::{OrderKey, PendingRecord, UNLIMITED};
+use crate::scheduler::{Scheduler, Work};
+use crate::segments::Contents;
+use crate::tracker::Position;
+
+/// The memory that a packed record takes besides its data until it is staged: its entry, and its places in half-full collections.
+const PACKED_OVERHEAD: u64 = 352;
+
+/// A polled record.
+#[non_exhaustive]
+pub struct Arrival<T> {
+    /// The caller's record.
+    pub record: T,
+    /// Its offset.
+    pub offset: i64,
+    /// The leader epoch of its batch.
+    pub leader_epoch: Option<i32>,
+    /// `None` if it needs no order.
+    pub key: Option<OrderKey>,
+    /// What it counts against the budget.
+    pub bytes: u64,
+    /// The same record, from which a commit reads the key if the record is stuck.
+    pub keyed: Option<Arc<dyn Keyed>>,
+}
+
+impl<T> Arrival<T> {
+    /// The record at `offset`.
+    pub const fn new(
+        record: T,
+        offset: i64,
+        leader_epoch: Option<i32>,
+        key: Option<OrderKey>,
+        bytes: u64,
+    ) -> Self {
+        Self {
+            record,
+            offset,
+            leader_epoch,
+            key,
+            bytes,
+            keyed: None,
+        }
+    }
+}
+
+/// A polled record, which is either copied into a segment or has its own allocation.
+#[doc(hidden)]
+pub enum Incoming<'a, T> {
+    /// It has at most [`LARGEST_PACKED`](crate::LARGEST_PACKED) bytes. Its `T` is the default; see [`Scheduler::packed`].
+    Packed(Record<'a>, Option<OrderKey>),
+    Own(Arrival<T>),
+}
+
+impl<T> Scheduler<T> {
+    /// Queues the record for which [`oversized`](Self::oversized) has just returned [`Overdraw`](crate::Oversized::Overdraw).
+    pub fn admit_overdraft(
+        &mut self,
+        name: &TopicPartition,
+        mut arrival: Arrival<T>,
+        now: Instant,
+    ) {
+        let Some(&id) = self.by_name.get(name) else {
+            return;
+        };
+        let bytes = std::mem::take(&mut arrival.bytes);
+        if let Some(number) = self.enqueue(id, arrival, None, now) {
+            self.overdraft = Some(Overdraft {
+                partition: id,
+                number,
+                bytes,
+                retry_at: None,
+                is_passed: false,
+            });
+        }
+        self.partitions[id].assigned.served = self.sequence;
+        self.refresh(id);
+    }
+
+    /// Queues records of an assigned partition, except those that need no handler call.
+    pub fn admit(
+        &mut self,
+        name: &TopicPartition,
+        arrivals: impl IntoIterator<Item = Arrival<T>>,
+        now: Instant,
+    ) {
+        self.admit_all(name, arrivals.into_iter().map(|it| (it, None)), now);
+    }
+
+    #[doc(hidden)]
+    pub fn admit_packed<'a>(
+        &mut self,
+        name: &TopicPartition,
+        records: impl IntoIterator<Item = Incoming<'a, T>>,
+        now: Instant,
+    ) where
+        T: Default,
+    {
+        self.blank = Some(T::default);
+        let arrivals = records.into_iter().map(|record| match record {
+            Incoming::Own(arrival) => (arrival, None),
+            Incoming::Packed(record, key) => {
+                let (offset, epoch) = (record.offset(), record.leader_epoch());
+                let bytes = record.packed_size() as u64 + PACKED_OVERHEAD;
+                (
+                    Arrival::new(T::default(), offset, epoch, key, bytes),
+                    Some(record),
+                )
+            }
+        });
+        self.admit_all(name, arrivals, now);
+    }
+
+    /// The partition and the first record of a call that has just been handed out, if that record is packed.
+    #[doc(hidden)]
+    #[inline]
+    pub fn packed(&self, work: &Work<T>) -> Option<(&TopicPartition, Record<'_>)> {
+        let partition = &self.partitions[work.owner.partition];
+        match partition
+            .tracker()?
+            .get(work.first.receipt.number)?
+            .contents()
+        {
+            Contents::Packed(record) => Some((&partition.name, record)),
+            Contents::Own(_) => None,
+        }
+    }
+
+    fn admit_all<'a>(
+        &mut self,
+        name: &TopicPartition,
+        arrivals: impl Iterator<Item = (Arrival<T>, Option<Record<'a>>)>,
+        now: Instant,
+    ) {
+        if let Some(&id) = self.by_name.get(name) {
+            if let Some(tracker) = &mut self.partitions[id].assigned.tracker {
+                tracker.unfinished.expected = arrivals.size_hint().0;
+            }
+            for (arrival, packed) in arrivals {
+                self.enqueue(id, arrival, packed, now);
+            }
+            let assigned = &mut self.partitions[id].assigned;
+            (assigned.tracker.iter_mut()).for_each(|tracker| tracker.unfinished.trim());
+            assigned.served = self.sequence;
+            self.refresh(id);
+        }
+    }
+
+    /// Returns the record's number if it became a job.
+    #[inline]
+    fn enqueue(
+        &mut self,
+        id: usize,
+        arrival: Arrival<T>,
+        packed: Option<Record<'_>>,
+        now: Instant,
+    ) -> Option<u64> {
+        let partition = &mut self.partitions[id];
+        let is_wanted = arrival.offset < partition.bound();
+        let tracker = partition.assigned.tracker.as_mut().filter(|_| is_wanted)?;
+        partition.assigned.claim = None;
+        let (offset, deferred) = (arrival.offset, &mut partition.assigned.deferred);
+        let mut deferred = deferred.take_if(|record| record.receipt.offset <= offset);
+        // An operator may be waiting to withdraw the deferred record.
+        self.revision += u64::from(deferred.is_some());
+        if let Some(compacted) = deferred.take_if(|record| record.receipt.offset < offset) {
+            tracker.finish(compacted.receipt);
+        }
+        let contents = packed.map_or(Contents::Own(arrival.keyed), Contents::Packed);
+        let receipt = match deferred {
+            Some(record) => record.receipt,
+            None => {
+                tracker.receptions = tracker.receptions.max(self.sequence);
+                let position = Position::new(offset, arrival.leader_epoch);
+                tracker.add(position, arrival.key, contents, now)?
+            }
+        };
+        self.sequence = receipt.number.max(self.sequence + 1);
+        let mut job = PendingRecord::new(arrival.record, receipt, arrival.key, arrival.bytes);
+        if let Some(earlier) = deferred {
+            (job.failures, job.retries) = (earlier.failures, earlier.retries);
+            (job.first_failure, job.is_isolated) = (earlier.first_failure, earlier.failures > 0);
+            job.batch_limit = if job.is_isolated { 1 } else { UNLIMITED };
+        }
+        self.budget.charge(&mut partition.bytes, job.bytes);
+        partition.jobs += 1;
+        partition.queue.arrive(job);
+        Some(receipt.number)
+    }
+}

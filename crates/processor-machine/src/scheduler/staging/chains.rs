@@ -1,0 +1,136 @@
+//! The order in which one partition's records may finish, while their outputs are being written outside a transaction.
+//!
+//! No record finishes before an earlier one of its key. Suppose that the output of offset 1 is rejected, that of offset 2 is written,
+//! and the processor stops. If offset 2 had finished, the next owner would write only offset 1, and the key would end with its older
+//! value. The later writes of the key are therefore withdrawn, and the next owner repeats those that were already sent.
+
+use std::collections::{BTreeMap, HashMap};
+use std::hash::BuildHasherDefault;
+use std::time::{Duration, Instant};
+
+use smallvec::{SmallVec, smallvec};
+
+use crate::queue::{Identity, OrderKey};
+use crate::state::Write;
+
+/// The unfinished writes of a key have the [places](Write::place) from `first` up to `next`, which wrap around.
+#[derive(Debug)]
+struct Chain {
+    first: u32,
+    next: u32,
+    /// When it began, or last finished a record, as a [tick](Chains::tick).
+    since: u32,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Chains {
+    by_key: HashMap<OrderKey, Chain, BuildHasherDefault<Identity>>,
+    /// The number of each written record that waits for an earlier one, by its place. `None` is a record that did not have to wait.
+    ahead: BTreeMap<(OrderKey, u32), Option<u64>>,
+    /// This owner finishes no record of these keys from that place on.
+    abandoned: BTreeMap<OrderKey, u32>,
+    began: Option<Instant>,
+}
+
+/// Whether `place` is at or after `from`.
+pub(super) const fn follows(place: u32, from: u32) -> bool {
+    place.wrapping_sub(from).cast_signed() >= 0
+}
+
+impl Chains {
+    /// Milliseconds that wrap around. An `Instant` would enlarge each key's entry by a third.
+    #[inline]
+    fn tick(&mut self, now: Instant) -> u32 {
+        (now - *self.began.get_or_insert(now)).as_millis() as u32
+    }
+
+    #[inline]
+    pub(super) fn contains(&self, key: Option<OrderKey>) -> bool {
+        !self.by_key.is_empty() && key.is_some_and(|key| self.by_key.contains_key(&key))
+    }
+
+    /// Returns the place of a further write, and for how long its key has been waiting. A `recalled` record keeps its place.
+    #[inline]
+    pub(super) fn link(
+        &mut self,
+        key: OrderKey,
+        recalled: Option<u32>,
+        now: Instant,
+    ) -> (u32, Duration) {
+        let (first, next, since) = (0, 0, self.tick(now));
+        let chain = (self.by_key.entry(key)).or_insert(Chain { first, next, since });
+        let place = recalled.unwrap_or(chain.next);
+        chain.next = chain.next.wrapping_add(recalled.is_none().into());
+        let waited = since.wrapping_sub(chain.since).cast_signed().max(0);
+        (place, Duration::from_millis(waited as u64))
+    }
+
+    pub(super) fn recall(&mut self, key: OrderKey, place: u32) {
+        self.ahead.remove(&(key, place));
+    }
+
+    /// The outputs of the record with this number are written. Returns the records that can therefore finish, in order.
+    #[inline]
+    pub(super) fn written(
+        &mut self,
+        key: Option<OrderKey>,
+        (number, write): (u64, Write),
+        now: Instant,
+    ) -> SmallVec<[u64; 1]> {
+        let (mut finished, now) = (smallvec![number], self.tick(now));
+        let Some((key, chain)) = key.and_then(|key| Some((key, self.by_key.get_mut(&key)?))) else {
+            return finished;
+        };
+        if chain.first != write.place {
+            let waiting = (!write.is_dismissed).then(|| finished.remove(0));
+            self.ahead.insert((key, write.place), waiting);
+            return finished;
+        }
+        (chain.first, chain.since) = (chain.first.wrapping_add(1), now);
+        while let Some(waiting) = self.ahead.remove(&(key, chain.first)) {
+            finished.extend(waiting);
+            chain.first = chain.first.wrapping_add(1);
+        }
+        if chain.first == chain.next {
+            self.by_key.remove(&key);
+            if self.by_key.capacity() > 64 + 8 * self.by_key.len() {
+                self.by_key.shrink_to_fit();
+            }
+        }
+        finished
+    }
+
+    /// Whether the write at this place, or a further one, will never finish.
+    #[inline]
+    pub(super) fn is_abandoned(&self, key: Option<OrderKey>, place: Option<u32>) -> bool {
+        let from = key.and_then(|key| self.abandoned.get(&key));
+        from.is_some_and(|from| place.is_none_or(|place| follows(place, *from)))
+    }
+
+    /// Lets no write of the key finish from this place on. Returns whether there are later ones.
+    pub(super) fn abandon(&mut self, key: OrderKey, place: u32) -> bool {
+        self.abandoned.insert(key, place);
+        (self.by_key.get(&key)).is_some_and(|chain| chain.next != place.wrapping_add(1))
+    }
+
+    /// Checks the chains against each unfinished write of the partition, with its key and its record's number.
+    #[cfg(test)]
+    pub(super) fn check(&self, writes: &[(Option<OrderKey>, u64, Write, bool)]) {
+        for (key, chain) in &self.by_key {
+            let own = writes.iter().filter(|(own, ..)| *own == Some(*key));
+            let mut places = Vec::from_iter(own.map(|(_, _, write, _)| write.place));
+            let finished = self
+                .ahead
+                .iter()
+                .filter(|(at, it)| at.0 == *key && it.is_none());
+            places.extend(finished.map(|((_, place), _)| *place));
+            places.sort_unstable();
+            assert!(places.into_iter().eq(chain.first..chain.next));
+        }
+        for &(key, number, write, is_recalled) in writes {
+            let waiting = key.and_then(|key| *self.ahead.get(&(key, write.place))?);
+            let is_written = write.unacknowledged == 0 && !is_recalled;
+            assert_eq!(waiting, is_written.then_some(number));
+        }
+    }
+}

@@ -1,0 +1,172 @@
+//! Lets a partition's turn last for several calls, while calls are too short to gain from a second thread.
+//!
+//! Threads that alternate at the scheduler spend one to three microseconds per call on moving its state between their caches. A long
+//! turn instead has its route to itself, and updates the partition's place among the others only at its end. Each call still takes its
+//! record when it starts, so a pause or a revocation has nothing to take back.
+//!
+//! A call that waits or fails ends the turn at once. One that blocks its thread ends it within two [`CHECK_INTERVAL`]s.
+
+use std::time::{Duration, Instant};
+
+use crate::scheduler::staging::Backpressure;
+use crate::scheduler::{RouteId, Scheduler, Work};
+
+const MAX_CALLS: u32 = 64;
+
+/// Calls count as short once their mean duration is below the first, and until it exceeds the second, which includes their scheduling.
+const SHORT_NANOS: (u64, u64) = (2_000, 3_000);
+
+/// The mean covers about this many calls.
+const WINDOW: u64 = 256;
+
+/// The highest mean, which also follows a call that has waited or failed. Several hundred short calls must come after it.
+const LONG_NANOS: u64 = 4 * SHORT_NANOS.0;
+
+/// One call counts for at most this long, since the operating system may have interrupted it.
+const LONGEST_CALL: Duration = Duration::from_micros(400);
+
+/// Fewer waiting records are not worth the timer for the check.
+const MIN_RECORDS: usize = 32;
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(2);
+
+#[derive(Debug, Clone, Copy)]
+struct Open {
+    partition: usize,
+    calls: u32,
+    /// The number of its running call. `None` means that its worker holds the scheduler between two calls.
+    call: Option<u64>,
+}
+
+#[derive(Debug)]
+pub(in crate::scheduler) struct CurrentTurn {
+    /// The moving average of the calls' durations, times [`WINDOW`].
+    total_nanos: u64,
+    is_short: bool,
+    open: Option<Open>,
+    /// When to check for progress, and the number of the call that must have ended by then.
+    check: Option<(Instant, u64)>,
+}
+
+impl CurrentTurn {
+    pub(in crate::scheduler) const NONE: Self = Self {
+        total_nanos: LONG_NANOS * WINDOW,
+        is_short: false,
+        open: None,
+        check: None,
+    };
+
+    /// The partition that has a long turn.
+    #[inline]
+    pub(in crate::scheduler) fn partition(&self) -> Option<usize> {
+        Some(self.open?.partition)
+    }
+
+    /// Whether that turn is between two calls.
+    #[inline]
+    pub(in crate::scheduler) fn is_between(&self, id: usize) -> bool {
+        matches!(self.open, Some(Open { partition, call: None, .. }) if partition == id)
+    }
+
+    #[inline]
+    pub(in crate::scheduler) fn has_call(&self, number: u64) -> bool {
+        self.open.is_some_and(|open| open.call == Some(number))
+    }
+
+    /// Adds a call to the turn, or begins a long one if that is worthwhile for this many waiting `records`. Returns the turn's calls.
+    #[inline]
+    pub(in crate::scheduler) fn call_started(
+        &mut self,
+        (partition, number): (usize, u64),
+        records: usize,
+        now: Instant,
+    ) -> u32 {
+        let (calls, call) = (self.open.map_or(0, |open| open.calls) + 1, Some(number));
+        if calls > 1 || self.is_short && records >= MIN_RECORDS {
+            self.open = Some(Open {
+                partition,
+                calls,
+                call,
+            });
+            (self.check).get_or_insert_with(|| (now + CHECK_INTERVAL, number));
+        }
+        self.open.map_or(0, |open| open.calls)
+    }
+
+    #[inline]
+    pub(in crate::scheduler) fn next_check(&self) -> Option<Instant> {
+        Some(self.check?.0)
+    }
+
+    /// Whether one call has been running since the previous check.
+    pub(in crate::scheduler) fn is_blocked(&mut self, now: Instant) -> bool {
+        let Some((_, earlier)) = self.check.take_if(|(due, _)| *due <= now) else {
+            return false;
+        };
+        let call = self.open.and_then(|open| open.call);
+        self.check = call.map(|call| (now + CHECK_INTERVAL, call));
+        call == Some(earlier)
+    }
+}
+
+impl<T> Scheduler<T> {
+    /// Reports a call that has succeeded without waiting.
+    #[inline]
+    pub fn returned_at_once(&mut self, route: RouteId, duration: Duration) {
+        let turn = &mut self.routes[route.0].turn;
+        let nanos = u64::from(duration.min(LONGEST_CALL).subsec_nanos());
+        let total = turn.total_nanos - turn.total_nanos / WINDOW + nanos;
+        turn.total_nanos = total.min(LONG_NANOS * WINDOW);
+        let (to_begin, to_end) = SHORT_NANOS;
+        turn.is_short = total < WINDOW * if turn.is_short { to_end } else { to_begin };
+    }
+
+    /// Reports a call that has waited or failed. If it [is solo](Work::is_solo), report this as soon as it begins to wait.
+    pub fn waited(&mut self, route: RouteId) {
+        self.end_turn(route);
+        self.routes[route.0].turn = CurrentTurn::NONE;
+    }
+
+    /// Keeps a long turn open beyond this call. Before anything else, the caller must end the call, and then call [`start`](Self::start).
+    #[doc(hidden)]
+    #[inline]
+    pub fn keep_turn(&mut self, work: &Work<T>) {
+        let turn = &mut self.routes[work.call.route.0].turn;
+        if let Some(open) = turn.open.as_mut().filter(|_| turn.is_short) {
+            (open.call).take_if(|call| *call == work.call.number && open.calls < MAX_CALLS);
+        }
+    }
+
+    /// Starts the next call of a turn that was kept open, unless anything but the partition's oldest fresh record needs attention.
+    #[inline]
+    pub(in crate::scheduler) fn continue_turn(
+        &mut self,
+        route: RouteId,
+        now: Instant,
+    ) -> Option<Work<T>> {
+        let own = &self.routes[route.0];
+        let id = own.turn.partition().filter(|id| own.turn.is_between(*id))?;
+        let partition = &self.partitions[id];
+        let may_continue = own.own_wait().is_none()
+            && own.running < own.concurrency()
+            && own.limiter.is_none()
+            && self.limiter.is_none()
+            && !self.is_suspended
+            && self.closing.is_empty()
+            && partition.assigned.is_open
+            && !partition.permits.is_in_use()
+            && !partition.queue.has_retry()
+            && self.staging.gate(partition, own, &self.budget) == Backpressure::Open;
+        let work = may_continue.then(|| self.start_call(id, now)).flatten();
+        if work.is_none() {
+            self.end_turn(route);
+        }
+        work
+    }
+
+    pub(in crate::scheduler) fn end_turn(&mut self, route: RouteId) {
+        if let Some(open) = self.routes[route.0].turn.open.take() {
+            self.derive(open.partition);
+        }
+    }
+}

@@ -1,0 +1,466 @@
+//! One partition's records in the order of their reception, each with its [`State`].
+//!
+//! A *segment* is an array of entries, and one buffer with the bytes of its small records. A record that finishes only changes its
+//! entry, and a segment is freed with its last record. [`Segments::compact`] copies stuck records out of their segments.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
+use record_batch::Record;
+
+use crate::fingerprint::Keyed;
+use crate::queue::OrderKey;
+use crate::state::State;
+
+/// The size of the largest record that is packed into a segment. Each call copies such a record again.
+pub const LARGEST_PACKED: usize = 2048;
+
+const MAX_ENTRIES: usize = 512;
+const MAX_BYTES: usize = u16::MAX as usize;
+
+/// Identifies one reception of a record. The same offset gets another receipt after a rewind.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub struct Receipt {
+    /// The record's offset.
+    pub offset: i64,
+    /// Later receptions have higher numbers. No two records of a scheduler have the same.
+    pub(crate) number: u64,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Reception {
+    pub(crate) receipt: Receipt,
+    pub(crate) at: Instant,
+    pub(crate) leader_epoch: Option<i32>,
+    /// The leader epoch for a commit of the record's offset.
+    pub(crate) previous_epoch: Option<i32>,
+}
+
+pub(crate) enum Contents<'a> {
+    Packed(Record<'a>),
+    /// The record has its own allocation. Without it, a commit can only list the record as a hole.
+    Own(Option<Arc<dyn Keyed>>),
+}
+
+/// The first three fields are distances from the segment's `base`.
+#[derive(Debug)]
+struct Entry {
+    offset: i32,
+    number: u32,
+    micros: u32,
+    /// The record's place in `bytes`, or its index in `own` if the length is 0.
+    start: u16,
+    length: u16,
+    key: Option<OrderKey>,
+    state: State,
+}
+
+impl Entry {
+    const fn is_finished(&self) -> bool {
+        matches!(self.state, State::Finished)
+    }
+
+    /// The memory that the entry takes in its segment. A record with its own allocation counts that itself.
+    const fn bytes(&self) -> u64 {
+        match self.length {
+            0 => 0,
+            length => length as u64 + size_of::<Self>() as u64,
+        }
+    }
+}
+
+#[derive(Debug)]
+struct Segment {
+    base: Reception,
+    entries: Vec<Entry>,
+    bytes: Vec<u8>,
+    own: Vec<Option<Arc<dyn Keyed>>>,
+    finished: usize,
+    /// The index of the first unfinished entry.
+    first: usize,
+}
+
+impl Segment {
+    /// The distances of a further entry with a record of `length` bytes, if that fits.
+    #[inline]
+    fn distances(&self, new: &Reception, length: usize) -> Option<(i32, u32, u32)> {
+        let base = &self.base;
+        let (entries, bytes) = (&self.entries, &self.bytes);
+        // Growing a large segment would copy it, and leave a hole in the heap.
+        let may_grow = entries.len() < MAX_ENTRIES / 2 && bytes.len() < MAX_BYTES / 2;
+        let fits = entries.len() < entries.capacity().min(MAX_ENTRIES)
+            && bytes.len() + length <= bytes.capacity().min(MAX_BYTES);
+        (fits || may_grow).then_some(())?;
+        ((base.leader_epoch, base.previous_epoch) == (new.leader_epoch, new.previous_epoch))
+            .then_some(())?;
+        let offset = new.receipt.offset.checked_sub(base.receipt.offset)?;
+        let number = new.receipt.number - base.receipt.number;
+        let micros = match new.at == base.at {
+            true => 0,
+            false => new.at.checked_duration_since(base.at)?.as_micros(),
+        };
+        let (offset, number) = (offset.try_into().ok()?, number.try_into().ok()?);
+        Some((offset, number, micros.try_into().ok()?))
+    }
+
+    /// The index of the first entry with at least this number.
+    fn index(&self, number: u64) -> usize {
+        let distance = number.saturating_sub(self.base.receipt.number);
+        (self.entries).partition_point(|entry| u64::from(entry.number) < distance)
+    }
+}
+
+/// An unfinished record.
+#[derive(Clone, Copy)]
+pub(crate) struct Stored<'a> {
+    segment: &'a Segment,
+    entry: &'a Entry,
+}
+
+impl<'a> Stored<'a> {
+    #[inline]
+    pub(crate) fn receipt(self) -> Receipt {
+        let base = self.segment.base.receipt;
+        Receipt {
+            offset: base.offset + i64::from(self.entry.offset),
+            number: base.number + u64::from(self.entry.number),
+        }
+    }
+
+    pub(crate) fn reception(self) -> Reception {
+        Reception {
+            receipt: self.receipt(),
+            at: self.segment.base.at + Duration::from_micros(self.entry.micros.into()),
+            ..self.segment.base
+        }
+    }
+
+    pub(crate) const fn state(self) -> &'a State {
+        &self.entry.state
+    }
+
+    pub(crate) const fn order_key(self) -> Option<OrderKey> {
+        self.entry.key
+    }
+
+    /// Its part of the segment's memory; 0 unless it is packed.
+    pub(crate) const fn bytes(self) -> u64 {
+        self.entry.bytes()
+    }
+
+    #[inline]
+    pub(crate) fn contents(self) -> Contents<'a> {
+        let (start, length) = (
+            usize::from(self.entry.start),
+            usize::from(self.entry.length),
+        );
+        if length == 0 {
+            return Contents::Own(self.segment.own[start].clone());
+        }
+        let (bytes, base) = (&self.segment.bytes[start..][..length], &self.segment.base);
+        Record::unpack(bytes, self.receipt().offset, base.leader_epoch)
+            .map_or(Contents::Own(None), Contents::Packed)
+    }
+
+    /// The raw key and the timestamp, unless the record was dropped.
+    pub(crate) fn fields(self) -> Option<(Option<&'a [u8]>, Option<i64>)> {
+        if let Contents::Packed(record) = self.contents() {
+            return Some((record.key(), Some(record.timestamp())));
+        }
+        let own = self.segment.own[usize::from(self.entry.start)].as_ref()?;
+        Some((own.key(), own.timestamp()))
+    }
+
+    pub(crate) fn key(self) -> Option<Option<&'a [u8]>> {
+        Some(self.fields()?.0)
+    }
+}
+
+/// If `length` more items do not fit, makes room for that many `times`. Doubling would leave capacity that the budget does not count.
+#[inline]
+fn reserve<T>(list: &mut Vec<T>, length: usize, times: usize, most: usize) {
+    if list.capacity() - list.len() < length {
+        let wanted = length.saturating_mul(times).max(list.len() / 8);
+        list.reserve_exact(wanted.min(most - list.len()));
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Segments {
+    /// Each has an unfinished record.
+    list: VecDeque<Segment>,
+    unfinished: usize,
+    /// The memory of the finished packed records.
+    waste: u64,
+    /// The entries of the other finished records.
+    tombstones: usize,
+    /// The records that are about to be pushed.
+    pub(crate) expected: usize,
+    /// The place of the latest lookup, as `segment * MAX_ENTRIES + entry`. The next is mostly for that record or the one after it.
+    latest: AtomicUsize,
+}
+
+impl Segments {
+    pub(crate) const fn len(&self) -> usize {
+        self.unfinished
+    }
+
+    pub(crate) const fn waste(&self) -> u64 {
+        self.waste
+    }
+
+    /// Adds a record whose number is the highest.
+    #[inline]
+    pub(crate) fn push(
+        &mut self,
+        reception: Reception,
+        contents: Contents<'_>,
+        (key, state): (Option<OrderKey>, State),
+    ) {
+        let length = match &contents {
+            Contents::Packed(record) => Record::PACKED_HEADER + record.packed_size(),
+            Contents::Own(_) => 0,
+        };
+        let distances = (self.list.back()).and_then(|last| last.distances(&reception, length));
+        let (offset, number, micros) = distances.unwrap_or_else(|| {
+            self.append(Segment {
+                base: reception,
+                entries: Vec::new(),
+                bytes: Vec::new(),
+                own: Vec::new(),
+                finished: 0,
+                first: 0,
+            });
+            (0, 0, 0)
+        });
+        let last = self.list.len() - 1;
+        let segment = &mut self.list[last];
+        let expected = self.expected.max(1);
+        reserve(&mut segment.entries, 1, expected, MAX_ENTRIES);
+        reserve(&mut segment.bytes, length, expected, MAX_BYTES);
+        self.expected = expected - 1;
+        let start = match contents {
+            Contents::Packed(record) => {
+                record.pack(&mut segment.bytes);
+                segment.bytes.len() - length
+            }
+            Contents::Own(record) => {
+                segment.own.push(record);
+                segment.own.len() - 1
+            }
+        };
+        segment.entries.push(Entry {
+            offset,
+            number,
+            micros,
+            start: start as u16,
+            length: length as u16,
+            key,
+            state,
+        });
+        self.unfinished += 1;
+    }
+
+    fn append(&mut self, segment: Segment) {
+        self.trim();
+        self.unfinished += segment.entries.len();
+        self.list.push_back(segment);
+    }
+
+    /// Returns most of the last segment's unused capacity, which the budget does not count.
+    pub(crate) fn trim(&mut self) {
+        if let Some(Segment { entries, bytes, .. }) = self.list.back_mut() {
+            entries.shrink_to(entries.len() * 9 / 8 + 4);
+            bytes.shrink_to(bytes.len() * 9 / 8);
+        }
+    }
+
+    /// The index of the last segment whose base is not after a record.
+    #[inline]
+    fn segment(&self, is_before: impl Fn(Receipt) -> bool) -> usize {
+        let after = self.list.partition_point(|it| is_before(it.base.receipt));
+        after.saturating_sub(1)
+    }
+
+    /// The indexes of an unfinished record's segment and entry.
+    #[inline]
+    fn find(&self, number: u64) -> Option<(usize, usize)> {
+        let check = |at: usize, index: usize| {
+            let segment = self.list.get(at)?;
+            let entry = segment.entries.get(index)?;
+            let is_wanted = segment.base.receipt.number + u64::from(entry.number) == number;
+            (is_wanted && !entry.is_finished()).then_some((at, index))
+        };
+        let latest = self.latest.load(Ordering::Relaxed);
+        let (at, index) = (latest / MAX_ENTRIES, latest % MAX_ENTRIES);
+        let (at, index) = check(at, index)
+            .or_else(|| check(at, index + 1))
+            .or_else(|| {
+                let at = self.segment(|base| base.number <= number);
+                check(at, self.list.get(at)?.index(number))
+            })?;
+        (self.latest).store(at * MAX_ENTRIES + index, Ordering::Relaxed);
+        Some((at, index))
+    }
+
+    #[inline]
+    pub(crate) fn get(&self, number: u64) -> Option<Stored<'_>> {
+        let (at, index) = self.find(number)?;
+        let (segment, entry) = (&self.list[at], &self.list[at].entries[index]);
+        Some(Stored { segment, entry })
+    }
+
+    #[inline]
+    pub(crate) fn state_mut(&mut self, number: u64) -> Option<(&mut State, Option<OrderKey>)> {
+        let (at, index) = self.find(number)?;
+        let entry = &mut self.list[at].entries[index];
+        Some((&mut entry.state, entry.key))
+    }
+
+    /// Like [`holes`](Self::holes), this needs offsets that ascend.
+    pub(crate) fn at_offset(&self, offset: i64) -> Option<Stored<'_>> {
+        let segment = self.list.get(self.segment(|base| base.offset <= offset))?;
+        let distance = i32::try_from(offset.checked_sub(segment.base.receipt.offset)?).ok()?;
+        let index = (segment.entries).binary_search_by_key(&distance, |entry| entry.offset);
+        let entry = &segment.entries[index.ok()?];
+        (!entry.is_finished()).then_some(Stored { segment, entry })
+    }
+
+    #[inline]
+    pub(crate) fn first(&self) -> Option<Stored<'_>> {
+        let segment = self.list.front()?;
+        let entry = &segment.entries[segment.first];
+        Some(Stored { segment, entry })
+    }
+
+    /// The unfinished records from this number on.
+    pub(crate) fn from(&self, number: u64) -> impl Iterator<Item = Stored<'_>> + Clone {
+        let segments = self
+            .list
+            .range(self.segment(|base| base.number <= number)..);
+        segments.flat_map(move |segment| {
+            let entries = segment.entries[segment.index(number).max(segment.first)..].iter();
+            (entries.filter(|entry| !entry.is_finished())).map(|entry| Stored { segment, entry })
+        })
+    }
+
+    /// The unfinished offsets from this one on, as ascending ranges that may touch. A backlog's entries are not visited.
+    pub(crate) fn holes(&self, from: i64) -> impl Iterator<Item = Range<i64>> {
+        let segments = self.list.range(self.segment(|base| base.offset <= from)..);
+        segments.flat_map(move |segment| {
+            let entries = &segment.entries[segment.first..];
+            let span = entries[entries.len() - 1]
+                .offset
+                .abs_diff(entries[0].offset);
+            let is_whole = segment.finished == segment.first && span as usize == entries.len() - 1;
+            let runs = entries.chunks(if is_whole { entries.len() } else { 1 });
+            let offset = |entry: &Entry| segment.base.receipt.offset + i64::from(entry.offset);
+            (runs.filter(move |run| !run[0].is_finished() && offset(&run[run.len() - 1]) >= from))
+                .map(move |run| {
+                    offset(&run[0]).max(from)..offset(&run[run.len() - 1]).saturating_add(1)
+                })
+        })
+    }
+
+    /// Frees a record that has its own allocation, and leaves it unfinished.
+    pub(crate) fn drop_record(&mut self, number: u64) {
+        if let Some((at, index)) = self.find(number)
+            && let Segment { entries, own, .. } = &mut self.list[at]
+            && entries[index].length == 0
+        {
+            own[usize::from(entries[index].start)] = None;
+        }
+    }
+
+    /// Does nothing unless the record is here and unfinished.
+    #[inline]
+    pub(crate) fn finish(&mut self, number: u64) {
+        let Some((at, index)) = self.find(number) else {
+            return;
+        };
+        let segment = &mut self.list[at];
+        let entry = &mut segment.entries[index];
+        entry.state = State::Finished;
+        if entry.length == 0 {
+            segment.own[usize::from(entry.start)] = None;
+            self.tombstones += 1;
+        }
+        (self.waste, self.unfinished) = (self.waste + entry.bytes(), self.unfinished - 1);
+        segment.finished += 1;
+        while (segment.entries.get(segment.first)).is_some_and(Entry::is_finished) {
+            segment.first += 1;
+        }
+        if segment.first == segment.entries.len() {
+            self.waste -= segment.entries.iter().map(Entry::bytes).sum::<u64>();
+            self.tombstones -= segment.own.len();
+            self.list.remove(at);
+        }
+        // No budget counts these.
+        if self.tombstones > 2 * self.unfinished + 16 {
+            self.compact();
+        }
+    }
+
+    /// Frees the memory of all finished records.
+    pub(crate) fn compact(&mut self) {
+        self.split_off(None);
+    }
+
+    /// Like [`compact`](Self::compact), and also moves the records from this offset on to the result.
+    pub(crate) fn split_off(&mut self, from: Option<i64>) -> Self {
+        let mut moved = Self::default();
+        for mut segment in std::mem::take(self).list {
+            if segment.finished == 0 && from.is_none() {
+                self.append(segment);
+                continue;
+            }
+            self.expected = segment.entries.len() - segment.finished;
+            let entries = std::mem::take(&mut segment.entries).into_iter();
+            for mut entry in entries.filter(|entry| !entry.is_finished()) {
+                let state = std::mem::replace(&mut entry.state, State::Finished);
+                let (segment, entry) = (&segment, &entry);
+                let record = Stored { segment, entry };
+                let is_moved = from.is_some_and(|from| record.receipt().offset >= from);
+                let target = if is_moved { &mut moved } else { &mut *self };
+                target.push(record.reception(), record.contents(), (entry.key, state));
+            }
+        }
+        self.trim();
+        moved
+    }
+
+    /// Recomputes what the segments cache.
+    #[cfg(test)]
+    pub(crate) fn check(&self) {
+        let finished = || {
+            (self.list.iter())
+                .flat_map(|it| &it.entries)
+                .filter(|it| it.is_finished())
+        };
+        assert_eq!(self.waste, finished().map(Entry::bytes).sum::<u64>());
+        assert_eq!(
+            self.tombstones,
+            finished().filter(|it| it.length == 0).count()
+        );
+        assert_eq!(self.unfinished, self.from(0).count());
+        assert!(
+            self.from(0)
+                .is_sorted_by(|one, next| one.receipt().number < next.receipt().number)
+        );
+        for segment in &self.list {
+            let entries = || segment.entries.iter();
+            assert_eq!(
+                Some(segment.first),
+                entries().position(|it| !it.is_finished())
+            );
+            assert_eq!(
+                segment.finished,
+                entries().filter(|it| it.is_finished()).count()
+            );
+        }
+    }
+}

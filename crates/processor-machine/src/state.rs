@@ -1,0 +1,60 @@
+//! What a partition's state array knows about a record.
+
+use producer_actor::PackedMessages;
+
+/// How a record has ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Finish {
+    /// Its handler has succeeded.
+    Succeeded,
+    /// It was given up without a trace.
+    Skipped,
+    /// It was given up as a dead letter.
+    DeadLettered,
+}
+
+#[derive(Debug)]
+pub(crate) enum State {
+    /// The record is waiting, running or in backoff.
+    Pending,
+    /// Its outputs are in the producer, or it waits for those of an earlier record of its key.
+    Writing(Write),
+    /// That write was withdrawn, so that the record can be given up. It keeps its place among the writes of its key.
+    Recalled(Write),
+    /// Its outputs wait for a transaction to commit them.
+    Staged(Outputs),
+    Finished,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Write {
+    /// A hash of the outputs' topics.
+    pub(crate) topics: u32,
+    pub(crate) unacknowledged: u32,
+    /// What the write adds to the record's memory.
+    pub(crate) bytes: u32,
+    /// Its place among the writes of its key.
+    pub(crate) place: u32,
+    /// The record's earlier writes, whose results may still arrive.
+    pub(crate) recalls: u8,
+    pub(crate) how: Finish,
+    /// An operator has given the record up. That does not wait for earlier records, which may be the stuck ones.
+    pub(crate) is_dismissed: bool,
+    pub(crate) holds_key: bool,
+}
+
+/// With the small fields first, [`State`] needs no separate tag.
+#[doc(hidden)]
+#[derive(Debug, Clone)]
+#[repr(C)]
+pub struct Outputs {
+    pub how: Finish,
+    /// They are in the open transaction.
+    pub(crate) is_selected: bool,
+    /// Brokers have accepted them, in a transaction that another record's rejection has aborted.
+    pub(crate) is_accepted: bool,
+    /// How often they have timed out in a transaction of their own.
+    pub(crate) timeouts: u8,
+    pub messages: PackedMessages,
+}
