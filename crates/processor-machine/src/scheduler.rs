@@ -268,6 +268,8 @@ impl<T> Scheduler<T> {
         let mut discarded = Vec::new();
         for name in names {
             if let Some(&id) = self.by_name.get(name) {
+                // A turn does not continue with the records of a later assignment.
+                self.end_turn(self.partitions[id].route);
                 if let Some(closing) = self.partitions[id].closing.take() {
                     self.closing.remove(&(closing, id));
                 }

@@ -109,6 +109,18 @@ fn a_call_that_waits_ends_the_turn_at_once_and_one_that_blocks_within_two_checks
 }
 
 #[test]
+fn a_turn_does_not_continue_into_the_next_assignment_of_its_partition() {
+    let mut worker = Worker::new(8);
+    let (index, _) = worker.call(SHORT).unwrap();
+    let (name, now) = (TopicPartition::new("t", index), worker.now);
+    worker.scheduler.revoke(std::slice::from_ref(&name));
+    (worker.scheduler).assign([(name.clone(), ROUTE, Tracker::default())]);
+    (worker.scheduler).admit(&name, [Arrival::new(index, 0, None, None, 1)], now);
+    worker.call(SHORT);
+    assert!(!worker.work.unwrap().continues_turn());
+}
+
+#[test]
 fn every_reason_to_wait_applies_to_the_next_call_of_a_turn() {
     let reasons: [fn(&mut Scheduler<i32>); 4] = [
         |it| it.control(None, Control::Pause),
