@@ -231,10 +231,7 @@ impl<T> Queue<T> {
         while self.fresh.len() < wanted
             && let Some(job) = self.next_arrived()
         {
-            match self.claim {
-                Claim::OnArrival => self.make_ready(job),
-                Claim::OnWrite => self.push_unclaimed(job),
-            }
+            self.make_ready(job);
         }
     }
 
@@ -243,7 +240,7 @@ impl<T> Queue<T> {
         shrink(&mut self.arrived);
         loop {
             let job = self.arrived.pop_front()?;
-            match job.key.filter(|_| self.claim == Claim::OnArrival) {
+            match job.key {
                 Some(key) if !self.held_keys.insert(key) => self.block(key, job),
                 _ => return Some(job),
             }

@@ -539,9 +539,8 @@ impl<T> Scheduler<T> {
         }
         // The running call of a long turn would block the records of its key, although it has ended before the next one starts.
         if route.turn.partition() != Some(id) {
-            // A batch and a probe choose among all fresh records.
-            let needs_all = !route.is_single() || partition.permits.is_probing();
-            (partition.queue).examine(if needs_all { usize::MAX } else { 1 });
+            let is_probing = partition.permits.is_probing();
+            (partition.queue).examine(if is_probing { usize::MAX } else { 1 });
         }
         partition.charge_waste(&mut self.budget);
         let is_exempt = self.holds_overdraft(id);

@@ -107,10 +107,14 @@ impl Segment {
         Some((offset, number, micros.try_into().ok()?))
     }
 
-    /// The index of the first entry with at least this number.
+    /// The index of the first entry with at least this number. The numbers of one poll are consecutive, which saves the search.
+    #[inline]
     fn index(&self, number: u64) -> usize {
         let distance = number.saturating_sub(self.base.receipt.number);
-        (self.entries).partition_point(|entry| u64::from(entry.number) < distance)
+        match self.entries.get(distance as usize) {
+            Some(entry) if u64::from(entry.number) == distance => distance as usize,
+            _ => (self.entries).partition_point(|entry| u64::from(entry.number) < distance),
+        }
     }
 }
 
@@ -399,10 +403,14 @@ impl Segments {
             self.tombstones -= segment.own.len();
             self.list.remove(at);
         }
-        // No budget counts these.
-        if self.tombstones > 2 * self.unfinished + 16 {
+        if self.excess_tombstones() > MAX_ENTRIES {
             self.compact();
         }
+    }
+
+    /// No budget counts tombstones, but each unfinished record's overhead allows for one.
+    pub(crate) const fn excess_tombstones(&self) -> usize {
+        self.tombstones.saturating_sub(self.unfinished)
     }
 
     /// Frees the memory of all finished records.

@@ -143,13 +143,13 @@ impl<T> Partition<T> {
     }
 
     pub(super) fn compact(&mut self, budget: &mut Budget) {
-        if self.waste > self.bytes / WASTE {
-            let tracker = self.assigned.tracker.iter_mut();
-            tracker
-                .flat_map(Tracker::all_mut)
-                .for_each(Segments::compact);
-            self.charge_waste(budget);
+        let is_wasteful = self.waste > self.bytes / WASTE;
+        for segments in self.assigned.tracker.iter_mut().flat_map(Tracker::all_mut) {
+            if is_wasteful || segments.excess_tombstones() > 0 {
+                segments.compact();
+            }
         }
+        self.charge_waste(budget);
     }
 
     /// The records in memory, including the staged ones.
@@ -234,7 +234,8 @@ impl<T> Partition<T> {
     /// Takes the records of the next call. A retry goes first, because the retry budget has already made it wait for its turn.
     #[inline]
     pub(super) fn pop(&mut self, batch_size: usize) -> Option<(Batch<T>, Purpose)> {
-        if batch_size > 1 || self.permits.is_probing() {
+        // A probe takes the newest record that can start.
+        if self.permits.is_probing() {
             self.queue.examine(usize::MAX);
         }
         if self.gate == Backpressure::OldestFresh {
