@@ -20,6 +20,7 @@ type timing struct {
 	task, output string
 	seconds      float64
 	pollRecords  int
+	exactlyOnce  bool
 	options      []kgo.Opt
 }
 
@@ -28,6 +29,7 @@ func (t *timing) register() {
 	flag.StringVar(&t.output, "output", "", "the topic that a timed pass writes, and the group of a copy")
 	flag.Float64Var(&t.seconds, "seconds", 4, "the duration of a timed pass")
 	flag.IntVar(&t.pollRecords, "poll-records", 0, "the most records of a poll in a timed pass")
+	flag.BoolVar(&t.exactlyOnce, "exactly-once", false, "a copy uses transactions")
 	flag.Func("set", "an option of a timed pass, as NAME=NUMBER", t.set)
 	flag.Func("set-producer", "the same, because one client reads and writes", t.set)
 }
@@ -54,6 +56,7 @@ type progress struct {
 type timedPass struct {
 	arguments
 	progress
+	session                      *kgo.GroupTransactSession
 	first                        time.Time
 	elapsed                      float64
 	count, offsets, keys, values int64
@@ -75,9 +78,12 @@ func timed(a arguments) error {
 		return fmt.Errorf("no task %q: there are read, write and copy", a.task)
 	}
 	began, used := time.Now(), cpu()
-	client, err := kgo.NewClient(options...)
+	client, err := p.connect(options)
 	if err != nil {
 		return err
+	}
+	if a.exactlyOnce {
+		task = p.copyInTransactions
 	}
 	if err := task(context.Background(), client); err != nil {
 		return err
@@ -96,6 +102,17 @@ func timed(a arguments) error {
 		Checksum: checksum(p.offsets, p.keys, p.values),
 		Progress: &p.progress,
 	})
+}
+
+func (p *timedPass) connect(options []kgo.Opt) (client *kgo.Client, err error) {
+	if !p.exactlyOnce {
+		return kgo.NewClient(options...)
+	}
+	options = append(options, kgo.TransactionalID(p.output), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+	if p.session, err = kgo.NewGroupTransactSession(options...); err != nil {
+		return nil, err
+	}
+	return p.session.Client(), nil
 }
 
 func (p *timedPass) readTopic(ctx context.Context, client *kgo.Client) error {
@@ -126,13 +143,9 @@ func (p *timedPass) writeInput(ctx context.Context, client *kgo.Client) error {
 func (p *timedPass) copyTopic(ctx context.Context, client *kgo.Client) error {
 	for !p.isOver() {
 		fetches := client.PollRecords(ctx, p.pollRecords)
-		if err := fetches.Err(); err != nil {
+		if err := p.forward(ctx, client, fetches); err != nil {
 			return err
 		}
-		fetches.EachRecord(func(record *kgo.Record) {
-			p.addRead(record)
-			client.Produce(ctx, &kgo.Record{Topic: p.output, Key: record.Key, Value: record.Value}, nil)
-		})
 		if err := client.Flush(ctx); err != nil {
 			return err
 		}
@@ -141,6 +154,30 @@ func (p *timedPass) copyTopic(ctx context.Context, client *kgo.Client) error {
 		}
 	}
 	return nil
+}
+
+func (p *timedPass) copyInTransactions(ctx context.Context, client *kgo.Client) error {
+	for !p.isOver() {
+		fetches := p.session.PollRecords(ctx, p.pollRecords)
+		if err := p.session.Begin(); err != nil {
+			return err
+		}
+		if err := p.forward(ctx, client, fetches); err != nil {
+			return err
+		}
+		if committed, err := p.session.End(ctx, kgo.TryCommit); !committed {
+			return fmt.Errorf("a transaction did not commit: %v", err)
+		}
+	}
+	return nil
+}
+
+func (p *timedPass) forward(ctx context.Context, client *kgo.Client, fetches kgo.Fetches) error {
+	fetches.EachRecord(func(record *kgo.Record) {
+		p.addRead(record)
+		client.Produce(ctx, &kgo.Record{Topic: p.output, Key: record.Key, Value: record.Value}, nil)
+	})
+	return fetches.Err()
 }
 
 func (p *timedPass) addRead(record *kgo.Record) {

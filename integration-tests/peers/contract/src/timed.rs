@@ -31,6 +31,9 @@ pub struct Timing {
     /// The most records that a copy takes before it flushes and commits. franz-go has no limit by default.
     #[arg(long, default_value_t = POLL_RECORDS)]
     pub poll_records: u64,
+    /// A copy uses transactions. Only this client and franz-go support it.
+    #[arg(long)]
+    pub exactly_once: bool,
 }
 
 impl Timing {

@@ -20,6 +20,9 @@ pub(crate) fn run(arguments: &Arguments, task: Task) -> Result<()> {
     match task {
         Task::Read => read(arguments, &mut pass)?,
         Task::Write => write(arguments, &mut pass)?,
+        Task::Copy if arguments.timing.exactly_once => {
+            anyhow::bail!("this peer has no transactions")
+        }
         Task::Copy => copy(arguments, &mut pass)?,
     }
     pass.end(&crate::client())

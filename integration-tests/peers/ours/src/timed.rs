@@ -63,9 +63,14 @@ async fn copy(arguments: &Arguments, pass: TimedPass, client: &str) -> Result<()
     let topic = arguments.timing.output()?.to_owned();
     let shared = Arc::new((Mutex::new(pass), Notify::new()));
     let counting = Arc::clone(&shared);
-    builder(arguments, None)
+    let processor = builder(arguments, None)
         .group_id(&topic)
-        .processor([&arguments.topic])
+        .processor([&arguments.topic]);
+    let processor = match arguments.timing.exactly_once {
+        true => processor.exactly_once(),
+        false => processor,
+    };
+    processor
         .shutdown_on(shared.1.notified())
         .run_transform(move |record: Delivery| {
             let (pass, over) = &*counting;

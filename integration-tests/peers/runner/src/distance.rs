@@ -72,7 +72,7 @@ fn measure(arguments: &Arguments, rows: &[Row], folder: &Path) -> Result<Measure
     bench.warm_up(entrants[0], rows)?;
     for round in 1..=arguments.rounds() {
         for &row in rows {
-            for &entrant in &entrants {
+            for &entrant in entrants.iter().filter(|it| it.runs(row.workload)) {
                 let what = format!("round {round}, {row}, {}", entrant.column());
                 measured.add(&what, bench.run(entrant, row), Run::to_string);
                 measured.save(folder)?;

@@ -93,7 +93,7 @@ impl Bench {
 
     /// Runs each workload once, or the first client would meet a broker whose code for it is not compiled yet.
     pub(super) fn warm_up(&mut self, entrant: Entrant, rows: &[Row]) -> Result<()> {
-        for workload in workloads(rows) {
+        for workload in workloads(rows).into_iter().filter(|it| entrant.runs(*it)) {
             let row = Row::new(workload, Link::Zone);
             self.run(entrant, row)
                 .with_context(|| format!("warm up with {row}"))?;
@@ -107,12 +107,12 @@ impl Bench {
         let command = self.command(entrant, row, &name)?;
         let (pass, rate) = match row.workload {
             Workload::Read(_) => self.read(&command, &name)?,
-            Workload::Produce | Workload::Pipeline => self.write(&command, &name, row.workload)?,
+            _ => self.write(&command, &name, row.workload)?,
         };
         if row.workload != Workload::Produce {
             verify_reading(&pass, row.workload)?;
         }
-        if row.workload == Workload::Pipeline {
+        if matches!(row.workload, Workload::Pipeline | Workload::ExactlyOnce) {
             self.verify_commits(&pass, &name)?;
         }
         Ok(Run {
@@ -166,7 +166,12 @@ impl Bench {
             Ok(())
         })?;
         let (found, sent) = (broker::log_records(kafka, topic)?, pass.records);
-        ensure!(found == sent, "the log has {found} records of {sent}");
+        // Each transaction adds a marker to each partition.
+        let markers = u64::from(workload == Workload::ExactlyOnce) * sent / 100;
+        ensure!(
+            (sent..=sent + markers).contains(&found),
+            "the log has {found} records of {sent}"
+        );
         ensure!(size > pass.bytes, "the log is smaller than its records");
         kafka.delete_topic(topic)?;
         let rate = rate::steady(&samples).map(|bytes| bytes * sent as f64 / size as f64);

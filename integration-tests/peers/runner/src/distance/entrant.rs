@@ -63,10 +63,15 @@ impl Entrant {
         }
     }
 
+    pub(super) fn runs(self, workload: Workload) -> bool {
+        let has_transactions = matches!(self.peer.program, Program::Ours | Program::Franz);
+        workload != Workload::ExactlyOnce || has_transactions && self.settings == Settings::Default
+    }
+
     /// The peer's arguments that apply its settings.
     pub(super) fn arguments(self, workload: Workload) -> Vec<&'static str> {
         if self.settings == Settings::Default {
-            return Vec::new();
+            return Vec::from_iter((workload == Workload::ExactlyOnce).then_some("--exactly-once"));
         }
         let Tuning { consumer, producer } = Tuning::of(self.peer.program);
         let consumer = consumer.iter().flat_map(|&set| ["--set", set]);
@@ -74,7 +79,7 @@ impl Entrant {
         match workload {
             Workload::Read(_) => consumer.collect(),
             Workload::Produce => producer.collect(),
-            Workload::Pipeline => consumer
+            Workload::Pipeline | Workload::ExactlyOnce => consumer
                 .chain(producer)
                 .chain(["--poll-records", TUNED_POLL_RECORDS])
                 .collect(),

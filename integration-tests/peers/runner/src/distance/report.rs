@@ -192,6 +192,8 @@ mod tests {
             ("pipeline-2ms", 1_100.0),
             ("pipeline-100ms", 2_000.0),
             ("pipeline-storage", 1_800.0),
+            ("exactly-once-2ms", 1_000.0),
+            ("exactly-once-100ms", 1_000.0),
         ] {
             let is_met = |ours| Report::of(&runs(row, ours)).meets_targets();
             assert!(is_met(least + 1.0) && !is_met(least - 1.0), "{row}");

@@ -48,6 +48,7 @@ pub(super) enum Workload {
     Read(Backlog),
     Produce,
     Pipeline,
+    ExactlyOnce,
 }
 
 /// The partitions that have records to read.
@@ -67,6 +68,7 @@ impl Workload {
             Self::Read(Backlog::TwoHundred) => "200",
             Self::Produce => "produce",
             Self::Pipeline => "pipeline",
+            Self::ExactlyOnce => "exactly-once",
         }
     }
 
@@ -77,6 +79,7 @@ impl Workload {
             Self::Read(Backlog::TwoHundred) => "200 partitions",
             Self::Produce => "producing",
             Self::Pipeline => "pipeline",
+            Self::ExactlyOnce => "exactly-once",
         }
     }
 
@@ -85,7 +88,7 @@ impl Workload {
         match self {
             Self::Read(_) => "read",
             Self::Produce => "write",
-            Self::Pipeline => "copy",
+            Self::Pipeline | Self::ExactlyOnce => "copy",
         }
     }
 
@@ -100,7 +103,7 @@ impl Workload {
     pub(super) const fn filling(self) -> Option<Partitioning> {
         match self {
             Self::Read(Backlog::OneOfTwelve) => Some(Partitioning::Fixed(0)),
-            Self::Read(_) | Self::Pipeline => Some(Partitioning::RoundRobin),
+            Self::Read(_) | Self::Pipeline | Self::ExactlyOnce => Some(Partitioning::RoundRobin),
             Self::Produce => None,
         }
     }
@@ -108,7 +111,7 @@ impl Workload {
     pub(super) const fn value_bytes(self) -> u32 {
         match self {
             Self::Read(_) | Self::Produce => 1024,
-            Self::Pipeline => 100,
+            Self::Pipeline | Self::ExactlyOnce => 100,
         }
     }
 
@@ -116,7 +119,7 @@ impl Workload {
     pub(super) const fn records(self) -> u64 {
         match self {
             Self::Read(_) | Self::Produce => 1_200_000,
-            Self::Pipeline => 3_000_000,
+            Self::Pipeline | Self::ExactlyOnce => 3_000_000,
         }
     }
 
@@ -124,14 +127,14 @@ impl Workload {
     pub(super) const fn seconds(self) -> u64 {
         match self {
             Self::Read(_) | Self::Produce => 4,
-            Self::Pipeline => 6,
+            Self::Pipeline | Self::ExactlyOnce => 6,
         }
     }
 
     pub(super) const fn unit(self) -> &'static str {
         match self {
             Self::Read(_) | Self::Produce => "MB/s",
-            Self::Pipeline => "records/s",
+            Self::Pipeline | Self::ExactlyOnce => "records/s",
         }
     }
 
@@ -141,7 +144,7 @@ impl Workload {
             Self::Read(_) | Self::Produce => {
                 records_per_s * f64::from(KEY_BYTES + self.value_bytes()) / 1e6
             }
-            Self::Pipeline => records_per_s,
+            Self::Pipeline | Self::ExactlyOnce => records_per_s,
         }
     }
 }
@@ -163,7 +166,7 @@ pub(crate) struct Row {
 }
 
 /// Many partitions are read only at 100 ms: the CPU limits them at 2 ms, and storage ranks the clients by the same bytes per Fetch.
-pub(super) const ROWS: [Row; 11] = [
+pub(super) const ROWS: [Row; 13] = [
     Row::new(Workload::Read(Backlog::OneOfTwelve), Link::Zone),
     Row::new(Workload::Read(Backlog::OneOfTwelve), Link::Region),
     Row::new(Workload::Read(Backlog::OneOfTwelve), Link::Storage),
@@ -175,6 +178,8 @@ pub(super) const ROWS: [Row; 11] = [
     Row::new(Workload::Pipeline, Link::Zone),
     Row::new(Workload::Pipeline, Link::Region),
     Row::new(Workload::Pipeline, Link::Storage),
+    Row::new(Workload::ExactlyOnce, Link::Zone),
+    Row::new(Workload::ExactlyOnce, Link::Region),
 ];
 
 impl Row {
@@ -193,6 +198,7 @@ impl Row {
             (Workload::Pipeline, Link::Zone) => Some(Target::Franz(1.1)),
             (Workload::Pipeline, Link::Region) => Some(Target::Franz(2.0)),
             (Workload::Pipeline, Link::Storage) => Some(Target::Franz(1.8)),
+            (Workload::ExactlyOnce, _) => Some(Target::Franz(1.0)),
         }
     }
 
