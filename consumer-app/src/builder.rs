@@ -357,7 +357,8 @@ impl ConsumerBuilder {
         let (started_sender, started) = oneshot::channel();
         let (end, ending) = watch::channel(());
         let running = arbiter.spawn(async move {
-            launch.run(started_sender, ending).await;
+            let on_start = |consumer| drop(started_sender.send(consumer));
+            launch.run(on_start, ending).await;
             drop(end);
         });
         if !running {

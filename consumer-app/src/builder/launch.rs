@@ -24,15 +24,15 @@ impl Launch {
         Ok(Self { plan, listener })
     }
 
-    /// Starts the consumer, sends it to the caller, and waits until its actors have stopped.
+    /// Starts the consumer, passes it to `on_start`, and waits until its actors have stopped.
     pub(super) async fn run(
         self,
-        started_sender: oneshot::Sender<Result<Consumer>>,
+        on_start: impl FnOnce(Result<Consumer>),
         ending: watch::Receiver<()>,
     ) {
         let (ended, all_ended) = oneshot::channel();
-        // If the caller has dropped the future, the consumer is dropped here, which closes it.
-        drop(started_sender.send(self.start(ended, ending)));
+        // If the caller has dropped the future, `on_start` drops the consumer, which closes it.
+        on_start(self.start(ended, ending));
         let _ = all_ended.await;
     }
 

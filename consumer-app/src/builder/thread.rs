@@ -1,7 +1,7 @@
 //! The thread on which [`ConsumerBuilder::build`] runs the actors.
 
 use std::convert::Infallible;
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
 
 use actix::System;
 use futures_util::future::LocalBoxFuture;
@@ -30,9 +30,38 @@ impl ActorThread {
 }
 
 impl ConsumerBuilder {
+    /// Like [`build`](Self::build), for a function that is not `async`. It waits only for the new thread to start, never
+    /// for the network. You can call it inside any runtime, or on a thread without one.
+    ///
+    /// ```
+    /// # use consumer_app::Consumer;
+    /// fn create(brokers: &str) -> consumer_app::Result<Consumer> {
+    ///     Consumer::builder().bootstrap_servers(brokers).group_id("billing").build_blocking()
+    /// }
+    /// ```
+    ///
+    /// # Errors
+    /// As [`build`](Self::build).
+    pub fn build_blocking(self) -> Result<Consumer> {
+        // Tokio's channels panic if they block inside a runtime.
+        let (sender, started) = mpsc::channel();
+        self.start_thread(move |consumer| drop(sender.send(consumer)))?;
+        started.recv().map_err(|_| Error::Failed)?
+    }
+
     pub(crate) async fn build_with_thread(self) -> Result<(Consumer, ActorThread)> {
+        let (sender, started) = oneshot::channel();
+        let thread = self.start_thread(move |consumer| drop(sender.send(consumer)))?;
+        let consumer = started.await.map_err(|_| Error::Failed)??;
+        Ok((consumer, thread))
+    }
+
+    /// The new thread calls `on_start` before any actor runs.
+    fn start_thread(
+        self,
+        on_start: impl FnOnce(Result<Consumer>) + Send + 'static,
+    ) -> Result<ActorThread> {
         let launch = Launch::new(self)?;
-        let (started_sender, started) = oneshot::channel();
         let (task_sender, task) = oneshot::channel::<Task>();
         std::thread::Builder::new()
             .name("kafka-consumer".to_owned())
@@ -40,17 +69,13 @@ impl ConsumerBuilder {
                 let mut runtime = tokio::runtime::Builder::new_current_thread();
                 let runtime = match runtime.enable_all().build() {
                     Ok(runtime) => Arc::new(runtime),
-                    Err(error) => {
-                        // The send fails only if the caller has dropped the `build` future.
-                        let _ = started_sender.send(Err(Error::Start(error.to_string())));
-                        return;
-                    }
+                    Err(error) => return on_start(Err(Error::Start(error.to_string()))),
                 };
                 let (end, ending) = watch::channel(());
                 let mut end = Some(end);
                 let task_end = System::with_tokio_rt(|| Arc::clone(&runtime)).block_on(async {
                     let task = actix_rt::spawn(async { Some(task.await.ok()?().await) });
-                    launch.run(started_sender, ending).await;
+                    launch.run(on_start, ending).await;
                     if !task.is_finished() {
                         // The task may be waiting for the consumer's end.
                         end = None;
@@ -64,7 +89,6 @@ impl ConsumerBuilder {
                 }
             })
             .map_err(|error| Error::Start(error.to_string()))?;
-        let consumer = started.await.map_err(|_| Error::Failed)??;
-        Ok((consumer, ActorThread(task_sender)))
+        Ok(ActorThread(task_sender))
     }
 }

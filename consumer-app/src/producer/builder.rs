@@ -1,7 +1,7 @@
 //! Starts a producer's actor: on its own thread, in an arbiter, or in the current `LocalSet`.
 
 use std::panic::catch_unwind;
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
 
 use actor_kit::Vital;
 use kafka_wire::connect::TcpConnect;
@@ -55,6 +55,25 @@ impl ProducerBuilder {
     pub async fn build(self) -> Result<Producer> {
         self.0.build_producer().await
     }
+
+    /// Like [`build`](Self::build), for a function that is not `async`. It waits only for the new thread to start, never
+    /// for the network. You can call it inside any runtime, or on a thread without one.
+    ///
+    /// ```
+    /// # use consumer_app::Producer;
+    /// fn create(brokers: &str) -> consumer_app::Result<Producer> {
+    ///     Producer::builder().bootstrap_servers(brokers).build_blocking()
+    /// }
+    /// ```
+    ///
+    /// # Errors
+    /// As [`build`](Self::build).
+    pub fn build_blocking(self) -> Result<Producer> {
+        // Tokio's channels panic if they block inside a runtime.
+        let (launch, (sender, started)) = (self.0.launch()?, mpsc::channel());
+        launch.start_thread(move |producer| drop(sender.send(producer)))?;
+        started.recv().map_err(|_| Error::ProducerClosed)?
+    }
 }
 
 impl From<ConsumerBuilder> for ProducerBuilder {
@@ -88,12 +107,33 @@ impl Launch {
         }
     }
 
-    async fn run(self, started: oneshot::Sender<Result<Producer>>) {
+    async fn run(self, on_start: impl FnOnce(Result<Producer>)) {
         let producer = self.start(Vital::default());
         let stopped = producer.sender.stopped();
-        // If the caller has dropped its future, the producer is dropped here, which closes it.
-        drop(started.send(Ok(producer)));
+        // If the caller has dropped its future, `on_start` drops the producer, which closes it.
+        on_start(Ok(producer));
         stopped.await;
+    }
+
+    /// The new thread calls `on_start` before the actor runs.
+    fn start_thread(self, on_start: impl FnOnce(Result<Producer>) + Send + 'static) -> Result<()> {
+        let failed = |error: std::io::Error| Error::Start(error.to_string());
+        let run = move || match tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+        {
+            Ok(runtime) => {
+                LocalSet::new().block_on(&runtime, self.run(on_start));
+                // A DNS lookup may still be blocking.
+                runtime.shutdown_background();
+            }
+            Err(error) => on_start(Err(failed(error))),
+        };
+        std::thread::Builder::new()
+            .name("kafka-producer".to_owned())
+            .spawn(run)
+            .map_err(failed)?;
+        Ok(())
     }
 }
 
@@ -110,22 +150,7 @@ impl ConsumerBuilder {
     /// The configuration is invalid, or the thread cannot be started.
     pub async fn build_producer(self) -> Result<Producer> {
         let (launch, (sender, started)) = (self.launch()?, oneshot::channel());
-        let failed = |error: std::io::Error| Error::Start(error.to_string());
-        let run = move || match tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()
-        {
-            Ok(runtime) => {
-                LocalSet::new().block_on(&runtime, launch.run(sender));
-                // A DNS lookup may still be blocking.
-                runtime.shutdown_background();
-            }
-            Err(error) => drop(sender.send(Err(failed(error)))),
-        };
-        std::thread::Builder::new()
-            .name("kafka-producer".to_owned())
-            .spawn(run)
-            .map_err(failed)?;
+        launch.start_thread(move |producer| drop(sender.send(producer)))?;
         started.await.map_err(|_| Error::ProducerClosed)?
     }
 
@@ -135,7 +160,8 @@ impl ConsumerBuilder {
     /// The configuration is invalid, or the arbiter has stopped.
     pub async fn spawn_producer_in(self, arbiter: &ArbiterHandle) -> Result<Producer> {
         let (sender, started) = oneshot::channel();
-        arbiter.spawn(self.launch()?.run(sender));
+        let on_start = |producer| drop(sender.send(producer));
+        arbiter.spawn(self.launch()?.run(on_start));
         started
             .await
             .map_err(|_| Error::Start("the arbiter has stopped".to_owned()))?
