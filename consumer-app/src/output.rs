@@ -84,15 +84,34 @@ impl Output {
 
     /// The key, whose hash selects the partition as in Java's producer, unless `partitioner` is set.
     /// Outputs without a key that are written together go to one partition, and the next batch to another.
+    /// For a borrowed key, use [`key_copied`](Self::key_copied).
     pub fn key(mut self, key: impl Into<Bytes>) -> Self {
         self.key = Some(key.into());
         self
     }
 
     /// The value. [`Delivery::value_bytes`](crate::processor::Delivery::value_bytes) passes an input's value on without a copy.
+    /// For a borrowed value, use [`value_copied`](Self::value_copied).
     pub fn value(mut self, value: impl Into<Bytes>) -> Self {
         self.value = Some(value.into());
         self
+    }
+
+    /// Like [`key`](Self::key), but copies borrowed bytes.
+    ///
+    /// ```
+    /// # use consumer_app::producer::Output;
+    /// fn balance(account: u64, json: &str) -> Output {
+    ///     Output::to("balances").key_copied(account.to_be_bytes()).value_copied(json)
+    /// }
+    /// ```
+    pub fn key_copied(self, key: impl AsRef<[u8]>) -> Self {
+        self.key(Bytes::copy_from_slice(key.as_ref()))
+    }
+
+    /// Like [`value`](Self::value), but copies borrowed bytes.
+    pub fn value_copied(self, value: impl AsRef<[u8]>) -> Self {
+        self.value(Bytes::copy_from_slice(value.as_ref()))
     }
 
     /// Appends a header. Names may repeat.

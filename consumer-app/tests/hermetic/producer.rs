@@ -218,6 +218,34 @@ fn the_health_names_each_trouble_while_it_lasts() {
 }
 
 #[test]
+fn borrowed_keys_and_values_are_written_and_empty_ones_are_not_null() {
+    run(async {
+        let broker = broker(1);
+        let producer = start(&broker, &[]);
+        let text = String::from("alice");
+        let to = || Output::to("t");
+        for output in [
+            to().key_copied(&text).value_copied(&text[1..3]),
+            to().key_copied(258_u16.to_le_bytes()),
+            to().key_copied("").value_copied([]),
+        ] {
+            producer.send(output).await.unwrap();
+        }
+        let records = broker.partition_records("t", 0).unwrap();
+        let written = records
+            .iter()
+            .map(|record| (record.key().cloned(), record.value().cloned()));
+        let bytes = |text: &'static str| Some(bytes::Bytes::from(text));
+        let expected = [
+            (bytes("alice"), bytes("li")),
+            (bytes("\x02\x01"), None),
+            (bytes(""), bytes("")),
+        ];
+        assert_eq!(Vec::from_iter(written), expected);
+    });
+}
+
+#[test]
 fn the_caller_needs_no_runtime() {
     struct Unpark(std::thread::Thread);
     impl std::task::Wake for Unpark {
