@@ -87,7 +87,14 @@ pub(crate) fn partitioner(config: &ConsumerConfig) -> Result<Partitioner, &'stat
     })
 }
 
+/// Warns if Java's default partitioner applies, although the settings were written for a producer with another one.
 pub(crate) fn warn_of_java_partitioners(config: &ConsumerConfig) {
+    // `ConsumerConfig::librdkafka()` implies a partitioner, so only a guessed dialect has none.
+    if keys::is_librdkafka(config) && config.partitioner().is_none() {
+        warn!(
+            "partitioner is not set and the settings look like librdkafka's, but keys go to the partitions that Java chooses; set partitioner=consistent_random for librdkafka's partitions, or murmur2_random to keep Java's"
+        );
+    }
     for key in JAVA_PARTITIONERS {
         if skips(config, key) {
             warn!(

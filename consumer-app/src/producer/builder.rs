@@ -15,6 +15,7 @@ use tracing::warn;
 use super::{Producer, Settings, settings};
 use crate::config::ConfigWarning;
 use crate::facade::Plan;
+use crate::producer_keys::warn_of_java_partitioners;
 use crate::{ArbiterHandle, ConsumerBuilder, ConsumerConfig, Error, Result};
 
 /// Configures and starts a [`Producer`]. It can be made from a [`ConsumerBuilder`], whose TLS and SASL settings it then has.
@@ -92,6 +93,7 @@ struct Launch {
 impl Launch {
     fn new(plan: &Plan) -> Result<Self> {
         let (settings, config) = settings::read(&plan.config)?;
+        warn_of_java_partitioners(&plan.config);
         Ok(Self {
             settings,
             config,

@@ -1,5 +1,7 @@
 //! The producer's keys, in both dialects.
 
+use consumer_app::ConsumerConfig;
+
 use super::*;
 use crate::support::log::logged;
 
@@ -81,4 +83,47 @@ fn a_lack_of_idempotence_fails_the_records_only_if_the_key_is_set() {
         lenient.send(numbered(1)).await.unwrap();
         assert!(lenient.health().await.to_string().contains("idempotence"));
     });
+}
+
+#[test]
+fn a_guessed_dialect_warns_unless_the_partitioner_is_set() {
+    let (java, chosen) = (ConsumerConfig::default(), ConsumerConfig::librdkafka());
+    let timeout = ("message.timeout.ms", "5000");
+    for (config, keys, warnings) in [
+        (&java, &[timeout][..], 1),
+        (&java, &[timeout, ("partitioner", "murmur2_random")], 0),
+        (&java, &[timeout, ("topic.partitioner", "consistent")], 0),
+        (&java, &[("delivery.timeout.ms", "5000")], 0),
+        (&chosen, &[timeout], 0),
+    ] {
+        let (log, ()) = logged(|| {
+            run(async {
+                let broker = broker(1);
+                let configured = || {
+                    let builder = builder(&broker).config(config);
+                    (keys.iter()).fold(builder, |builder, (key, value)| builder.set(key, value))
+                };
+                configured().spawn_producer_local().unwrap();
+                // A consumer chooses no partitions, so it adds no warning.
+                configured().spawn_local().unwrap();
+            })
+        });
+        let count = log.matches("set partitioner=consistent_random").count();
+        assert_eq!(count, warnings, "{keys:?}: {log}");
+    }
+}
+
+#[test]
+fn a_processor_with_outputs_warns_of_a_guessed_dialect_too() {
+    let (log, ()) = logged(|| {
+        run(async {
+            let broker = broker(1);
+            let builder = builder(&broker).group_id("g");
+            let processor = builder.set("message.max.bytes", "500000").processor(["t"]);
+            let processor = processor.local().shutdown_on(sleep(SECOND));
+            let running = processor.run_transform(async |_| Ok::<_, std::io::Error>([]));
+            running.await.unwrap();
+        })
+    });
+    assert!(log.contains("set partitioner=consistent_random"), "{log}");
 }
