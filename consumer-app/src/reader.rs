@@ -245,16 +245,20 @@ impl Reader {
             self.receive_ready();
             let group = self.rebalances.as_mut();
             let has_events = group.is_some_and(Rebalances::receive_events);
-            if has_events || self.shared.changes() != self.seen_changes {
+            if self.shared.changes() != self.seen_changes {
                 active.begin_wait();
                 self.apply_changes().await?;
             }
-            if let Some(group) = &mut self.rebalances
-                && has_events
-            {
+            if has_events {
+                active.begin_wait();
+                // A cancelled poll may have begun the event's round trip. If each poll began another, a caller that
+                // never waits would never reach the listener.
+                self.receive_all().await?;
                 // The listener runs before any record is delivered, so the poll returns only records of the new
                 // assignment.
-                group.handle_events().await;
+                if let Some(group) = &mut self.rebalances {
+                    group.handle_events().await;
+                }
                 active.end_wait(actor_kit::now());
                 continue;
             }

@@ -120,10 +120,12 @@ impl Rebalances {
     ///
     /// The coordinator notifies the buffer before it sends an event. The caller must complete a round trip to the
     /// buffer after this call and before [`handle_events`](Self::handle_events). That ensures that no record of a
-    /// revoked partition is delivered after the confirmation, which commits the partition.
+    /// revoked partition is delivered after the confirmation, which commits the partition. Each event counts as a
+    /// change, so that the reader begins that round trip.
     pub(crate) fn receive_events(&mut self) -> bool {
         while let Ok(rebalance) = self.port.events.try_recv() {
             self.received.push_back(rebalance);
+            self.handle.ports.shared.notify();
         }
         !self.received.is_empty() || (self.running.is_some() && !self.prepare_beside_polls())
     }

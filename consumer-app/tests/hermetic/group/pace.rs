@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use actor_kit::{Sweep, sweep};
 use consumer_app::{Consumer, GroupError};
+use futures_util::FutureExt;
 use test_broker::{ApiKey, TestBroker};
 
 use super::support::{
@@ -76,6 +77,26 @@ fn f024_the_poll_interval_starts_when_a_poll_is_cancelled() {
         assert_eq!((leaves(&broker), members(&broker)), (0, 1));
         tokio::time::sleep(Duration::from_secs(5)).await;
         assert_eq!((leaves(&broker), members(&broker)), (1, 0));
+    });
+}
+
+#[test]
+fn polls_that_are_cancelled_at_their_first_wait_complete_a_rebalance() {
+    each(|protocol| async move {
+        let (broker, listener) = (broker_with(&[10]), Listener::default());
+        let builder = manual(&broker, protocol).rebalance_listener(listener.clone());
+        let mut consumer = builder.spawn_local().unwrap();
+        consumer.subscribe(["t"]).await.unwrap();
+        let mut received = 0;
+        for _ in 0..200 {
+            let polled = consumer.poll(Duration::from_secs(60)).now_or_never();
+            received += polled.map_or(0, |records| records.unwrap().len());
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+        assert_eq!(
+            (listener.calls(), received),
+            (vec![("assigned", vec![0])], 10)
+        );
     });
 }
 
