@@ -14,6 +14,7 @@ use crate::error::{Error, Result};
 use crate::facade::Started;
 use crate::group::{Callbacks, Rebalances};
 use crate::handle::ConsumerHandle;
+use crate::message::Message;
 use crate::reader::{Batches, ErrorBackoff, Outlets, Reader, Sink};
 use crate::records::Records;
 use crate::status::Mode;
@@ -21,7 +22,7 @@ use crate::status::Mode;
 /// The timeout of the background close that dropping a [`Consumer`] starts.
 const DROP_LIMIT: Duration = Duration::from_secs(1);
 
-/// The timeout of each poll of a stream. The next poll follows at once.
+/// The timeout of each poll of a stream or of `recv`. The next poll follows at once.
 const STREAM_WAIT: Duration = Duration::from_secs(60);
 
 /// A Kafka consumer.
@@ -142,6 +143,43 @@ impl Consumer {
     pub async fn poll(&mut self, timeout: Duration) -> Result<Records> {
         self.check_pollable(timeout).await?;
         self.reader.poll(timeout).await
+    }
+
+    /// Waits for the next record, and returns it as an owned [`Message`].
+    ///
+    /// ```
+    /// # async fn example(consumer: &mut consumer_app::Consumer) -> consumer_app::Result<()> {
+    /// loop {
+    ///     match consumer.recv().await {
+    ///         Ok(message) => println!("{} at {}", message.topic_partition(), message.offset()),
+    ///         Err(error) if error.needs_operator() => return Err(error),
+    ///         Err(error) => eprintln!("retrying: {error}"),
+    ///     }
+    /// }
+    /// # }
+    /// ```
+    ///
+    /// It acts as a [`poll`](Self::poll) of one record, and the two can be mixed in any order. The position, commits and
+    /// [`close`](Self::close) cover only the records that were returned. Each call applies rebalances, and counts for
+    /// `max.poll.interval.ms`. Partitions take turns of up to `max.poll.records` records.
+    ///
+    /// Starting a call marks the previous message as processed for `enable.auto.commit`. If other tasks process the messages, set
+    /// `enable.auto.offset.store=false`, and call [`store_offset`](ConsumerHandle::store_offset) in each partition's order.
+    ///
+    /// This method is cancel-safe: dropping it in `select!` or at a timeout loses no record. It works on any runtime.
+    ///
+    /// # Errors
+    /// As [`poll`](Self::poll). With `enable.partition.eof=true`, [`Error::PartitionEof`] follows a partition's last record.
+    pub async fn recv(&mut self) -> Result<Message> {
+        if let Some(message) = self.reader.continue_turn() {
+            return Ok(message);
+        }
+        loop {
+            self.check_pollable(STREAM_WAIT).await?;
+            if let Some(message) = self.reader.poll_one(STREAM_WAIT).await? {
+                return Ok(message);
+            }
+        }
     }
 
     /// Like [`poll`](Self::poll), but returns whole batches, still compressed, for decoding on other threads. `max.poll.records`

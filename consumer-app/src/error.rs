@@ -4,8 +4,8 @@ mod unconfirmed;
 
 use std::sync::Arc;
 
-use buffer_actor::PartitionError;
 use buffer_actor::messages::NoPosition;
+use buffer_actor::{PartitionEof, PartitionError};
 use coordinator_actor::GroupError;
 use coordinator_actor::assign::AssignError;
 use kafka_types::{ErrorCode, Recovery, TopicPartition};
@@ -42,6 +42,11 @@ pub enum Error {
     /// One partition cannot be read; the others are unaffected. See [`PartitionError`] for when the error repeats.
     #[error("{0}")]
     Partition(PartitionError),
+    /// No failure: with `enable.partition.eof=true`, [`recv`](crate::Consumer::recv) has returned all records of a partition. A poll
+    /// reports this in [`Records::partition_eofs`](crate::Records::partition_eofs) instead.
+    #[error("{}: reached the end of the partition at offset {} (enable.partition.eof)", .0.partition, .0.offset)]
+    #[doc(alias = "PartitionEOF")]
+    PartitionEof(PartitionEof),
     /// A record batch cannot be decoded. The position stays before it, and the error repeats until the application seeks. Other
     /// partitions are unaffected.
     #[error("{partition}: cannot read the batch at offset {position}: {source}")]
@@ -283,7 +288,10 @@ impl Error {
     /// `OffsetsUnreadable` with a retriable error code, because the group's state may change by the next call.
     pub fn is_retriable(&self) -> bool {
         match self {
-            Self::Unreachable { .. } | Self::MemoryHeld { .. } | Self::Unconfirmed(_) => true,
+            Self::Unreachable { .. }
+            | Self::MemoryHeld { .. }
+            | Self::PartitionEof(_)
+            | Self::Unconfirmed(_) => true,
             Self::Partition(error) => !matches!(
                 error,
                 PartitionError::NoOffsetForPartition { .. }
@@ -327,6 +335,7 @@ impl Error {
                 ShareError::Partition { partition, .. }
                 | ShareError::CorruptBatch { partition, .. },
             )
+            | Self::PartitionEof(PartitionEof { partition, .. })
             | Self::Unconfirmed(Unconfirmed { partition, .. })
             | Self::OffsetBeyondPosition { partition, .. }
             | Self::NegativeOffset { partition, .. }

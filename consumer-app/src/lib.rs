@@ -81,6 +81,8 @@
 //!   task.
 //! - [`Consumer::poll`] returns [`Records`], which [`PartitionRecords`] splits by partition. A [`Record`] and its
 //!   [`Headers`] borrow from them, and an [`OwnedRecord`] is a copy.
+//! - [`Consumer::recv`] returns one owned [`Message`] at a time. Like a record, it is [`Committable`]. Tests construct
+//!   one with a `MessageBuilder`.
 //! - [`Record::decode`] decodes a [`Field`], the key or the value, or fails with [`NotDecodable`]. The module `schema`
 //!   decodes through a schema registry.
 //! - [`Consumer::poll_batches`] returns [`Batches`], whose [`PartitionBatches`] are decompressed on other threads.
@@ -173,6 +175,7 @@ pub mod config;
 mod counters;
 mod decode;
 mod error;
+mod message;
 mod output;
 mod producer_keys;
 mod records;
@@ -203,6 +206,9 @@ pub use error::{Error, Result};
 pub use group::{RebalanceContext, RebalanceListener};
 pub use handle::ConsumerHandle;
 pub use kafka_wire::{Address, ApiVersionsMap, ErrorCode, Peer, WireError, connect, sasl};
+#[cfg(feature = "test-util")]
+pub use message::MessageBuilder;
+pub use message::{Committable, Message};
 pub use metadata_actor::{ListedOffset, OffsetSpec, PartitionInfo, TopicInfo};
 #[cfg(feature = "metrics")]
 pub use metrics::MetricsExporter;

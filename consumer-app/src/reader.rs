@@ -15,6 +15,7 @@ mod limited;
 mod options;
 mod parked;
 mod part;
+mod single;
 mod split;
 #[cfg(test)]
 mod tests;
@@ -43,6 +44,7 @@ pub(crate) use self::limited::{Demand, Sink};
 pub(crate) use self::options::ReaderOptions;
 use self::parked::Parked;
 use self::part::Part;
+use self::single::Turn;
 pub(crate) use self::split::Outlets;
 use crate::config::ConsumerConfig;
 use crate::counters::application::{ApplicationStats, InPoll};
@@ -81,6 +83,8 @@ pub(crate) struct Reader {
     spare_part: Option<Box<Part>>,
     /// The parts at the front of `parts` that await their turn in a suspended round.
     turns_left: usize,
+    /// The turn that the next `recv` may continue.
+    turn: Option<Turn>,
     /// The value of the shared change counter when the reader last applied changes.
     seen_changes: u64,
     /// Batches from `poll_batches` that failed to decode, on any thread.
@@ -153,6 +157,7 @@ impl Reader {
             has_unshared_parts: false,
             spare_part: None,
             turns_left: 0,
+            turn: None,
             seen_changes: 0,
             failures: Failures::default(),
             kept: KeptWatch::default(),

@@ -19,7 +19,7 @@ pub(crate) use self::held::HeldToken;
 /// A record that borrows from its batch. It is `Copy` and does not allocate.
 #[derive(Clone, Copy)]
 pub struct Record<'a> {
-    state: &'a PartitionState,
+    pub(crate) state: &'a PartitionState,
     buffer: &'a Bytes,
     pub(crate) inner: record_batch::Record<'a>,
 }
@@ -38,11 +38,6 @@ impl<'a> Record<'a> {
     /// Topic and partition.
     pub const fn topic_partition(&self) -> &'a TopicPartition {
         self.state.name()
-    }
-
-    /// Whether it was delivered under this assignment of its partition.
-    pub(crate) fn is_from(&self, state: &PartitionState) -> bool {
-        std::ptr::eq(self.state, state)
     }
 
     /// The offset in the partition.
@@ -177,6 +172,11 @@ impl Records {
                 .next()?
                 .timestamp(),
         )
+    }
+
+    /// The first record, and the assignment under which it was delivered.
+    pub(crate) fn first(&self) -> Option<(&Arc<PartitionState>, Record<'_>)> {
+        Some((&self.chunks.first()?.state, self.iter().next()?))
     }
 
     /// Saves the current length.

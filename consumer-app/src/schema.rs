@@ -41,7 +41,7 @@ use serde::de::DeserializeOwned;
 pub use self::error::DecodeError;
 use crate::config::{ConfigError, ConsumerConfig};
 use crate::processor::Delivery;
-use crate::{Field, Headers, Record, TopicPartition};
+use crate::{Field, Headers, Message, Record, TopicPartition};
 
 /// Decodes the keys and values of a [`Record`] or a [`Delivery`]; `None` is a null. Clones share the schema cache.
 #[derive(Debug, Clone)]
@@ -177,7 +177,7 @@ impl Drop for Lookup<'_> {
     }
 }
 
-/// A [`Record`] or a [`Delivery`].
+/// A [`Record`], a [`Message`] or a [`Delivery`].
 pub trait Decodable {
     #[doc(hidden)]
     fn parts(&self) -> Parts<'_>;
@@ -211,6 +211,7 @@ macro_rules! decodable {
 }
 
 decodable!(Record<'_>, |_| None);
+decodable!(Message, |_| None);
 decodable!(Delivery, |record| Some(record.lookups()));
 
 /// The guide's examples, as doctests.

@@ -4,6 +4,7 @@
 //! Fetch response. The two run on different threads. Each calls [`EndWatch::check`] after its own update, so at least
 //! one of them sees both updates.
 
+use std::collections::VecDeque;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -141,7 +142,7 @@ impl PartitionState {
 #[derive(Debug, Clone)]
 pub struct EndWatch {
     limit: ReadLimit,
-    queue: Arc<Mutex<Vec<Arc<PartitionState>>>>,
+    queue: Arc<Mutex<VecDeque<Arc<PartitionState>>>>,
 }
 
 impl EndWatch {
@@ -160,7 +161,7 @@ impl EndWatch {
         let is_new = end.is_some() && !state.is_queued;
         if is_new {
             state.is_queued = true;
-            self.queue().push(Arc::clone(partition));
+            self.queue().push_back(Arc::clone(partition));
         }
         is_new
     }
@@ -169,20 +170,28 @@ impl EndWatch {
     /// seek, a pause, a revocation or new records have made it stale.
     pub fn take(&self) -> Vec<PartitionEof> {
         let queued = std::mem::take(&mut *self.queue());
-        let report = |partition: &Arc<PartitionState>| {
-            let (end, mut state) = partition.unreported_end(self.limit);
-            state.is_queued = false;
-            let offset = end?;
-            state.reported = Some(offset);
-            Some(PartitionEof {
-                partition: partition.name().clone(),
-                offset,
-            })
-        };
-        queued.iter().filter_map(report).collect()
+        queued.iter().filter_map(|it| self.report(it)).collect()
     }
 
-    fn queue(&self) -> MutexGuard<'_, Vec<Arc<PartitionState>>> {
+    /// Like [`take`](Self::take), for the oldest signal. The others stay queued.
+    #[doc(hidden)]
+    pub fn take_first(&self) -> Option<PartitionEof> {
+        // The queue is unlocked during each report, because `check` takes the two locks in the other order.
+        std::iter::from_fn(|| self.queue().pop_front()).find_map(|it| self.report(&it))
+    }
+
+    fn report(&self, partition: &PartitionState) -> Option<PartitionEof> {
+        let (end, mut state) = partition.unreported_end(self.limit);
+        state.is_queued = false;
+        let offset = end?;
+        state.reported = Some(offset);
+        Some(PartitionEof {
+            partition: partition.name().clone(),
+            offset,
+        })
+    }
+
+    fn queue(&self) -> MutexGuard<'_, VecDeque<Arc<PartitionState>>> {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

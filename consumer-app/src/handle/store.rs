@@ -1,5 +1,6 @@
 //! Marks single records as processed.
 
+use std::ptr;
 use std::sync::Arc;
 
 use buffer_actor::{CommittedOffset, PartitionState};
@@ -8,7 +9,7 @@ use kafka_types::TopicPartition;
 
 use super::ConsumerHandle;
 use crate::error::{Error, Result};
-use crate::records::Record;
+use crate::message::{Committable, Place};
 use crate::status::Mode;
 
 impl ConsumerHandle {
@@ -31,9 +32,9 @@ impl ConsumerHandle {
     /// # Errors
     /// [`GroupError::NotAssigned`] if the member has released the partition since the record was delivered;
     /// [`Error::OffsetBeyondPosition`]; [`Error::AutoOffsetStore`]; [`GroupError::NoGroup`]; [`Error::Closed`].
-    pub fn store_offset(&self, record: &Record<'_>) -> Result<()> {
+    pub fn store_offset(&self, record: &impl Committable) -> Result<()> {
         self.check_manual_store()?;
-        self.store_record(record).map(drop)
+        self.store_record(record.place()).map(drop)
     }
 
     /// Like [`store_offset`](Self::store_offset), without the record. `next_offset` is the offset of the last processed record
@@ -90,14 +91,16 @@ impl ConsumerHandle {
     /// As [`commit_offsets`](Self::commit_offsets), and [`Error::OffsetBeyondPosition`].
     pub fn commit_record(
         &self,
-        record: &Record<'_>,
+        // The future would capture a generic type, and with it the lifetime of a `Record`.
+        record: &dyn Committable,
     ) -> impl Future<Output = Result<()>> + Send + 'static + use<> {
+        let record = record.place();
         let sent = self.store_record(record).map(|next| {
             let next = OffsetAndMetadata {
                 leader_epoch: next.leader_epoch,
                 ..next.offset.into()
             };
-            self.commit_offsets([(record.topic_partition().clone(), next)])
+            self.commit_offsets([(record.partition.clone(), next)])
         });
         async move { sent?.await }
     }
@@ -109,17 +112,17 @@ impl ConsumerHandle {
         Ok(())
     }
 
-    fn store_record(&self, record: &Record<'_>) -> Result<CommittedOffset> {
-        let partition = record.topic_partition();
+    fn store_record(&self, record: Place<'_>) -> Result<CommittedOffset> {
+        let partition = record.partition;
         // A record of an earlier assignment could undo what another member has committed since.
         let state = self
             .ports
             .shared
             .owned(partition)
-            .filter(|state| record.is_from(state));
+            .filter(|state| record.assignment.is_some_and(|own| ptr::eq(own, &**state)));
         let next = CommittedOffset {
-            offset: record.offset().saturating_add(1),
-            leader_epoch: record.leader_epoch(),
+            offset: record.offset.saturating_add(1),
+            leader_epoch: record.leader_epoch,
         };
         let next = state
             .as_ref()

@@ -8,7 +8,10 @@ use crate::records::Records;
 
 /// The result of a poll, to which end-of-partition signals can be added.
 pub(crate) trait Polled {
-    fn set_partition_eofs(&mut self, eofs: Vec<PartitionEof>);
+    /// Whether it can hold the signals. Otherwise they stay queued.
+    const HAS_EOFS: bool = true;
+
+    fn set_partition_eofs(&mut self, _: Vec<PartitionEof>) {}
 }
 
 impl Polled for Records {
@@ -19,14 +22,14 @@ impl Polled for Records {
 
 impl Reader {
     /// Adds the ends that have been reached to `polled`, which ends the poll. After an error they stay queued for the next poll.
-    pub(super) fn add_eofs(&self, gathered: &mut Option<Result<()>>, polled: &mut impl Polled) {
+    pub(super) fn add_eofs<T: Polled>(&self, gathered: &mut Option<Result<()>>, polled: &mut T) {
         let Some(ends) = &self.ends else {
             return;
         };
         for partition in &self.delivered {
             ends.check(partition);
         }
-        if matches!(gathered, Some(Err(_))) {
+        if !T::HAS_EOFS || matches!(gathered, Some(Err(_))) {
             return;
         }
         let eofs = ends.take();

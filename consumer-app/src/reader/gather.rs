@@ -10,14 +10,24 @@ use crate::records::Records;
 
 impl Reader {
     /// Decodes the current lease into the empty `records`; `None` if it has nothing to deliver.
+    pub(super) fn gather(&mut self, records: &mut Records, now: Instant) -> Option<Result<()>> {
+        self.gather_up_to(self.options.max_poll_records, records, now)
+    }
+
+    /// Like [`gather`](Self::gather), for at most `limit` records.
     ///
     /// With a full budget, one batch may be decompressed beyond it, and only if no decompressed records are ready.
-    pub(super) fn gather(&mut self, records: &mut Records, now: Instant) -> Option<Result<()>> {
+    pub(super) fn gather_up_to(
+        &mut self,
+        limit: usize,
+        records: &mut Records,
+        now: Instant,
+    ) -> Option<Result<()>> {
         if self.parts.is_empty() {
             return None;
         }
         let mut allowance = Allowance {
-            records: self.options.max_poll_records,
+            records: limit,
             overdraws: 0,
             copies: self.memory.is_much_kept(),
             lacked_memory: false,

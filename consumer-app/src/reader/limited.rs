@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use buffer_actor::{PartitionEof, PartitionState};
+use buffer_actor::PartitionState;
 use kafka_types::TopicPartition;
 use processor_machine::Quota;
 use record_batch::Record;
@@ -68,9 +68,7 @@ pub(crate) trait Sink {
 }
 
 /// A sink takes the records during the poll, and needs no signal at a partition's end.
-impl Polled for () {
-    fn set_partition_eofs(&mut self, _: Vec<PartitionEof>) {}
-}
+impl Polled for () {}
 
 impl Reader {
     /// Returns after a round that delivered something, or after `timeout`. Cancel-safe.

@@ -2,6 +2,7 @@
 
 mod allowance;
 mod room;
+mod single;
 
 use std::sync::Arc;
 use std::time::Instant;

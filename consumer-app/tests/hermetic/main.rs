@@ -40,6 +40,7 @@ mod polls;
 mod processor;
 mod producer;
 mod records;
+mod recv;
 mod resets;
 mod runtimes;
 mod scale;

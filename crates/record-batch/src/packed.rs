@@ -3,7 +3,7 @@
 use crate::{Headers, Record, TimestampType};
 
 /// A record in one allocation. Unlike [`OwnedRecord`](crate::OwnedRecord), it has no reference count.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PackedRecord {
     /// The key, the value and the encoded headers.
