@@ -3,6 +3,9 @@
 //! A *segment* is an array of entries, and one buffer with the bytes of its small records. A record that finishes only changes its
 //! entry, and a segment is freed with its last record. [`Segments::compact`] copies stuck records out of their segments.
 
+#[cfg(test)]
+mod invariants;
+
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
@@ -439,36 +442,5 @@ impl Segments {
         }
         self.trim();
         moved
-    }
-
-    /// Recomputes what the segments cache.
-    #[cfg(test)]
-    pub(crate) fn check(&self) {
-        let finished = || {
-            (self.list.iter())
-                .flat_map(|it| &it.entries)
-                .filter(|it| it.is_finished())
-        };
-        assert_eq!(self.waste, finished().map(Entry::bytes).sum::<u64>());
-        assert_eq!(
-            self.tombstones,
-            finished().filter(|it| it.length == 0).count()
-        );
-        assert_eq!(self.unfinished, self.from(0).count());
-        assert!(
-            self.from(0)
-                .is_sorted_by(|one, next| one.receipt().number < next.receipt().number)
-        );
-        for segment in &self.list {
-            let entries = || segment.entries.iter();
-            assert_eq!(
-                Some(segment.first),
-                entries().position(|it| !it.is_finished())
-            );
-            assert_eq!(
-                segment.finished,
-                entries().filter(|it| it.is_finished()).count()
-            );
-        }
     }
 }

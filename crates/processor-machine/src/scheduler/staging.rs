@@ -12,6 +12,8 @@
 mod acknowledgements;
 mod chains;
 mod gates;
+#[cfg(test)]
+mod invariants;
 mod recent_topics;
 mod selection;
 
@@ -202,38 +204,6 @@ impl<T> Stage<T> {
                 tracker.get(needed.number).is_some_and(is_staged)
                     && self.held.is_none_or(|held| needed < held)
             })
-    }
-
-    /// Recomputes the counts and the chains from the state array.
-    #[cfg(test)]
-    pub(super) fn check<'a>(&self, records: impl Iterator<Item = Stored<'a>>) {
-        let (mut counts, mut writes) = ((0, 0, 0, 0), Vec::new());
-        for record in records {
-            let (number, bytes) = (record.receipt().number, self.bytes_of(record));
-            match record.state() {
-                State::Writing(write) => {
-                    writes.push((record.order_key(), number, *write, false));
-                    counts = (counts.0 + 1, counts.1 + 1, counts.2 + bytes, counts.3);
-                }
-                State::Staged(outputs) => {
-                    assert!(self.first <= number);
-                    let selected = bytes * u64::from(outputs.is_selected);
-                    counts = (
-                        counts.0,
-                        counts.1 + 1,
-                        counts.2 + bytes,
-                        counts.3 + selected,
-                    );
-                }
-                State::Recalled(write) => writes.push((record.order_key(), number, *write, true)),
-                State::Pending | State::Finished => assert!(!self.objects.contains_key(&number)),
-            }
-        }
-        assert_eq!(
-            counts,
-            (self.writing, self.count, self.bytes, self.selected_bytes)
-        );
-        self.chains.check(&writes);
     }
 }
 

@@ -26,7 +26,7 @@ fn write_bytes(outputs: &[Message]) -> u32 {
     u32::try_from(CHAIN_BYTES + sizes.sum::<usize>()).unwrap_or(u32::MAX)
 }
 
-fn ticket(id: usize, number: u64, write: Write) -> Ticket {
+pub(super) fn ticket(id: usize, number: u64, write: Write) -> Ticket {
     Ticket {
         partition: id as u32,
         sequence: number,
@@ -286,19 +286,5 @@ impl<T> Scheduler<T> {
                 self.settle(work, self.abandonment(), now);
             }
         }
-    }
-
-    /// The tickets of all writes that are not acknowledged.
-    #[cfg(test)]
-    pub(crate) fn tickets(&self) -> Vec<Ticket> {
-        let tickets = self.partitions.iter().flat_map(|(id, partition)| {
-            partition.stored().filter_map(move |it| match it.state() {
-                State::Writing(write) if write.unacknowledged > 0 => {
-                    Some(ticket(id, it.receipt().number, *write))
-                }
-                _ => None,
-            })
-        });
-        tickets.collect()
     }
 }

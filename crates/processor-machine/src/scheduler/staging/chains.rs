@@ -4,6 +4,9 @@
 //! and the processor stops. If offset 2 had finished, the next owner would write only offset 1, and the key would end with its older
 //! value. The later writes of the key are therefore withdrawn, and the next owner repeats those that were already sent.
 
+#[cfg(test)]
+mod invariants;
+
 use std::collections::{BTreeMap, HashMap};
 use std::hash::BuildHasherDefault;
 use std::time::{Duration, Instant};
@@ -111,26 +114,5 @@ impl Chains {
     pub(super) fn abandon(&mut self, key: OrderKey, place: u32) -> bool {
         self.abandoned.insert(key, place);
         (self.by_key.get(&key)).is_some_and(|chain| chain.next != place.wrapping_add(1))
-    }
-
-    /// Checks the chains against each unfinished write of the partition, with its key and its record's number.
-    #[cfg(test)]
-    pub(super) fn check(&self, writes: &[(Option<OrderKey>, u64, Write, bool)]) {
-        for (key, chain) in &self.by_key {
-            let own = writes.iter().filter(|(own, ..)| *own == Some(*key));
-            let mut places = Vec::from_iter(own.map(|(_, _, write, _)| write.place));
-            let finished = self
-                .ahead
-                .iter()
-                .filter(|(at, it)| at.0 == *key && it.is_none());
-            places.extend(finished.map(|((_, place), _)| *place));
-            places.sort_unstable();
-            assert!(places.into_iter().eq(chain.first..chain.next));
-        }
-        for &(key, number, write, is_recalled) in writes {
-            let waiting = key.and_then(|key| *self.ahead.get(&(key, write.place))?);
-            let is_written = write.unacknowledged == 0 && !is_recalled;
-            assert_eq!(waiting, is_written.then_some(number));
-        }
     }
 }
