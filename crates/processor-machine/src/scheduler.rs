@@ -17,6 +17,7 @@ mod dependency;
 mod dispatch;
 mod drain;
 mod ends;
+mod index;
 #[cfg(test)]
 pub(crate) mod invariants;
 mod partition;
@@ -289,12 +290,13 @@ impl<T> Scheduler<T> {
         for (id, mut job) in discarded {
             self.remove(id, &mut job);
         }
-        self.partitions.retain(|_, partition| {
-            partition.assigned.tracker.is_some() || partition.running + partition.selections > 0
+        let unused = self.by_name.extract_if(.., |_, id| {
+            let partition = &self.partitions[*id];
+            partition.tracker().is_none() && partition.running + partition.selections == 0
         });
-        self.by_name.retain(|_, id| self.partitions.contains(*id));
-        if let Some(acquisition) = &mut self.acquisition {
-            acquisition.revoked(&self.partitions);
+        for (_, id) in Vec::from_iter(unused) {
+            self.partitions.remove(id);
+            self.acquisition.iter_mut().for_each(|own| own.forget(id));
         }
         self.reviews.retain(|name| {
             let id = self.by_name.get(name);

@@ -8,7 +8,6 @@
 //! - Each record that begins to fail lowers the number of untried ones that may be acquired, and each success raises it. An outage
 //!   of everything thus holds one set of calls, and one more record of each partition.
 
-mod census;
 pub(super) mod last_deliveries;
 
 use std::time::{Duration, Instant};
@@ -16,8 +15,8 @@ use std::time::{Duration, Instant};
 use kafka_types::TopicPartition;
 use slab::Slab;
 
-use self::census::{Census, Counted};
 use super::dependency::OUTAGE_FAILURES;
+use super::index::Index;
 use super::partition::Partition;
 use super::rate::Limiter;
 use super::route::Route;
@@ -60,7 +59,9 @@ impl Failing {
 pub(super) struct Acquisition {
     failing: Failing,
     latest_outcome: Option<Outcome>,
-    census: Census,
+    /// The scheduler keeps each partition that ever had a record, so a scan of all would make every poll pay for the idle ones.
+    pub(super) occupied: Index<()>,
+    pub(super) call_times: Index<Duration>,
 }
 
 /// What a share group knows about the records of one partition.
@@ -69,7 +70,7 @@ pub(super) struct Acquired {
     failing: Failing,
     /// The running records that are not failing.
     on_trial: usize,
-    counted: Counted,
+
     /// The partition's own.
     id: usize,
 }
@@ -158,10 +159,10 @@ impl Acquisition {
         partitions: &Slab<Partition<T>>,
         route: &Route,
     ) -> Option<SlowPartitions> {
-        let fastest = (self.census.shortest_call_time())
+        let (fastest, _) = (self.call_times.first())
             .filter(|_| route.has_allowances() && route.is_at_maximum())?;
         let limit = SLOW_CALL.max(fastest.saturating_mul(SLOW_FACTOR));
-        let slow = || self.census.slower_than(limit).map(|id| &partitions[id]);
+        let slow = || (self.call_times.range((limit, 0)..)).map(|(_, id)| &partitions[*id]);
         let names = Vec::from_iter(slow().map(|found| found.name.clone()));
         let slots =
             half(route.concurrency()).saturating_sub(slow().map(|found| found.running).sum());
@@ -229,23 +230,30 @@ impl Acquisition {
 
     pub(super) fn changed<T>(&mut self, id: usize, partition: &mut Partition<T>) {
         partition.acquired.id = id;
-        self.census.refresh(id, partition);
+        (self.occupied).set(id, (partition.records() > 0).then_some(()));
+        self.call_times.set(id, partition.call_time);
     }
 
-    pub(super) fn revoked<T>(&mut self, remaining: &Slab<Partition<T>>) {
-        self.census.retain(|id| remaining.contains(id));
+    pub(super) fn forget(&mut self, id: usize) {
+        self.occupied.set(id, None);
+        self.call_times.set(id, None);
     }
 }
 
 /// A share group has one route.
 impl<T> Scheduler<T> {
+    /// The partitions with unfinished records. A revoked partition may still be listed, which only costs a visit.
+    fn occupied(&self) -> impl Iterator<Item = &Partition<T>> {
+        let ids = self.acquisition.iter().flat_map(|own| own.occupied.iter());
+        ids.map(|(_, id)| &self.partitions[*id])
+    }
+
     /// How many more records of a share group could start at once, or as soon as a retry has ended.
     pub fn vacancies(&self) -> usize {
         let (route, acquisition) = (&self.routes[RouteId::ONLY.0], self.acquisition.as_ref());
         let batch_size = route.batch_size;
         let (mut on_trial, mut waiting, mut apart, mut due_retries) = (0, 0, 0, 0);
-        let occupied = acquisition.map(|own| own.census.occupied(&self.partitions));
-        for partition in occupied.into_iter().flatten() {
+        for partition in self.occupied() {
             on_trial += partition.acquired.on_trial;
             due_retries += partition.due_retries() * usize::from(!partition.is_at_allowance(route));
             match partition.waits_apart(route) {
@@ -286,9 +294,8 @@ impl<T> Scheduler<T> {
 
     /// The partitions of which a share group must acquire no records for now.
     pub fn held_back(&self) -> impl Iterator<Item = &TopicPartition> {
-        let census = self.acquisition.iter().map(|own| &own.census);
-        let partitions = census.flat_map(|census| census.occupied(&self.partitions));
-        partitions.filter_map(|partition| self.is_held_back(partition).then_some(&partition.name))
+        let held = self.occupied().filter(|found| self.is_held_back(found));
+        held.map(|partition| &partition.name)
     }
 
     /// The partitions that should have more than half of the slots only while the others have no records.
@@ -308,5 +315,49 @@ impl<T> Scheduler<T> {
         self.acquisition.as_ref().is_some_and(|own| {
             own.holds_back(partition, self.partitions.len(), route, &self.budget)
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use actor_kit::{Backoff, Jitter};
+
+    use super::*;
+    use crate::{Arrival, Limits, RouteLimits, Source, Tracker};
+
+    fn share_group() -> Scheduler<()> {
+        let limits = Limits {
+            batch_size: 1,
+            poll_records: 1,
+            bytes: 1 << 20,
+            rate: None,
+            writes: None,
+            is_bounded: false,
+            source: Source::ShareGroup,
+            binding_metadata: None,
+        };
+        let (base, max) = (Duration::from_secs(1), Duration::from_secs(1));
+        let route = RouteLimits::new(8, Backoff { base, max });
+        Scheduler::new(limits, [route], Jitter::new(1))
+    }
+
+    #[test]
+    fn a_poll_visits_no_partition_whose_records_have_finished() {
+        for count in [50, 500] {
+            let (mut scheduler, now) = (share_group(), actor_kit::now());
+            for partition in 0..count {
+                let name = TopicPartition::new("jobs", partition);
+                scheduler.assign([(name.clone(), RouteId::ONLY, Tracker::unordered())]);
+                scheduler.admit(&name, [Arrival::new((), 0, None, None, 10)], now);
+                assert_eq!(scheduler.acquisition.as_ref().unwrap().occupied.len(), 1);
+                assert_eq!(scheduler.vacancies(), 7);
+                let work = scheduler.start(RouteId::ONLY, now).unwrap();
+                let duration = Duration::from_millis(if partition == 7 { 900 } else { 1 });
+                scheduler.settle(work, Outcome::Succeeded, now + duration);
+            }
+            assert_eq!(scheduler.acquisition.as_ref().unwrap().occupied.len(), 0);
+            let slow = scheduler.slow_partitions().unwrap();
+            assert_eq!(slow.names, [TopicPartition::new("jobs", 7)]);
+        }
     }
 }

@@ -8,7 +8,7 @@
 
 mod observed_ends;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use kafka_types::TopicPartition;
@@ -16,6 +16,7 @@ use kafka_types::TopicPartition;
 use self::observed_ends::ObservedEnds;
 use super::Scheduler;
 use super::changes::List;
+use super::index::Index;
 use super::partition::Partition;
 use crate::seen_metadata::Seen;
 use crate::wall_time::WallTime;
@@ -121,7 +122,7 @@ impl Delay {
 #[derive(Debug, Default)]
 pub(super) struct Delays {
     /// When the next record of each delayed partition is due.
-    waiting: BTreeSet<(Instant, usize)>,
+    pub(super) waiting: Index<Instant>,
     /// The observed log ends of each revoked partition, with about the time of its revocation. If it returns, its wait continues.
     departed: BTreeMap<TopicPartition, (ObservedEnds, Instant)>,
     /// The time of the latest view of any log.
@@ -131,16 +132,9 @@ pub(super) struct Delays {
 }
 
 impl Delays {
-    /// The delayed partitions, the first to continue first.
-    pub(super) const fn waiting(&self) -> &BTreeSet<(Instant, usize)> {
-        &self.waiting
-    }
-
     fn set<T>(&mut self, id: usize, partition: &mut Partition<T>, until: Option<Instant>) {
-        if let Some(former) = std::mem::replace(&mut partition.assigned.delay.until, until) {
-            self.waiting.remove(&(former, id));
-        }
-        self.waiting.extend(until.map(|until| (until, id)));
+        partition.assigned.delay.until = until;
+        self.waiting.set(id, until);
     }
 
     /// Ends the wait of a partition that is being revoked, and keeps its observed log ends.

@@ -21,6 +21,10 @@ pub(crate) fn check_invariants<T>(scheduler: &Scheduler<T>) {
             "{name}: bytes"
         );
 
+        if let Some(own) = &scheduler.acquisition {
+            assert!(partition.records() == 0 || own.occupied.key(id).is_some());
+            assert_eq!(own.call_times.key(id), partition.call_time);
+        }
         partition.stage.check(partition.stored());
         let segments = partition.tracker().into_iter().flat_map(Tracker::all);
         segments.for_each(Segments::check);
@@ -69,7 +73,7 @@ pub(crate) fn check_invariants<T>(scheduler: &Scheduler<T>) {
     let writes = partitions().map(|(_, found)| found.stage.writing);
     assert_eq!(scheduler.acknowledgements.awaited, writes.sum::<usize>());
     let delayed = partitions().filter_map(|(id, found)| Some((found.assigned.delay.until()?, id)));
-    assert_eq!(*scheduler.delays.waiting(), BTreeSet::from_iter(delayed));
+    assert_eq!(*scheduler.delays.waiting, BTreeSet::from_iter(delayed));
     assert_eq!(
         scheduler.budget.used(),
         partitions().map(|(_, found)| found.bytes).sum::<u64>()

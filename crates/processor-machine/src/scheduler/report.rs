@@ -175,7 +175,7 @@ impl<T> Scheduler<T> {
             })
         });
         let mut next_due = vec![None; self.routes.len()];
-        for (until, id) in self.delays.waiting() {
+        for (until, id) in self.delays.waiting.iter() {
             let route = self.partitions[*id].route;
             next_due[route.0].get_or_insert(until.saturating_duration_since(now));
         }

@@ -128,7 +128,7 @@ impl<T> Scheduler<T> {
         let ends = self.routes.iter().map(Route::next_wait_end);
         let next = ends.fold(shared, earlier);
         // Every access to the scheduler passes here, and usually nothing is scheduled.
-        if self.backoffs.0.is_empty() && self.delays.waiting().is_empty() {
+        if self.backoffs.0.is_empty() && self.delays.waiting.is_empty() {
             return next;
         }
         earlier(next, self.next_scheduled())
@@ -138,7 +138,7 @@ impl<T> Scheduler<T> {
     #[inline(never)]
     fn next_scheduled(&self) -> Option<Instant> {
         let retry = self.backoffs.0.keys().next().map(|(due, _)| *due);
-        let delay = self.delays.waiting().first().map(|(due, _)| *due);
+        let delay = self.delays.waiting.first().map(|(due, _)| *due);
         earlier(retry, delay)
     }
 

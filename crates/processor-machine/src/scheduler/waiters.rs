@@ -3,17 +3,16 @@
 //! The first few take all that a call has freed, so visiting the rest would cost each call in proportion to their number. The index
 //! is brought up to date before each use, and a call pays nothing for it.
 
-use std::collections::BTreeSet;
-
 use super::Scheduler;
 use super::changes::List;
+use super::index::Index;
 use super::rounds::Backlog;
 
 /// A search for contenders ends after this many partitions that cannot continue.
 const MISSES: usize = 16;
 
 #[derive(Clone, Copy)]
-enum Index {
+enum Order {
     /// The partitions that may use the pool, the least recently served first.
     Age,
     /// The same, by the bytes that they need from it.
@@ -24,76 +23,47 @@ enum Index {
     Claim,
 }
 
-const INDEXES: usize = 4;
-
-/// A partition's route, and its key in each [`Index`].
-#[derive(Debug, Clone, Copy, Default)]
-struct Entry(usize, [Option<u64>; INDEXES]);
-
-impl Entry {
-    /// A partition that is not running low has records to start, so its own changes bring it here in time.
-    fn of<T>(scheduler: &Scheduler<T>, id: usize) -> Self {
-        let partition = &scheduler.partitions[id];
-        let assigned = &partition.assigned;
-        if !partition.is_reading() || partition.is_deferred_in_backoff() {
-            return Self::default();
-        }
-        let is_leased = assigned.backlog != Backlog::None && !assigned.is_paused;
-        let reserved = scheduler.budget.reserved(partition.bytes);
-        let is_waiting = is_leased || assigned.is_paused;
-        let need = (partition.awaited_bytes(&scheduler.budget))
-            .filter(|_| is_waiting && partition.is_running_low(&scheduler.routes))
-            .map(|bytes| match bytes.saturating_sub(reserved) {
-                0 => 0,
-                lacking => lacking + scheduler.pool_left_by(id),
-            });
-        let age = need.map(|_| assigned.served);
-        let empty = age.filter(|_| is_leased && partition.records() == 0);
-        let claim = assigned.claim.filter(|_| is_leased);
-        Self(partition.route.0, [age, need, empty, claim])
-    }
-}
-
+/// One index per [`Order`]. Each key begins with the partition's route.
 #[derive(Debug, Default)]
-pub(super) struct Waiters {
-    entries: Vec<Entry>,
-    /// Each element has a route, a key and a partition.
-    indexes: [BTreeSet<(usize, u64, usize)>; INDEXES],
-}
+pub(super) struct Waiters([Index<(usize, u64)>; 4]);
 
 impl Waiters {
-    fn set(&mut self, id: usize, new: Entry) {
-        if self.entries.len() <= id {
-            self.entries.resize(id + 1, Entry::default());
-        }
-        let old = std::mem::replace(&mut self.entries[id], new);
-        for (at, index) in self.indexes.iter_mut().enumerate() {
-            let [old, new] = [old, new].map(|Entry(route, keys)| Some((route, keys[at]?, id)));
-            if old != new {
-                if let Some(old) = old {
-                    index.remove(&old);
-                }
-                index.extend(new);
-            }
-        }
-    }
-
     /// The route's partitions whose key is at most `last`, in order.
-    fn up_to(&self, index: Index, route: usize, last: u64) -> impl Iterator<Item = usize> {
-        let range = self.indexes[index as usize].range((route, 0, 0)..=(route, last, usize::MAX));
-        range.map(|(.., id)| *id)
+    fn up_to(&self, order: Order, route: usize, last: u64) -> impl Iterator<Item = usize> {
+        let range = ((route, 0), 0)..=((route, last), usize::MAX);
+        self.0[order as usize].range(range).map(|(_, id)| *id)
     }
 
     fn need(&self, id: usize) -> u64 {
-        self.entries[id].1[Index::Need as usize].unwrap_or(0)
+        self.0[Order::Need as usize].key(id).map_or(0, |key| key.1)
     }
 }
 
 impl<T> Scheduler<T> {
+    /// The partition's key in each [`Order`]. One that is not running low has records to start, so its own changes list it in time.
+    fn waiter_keys(&self, id: usize) -> Option<[Option<(usize, u64)>; 4]> {
+        let partition = self.partitions.get(id)?;
+        (partition.is_reading() && !partition.is_deferred_in_backoff()).then_some(())?;
+        let assigned = &partition.assigned;
+        let is_leased = assigned.backlog != Backlog::None && !assigned.is_paused;
+        let reserved = self.budget.reserved(partition.bytes);
+        let is_waiting = is_leased || assigned.is_paused;
+        let need = (partition.awaited_bytes(&self.budget))
+            .filter(|_| is_waiting && partition.is_running_low(&self.routes))
+            .map(|bytes| match bytes.saturating_sub(reserved) {
+                0 => 0,
+                lacking => lacking + self.pool_left_by(id),
+            });
+        let age = need.map(|_| assigned.served);
+        let empty = age.filter(|_| is_leased && partition.records() == 0);
+        let claim = assigned.claim.filter(|_| is_leased);
+        Some([age, need, empty, claim].map(|key| Some((partition.route.0, key?))))
+    }
+
     fn update_waiters(&mut self) {
         while let Some(id) = self.changes.pop(List::Waiters) {
-            let entry = self.partitions.contains(id).then(|| Entry::of(self, id));
-            self.waiters.set(id, entry.unwrap_or_default());
+            let keys = self.waiter_keys(id).unwrap_or_default();
+            (self.waiters.0.iter_mut().zip(keys)).for_each(|(index, key)| index.set(id, key));
         }
     }
 
@@ -103,9 +73,9 @@ impl<T> Scheduler<T> {
         let mut found = Vec::new();
         for route in (0..self.routes.len()).filter(|route| !self.routes[*route].is_stopped()) {
             // Small needs may overtake large ones, but only with the memory that the longest waiting cannot use.
-            for index in [Index::Age, Index::Need] {
+            for order in [Order::Age, Order::Need] {
                 let (mut pool, mut misses) = (self.budget.pool_free(), 0);
-                for id in self.waiters.up_to(index, route, u64::MAX) {
+                for id in self.waiters.up_to(order, route, u64::MAX) {
                     match pool.checked_sub(self.waiters.need(id)) {
                         Some(rest) if self.wants_records(id) => {
                             found.push(id);
@@ -121,7 +91,7 @@ impl<T> Scheduler<T> {
                 }
             }
             if self.can_overdraw() {
-                let mut empty = self.waiters.up_to(Index::Empty, route, u64::MAX);
+                let mut empty = self.waiters.up_to(Order::Empty, route, u64::MAX);
                 found.extend(empty.find(|id| self.wants_records(*id)));
             }
         }
@@ -132,7 +102,7 @@ impl<T> Scheduler<T> {
     pub(super) fn claimant_before(&mut self, claim: u64) -> Option<usize> {
         self.update_waiters();
         let first = |route| {
-            let mut earlier = self.waiters.up_to(Index::Claim, route, claim - 1);
+            let mut earlier = self.waiters.up_to(Order::Claim, route, claim - 1);
             // A stopped route can have many claimants, of which only those with room in their own shares want records.
             let most = match self.routes[route].is_stopped() {
                 true => MISSES,

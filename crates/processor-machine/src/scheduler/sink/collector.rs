@@ -3,7 +3,6 @@
 //! Healthy partitions share their writes. A partition with trouble moves to another [`Track`], so that its records cannot make the
 //! others' writes fail. The tracks take turns at the sink's slots.
 
-use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::time::{Duration, Instant};
 
@@ -12,6 +11,7 @@ use actor_kit::earlier;
 use super::batch_size::BatchSize;
 use crate::scheduler::Source;
 use crate::scheduler::dependency::FailedWrites;
+use crate::scheduler::index::Index;
 use crate::scheduler::partition::Partition;
 
 /// The shared batches that may precede each write of the other tracks, which leaves healthy partitions most of their rate.
@@ -97,7 +97,7 @@ pub(super) enum Due {
 }
 
 /// A partition's place in the order of a batch: when it is due, the number of its latest batch, and its id.
-type Queued = (Due, u64, usize);
+type Queued = ((Due, u64), usize);
 
 /// A sink's state of one partition.
 #[derive(Debug, Clone, Copy, Default)]
@@ -115,7 +115,8 @@ pub(in crate::scheduler) struct Writer {
     pub(super) failed_record: FailedRecord,
     /// The suspects that were not in its latest failed write. If no more are left, all records of that write have succeeded since.
     pub(super) other_suspects: Option<usize>,
-    entry: Entry,
+    /// The index of the [`Batches`] that count its records, with their number and their bytes.
+    counted: Option<(usize, usize, u64)>,
 }
 
 impl Writer {
@@ -125,22 +126,12 @@ impl Writer {
     }
 }
 
-/// What one partition contributes to the [`Collector`].
-#[derive(Debug, Clone, Copy, Default)]
-struct Entry {
-    /// The index of its [`Batches`], and its place there.
-    place: Option<(usize, Due, u64)>,
-    records: usize,
-    bytes: u64,
-    search: Option<u64>,
-}
-
 /// The records that are collected for one track.
 #[derive(Debug, Default)]
 struct Batches {
-    partitions: BTreeSet<Queued>,
+    partitions: Index<(Due, u64)>,
     /// The partitions that have no room for more records. They make a write due, but do not get ahead of the others.
-    full: BTreeSet<usize>,
+    full: Index<()>,
     records: usize,
     bytes: u64,
 }
@@ -152,8 +143,8 @@ pub(in crate::scheduler) struct Collector {
     source: Source,
     /// For [`Track::Shared`] and [`Track::Trial`].
     batches: [Batches; 2],
-    pub(super) searches: BTreeSet<(u64, usize)>,
-    pub(super) retries: BTreeSet<usize>,
+    pub(super) searches: Index<u64>,
+    pub(super) retries: Index<()>,
     clock: Option<Instant>,
 
     /// All tracks but [`Track::Shared`], the one that has waited longest first.
@@ -175,8 +166,8 @@ impl Collector {
             batch_size: BatchSize::new(batch_size),
             source,
             batches: Default::default(),
-            searches: BTreeSet::new(),
-            retries: BTreeSet::new(),
+            searches: Index::default(),
+            retries: Index::default(),
             clock: None,
 
             rotation: [Track::Trial, Track::Search, Track::Retry],
@@ -196,7 +187,7 @@ impl Collector {
     }
 
     fn waits_until(&self, batches: &Batches) -> Option<Instant> {
-        match batches.partitions.first()?.0 {
+        match batches.partitions.first()?.0.0 {
             Due::At(due) if Some(due) > self.clock => Some(due),
             _ => None,
         }
@@ -237,7 +228,7 @@ impl Collector {
     /// The partitions that wait for their part of a failed write.
     pub(super) fn split(&self) -> impl Iterator<Item = usize> {
         let trial = self.batches[Track::Trial as usize].partitions.iter();
-        trial.map_while(|(due, _, id)| matches!(due, Due::Split(_)).then_some(*id))
+        trial.map_while(|((due, _), id)| matches!(due, Due::Split(_)).then_some(*id))
     }
 
     pub(super) fn has_write(&self, is_urgent: bool) -> bool {
@@ -264,53 +255,43 @@ impl Collector {
 
     /// Updates the partition's contribution to the next write.
     pub(super) fn collect<T>(&mut self, id: usize, partition: &mut Partition<T>, is_full: bool) {
-        let limits = self.limits;
         let (queue, is_ready) = (&partition.queue, partition.wait.is_none());
         let (records, bytes) = queue.unsuspected();
+        let bytes = bytes.saturating_sub(records as u64 * self.limits.record_overhead);
         let has_fresh = is_ready && partition.startable_fresh() > 0;
-        let new = Entry {
-            place: (has_fresh && records > 0).then(|| partition.place(limits.wait, self.source)),
-            records,
-            bytes: bytes.saturating_sub(records as u64 * limits.record_overhead),
-            search: (has_fresh && queue.suspects() > 0).then_some(partition.writer.search.0),
-        };
-        let old = std::mem::replace(&mut partition.writer.entry, new);
-        if let Some((index, due, served)) = old.place {
-            let batches = &mut self.batches[index];
-            batches.records -= old.records;
-            batches.bytes -= old.bytes;
-            batches.full.remove(&id);
-            if old.place != new.place {
-                batches.partitions.remove(&(due, served, id));
+        let is_searching = has_fresh && queue.suspects() > 0;
+        let has_retry = is_ready && partition.has_startable_retry();
+        (self.searches).set(id, is_searching.then_some(partition.writer.search.0));
+        self.retries.set(id, has_retry.then_some(()));
+        if let Some((index, records, bytes)) = partition.writer.counted.take() {
+            self.batches[index].records -= records;
+            self.batches[index].bytes -= bytes;
+        }
+        let place =
+            (has_fresh && records > 0).then(|| partition.place(self.limits.wait, self.source));
+        for (index, batches) in self.batches.iter_mut().enumerate() {
+            let key = place.and_then(|(track, key)| (track as usize == index).then_some(key));
+            batches.partitions.set(id, key);
+            batches
+                .full
+                .set(id, (key.is_some() && is_full).then_some(()));
+            if key.is_some() {
+                (batches.records, batches.bytes) =
+                    (batches.records + records, batches.bytes + bytes);
+                partition.writer.counted = Some((index, records, bytes));
             }
-        }
-        if let Some((index, due, served)) = new.place {
-            let batches = &mut self.batches[index];
-            batches.records += new.records;
-            batches.bytes += new.bytes;
-            batches.full.extend(is_full.then_some(id));
-            batches.partitions.insert((due, served, id));
-        }
-        if let Some(place) = old.search {
-            self.searches.remove(&(place, id));
-        }
-        self.searches.extend(new.search.map(|place| (place, id)));
-        if is_ready && partition.has_startable_retry() {
-            self.retries.insert(id);
-        } else {
-            self.retries.remove(&id);
         }
     }
 
     /// The track's first partition from the id `from` on that has no room for more records.
     pub(super) fn next_full(&self, track: Track, from: usize) -> Option<usize> {
         let full = &self.batches[track as usize].full;
-        full.range(from..).next().copied()
+        Some(full.range(((), from)..).next()?.1)
     }
 }
 
 impl<T> Partition<T> {
-    fn place(&self, wait: Duration, source: Source) -> (usize, Due, u64) {
+    fn place(&self, wait: Duration, source: Source) -> (Track, (Due, u64)) {
         let (served_at, served) = self.writer.served.unzip();
         let track = match self.write_state() {
             WriteState::Clear => Track::Shared,
@@ -329,7 +310,7 @@ impl<T> Partition<T> {
             _ if self.assigned.is_draining => Due::Flushed,
             _ => due().map_or(Due::Flushed, Due::At),
         };
-        (track as usize, due, served.unwrap_or(0))
+        (track, (due, served.unwrap_or(0)))
     }
 
     /// A partition with suspects is written alone, because its next records may be as bad.

@@ -57,7 +57,7 @@ impl<'a, T> Draft<'a, T> {
     fn add_retry(&mut self) -> Option<Purpose> {
         let (retries, partitions) = (&self.collector().retries, &self.scheduler.partitions);
         let failures = |id: &usize| partitions[*id].queue.next_retry().map(|job| job.retries);
-        let id = retries.iter().copied().min_by_key(failures)?;
+        let id = retries.iter().map(|(_, id)| *id).min_by_key(failures)?;
         let partition = &mut self.scheduler.partitions[id];
         let batch = partition.queue.pop_retry()?;
         partition.permits.spend(Attempt::Retry);
@@ -78,7 +78,7 @@ impl<'a, T> Draft<'a, T> {
 
     fn add_batch(&mut self, track: Track) -> Purpose {
         let (number, mut queued, mut group) = (self.scheduler.calls + 1, None, None);
-        while let Some(next @ (_, _, id)) = self.collector().next_queued(track, queued) {
+        while let Some(next @ (_, id)) = self.collector().next_queued(track, queued) {
             queued = Some(next);
             let partition = &self.scheduler.partitions[id];
             let (write_state, served) = (partition.write_state(), partition.writer.served);

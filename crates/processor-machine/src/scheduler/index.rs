@@ -1,0 +1,43 @@
+//! Keeps partitions sorted by a value that changes, so that finding the first few needs no scan of all.
+
+use std::collections::BTreeSet;
+use std::ops::Deref;
+
+/// The keys and ids of the partitions that have a key. With the key `()`, it is a set of partitions.
+#[derive(Debug)]
+pub(super) struct Index<K> {
+    keys: Vec<Option<K>>,
+    sorted: BTreeSet<(K, usize)>,
+}
+
+impl<K> Default for Index<K> {
+    fn default() -> Self {
+        let (keys, sorted) = Default::default();
+        Self { keys, sorted }
+    }
+}
+
+impl<K: Ord + Copy> Index<K> {
+    pub(super) fn key(&self, id: usize) -> Option<K> {
+        *self.keys.get(id)?
+    }
+
+    /// `None` removes the partition.
+    pub(super) fn set(&mut self, id: usize, key: Option<K>) {
+        if self.key(id) != key {
+            self.keys.resize(self.keys.len().max(id + 1), None);
+            if let Some(old) = std::mem::replace(&mut self.keys[id], key) {
+                self.sorted.remove(&(old, id));
+            }
+            self.sorted.extend(key.map(|key| (key, id)));
+        }
+    }
+}
+
+impl<K> Deref for Index<K> {
+    type Target = BTreeSet<(K, usize)>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.sorted
+    }
+}
