@@ -160,13 +160,15 @@ impl<T> Batch<T> {
     }
 }
 
-/// When a job takes its key.
+/// How a route's records become calls, which decides when a job takes its key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Claim {
-    /// Only the first job of each key is fresh, so any fresh job can start.
-    OnArrival,
+pub(crate) enum Dispatch {
+    /// A call has one record, which takes its key only when it is next.
+    Single,
+    /// A call has records of one partition. It chooses among the first jobs of all keys, so those take their keys on arrival.
+    Batch,
     /// All jobs of a key are fresh, so that one of a sink's [writes] can take them together.
-    OnWrite,
+    Sink,
 }
 
 #[derive(Debug)]
@@ -185,14 +187,14 @@ pub(crate) struct Queue<T> {
     blocked_records: usize,
     /// Keys with a job that is ready, running or in backoff.
     held_keys: Keys,
-    claim: Claim,
+    dispatch: Dispatch,
     unclaimed: Unclaimed,
 }
 
 type Keys = HashSet<OrderKey, BuildHasherDefault<Identity>>;
 
 impl<T> Queue<T> {
-    pub(crate) fn new(claim: Claim) -> Self {
+    pub(crate) fn new(dispatch: Dispatch) -> Self {
         Self {
             fresh: SortedMap::new(),
             arrived: VecDeque::new(),
@@ -202,7 +204,7 @@ impl<T> Queue<T> {
             blocked: BTreeMap::new(),
             blocked_records: 0,
             held_keys: Keys::default(),
-            claim,
+            dispatch,
             unclaimed: Unclaimed::default(),
         }
     }
@@ -222,7 +224,10 @@ impl<T> Queue<T> {
 
     #[inline]
     pub(crate) fn arrive(&mut self, job: PendingRecord<T>) {
-        self.arrived.push_back(job);
+        match self.dispatch {
+            Dispatch::Single => self.arrived.push_back(job),
+            Dispatch::Batch | Dispatch::Sink => self.push(job),
+        }
     }
 
     /// Lets the jobs that have arrived take their keys, until `wanted` jobs are certain to be fresh.
@@ -261,7 +266,7 @@ impl<T> Queue<T> {
     /// Adds a job that does not hold its key.
     pub(crate) fn push(&mut self, job: PendingRecord<T>) {
         match job.key {
-            _ if self.claim == Claim::OnWrite => self.push_unclaimed(job),
+            _ if self.dispatch == Dispatch::Sink => self.push_unclaimed(job),
             Some(key) if !self.held_keys.insert(key) => self.block(key, job),
             _ => self.make_ready(job),
         }
@@ -397,7 +402,7 @@ impl<T> Queue<T> {
 
     /// A job has left for good, so the next one of its key may start.
     pub(crate) fn release(&mut self, job: &PendingRecord<T>) {
-        if self.claim == Claim::OnWrite && (job.holds_key || job.is_delayed) {
+        if self.dispatch == Dispatch::Sink && (job.holds_key || job.is_delayed) {
             self.unblock_after(job);
         }
         let Some(key) = job.key.filter(|_| job.holds_key) else {

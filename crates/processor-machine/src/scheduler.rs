@@ -138,7 +138,7 @@ impl Limits {
 /// The state of all partitions and routes. `T` is a record, which the scheduler never reads.
 #[derive(Debug)]
 #[non_exhaustive]
-pub struct Scheduler<T: 'static> {
+pub struct Scheduler<T> {
     limits: Limits,
     partitions: Slab<Partition<T>>,
     by_name: BTreeMap<TopicPartition, usize>,
@@ -256,7 +256,7 @@ impl<T> Scheduler<T> {
         let id = entry.key();
         self.topics += usize::from(known.is_none());
         let topic = known.unwrap_or(self.topics);
-        let queue = Queue::new(self.routes[route.0].dispatch::<T>().claim());
+        let queue = Queue::new(self.routes[route.0].dispatch);
         entry.insert(Partition::new(name.clone(), topic, route, queue));
         self.by_name.insert(name, id);
         id
@@ -351,7 +351,10 @@ impl<T> Scheduler<T> {
         if !self.can_start(route) {
             return None;
         }
-        let work = self.routes[route.0].dispatch().take(self, route, now);
+        let work = match &self.routes[route.0] {
+            own if own.is_sink() => self.start_write(route, now),
+            own => self.start_call(own.turns.first()?.partition, now),
+        };
         // The next permit lets another worker start at once.
         self.grant_permits(route, now);
         work
@@ -416,8 +419,9 @@ impl<T> Scheduler<T> {
             Stage::Detached => {}
             Stage::WithoutSlot => return,
         }
-        let end = CallEnd { call, outcome, now };
-        route.dispatch().call_ended(self, end);
+        if route.is_sink() {
+            self.write_ended(CallEnd { call, outcome, now });
+        }
         if outcome == Outcome::Succeeded {
             if self.routes[call.route.0].dependency.succeeded(call, now) {
                 self.retry_all(call.route);
@@ -441,38 +445,32 @@ impl<T> Scheduler<T> {
         for (owner, batch) in work.others {
             self.settle_part(owner, batch, CallEnd { call, outcome, now });
         }
-        if had_slot {
-            let dispatch = self.routes[call.route.0].dispatch();
-            dispatch.settled(self, call.route);
+        if had_slot && self.routes[call.route.0].is_sink() {
+            self.review_full(call.route);
         }
         self.grant_permits(call.route, now);
     }
 
     fn settle_part(&mut self, owner: Owner, mut batch: Batch<T>, end: CallEnd<'_>) {
         let CallEnd { call, outcome, now } = end;
-        let (id, dispatch) = (owner.partition, self.routes[call.route.0].dispatch());
+        let (id, route) = (owner.partition, call.route);
         self.end_part(id, &mut batch, end);
         if self.partitions[id].revocations != owner.revocations {
             batch.jobs_mut().for_each(|job| self.remove(id, job));
         } else if outcome.is_finish() {
             for job in batch.jobs_mut() {
                 if outcome == Outcome::Succeeded {
-                    self.routes[call.route.0].record_succeeded(
-                        id,
-                        &mut self.partitions[id],
-                        job,
-                        call,
-                    );
+                    self.routes[route.0].record_succeeded(id, &mut self.partitions[id], job, call);
                 }
                 self.partitions[id].finish(job.receipt, now);
                 self.remove(id, job);
             }
             if outcome == Outcome::GivenUp {
-                self.routes[call.route.0].close_unfounded_breaker(call.route, &self.partitions);
+                self.routes[route.0].close_unfounded_breaker(route, &self.partitions);
             }
-            dispatch.finished(self, id, end);
+            self.finished(id, end);
         } else {
-            dispatch.retry(self, id, batch, end);
+            self.retry(id, batch, end);
         }
         self.refresh(id);
     }
@@ -576,6 +574,8 @@ impl<T> Scheduler<T> {
         } else {
             route.turns.remove(id);
         }
-        route.dispatch().changed(self, id);
+        if route.is_sink() {
+            self.collect(id);
+        }
     }
 }

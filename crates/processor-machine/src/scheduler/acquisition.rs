@@ -13,7 +13,6 @@ pub(super) mod last_deliveries;
 use std::time::{Duration, Instant};
 
 use kafka_types::TopicPartition;
-use slab::Slab;
 
 use super::dependency::OUTAGE_FAILURES;
 use super::index::Index;
@@ -137,10 +136,9 @@ fn allowed_calls(route: &Route, shared: Option<&Limiter>) -> usize {
 
 impl Acquisition {
     /// The untried records that the recent failures allow.
-    fn window<T: 'static>(&self, route: &Route) -> usize {
+    fn window(&self, route: &Route) -> usize {
         let (failing, latest_outcome) = (self.failing, self.latest_outcome);
-        let is_store_down =
-            latest_outcome.is_some_and(|outcome| route.dispatch::<T>().stops_all(outcome));
+        let is_store_down = route.is_sink() && latest_outcome == Some(Outcome::Outage);
         // One record can make a whole batch fail, so only a reported outage leaves the others less than half of one.
         let least = match latest_outcome {
             Some(Outcome::Outage | Outcome::Unavailable) => 1,
@@ -152,23 +150,6 @@ impl Acquisition {
             0 => usize::MAX,
             run => tolerance(route).saturating_sub(run).max(least),
         }
-    }
-
-    pub(super) fn slow_partitions<T>(
-        &self,
-        partitions: &Slab<Partition<T>>,
-        route: &Route,
-    ) -> Option<SlowPartitions> {
-        let (fastest, _) = (self.call_times.first())
-            .filter(|_| route.has_allowances() && route.is_at_maximum())?;
-        let limit = SLOW_CALL.max(fastest.saturating_mul(SLOW_FACTOR));
-        let slow = || (self.call_times.range((limit, 0)..)).map(|(_, id)| &partitions[*id]);
-        let names = Vec::from_iter(slow().map(|found| found.name.clone()));
-        let slots =
-            half(route.concurrency()).saturating_sub(slow().map(|found| found.running).sum());
-        let room = (slots.saturating_mul(route.batch_size))
-            .saturating_sub(slow().map(Partition::untried).sum());
-        (!names.is_empty()).then_some(SlowPartitions { names, room })
     }
 
     pub(super) fn holds_back<T>(
@@ -270,7 +251,7 @@ impl<T> Scheduler<T> {
         let room =
             (calls.saturating_mul(batch_size)).saturating_sub(apart.min(route.capacity() / 2));
         let running = on_trial.min(route.first_attempts.saturating_mul(batch_size));
-        let window = acquisition.map_or(usize::MAX, |own| own.window::<T>(route));
+        let window = acquisition.map_or(usize::MAX, |own| own.window(route));
         (room.min(window.saturating_sub(running))).saturating_sub(waiting)
     }
 
@@ -300,9 +281,23 @@ impl<T> Scheduler<T> {
 
     /// The partitions that should have more than half of the slots only while the others have no records.
     pub fn slow_partitions(&self) -> Option<SlowPartitions> {
-        self.routes[RouteId::ONLY.0]
-            .dispatch::<T>()
-            .slow_partitions(self)
+        let (route, times) = (
+            &self.routes[RouteId::ONLY.0],
+            &self.acquisition.as_ref()?.call_times,
+        );
+        // No partition of a sink is slower than another, because they share their writes.
+        (!route.is_sink() && route.has_allowances() && route.is_at_maximum()).then_some(())?;
+        let limit = SLOW_CALL.max(times.first()?.0.saturating_mul(SLOW_FACTOR));
+        let slow = || {
+            times
+                .range((limit, 0)..)
+                .map(|(_, id)| &self.partitions[*id])
+        };
+        let names = Vec::from_iter(slow().map(|found| found.name.clone()));
+        let slots = half(route.concurrency()).saturating_sub(slow().map(|it| it.running).sum());
+        let room = (slots.saturating_mul(route.batch_size))
+            .saturating_sub(slow().map(Partition::untried).sum());
+        (!names.is_empty()).then_some(SlowPartitions { names, room })
     }
 
     /// Whether every unfinished record of a share group's partition has been in a call that failed.

@@ -135,12 +135,13 @@ impl<T> Scheduler<T> {
         };
         let route = self.route_of(id);
         let has_backlog = route.fresh > route.batch_size.saturating_mul(2);
-        let length = period.end - period.start;
+
         let margin = match drain {
             Drain::Running => None,
             // The intake of all partitions waits for a revocation, and the next owner reads a backlog just as well.
             Drain::Collected if self.life == Life::Running && has_backlog => None,
-            Drain::Collected => route.dispatch::<T>().flush_margin(length),
+            // Writes start only in the first half of a drain, which leaves time for a slow one.
+            Drain::Collected => route.is_sink().then(|| (period.end - period.start) / 2),
             Drain::All => Some(Duration::ZERO),
         };
         // A shutdown can overtake a revocation. Both then drain the partition, and the earlier deadline cancels its calls.

@@ -108,7 +108,9 @@ impl<T> Scheduler<T> {
             self.partitions[id].queue.push_retry(batch);
             self.refresh(id);
         }
-        self.routes[route.0].dispatch().recovered(self, route);
+        if self.routes[route.0].is_sink() {
+            self.end_searches(route);
+        }
     }
 
     pub(super) fn retry_at(&mut self, due: Instant, id: usize, batch: Batch<T>) {

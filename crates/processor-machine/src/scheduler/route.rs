@@ -6,15 +6,16 @@ use actor_kit::{Backoff, earlier};
 
 use super::adaptive::{Adaptive, OverloadSignal};
 use super::dependency::{Dependency, Slots};
-use super::dispatch::{Dispatch, PerPartition};
+
 use super::rate::{Limiter, Rate};
 use super::retry_backoff::RetryBackoff;
-use super::sink::{Collector, Sink, WriteLimits};
+use super::sink::{Collector, WriteLimits};
 use super::turns::current::CurrentTurn;
 use super::turns::{Turn, Turns, spare};
 use super::work::{Call, Purpose, Stage};
 use super::{Limits, Scheduler, Source};
 use crate::handler_time::HandlerTime;
+use crate::queue::Dispatch;
 
 /// The most routes of a processor. [`RouteSet`] is a `u64` with one bit per route.
 pub const MAX_ROUTES: usize = u64::BITS as usize;
@@ -144,18 +145,12 @@ pub(super) struct Hold {
     pub(super) is_outage: bool,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum DispatchKind {
-    PerPartition,
-    Sink,
-}
-
 #[derive(Debug)]
 pub(super) struct Route {
     /// The slots that the application has set. An adaptive limit may allow fewer.
     max_concurrency: usize,
     adaptive: Option<Box<Adaptive>>,
-    dispatch: DispatchKind,
+    pub(super) dispatch: Dispatch,
     pub(super) batch_size: usize,
     pub(super) collector: Collector,
     pub(super) delay: Option<Duration>,
@@ -196,7 +191,11 @@ impl Route {
         let backoff = RetryBackoff::new(limits.backoff);
         let adaptive = |target| Box::new(Adaptive::new(target, limits.concurrency));
         Self {
-            dispatch: writes.map_or(DispatchKind::PerPartition, |_| DispatchKind::Sink),
+            dispatch: match (writes, batch_size) {
+                (Some(_), _) => Dispatch::Sink,
+                (None, 1) => Dispatch::Single,
+                (None, _) => Dispatch::Batch,
+            },
             collector: Collector::new(writes, batch_size, defaults.source),
             batch_size,
             max_concurrency: limits.concurrency,
@@ -225,17 +224,8 @@ impl Route {
     }
 
     #[inline]
-    pub(super) const fn dispatch<T: 'static>(&self) -> &'static dyn Dispatch<T> {
-        match self.dispatch {
-            DispatchKind::PerPartition => &PerPartition,
-            DispatchKind::Sink => &Sink,
-        }
-    }
-
-    /// Whether each call has one record, and starts as soon as it has a slot.
-    #[inline]
-    pub(super) fn is_single(&self) -> bool {
-        self.batch_size == 1 && self.dispatch == DispatchKind::PerPartition
+    pub(super) const fn is_sink(&self) -> bool {
+        matches!(self.dispatch, Dispatch::Sink)
     }
 
     /// The records that can be in its calls at once.
@@ -297,10 +287,7 @@ impl Route {
     pub(super) fn slots(&self) -> Slots {
         Slots {
             count: u32::try_from(self.concurrency().max(1)).unwrap_or(u32::MAX),
-            is_contended: match self.dispatch {
-                DispatchKind::PerPartition => self.fresh > 0,
-                DispatchKind::Sink => self.fresh >= self.batch_size,
-            },
+            is_contended: self.fresh >= if self.is_sink() { self.batch_size } else { 1 },
         }
     }
 
@@ -441,7 +428,7 @@ impl Route {
     pub(super) fn end_waits(&mut self, shared: Option<&mut Limiter>, now: Instant) {
         self.hold.take_if(|hold| hold.until <= now);
         self.meter(shared, |limiter| limiter.expire(now));
-        if self.dispatch == DispatchKind::Sink {
+        if self.is_sink() {
             self.collector.advance_to(now);
         }
     }
@@ -456,7 +443,7 @@ impl Route {
         if let Some(adaptive) = self.adaptive() {
             next = earlier(next, adaptive.next_check());
         }
-        if self.dispatch == DispatchKind::Sink {
+        if self.is_sink() {
             next = earlier(next, self.collector.next_due());
         }
         next

@@ -279,7 +279,7 @@ impl<T> Scheduler<T> {
         stage.writing += usize::from(is_written);
         self.acknowledgements.awaited += usize::from(is_written);
         self.staging.new_bytes += bytes * u64::from(!is_written);
-        self.routes[route.0].dispatch().finished(self, id, end);
+        self.finished(id, end);
         self.refresh(id);
         self.grant_permits(route, now);
     }

@@ -163,7 +163,8 @@ impl<T> Scheduler<T> {
             }
             Blame::Outage if fault.mark.is_some() => (Next::Outage, Outcome::Outage),
             Blame::Outage => (Next::BreakerOpen, Outcome::Outage),
-            _ if work.len() > 1 => (route.dispatch::<T>().after_failed_batch(), Outcome::Failed),
+            _ if work.len() > 1 && route.is_sink() => (Next::InParts, Outcome::Failed),
+            _ if work.len() > 1 => (Next::Singly, Outcome::Failed),
             Blame::Undecided => (Next::AwaitEvidence, Outcome::Failed),
             Blame::Record if last.is_some() => {
                 return Verdict {

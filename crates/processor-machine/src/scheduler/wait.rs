@@ -171,7 +171,18 @@ impl<T> Scheduler<T> {
 
     #[inline]
     fn is_runnable(&self, route: &Route) -> bool {
-        self.route_wait(route).is_none() && route.dispatch::<T>().has_work(self, route)
+        self.route_wait(route).is_none() && self.has_work(route)
+    }
+
+    #[inline]
+    fn has_work(&self, route: &Route) -> bool {
+        match route.is_sink() {
+            true => route.collector.has_write(self.is_write_urgent()),
+            // A partition whose next records are about to be admitted keeps its turn meanwhile, or a slow one would take its slot.
+            false => {
+                (route.turns.first()).is_some_and(|it| self.partitions[it.partition].wait.is_none())
+            }
+        }
     }
 
     /// Routes take turns under the processor's rate limit, or the one whose handlers wake first would use all of it.
@@ -205,10 +216,11 @@ impl<T> Scheduler<T> {
         if route.is_paused() {
             return Some(Wait::Paused);
         }
-        partition
-            .wait
-            .or_else(|| self.route_wait(route))
-            .or_else(|| route.dispatch::<T>().wait(self, id))
+        let is_next =
+            route.is_sink() || route.turns.first().is_some_and(|turn| turn.partition == id);
+        (partition.wait.or_else(|| self.route_wait(route)))
+            .or_else(|| (route.is_sink() && !self.has_work(route)).then_some(Wait::Batch))
+            .or_else(|| (!is_next || !self.can_start(partition.route)).then_some(Wait::Turn))
     }
 
     /// Why the partition's next call does not start; `None` if it can start now.
@@ -225,7 +237,7 @@ impl<T> Scheduler<T> {
         let is_limited = route.limiter.is_some()
             || route.adaptive().is_some()
             || self.limiter.is_some()
-            || route.dispatch::<T>().makes_partitions_queue();
+            || route.is_sink();
         let is_paced = is_limited && route.calls_are_ending(now);
         let has_outlived_error =
             !route.dependency.writes.is_down() && partition.has_only_past_errors();

@@ -193,11 +193,7 @@ impl<T> Scheduler<T> {
         }
         self.budget.charge(&mut partition.bytes, job.bytes);
         partition.jobs += 1;
-        // A batch chooses among all fresh records, so its records take their keys at once.
-        match self.routes[partition.route.0].is_single() {
-            true => partition.queue.arrive(job),
-            false => partition.queue.push(job),
-        }
+        partition.queue.arrive(job);
         Some(receipt.number)
     }
 }

@@ -231,7 +231,7 @@ impl Collector {
         trial.map_while(|((due, _), id)| matches!(due, Due::Split(_)).then_some(*id))
     }
 
-    pub(super) fn has_write(&self, is_urgent: bool) -> bool {
+    pub(in crate::scheduler) fn has_write(&self, is_urgent: bool) -> bool {
         self.is_due(Track::Shared, is_urgent)
             || (self.rotation.iter()).any(|track| self.is_due(*track, is_urgent))
     }

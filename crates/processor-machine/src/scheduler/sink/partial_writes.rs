@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use slab::Slab;
 
-use crate::queue::{Batch, Claim};
+use crate::queue::Batch;
 use crate::scheduler::partition::Partition;
 use crate::scheduler::work::Call;
 use crate::scheduler::{Outcome, Retry, Scheduler, Work};
@@ -82,7 +82,7 @@ impl<T> Scheduler<T> {
         let (mut finished, mut chains) = (Vec::new(), Vec::<Chain<T>>::new());
         let (mut retried_keys, mut chain_of_key) = (BTreeSet::new(), BTreeMap::<_, usize>::new());
         let mut retries = Vec::new();
-        let is_batch = self.routes[work.call.route.0].dispatch::<T>().claim() == Claim::OnArrival;
+        let is_batch = !self.routes[work.call.route.0].is_sink();
         if is_batch {
             results = Vec::from_iter(results.into_iter().map(RecordResult::without_sink));
         }

@@ -103,7 +103,12 @@ impl Writer {
 
 impl<T> Scheduler<T> {
     /// Returns one partition's records of a write to their queue. A single record backs off as it does without a sink.
-    pub(super) fn write_again(&mut self, id: usize, batch: Batch<T>, end: CallEnd<'_>) {
+    pub(in crate::scheduler) fn write_again(
+        &mut self,
+        id: usize,
+        batch: Batch<T>,
+        end: CallEnd<'_>,
+    ) {
         let CallEnd { call, outcome, now } = end;
         let (partition, route) = (&mut self.partitions[id], &self.routes[call.route.0]);
         let outage = Failures::OneOutage(route.dependency.writes.recoveries());

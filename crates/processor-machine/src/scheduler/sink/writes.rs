@@ -9,7 +9,7 @@ use crate::scheduler::work::{Owner, Purpose};
 use crate::scheduler::{RouteId, Scheduler, Work};
 
 /// A write that is taking its records. They count as running from the moment at which they are added.
-pub(super) struct Draft<'a, T: 'static> {
+pub(super) struct Draft<'a, T> {
     scheduler: &'a mut Scheduler<T>,
     route: RouteId,
     now: Instant,

@@ -11,7 +11,7 @@ use producer_actor::{Message, Ticket};
 
 use super::chains::follows;
 use super::recent_topics::{PROMPT, RecentTopics, topics_of};
-use crate::queue::OrderKey;
+use crate::queue::{Dispatch, OrderKey};
 use crate::scheduler::changes::List;
 use crate::scheduler::work::Purpose;
 use crate::scheduler::{RouteId, Scheduler, Work};
@@ -83,7 +83,10 @@ impl<T> Scheduler<T> {
         }
         route.has_outputs |= !outputs.is_empty() && how == Finish::Succeeded;
         // A batch could not wait for the earlier records of each of its keys, so there the record keeps its key.
-        let key = work.first.key.filter(|_| route.is_single());
+        let key = work
+            .first
+            .key
+            .filter(|_| route.dispatch == Dispatch::Single);
         let link = key.map(|key| stage.chains.link(key, place, now));
         let mut write = Write {
             topics: topics_of(outputs),
@@ -225,7 +228,7 @@ impl<T> Scheduler<T> {
         let route = self.partitions[id].route;
         self.revision += 1;
         self.refresh(id);
-        self.routes[route.0].dispatch().settled(self, route);
+        self.review_full(route);
         self.grant_permits(route, now);
     }
 
