@@ -68,7 +68,7 @@ use self::rounds::Backlog;
 use self::route::Route;
 pub use self::route::{Control, MAX_ROUTES, RouteId, RouteLimits, RouteSet};
 pub use self::sink::{Chain, RecordResult, Remains, WriteLimits};
-use self::staging::{Acknowledgements, Staging};
+use self::staging::Staging;
 pub use self::staging::{Selection, Taken, Written};
 use self::turns::Turn;
 pub use self::verdict::{Fault, Mark, Next, Verdict};
@@ -156,7 +156,7 @@ pub struct Scheduler<T> {
     jitter: Jitter,
     budget: Budget,
     staging: Staging,
-    acknowledgements: Acknowledgements,
+
     written: Vec<Written<T>>,
     /// Makes the `T` of a packed record.
     blank: Option<fn() -> T>,
@@ -208,7 +208,7 @@ impl<T> Scheduler<T> {
             jitter,
             budget: Budget::new(limits.bytes, &[]),
             staging: Staging::default(),
-            acknowledgements: Acknowledgements::default(),
+
             written: Vec::new(),
             blank: None,
             overdraft: None,
@@ -392,7 +392,7 @@ impl<T> Scheduler<T> {
         }
         Owner {
             partition: id,
-            revocations: self.partitions[id].revocations,
+            revocations: partition.revocations,
         }
     }
 

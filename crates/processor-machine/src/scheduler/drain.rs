@@ -193,6 +193,6 @@ impl<T> Scheduler<T> {
         // A partition without a turn has no record ready, and no drain waits for the reason.
         let mut ready = self.routes[RouteId::ONLY.0].turns.partitions();
         let will_start = |id| self.wait_of(id).is_none_or(|wait| wait.ends_by(deadline));
-        self.running_records + self.acknowledgements.awaited > 0 || ready.any(will_start)
+        self.running_records + self.staging.awaited > 0 || ready.any(will_start)
     }
 }

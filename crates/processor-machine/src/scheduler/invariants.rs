@@ -25,7 +25,9 @@ pub(crate) fn check_invariants<T>(scheduler: &Scheduler<T>) {
             assert!(partition.records() == 0 || own.occupied.key(id).is_some());
             assert_eq!(own.call_times.key(id), partition.call_time);
         }
-        partition.stage.check(partition.stored());
+        partition
+            .stage
+            .check(&partition.objects, partition.stored());
         let segments = partition.tracker().into_iter().flat_map(Tracker::all);
         segments.for_each(Segments::check);
         // What is derived from a partition's state waits for the end of its turn.
@@ -71,7 +73,7 @@ pub(crate) fn check_invariants<T>(scheduler: &Scheduler<T>) {
         );
     }
     let writes = partitions().map(|(_, found)| found.stage.writing);
-    assert_eq!(scheduler.acknowledgements.awaited, writes.sum::<usize>());
+    assert_eq!(scheduler.staging.awaited, writes.sum::<usize>());
     let delayed = partitions().filter_map(|(id, found)| Some((found.assigned.delay.until()?, id)));
     assert_eq!(*scheduler.delays.waiting, BTreeSet::from_iter(delayed));
     assert_eq!(

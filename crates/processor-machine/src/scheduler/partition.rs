@@ -12,7 +12,7 @@ use super::drain::Closing;
 use super::ends::End;
 use super::rounds::Backlog;
 use super::sink::Writer;
-use super::staging::{Backpressure, Stage};
+use super::staging::{Backpressure, Objects, Stage};
 use super::work::Purpose;
 use super::{Limits, RouteId, Wait};
 use crate::budget::Budget;
@@ -46,7 +46,8 @@ pub(super) struct Partition<T> {
     pub(super) acquired: Acquired,
     /// The running calls that are [detached](super::Scheduler::detach).
     pub(super) detached: usize,
-    pub(super) stage: Stage<T>,
+    pub(super) stage: Stage,
+    pub(super) objects: Objects<T>,
     /// The open transactions that include it.
     pub(super) selections: usize,
     pub(super) closing: Option<Closing>,
@@ -111,7 +112,8 @@ impl<T> Partition<T> {
             running: 0,
             acquired: Acquired::default(),
             detached: 0,
-            stage: Stage::new(),
+            stage: Stage::default(),
+            objects: Objects::new(),
             selections: 0,
             batch_bytes: 0,
             slot_time: Duration::ZERO,
@@ -176,6 +178,7 @@ impl<T> Partition<T> {
         self.assigned = Assigned::default();
         self.revocations += 1;
         self.writer.clear();
+        self.objects.clear();
         self.permits.forget_failures();
         self.queue.take_all()
     }

@@ -197,7 +197,7 @@ impl<T> Scheduler<T> {
             }
         });
         Report {
-            running: self.running_records + self.acknowledgements.awaited,
+            running: self.running_records + self.staging.awaited,
             waiting,
             retrying: unfinished - self.running_records - waiting,
             staged: partitions()

@@ -21,13 +21,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use kafka_types::TopicPartition;
-use producer_actor::{Message, PackedMessages};
+use producer_actor::{Message, PackedMessages, Ticket};
 
-pub(super) use self::acknowledgements::Acknowledgements;
 pub use self::acknowledgements::Written;
+use self::acknowledgements::ticket;
 use self::chains::Chains;
 pub(super) use self::gates::Backpressure;
 use self::gates::ExcessMemory;
+use self::recent_topics::RecentTopics;
 pub use self::selection::{Selection, Taken};
 use super::changes::{List, SWEPT};
 use super::work::CallEnd;
@@ -87,6 +88,10 @@ pub(super) struct Staging {
     is_waiting_for_commit: bool,
     /// A record has been staged for a transaction.
     has_transactions: bool,
+    /// The records that wait for acknowledgements.
+    pub(super) awaited: usize,
+    topics: RecentTopics,
+    withdrawn: BTreeSet<Ticket>,
 }
 
 impl Staging {
@@ -105,10 +110,8 @@ impl Staging {
 }
 
 /// One partition's staged records.
-#[derive(Debug)]
-pub(super) struct Stage<T> {
-    /// Those that their entries cannot describe, by their numbers.
-    objects: BTreeMap<u64, PendingRecord<T>>,
+#[derive(Debug, Default)]
+pub(super) struct Stage {
     chains: Chains,
     /// The partition writes nothing more outside a transaction.
     is_cancelled: bool,
@@ -145,31 +148,10 @@ fn is_staged(record: Stored<'_>) -> bool {
     matches!(record.state(), State::Staged(_))
 }
 
-impl<T> Stage<T> {
-    pub(super) fn new() -> Self {
-        Self {
-            objects: BTreeMap::new(),
-            chains: Chains::default(),
-            is_cancelled: false,
-            writing: 0,
-            count: 0,
-            bytes: 0,
-            selected_bytes: 0,
-            first: 0,
-            awaited: None,
-            is_sequential: false,
-            is_metadata_full: false,
-            held: None,
-            usual_bytes: 0,
-            is_resumed: false,
-            rejected: BTreeSet::new(),
-            excess: ExcessMemory::None,
-        }
-    }
-
+impl Stage {
     /// Drops all records, and returns the memory that this frees. The open transaction keeps its outputs until it ends.
     pub(super) fn clear(&mut self) -> u64 {
-        let old = std::mem::replace(self, Self::new());
+        let old = std::mem::take(self);
         self.excess = old.excess;
         old.bytes - old.selected_bytes
     }
@@ -177,12 +159,6 @@ impl<T> Stage<T> {
     /// The records that wait for a transaction.
     pub(super) const fn uncommitted(&self) -> usize {
         self.count - self.writing
-    }
-
-    /// The memory of a staged record and its outputs.
-    fn bytes_of(&self, record: Stored<'_>) -> u64 {
-        let object = self.objects.get(&record.receipt().number);
-        object.map_or(record.bytes(), |job| job.bytes) + record.state().added_bytes()
     }
 
     /// The record whose staging is certain to let a transaction free some of the partition's memory.
@@ -207,6 +183,15 @@ impl<T> Stage<T> {
     }
 }
 
+/// A partition's staged records that their entries cannot describe, by their numbers.
+pub(super) type Objects<T> = BTreeMap<u64, PendingRecord<T>>;
+
+/// The memory of a staged record and its outputs.
+fn bytes_of<T>(record: Stored<'_>, objects: &Objects<T>) -> u64 {
+    let object = objects.get(&record.receipt().number);
+    object.map_or(record.bytes(), |job| job.bytes) + record.state().added_bytes()
+}
+
 impl<T> Scheduler<T> {
     /// Replaces the bytes that a running record counts for its outputs.
     pub fn set_extra_bytes(&mut self, work: &mut Work<T>, old: u64, new: u64) {
@@ -218,10 +203,8 @@ impl<T> Scheduler<T> {
 
     /// Like [`settle`](Self::settle) for a finished record, which now waits for a transaction.
     pub fn stage(&mut self, work: Work<T>, outputs: &[Message], how: Finish, now: Instant) {
-        let (partition, receipt) = (
-            &mut self.partitions[work.owner.partition],
-            work.first.receipt,
-        );
+        let partition = &mut self.partitions[work.owner.partition];
+        let receipt = work.first.receipt;
         if partition.revocations != work.owner.revocations || !partition.is_unfinished(receipt) {
             return self.settle(work, how.outcome(), now);
         }
@@ -269,7 +252,7 @@ impl<T> Scheduler<T> {
             Some(packed @ 1..) if job.failures == 0 => packed,
             _ => {
                 job.bytes += overdrawn;
-                stage.objects.entry(number).or_insert(job).bytes
+                partition.objects.entry(number).or_insert(job).bytes
             }
         };
         let bytes = own_bytes + added - overdrawn;
@@ -277,7 +260,7 @@ impl<T> Scheduler<T> {
         (stage.count, stage.bytes) = (stage.count + 1, stage.bytes + bytes);
         stage.usual_bytes = added.max(stage.usual_bytes - stage.usual_bytes / 8);
         stage.writing += usize::from(is_written);
-        self.acknowledgements.awaited += usize::from(is_written);
+        self.staging.awaited += usize::from(is_written);
         self.staging.new_bytes += bytes * u64::from(!is_written);
         self.finished(id, end);
         self.refresh(id);
@@ -288,33 +271,25 @@ impl<T> Scheduler<T> {
     #[inline]
     fn unstage(&mut self, id: usize, number: u64) -> Option<(PendingRecord<T>, Finish)> {
         let partition = &mut self.partitions[id];
-        let (record, stage) = (
-            partition.assigned.tracker.as_ref()?.get(number)?,
-            &mut partition.stage,
-        );
+        let record = partition.assigned.tracker.as_ref()?.get(number)?;
         let (how, holds_key) = match record.state() {
             State::Writing(write) => (write.how, write.holds_key),
             State::Staged(outputs) => (outputs.how, false),
             State::Pending | State::Recalled(_) | State::Finished => return None,
         };
-        let mut job = stage.objects.remove(&number).or_else(|| {
-            let (receipt, key) = (record.receipt(), record.order_key());
-            Some(PendingRecord::new(
-                self.blank?(),
-                receipt,
-                key,
-                record.bytes(),
-            ))
-        })?;
+        let (receipt, key) = (record.receipt(), record.order_key());
+        let packed = |blank: fn() -> T| PendingRecord::new(blank(), receipt, key, record.bytes());
+        let mut job = (partition.objects.remove(&number)).or_else(|| self.blank.map(packed))?;
+        let stage = &mut partition.stage;
         job.holds_key = holds_key;
         let bytes = job.bytes + record.state().added_bytes();
         self.budget.release(&mut partition.bytes, bytes);
         (stage.count, stage.bytes) = (stage.count - 1, stage.bytes - bytes);
         if let State::Writing(_) = record.state() {
             stage.writing -= 1;
-            self.acknowledgements.awaited -= 1;
+            self.staging.awaited -= 1;
             // A processor that writes only a rare dead letter must not expect outputs from then on.
-            self.staging.largest *= u64::from(self.acknowledgements.awaited > 0);
+            self.staging.largest *= u64::from(self.staging.awaited > 0);
         }
         Some((job, how))
     }
@@ -333,7 +308,11 @@ impl<T> Scheduler<T> {
         let (state, key) = partition.assigned.tracker.as_mut()?.state_mut(number)?;
         if let State::Writing(write) = std::mem::replace(state, State::Pending) {
             *state = State::Recalled(write);
-            self.withdraw_write(id, key, number, write);
+            if write.unacknowledged > 0 {
+                self.staging.withdrawn.insert(ticket(id, number, write));
+            } else if let Some(key) = key {
+                partition.stage.chains.recall(key, write.place);
+            }
         } else {
             partition.stage.rejected.insert(job.receipt);
             partition.stage.held.take_if(|held| *held == job.receipt);
@@ -367,10 +346,8 @@ impl<T> Scheduler<T> {
         let partition = &mut self.partitions[id];
         let route = &self.routes[partition.route.0];
         self.staging.update_gate(partition, route, &self.budget);
-        let (is_open, has_staged) = (
-            partition.gate == Backpressure::Open,
-            partition.stage.count > 0,
-        );
+        let is_open = partition.gate == Backpressure::Open;
+        let has_staged = partition.stage.count > 0;
         // Another partition's commit or acknowledgement can open the gate.
         if !is_open {
             self.changes.add_to(List::Review, id);
@@ -417,10 +394,10 @@ impl<T> Scheduler<T> {
 
     /// Whether the record has finished, and waits for a transaction to commit.
     pub fn is_staged(&self, name: &TopicPartition, offset: i64) -> bool {
-        let record = self
+        (self
             .tracker(name)
-            .and_then(|it| it.unfinished.at_offset(offset));
-        record.is_some_and(is_staged)
+            .and_then(|it| it.unfinished.at_offset(offset)))
+        .is_some_and(is_staged)
     }
 
     /// The pool may have room again for partitions that were not in the transaction.

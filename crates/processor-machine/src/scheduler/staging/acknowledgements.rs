@@ -10,7 +10,7 @@ use kafka_types::TopicPartition;
 use producer_actor::{Message, Ticket};
 
 use super::chains::follows;
-use super::recent_topics::{PROMPT, RecentTopics, topics_of};
+use super::recent_topics::{PROMPT, topics_of};
 use crate::queue::{Dispatch, OrderKey};
 use crate::scheduler::changes::List;
 use crate::scheduler::work::Purpose;
@@ -41,15 +41,6 @@ pub struct Written<T> {
     pub record: T,
     pub route: RouteId,
     pub how: Finish,
-}
-
-/// What concerns the writes of all partitions.
-#[derive(Debug, Default)]
-pub(in crate::scheduler) struct Acknowledgements {
-    /// The records that wait for one.
-    pub(in crate::scheduler) awaited: usize,
-    topics: RecentTopics,
-    withdrawn: BTreeSet<Ticket>,
 }
 
 #[doc(hidden)]
@@ -99,7 +90,7 @@ impl<T> Scheduler<T> {
             holds_key: work.first.holds_key,
         };
         write.holds_key &= link.is_none_or(|(_, waited)| waited >= PROMPT)
-            || !(outputs.is_empty() || self.acknowledgements.topics.will_accept(write, now));
+            || !(outputs.is_empty() || self.staging.topics.will_accept(write, now));
         self.end_last_call(work, State::Writing(write), now);
         if outputs.is_empty() && self.finish_written(id, key, (number, write), now) {
             self.writes_finished(id, now);
@@ -116,11 +107,9 @@ impl<T> Scheduler<T> {
                     continue;
                 };
                 write.unacknowledged -= 1;
-                if let write @ Write {
-                    unacknowledged: 0, ..
-                } = *write
-                {
-                    self.acknowledgements.topics.acknowledged(write, now);
+                if write.unacknowledged == 0 {
+                    let write = *write;
+                    self.staging.topics.acknowledged(write, now);
                     has_finished |= self.finish_written(id, key, (ticket.sequence, write), now);
                 }
             }
@@ -160,12 +149,12 @@ impl<T> Scheduler<T> {
 
     #[inline]
     pub fn has_withdrawals(&self) -> bool {
-        !self.acknowledgements.withdrawn.is_empty()
+        !self.staging.withdrawn.is_empty()
     }
 
     /// The writes that the caller must withdraw from the producer.
     pub fn take_withdrawals(&mut self) -> BTreeSet<Ticket> {
-        std::mem::take(&mut self.acknowledgements.withdrawn)
+        std::mem::take(&mut self.staging.withdrawn)
     }
 
     /// The records that [`write`](Self::write) and [`acknowledged`](Self::acknowledged) have finished.
@@ -230,20 +219,6 @@ impl<T> Scheduler<T> {
         self.refresh(id);
         self.review_full(route);
         self.grant_permits(route, now);
-    }
-
-    pub(super) fn withdraw_write(
-        &mut self,
-        id: usize,
-        key: Option<OrderKey>,
-        number: u64,
-        write: Write,
-    ) {
-        if write.unacknowledged > 0 {
-            (self.acknowledgements.withdrawn).insert(ticket(id, number, write));
-        } else if let Some(key) = key {
-            self.partitions[id].stage.chains.recall(key, write.place);
-        }
     }
 
     /// Handles a recalled record that has got no result, and returns any other. The record is not called again, since later ones of

@@ -39,9 +39,10 @@ pub(in crate::scheduler) enum Backpressure {
 }
 
 /// Whether a partition holds more than its share, and what will free that memory.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum ExcessMemory {
     /// The partition is within its share, or its outputs wait for a handler.
+    #[default]
     None,
     /// The open transaction or the next one frees some of the partition's memory.
     Repaying,

@@ -3,14 +3,18 @@
 use producer_actor::Ticket;
 
 use super::acknowledgements::ticket;
-use super::{Scheduler, Stage, State, Stored};
+use super::{Objects, Scheduler, Stage, State, Stored, bytes_of};
 
-impl<T> Stage<T> {
+impl Stage {
     /// Recomputes the counts and the chains from the state array.
-    pub(in crate::scheduler) fn check<'a>(&self, records: impl Iterator<Item = Stored<'a>>) {
+    pub(in crate::scheduler) fn check<'a, T>(
+        &self,
+        objects: &Objects<T>,
+        records: impl Iterator<Item = Stored<'a>>,
+    ) {
         let (mut counts, mut writes) = ((0, 0, 0, 0), Vec::new());
         for record in records {
-            let (number, bytes) = (record.receipt().number, self.bytes_of(record));
+            let (number, bytes) = (record.receipt().number, bytes_of(record, objects));
             match record.state() {
                 State::Writing(write) => {
                     writes.push((record.order_key(), number, *write, false));
@@ -27,7 +31,7 @@ impl<T> Stage<T> {
                     );
                 }
                 State::Recalled(write) => writes.push((record.order_key(), number, *write, true)),
-                State::Pending | State::Finished => assert!(!self.objects.contains_key(&number)),
+                State::Pending | State::Finished => assert!(!objects.contains_key(&number)),
             }
         }
         assert_eq!(

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 
 use kafka_types::TopicPartition;
 
-use super::{Stage, is_staged};
+use super::{Objects, Stage, bytes_of, is_staged};
 use crate::planner::{Choice, Cutoff, TransactionPlanner};
 use crate::released::Staged;
 use crate::scheduler::Scheduler;
@@ -70,7 +70,7 @@ struct Chosen {
 }
 
 fn choose<T>(
-    (id, stage, tracker): (usize, &mut Stage<T>, &Tracker),
+    (id, stage, objects, tracker): (usize, &mut Stage, &Objects<T>, &Tracker),
     is_in_order: bool,
     planner: &mut TransactionPlanner,
 ) -> Chosen {
@@ -79,10 +79,7 @@ fn choose<T>(
         return chosen;
     }
     let (share, mut taken, mut waiting_keys) = (planner.next_share(id), 0_u64, BTreeSet::new());
-    let staged = tracker
-        .unfinished
-        .from(stage.first)
-        .filter(|it| is_staged(*it));
+    let staged = (tracker.unfinished.from(stage.first)).filter(|it| is_staged(*it));
     stage.first = (staged.clone().next()).map_or(stage.first, |it| it.receipt().number);
     let (end, mut has_outputs) = (stage.rejected.first().copied(), false);
     for stored in staged.take(stage.count) {
@@ -96,7 +93,7 @@ fn choose<T>(
             chosen.stopped = Some((receipt, Cutoff::FirstRecord));
             break;
         }
-        let bytes = stage.bytes_of(stored);
+        let bytes = bytes_of(stored, objects);
         let record = Taken {
             receipt,
             outputs,
@@ -159,7 +156,11 @@ impl<T> Scheduler<T> {
         let partition = &mut self.partitions[id];
         let (tracker, stage) = (partition.assigned.tracker.as_mut()?, &mut partition.stage);
         let is_in_order = is_in_order || tracker.omits_ranges();
-        let chosen = choose((id, stage, tracker), is_in_order, planner);
+        let chosen = choose(
+            (id, stage, &partition.objects, tracker),
+            is_in_order,
+            planner,
+        );
         let mut taken = chosen.records;
         let staged = taken.iter().map(|record| record.receipt);
         // The record at which the choice has stopped counts too, to find out whether a larger transaction could have taken it.
@@ -210,15 +211,12 @@ impl<T> Scheduler<T> {
             partition: id,
             revocations: partition.revocations,
         };
-        let records = Vec::new();
-        Some((
-            Selection {
-                owner,
-                taken,
-                records,
-            },
-            commit,
-        ))
+        let selection = Selection {
+            owner,
+            taken,
+            records: Vec::new(),
+        };
+        Some((selection, commit))
     }
 
     /// Whether the selection's partition has been assigned without interruption since.
@@ -242,15 +240,12 @@ impl<T> Scheduler<T> {
     /// Stages the records of an aborted transaction again, unless they have been revoked or rewound.
     pub fn aborted(&mut self, selection: Selection<T>) {
         let (id, is_owned) = (selection.owner.partition, self.is_owned(&selection));
-        for Taken {
-            receipt, outputs, ..
-        } in selection.taken.iter().filter(|_| is_owned)
-        {
+        for record in selection.taken.iter().filter(|_| is_owned) {
             match &mut self.partitions[id].assigned.tracker {
-                Some(tracker) if tracker.is_unfinished(*receipt) => {
-                    tracker.set_state(receipt.number, State::Staged(outputs.clone()));
+                Some(tracker) if tracker.is_unfinished(record.receipt) => {
+                    tracker.set_state(record.receipt.number, State::Staged(record.outputs.clone()));
                 }
-                _ => self.finish_staged(id, *receipt),
+                _ => self.finish_staged(id, record.receipt),
             }
         }
         self.end_selection(&selection);
