@@ -6,7 +6,7 @@
 /// This fraction of the free memory stays out of the pool, for partitions that are assigned while the others are full.
 const HEADROOM: u64 = 16;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Budget {
     limit: u64,
     /// The sum of the shares, unless the partitions hold too much for that.
@@ -19,14 +19,15 @@ pub(crate) struct Budget {
 }
 
 impl Budget {
-    /// `held` has the bytes of each partition. The shares make up half of `limit`, or less while the partitions hold too much for that.
-    pub(crate) fn new(limit: u64, held: &[u64]) -> Self {
-        Self::with_shares(limit, limit / 2, held)
-    }
-
-    /// The same budget for other partitions.
-    pub(crate) fn divided(&self, held: &[u64]) -> Self {
-        Self::with_shares(self.limit, self.shares, held)
+    /// The shares make up half of `limit`, or less while the partitions hold too much for that.
+    pub(crate) fn new(limit: u64) -> Self {
+        let shares = limit / 2;
+        Self {
+            limit,
+            shares,
+            ..Self::default()
+        }
+        .divided(&[])
     }
 
     /// Moves half of the shares to the pool if one record's `outputs` exceed a share, since those of idle partitions would stay unused.
@@ -40,7 +41,9 @@ impl Budget {
         self.share < self.shares / partitions.max(1) as u64
     }
 
-    fn with_shares(limit: u64, shares: u64, held: &[u64]) -> Self {
+    /// The same budget for partitions that hold these bytes.
+    pub(crate) fn divided(&self, held: &[u64]) -> Self {
+        let Self { limit, shares, .. } = *self;
         let (count, used) = (held.len().max(1) as u64, held.iter().sum());
         let ceiling = limit - limit.saturating_sub(used) / HEADROOM;
         let beyond = |share| -> u64 { held.iter().map(|held| held.saturating_sub(share)).sum() };
@@ -56,10 +59,6 @@ impl Budget {
             used,
             pool_used: beyond(share),
         }
-    }
-
-    pub(crate) const fn limit(&self) -> u64 {
-        self.limit
     }
 
     pub(crate) const fn share(&self) -> u64 {

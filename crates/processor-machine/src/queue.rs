@@ -420,14 +420,11 @@ impl<T> Queue<T> {
 
     /// Removes all waiting jobs. Their keys stay held until they are released.
     pub(crate) fn take_all(&mut self) -> impl Iterator<Item = PendingRecord<T>> + use<T> {
-        (self.retried_records, self.blocked_records) = (0, 0);
-        self.retries_by_age.clear();
-        self.unclaimed = Unclaimed::default();
-        let mut fresh = std::mem::replace(&mut self.fresh, SortedMap::new());
-        let retries = std::mem::take(&mut self.retries);
-        std::iter::from_fn(move || fresh.remove_nth(0))
-            .chain(std::mem::take(&mut self.arrived))
-            .chain(retries.into_iter().flat_map(Batch::into_jobs))
-            .chain(std::mem::take(&mut self.blocked).into_values().flatten())
+        let mut old = std::mem::replace(self, Self::new(self.dispatch));
+        self.held_keys = old.held_keys;
+        std::iter::from_fn(move || old.fresh.remove_nth(0))
+            .chain(old.arrived)
+            .chain(old.retries.into_iter().flat_map(Batch::into_jobs))
+            .chain(old.blocked.into_values().flatten())
     }
 }

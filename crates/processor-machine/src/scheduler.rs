@@ -206,7 +206,7 @@ impl<T> Scheduler<T> {
             backoffs: Backoffs::default(),
             delays: Delays::default(),
             jitter,
-            budget: Budget::new(limits.bytes, &[]),
+            budget: Budget::new(limits.bytes),
             staging: Staging::default(),
 
             written: Vec::new(),
@@ -282,8 +282,7 @@ impl<T> Scheduler<T> {
                 self.refresh(id);
             }
         }
-        let is_revoked = |id: usize, _: &_| self.partitions[id].tracker().is_none();
-        for (id, batch) in self.backoffs.extract(is_revoked) {
+        for (id, batch) in self.extract_backoffs(|_, partition, _| partition.tracker().is_none()) {
             discarded.extend(batch.into_jobs().map(|job| (id, job)));
         }
         // Releasing a key makes no job ready, because the queues are empty by now.
@@ -298,7 +297,7 @@ impl<T> Scheduler<T> {
             self.partitions.remove(id);
             self.acquisition.iter_mut().for_each(|own| own.forget(id));
         }
-        self.reviews.retain(|name| {
+        self.reviews.commands.retain(|(name, _)| {
             let id = self.by_name.get(name);
             id.is_some_and(|id| self.partitions[*id].assigned.tracker.is_some())
         });

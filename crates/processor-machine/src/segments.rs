@@ -161,10 +161,7 @@ impl<'a> Stored<'a> {
 
     #[inline]
     pub(crate) fn contents(self) -> Contents<'a> {
-        let (start, length) = (
-            usize::from(self.entry.start),
-            usize::from(self.entry.length),
-        );
+        let (start, length) = (self.entry.start as usize, self.entry.length as usize);
         if length == 0 {
             return Contents::Own(self.segment.own[start].clone());
         }
@@ -346,9 +343,7 @@ impl Segments {
 
     /// The unfinished records from this number on.
     pub(crate) fn from(&self, number: u64) -> impl Iterator<Item = Stored<'_>> + Clone {
-        let segments = self
-            .list
-            .range(self.segment(|base| base.number <= number)..);
+        let segments = (self.list).range(self.segment(|base| base.number <= number)..);
         segments.flat_map(move |segment| {
             let entries = segment.entries[segment.index(number).max(segment.first)..].iter();
             (entries.filter(|entry| !entry.is_finished())).map(|entry| Stored { segment, entry })
@@ -360,9 +355,7 @@ impl Segments {
         let segments = self.list.range(self.segment(|base| base.offset <= from)..);
         segments.flat_map(move |segment| {
             let entries = &segment.entries[segment.first..];
-            let span = entries[entries.len() - 1]
-                .offset
-                .abs_diff(entries[0].offset);
+            let span = (entries[entries.len() - 1].offset).abs_diff(entries[0].offset);
             let is_whole = segment.finished == segment.first && span as usize == entries.len() - 1;
             let runs = entries.chunks(if is_whole { entries.len() } else { 1 });
             let offset = |entry: &Entry| segment.base.receipt.offset + i64::from(entry.offset);

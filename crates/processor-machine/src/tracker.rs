@@ -65,7 +65,7 @@ pub struct Tracker {
     stale: Vec<Segments>,
     /// The number of the latest receipt.
     pub(crate) receptions: u64,
-    overtakers: Overtakers,
+    pub(crate) overtakers: Overtakers,
     fold: OnceLock<Box<Fold>>,
     restored: Restored,
     restored_epoch: Option<i32>,
@@ -186,14 +186,12 @@ impl Tracker {
     #[inline]
     pub(crate) fn add(
         &mut self,
-        Position {
-            offset,
-            leader_epoch,
-        }: Position,
+        position: Position,
         key: Option<OrderKey>,
         contents: Contents<'_>,
         at: Instant,
     ) -> Option<Receipt> {
+        let (offset, leader_epoch) = (position.offset, position.leader_epoch);
         let raw_key = || match &contents {
             Contents::Packed(record) => Some(record.key()),
             Contents::Own(record) => Some(record.as_ref()?.key()),
@@ -264,9 +262,7 @@ impl Tracker {
             self.fold.take();
         }
         if !self.is_unordered
-            && self
-                .first()
-                .is_some_and(|first| first.number < receipt.number)
+            && self.first().is_some_and(|it| it.number < receipt.number)
             && let Some(record) = self.unfinished.get(receipt.number)
         {
             self.overtakers.add(receipt.offset, record.key());
@@ -364,11 +360,5 @@ impl Tracker {
             true => self.unfinished.from(0).min_by_key(|it| it.receipt()),
             false => self.unfinished.first(),
         }
-    }
-
-    /// How many finished records it remembers.
-    #[cfg(test)]
-    pub(crate) const fn remembered(&self) -> usize {
-        self.overtakers.len()
     }
 }

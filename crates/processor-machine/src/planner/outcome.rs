@@ -249,18 +249,13 @@ impl TransactionPlanner {
             self.rest_until = now + report.total_time.min(report.timeout) + report.throttle_left;
             return None;
         }
+        let outputs = record.outputs.messages.to_messages();
         Some(Rejection {
             selection,
             receipt: record.receipt,
             cause: RejectionCause::TooSlow {
-                outputs: record.outputs.messages.count(),
-                bytes: (record
-                    .outputs
-                    .messages
-                    .to_messages()
-                    .iter()
-                    .map(|it| it.size()))
-                .sum(),
+                outputs: outputs.len(),
+                bytes: outputs.iter().map(|it| it.size()).sum(),
                 timeout: report.timeout,
                 attempts: record.outputs.timeouts,
                 is_throttled,

@@ -167,7 +167,7 @@ impl Acquisition {
         // The shares make up one half of the memory, so records that may stay for long must not exceed the other.
         let is_hoarding = (failing.records > 0 || partition.detached + partition.stage.count > 0)
             && partition.bytes >= budget.share()
-            && budget.used() >= budget.limit() / 2;
+            && budget.used() >= budget.free();
         failing.run >= longest_run
             || is_hoarding
             || partition.is_at_allowance(route)

@@ -1,7 +1,7 @@
 //! Adapts a route's slots to what its dependency can take, for `adaptive_concurrency`.
 //!
 //! Each [`Round`] measures the median call time at the present limit, and the [`Target`] decides whether the limit rises or falls.
-//! Rejections and timeouts lower it without a round. While calls are rejected or hang, no round can end, so an [`TemporaryLimit`] sets the
+//! Rejections and timeouts lower it without a round. While calls are rejected or hang, no round can end, so a [`TemporaryLimit`] sets the
 //! slots until a later call succeeds. `tests/adaptive` simulates the dependencies that these rules are for.
 
 mod round;
@@ -103,15 +103,13 @@ pub(super) struct Adaptive {
 
 impl Adaptive {
     pub(super) fn new(target: Duration, maximum: usize) -> Self {
-        let limit = INITIAL.min(maximum);
-        Self {
+        let mut adaptive = Self {
             target: Target::new(target),
-            round: Round::new(limit),
             maximum,
-            limit,
-            peak: limit,
             ..Self::default()
-        }
+        };
+        adaptive.set_limit(INITIAL);
+        adaptive
     }
 
     pub(super) const fn limit(&self) -> usize {

@@ -404,7 +404,7 @@ impl<T> Scheduler<T> {
         };
         let id = overdraft.partition;
         let batch = (overdraft.retry_at)
-            .and_then(|due| self.backoffs.remove(due, overdraft.number))
+            .and_then(|due| Some(self.backoffs.remove(&(due, overdraft.number))?.1))
             .or_else(|| self.partitions[id].queue.pop_retry())
             .or_else(|| self.partitions[id].queue.pop_nth(0));
         let Some(mut job) = batch.map(|batch| batch.first) else {

@@ -108,14 +108,8 @@ impl Due {
 #[derive(Debug, Default)]
 pub(super) struct Delay {
     observed_ends: ObservedEnds,
-    until: Option<Instant>,
-}
-
-impl Delay {
     /// When the partition's next record is due, if that is in the future.
-    pub(super) const fn until(&self) -> Option<Instant> {
-        self.until
-    }
+    pub(super) until: Option<Instant>,
 }
 
 /// The delays of all partitions together. An `id` is a partition's.
@@ -173,7 +167,7 @@ const fn millis(time: WallTime) -> i64 {
 impl<T> Scheduler<T> {
     /// Notes the partition's log end, and returns which records it may take; `None` if its route has no delay.
     pub(super) fn due(&mut self, id: usize, view: impl FnOnce() -> LogView) -> Option<Due> {
-        let delay = self.route_of(id).delay?;
+        let delay = self.route_of(id).limits.delay?;
         let view @ LogView { now, wall, .. } = view();
         self.see(id, view);
         let partition = &self.partitions[id];
@@ -199,7 +193,7 @@ impl<T> Scheduler<T> {
     }
 
     fn see(&mut self, id: usize, view: LogView) {
-        if let Some(delay) = self.route_of(id).delay {
+        if let Some(delay) = self.route_of(id).limits.delay {
             self.delays.now = Some(view.now);
             let observed_ends = &mut self.partitions[id].assigned.delay.observed_ends;
             if observed_ends.are_stored() {
@@ -219,7 +213,7 @@ impl<T> Scheduler<T> {
         wall: WallTime,
     ) {
         if let Some(id) = self.assigned_id(name)
-            && let Some(delay) = self.route_of(id).delay
+            && let Some(delay) = self.route_of(id).limits.delay
             && let Some(stored) = Seen::decode(metadata, name, offset)
         {
             (self.partitions[id].assigned.delay.observed_ends).inherit(stored, now, wall, delay);
@@ -235,7 +229,7 @@ impl<T> Scheduler<T> {
         limit: usize,
     ) {
         if let Some(id) = self.assigned_id(name)
-            && let Some(delay) = self.route_of(id).delay
+            && let Some(delay) = self.route_of(id).limits.delay
             && let Some(seen) =
                 (self.partitions[id].assigned.delay.observed_ends).to_store(offset, delay)
         {
@@ -262,7 +256,7 @@ impl<T> Scheduler<T> {
             return;
         };
         self.see(id, view);
-        let delay = self.route_of(id).delay.unwrap_or_default();
+        let delay = self.route_of(id).limits.delay.unwrap_or_default();
         let observed_ends = &mut self.partitions[id].assigned.delay.observed_ends;
         observed_ends.add(offset.saturating_add(1), view, delay);
         observed_ends.wait_for(offset, timestamp, delay);

@@ -23,7 +23,7 @@ pub(super) use self::breaker::{Blame, Last};
 use self::budget::RetryBudget;
 pub(super) use self::budget::{Attempt, Permits};
 pub(super) use self::pacing::Slots;
-use super::retry_backoff::RetryBackoff;
+
 use super::work::{Call, Outcome, Stage};
 
 /// This many failures suggest that the dependency is at fault, and not the records.
@@ -44,8 +44,8 @@ pub(super) struct FailedWrites {
     errors: u32,
     /// The errors have suggested an outage, and no record that had failed alone has succeeded since.
     is_recovery_awaited: bool,
-    /// The outages that a success has ended.
-    recoveries: u32,
+    /// The outages that a success has ended, which identifies the current one.
+    pub(super) recoveries: u32,
 }
 
 impl FailedWrites {
@@ -83,11 +83,6 @@ impl FailedWrites {
         self.errors >= OUTAGE_FAILURES
     }
 
-    /// Identifies the current outage.
-    pub(super) const fn recoveries(&self) -> u32 {
-        self.recoveries
-    }
-
     /// Records that had failed are now written. Returns whether that ends an outage which only ordinary errors have shown.
     pub(super) const fn repeated_successfully(&mut self) -> bool {
         std::mem::replace(&mut self.is_recovery_awaited, false)
@@ -101,7 +96,7 @@ struct Rejections {
     latest_call: u64,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Dependency {
     breaker: Option<Breaker>,
     budget: RetryBudget,
@@ -114,14 +109,10 @@ pub(super) struct Dependency {
 }
 
 impl Dependency {
-    pub(super) fn new(backoff: RetryBackoff, has_breaker: bool) -> Self {
+    pub(super) fn new(has_breaker: bool) -> Self {
         Self {
             breaker: has_breaker.then(Breaker::default),
-            budget: RetryBudget::new(backoff),
-            writes: FailedWrites::default(),
-            overload: None,
-            crowded: None,
-            crowded_until: None,
+            ..Self::default()
         }
     }
 

@@ -37,7 +37,7 @@ impl<T> Scheduler<T> {
         }
         if end.outcome != Outcome::Succeeded {
             route.turns.failed(id);
-        } else if partition.running - partition.detached + 1 >= half(route.max_concurrency()) {
+        } else if partition.running - partition.detached + 1 >= half(route.limits.concurrency) {
             route.turns.succeeded_at_half(id, end.now);
         }
         self.note_caught_up(id, end.now);

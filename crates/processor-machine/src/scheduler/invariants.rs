@@ -74,7 +74,7 @@ pub(crate) fn check_invariants<T>(scheduler: &Scheduler<T>) {
     }
     let writes = partitions().map(|(_, found)| found.stage.writing);
     assert_eq!(scheduler.staging.awaited, writes.sum::<usize>());
-    let delayed = partitions().filter_map(|(id, found)| Some((found.assigned.delay.until()?, id)));
+    let delayed = partitions().filter_map(|(id, found)| Some((found.assigned.delay.until?, id)));
     assert_eq!(*scheduler.delays.waiting, BTreeSet::from_iter(delayed));
     assert_eq!(
         scheduler.budget.used(),

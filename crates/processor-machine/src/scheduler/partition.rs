@@ -207,7 +207,7 @@ impl<T> Partition<T> {
     /// Whether its next record is not due yet.
     #[inline]
     pub(super) const fn is_delayed(&self) -> bool {
-        self.assigned.delay.until().is_some()
+        self.assigned.delay.until.is_some()
     }
 
     #[inline]

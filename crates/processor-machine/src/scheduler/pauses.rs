@@ -70,7 +70,7 @@ impl Shortage {
 #[derive(Debug, Default)]
 pub(super) struct Reviews {
     /// The partitions to pause (`true`) and to resume (`false`), in order.
-    commands: Vec<(TopicPartition, bool)>,
+    pub(super) commands: Vec<(TopicPartition, bool)>,
     sweep: Sweep,
     conditions: Conditions,
     pressure: Pressure,
@@ -215,11 +215,6 @@ impl Starved {
 }
 
 impl Reviews {
-    /// Drops the pauses and resumes of revoked partitions.
-    pub(super) fn retain(&mut self, is_assigned: impl Fn(&TopicPartition) -> bool) {
-        self.commands.retain(|(name, _)| is_assigned(name));
-    }
-
     /// Whether something has happened since the previous review that can change the decision about any partition.
     fn has_changed_for_all(
         &mut self,
@@ -234,7 +229,7 @@ impl Reviews {
         };
         let conditions = Conditions {
             share,
-            slots: all.iter().map(Route::max_concurrency).sum(),
+            slots: all.iter().map(|route| route.limits.concurrency).sum(),
             stopped: routes(Route::is_stopped),
             is_overdraft_stalled,
         };
@@ -347,7 +342,7 @@ impl<T> Scheduler<T> {
                 && partition.assigned.backlog != Backlog::None
                 && !self.wants_records(id)
             {
-                let is_delayed_long = partition.assigned.delay.until() >= Some(now + STALL);
+                let is_delayed_long = partition.assigned.delay.until >= Some(now + STALL);
                 let is_full = self.is_full(id);
                 let is_held = || is_delayed_long || partition.is_held_by_failures(is_full, now);
                 let has_stalled = (is_full && partition.silence(now) >= STALL)

@@ -183,10 +183,10 @@ impl<T> Scheduler<T> {
         let routes = routes.map(|(index, route)| {
             // A breaker and a lowered limit outlast the revocation of their route's records, but then they hold nothing back.
             let own = || partitions().filter(|(_, found)| found.route.0 == index);
-            let floor = route.adaptive().and_then(|limit| limit.floor(now));
+            let floor = route.adaptive.as_ref().and_then(|limit| limit.floor(now));
             RouteReport {
                 concurrency: route.concurrency(),
-                max_concurrency: route.max_concurrency(),
+                max_concurrency: route.limits.concurrency,
                 floor: floor.filter(|_| own().next().is_some()),
                 next_due: next_due[index],
                 running: route.running,

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use actor_kit::earlier;
 
+use super::partition::Partition;
 use super::rate::Limiter;
 use super::route::Route;
 use super::work::CallEnd;
@@ -12,38 +13,19 @@ use super::{Outcome, Retry, RouteId, Scheduler};
 use crate::queue::{Batch, PendingRecord};
 
 /// Calls and their partitions, by the end of the backoff and the number of the first job.
-#[derive(Debug)]
-pub(super) struct Backoffs<T>(BTreeMap<(Instant, u64), (usize, Batch<T>)>);
+pub(super) type Backoffs<T> = BTreeMap<(Instant, u64), (usize, Batch<T>)>;
 
-impl<T> Default for Backoffs<T> {
-    fn default() -> Self {
-        Self(BTreeMap::new())
-    }
-}
-
-impl<T> Backoffs<T> {
-    pub(super) fn remove(&mut self, due: Instant, number: u64) -> Option<Batch<T>> {
-        Some(self.0.remove(&(due, number))?.1)
-    }
-
-    /// Removes the calls that `is_removed` selects by their partition and their records.
-    pub(super) fn extract(
+impl<T> Scheduler<T> {
+    /// Ends the backoffs of the calls that `is_removed` selects by their partition's id and state, and by their records.
+    pub(super) fn extract_backoffs(
         &mut self,
-        is_removed: impl Fn(usize, &Batch<T>) -> bool,
+        is_removed: impl Fn(usize, &Partition<T>, &Batch<T>) -> bool,
     ) -> Vec<(usize, Batch<T>)> {
-        let removed = self
-            .0
-            .extract_if(.., |_, (id, batch)| is_removed(*id, batch));
+        let is_removed = |_: &_, (id, batch): &mut _| is_removed(*id, &self.partitions[*id], batch);
+        let removed = self.backoffs.extract_if(.., is_removed);
         removed.map(|(_, entry)| entry).collect()
     }
 
-    fn pop_due(&mut self, now: Instant) -> Option<(usize, Batch<T>)> {
-        let first = self.0.first_entry()?;
-        (first.key().0 <= now).then(|| first.remove())
-    }
-}
-
-impl<T> Scheduler<T> {
     pub(super) fn back_off(&mut self, id: usize, mut batch: Batch<T>, end: CallEnd<'_>) {
         let (outcome, retry, now) = (end.outcome, end.call.retry, end.now);
         let backoff = self.route_of(id).backoff;
@@ -100,9 +82,8 @@ impl<T> Scheduler<T> {
     /// Retries what failed during the breaker's outage at once. Poison records are singled out only while others are still succeeding.
     #[cold]
     pub(super) fn retry_all(&mut self, route: RouteId) {
-        let partitions = &self.partitions;
-        let waiting = self.backoffs.extract(|id, batch| {
-            partitions[id].route == route && batch.first.is_in_outage && !batch.first.has_delay
+        let waiting = self.extract_backoffs(|_, partition, batch| {
+            partition.route == route && batch.first.is_in_outage && !batch.first.has_delay
         });
         for (id, batch) in waiting {
             self.partitions[id].queue.push_retry(batch);
@@ -119,9 +100,7 @@ impl<T> Scheduler<T> {
         {
             overdraft.retry_at = Some(due);
         }
-        self.backoffs
-            .0
-            .insert((due, batch.first.receipt.number), (id, batch));
+        (self.backoffs).insert((due, batch.first.receipt.number), (id, batch));
     }
 
     /// When to call [`end_backoffs`](Self::end_backoffs).
@@ -130,7 +109,7 @@ impl<T> Scheduler<T> {
         let ends = self.routes.iter().map(Route::next_wait_end);
         let next = ends.fold(shared, earlier);
         // Every access to the scheduler passes here, and usually nothing is scheduled.
-        if self.backoffs.0.is_empty() && self.delays.waiting.is_empty() {
+        if self.backoffs.is_empty() && self.delays.waiting.is_empty() {
             return next;
         }
         earlier(next, self.next_scheduled())
@@ -139,14 +118,15 @@ impl<T> Scheduler<T> {
     /// When the first backoff or delay ends.
     #[inline(never)]
     fn next_scheduled(&self) -> Option<Instant> {
-        let retry = self.backoffs.0.keys().next().map(|(due, _)| *due);
+        let retry = self.backoffs.keys().next().map(|(due, _)| *due);
         let delay = self.delays.waiting.first().map(|(due, _)| *due);
         earlier(retry, delay)
     }
 
     /// Ends the backoffs and other waits that are due, and grants the permits for retries and probes.
     pub fn end_backoffs(&mut self, now: Instant) {
-        while let Some((id, batch)) = self.backoffs.pop_due(now) {
+        while let Some(first) = self.backoffs.first_entry().filter(|it| it.key().0 <= now) {
+            let (id, batch) = first.remove();
             self.partitions[id].queue.push_retry(batch);
             self.refresh(id);
         }

@@ -6,13 +6,9 @@ use actor_kit::Backoff;
 
 /// A backoff that never exceeds its maximum, because the processor promises to recover within that time.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct RetryBackoff(Backoff);
+pub(super) struct RetryBackoff(pub(super) Backoff);
 
 impl RetryBackoff {
-    pub(super) const fn new(backoff: Backoff) -> Self {
-        Self(backoff)
-    }
-
     pub(super) fn max(self) -> Duration {
         self.0.max.max(self.0.base)
     }
@@ -45,7 +41,7 @@ mod tests {
     #[test]
     fn jitter_spreads_the_longest_delays_below_the_maximum() {
         let [base, least, max] = [1, 24, 30].map(Duration::from_secs);
-        let backoff = RetryBackoff::new(Backoff { base, max });
+        let backoff = RetryBackoff(Backoff { base, max });
         let mut delays: Vec<_> = (0..=400)
             .flat_map(|random| [backoff.delay(9, random), backoff.longest(random)])
             .collect();

@@ -147,16 +147,13 @@ pub(super) struct Hold {
 
 #[derive(Debug)]
 pub(super) struct Route {
-    /// The slots that the application has set. An adaptive limit may allow fewer.
-    max_concurrency: usize,
-    adaptive: Option<Box<Adaptive>>,
+    /// As the application has set them. An adaptive limit may allow fewer slots.
+    pub(super) limits: RouteLimits,
+    pub(super) adaptive: Option<Box<Adaptive>>,
     pub(super) dispatch: Dispatch,
     pub(super) batch_size: usize,
     pub(super) collector: Collector,
-    pub(super) delay: Option<Duration>,
     pub(super) backoff: RetryBackoff,
-    pub(super) max_attempts: u32,
-    pub(super) retry_for: Option<Duration>,
     pub(super) limiter: Option<Limiter>,
     pub(super) dependency: Dependency,
     source: Source,
@@ -188,7 +185,7 @@ impl Route {
     pub(super) fn new(limits: RouteLimits, defaults: &Limits) -> Self {
         let batch_size = limits.batch_size.unwrap_or(defaults.batch_size);
         let writes = limits.writes.or(defaults.writes);
-        let backoff = RetryBackoff::new(limits.backoff);
+
         let adaptive = |target| Box::new(Adaptive::new(target, limits.concurrency));
         Self {
             dispatch: match (writes, batch_size) {
@@ -198,14 +195,11 @@ impl Route {
             },
             collector: Collector::new(writes, batch_size, defaults.source),
             batch_size,
-            max_concurrency: limits.concurrency,
+            limits,
             adaptive: limits.target_call_time.map(adaptive),
-            delay: limits.delay,
-            backoff,
-            max_attempts: limits.max_attempts,
-            retry_for: limits.retry_for,
+            backoff: RetryBackoff(limits.backoff),
             limiter: limits.rate.map(Limiter::new),
-            dependency: Dependency::new(backoff, limits.has_breaker),
+            dependency: Dependency::new(limits.has_breaker),
             source: defaults.source,
             pauses: (false, false),
             hold: None,
@@ -242,12 +236,8 @@ impl Route {
     pub(super) const fn concurrency(&self) -> usize {
         match &self.adaptive {
             Some(adaptive) => adaptive.limit(),
-            None => self.max_concurrency,
+            None => self.limits.concurrency,
         }
-    }
-
-    pub(super) fn adaptive(&self) -> Option<&Adaptive> {
-        self.adaptive.as_deref()
     }
 
     /// Whether the partition whose turn it is may take a slot.
@@ -261,19 +251,19 @@ impl Route {
 
     #[inline]
     pub(super) const fn has_allowances(&self) -> bool {
-        spare(self.max_concurrency) > 0
+        spare(self.limits.concurrency) > 0
     }
 
     /// An adaptive limit that is not at its maximum must be filled in order to rise.
     #[inline]
     pub(super) const fn is_at_maximum(&self) -> bool {
-        self.concurrency() == self.max_concurrency
+        self.concurrency() == self.limits.concurrency
     }
 
     /// How many of the `available` slots the partition may use.
     #[inline]
     pub(super) fn allowance(&self, id: usize, available: usize) -> usize {
-        let slots = self.max_concurrency;
+        let slots = self.limits.concurrency;
         let reserve = match self.source {
             _ if !self.has_allowances() => return available,
             Source::Log if self.is_at_maximum() => spare(slots),
@@ -291,13 +281,9 @@ impl Route {
         }
     }
 
-    pub(super) fn max_concurrency(&self) -> usize {
-        self.max_concurrency
-    }
-
     /// The most slots that it has had, as far as an adaptive limit has changed them.
     pub(super) fn peak_concurrency(&self) -> usize {
-        (self.adaptive()).map_or(self.concurrency(), Adaptive::peak)
+        (self.adaptive.as_deref()).map_or(self.concurrency(), Adaptive::peak)
     }
 
     /// Changes an adaptive limit. Returns `None` if the slots are fixed.
@@ -440,7 +426,7 @@ impl Route {
         let hold = self.hold.filter(|_| !self.is_paused());
         let mut next = earlier(hold.map(|hold| hold.until), reopens_at);
         next = earlier(earlier(next, self.turn.next_check()), self.next_permit());
-        if let Some(adaptive) = self.adaptive() {
+        if let Some(adaptive) = &self.adaptive {
             next = earlier(next, adaptive.next_check());
         }
         if self.is_sink() {
@@ -471,7 +457,7 @@ impl<T> Scheduler<T> {
                     (route.pauses, route.hold) = ((route.pauses.0 && scope.is_none(), false), None)
                 }
                 Control::Concurrency(calls) => {
-                    route.max_concurrency = calls;
+                    route.limits.concurrency = calls;
                     route.adapt(|adaptive| adaptive.set_maximum(calls));
                 }
                 Control::Rate(rate) => Limiter::update(&mut route.limiter, rate),
@@ -482,7 +468,7 @@ impl<T> Scheduler<T> {
     /// The tasks that the route needs for its calls. There are spare ones, since a task can be busy without a slot.
     pub fn workers(&self, route: RouteId) -> usize {
         let route = &self.routes[route.0];
-        route.max_concurrency().min(2 * route.busiest)
+        route.limits.concurrency.min(2 * route.busiest)
     }
 
     /// Reports that the handler of a [metered](super::Work::is_metered) call has been entered, or never will be.

@@ -31,7 +31,7 @@ impl<T> Scheduler<T> {
         turns.into_iter().find_map(|track| {
             let collector = &self.routes[route.0].collector;
             let is_due = collector.is_due(track, self.is_write_urgent());
-            is_due.then(|| Draft::new(self, route, now).start(track))?
+            is_due.then(|| Draft::start(self, route, track, now))?
         })
     }
 

@@ -88,7 +88,7 @@ pub enum Next {
 impl<T> Partition<T> {
     /// The rest of the record's retry deadline. A batch has none, because its records may not be at fault.
     fn time_left(&self, work: &Work<T>, route: &Route, now: WallTime) -> Option<Duration> {
-        let limit = route.retry_for.filter(|_| work.len() == 1)?;
+        let limit = route.limits.retry_for.filter(|_| work.len() == 1)?;
         let tracker = self.tracker();
         let since = tracker.and_then(|tracker| tracker.failing_since(work.first.receipt));
         Some(limit.saturating_sub(now.since(since.unwrap_or(now))))
@@ -130,7 +130,7 @@ impl<T> Scheduler<T> {
         let is_relieved = fault.strain.is_some_and(relieves);
         let time_left = self.partitions[id].time_left(&work, route, fault.at);
         let attempt = work.first.failures.saturating_add(1);
-        let is_spent = fault.mark == Some(Mark::Permanent) || attempt >= route.max_attempts;
+        let is_spent = fault.mark == Some(Mark::Permanent) || attempt >= route.limits.max_attempts;
         let last = match time_left {
             Some(Duration::ZERO) => Some(Last::Deadline),
             Some(left) if fault.delay > Some(left) => Some(Last::Attempt),

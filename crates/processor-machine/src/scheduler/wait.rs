@@ -235,7 +235,7 @@ impl<T> Scheduler<T> {
         let id = *self.by_name.get(name)?;
         let (partition, route) = (&self.partitions[id], self.route_of(id));
         let is_limited = route.limiter.is_some()
-            || route.adaptive().is_some()
+            || route.adaptive.is_some()
             || self.limiter.is_some()
             || route.is_sink();
         let is_paced = is_limited && route.calls_are_ending(now);

@@ -44,7 +44,7 @@ impl<T> Scheduler<T> {
         }
         let has_record = |batch: &Batch<T>| batch.jobs().any(|job| job.receipt.offset == offset);
         let mut in_backoff =
-            (self.backoffs).extract(|other, batch| other == id && has_record(batch));
+            self.extract_backoffs(|other, _, batch| other == id && has_record(batch));
         let partition = &mut self.partitions[id];
         // After a rewind, one offset can name several jobs.
         let found = in_backoff.pop().map(|(_, batch)| batch);

@@ -478,9 +478,13 @@ fn the_memory_for_finished_keys_is_bounded_by_the_unfinished_records() {
     let mut tracker = Tracker::default();
     let first = receive(&mut tracker, 0, &Record::new(0, 0)).unwrap();
     run(&mut tracker, 1..20_000, 0, |offset| offset % 5000);
-    assert!(tracker.remembered() < 100, "{}", tracker.remembered());
+    assert!(
+        tracker.overtakers.records.len() < 100,
+        "{}",
+        tracker.overtakers.records.len()
+    );
     tracker.finish(first);
-    assert_eq!(tracker.remembered(), 0);
+    assert_eq!(tracker.overtakers.records.len(), 0);
 }
 
 #[test]

@@ -14,9 +14,9 @@ const MIN_LENGTH: usize = 64;
 
 /// The records that finished before an earlier one of their partition.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Overtakers {
+pub(crate) struct Overtakers {
     /// The hash of each one's key, and the offset after it. A collision only makes an entry begin later.
-    records: Vec<(u64, i64)>,
+    pub(crate) records: Vec<(u64, i64)>,
     /// The offset after the highest of them.
     end: i64,
     /// Records of any key may count as finished below this offset.
@@ -104,10 +104,5 @@ impl Overtakers {
             *highest = *end.max(highest);
         }
         by_hash
-    }
-
-    #[cfg(test)]
-    pub(super) const fn len(&self) -> usize {
-        self.records.len()
     }
 }

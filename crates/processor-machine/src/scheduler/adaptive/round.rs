@@ -75,13 +75,6 @@ pub(super) struct Round {
 }
 
 impl Round {
-    pub(super) fn new(limit: usize) -> Self {
-        Self {
-            limit,
-            ..Self::default()
-        }
-    }
-
     pub(super) fn restart(&mut self, limit: usize) {
         (self.limit, self.stale, self.counts) = (limit, self.latest, Counts::default());
         self.times.clear();

@@ -111,10 +111,8 @@ impl<T> Scheduler<T> {
             Incoming::Packed(record, key) => {
                 let (offset, epoch) = (record.offset(), record.leader_epoch());
                 let bytes = record.packed_size() as u64 + PACKED_OVERHEAD;
-                (
-                    Arrival::new(T::default(), offset, epoch, key, bytes),
-                    Some(record),
-                )
+                let arrival = Arrival::new(T::default(), offset, epoch, key, bytes);
+                (arrival, Some(record))
             }
         });
         self.admit_all(name, arrivals, now);
@@ -125,11 +123,8 @@ impl<T> Scheduler<T> {
     #[inline]
     pub fn packed(&self, work: &Work<T>) -> Option<(&TopicPartition, Record<'_>)> {
         let partition = &self.partitions[work.owner.partition];
-        match partition
-            .tracker()?
-            .get(work.first.receipt.number)?
-            .contents()
-        {
+        let stored = partition.tracker()?.get(work.first.receipt.number)?;
+        match stored.contents() {
             Contents::Packed(record) => Some((&partition.name, record)),
             Contents::Own(_) => None,
         }

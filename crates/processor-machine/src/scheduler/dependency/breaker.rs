@@ -193,7 +193,7 @@ impl Route {
         // A commit keeps the deadline but not the breaker, so after a restart the other partitions' records must get time to arrive.
         let tracker = partition.tracker();
         let received = tracker.and_then(|tracker| tracker.received_at(work.first.receipt));
-        let grace = self.retry_for.unwrap_or_default().min(LONG_OUTAGE);
+        let grace = self.limits.retry_for.unwrap_or_default().min(LONG_OUTAGE);
         let is_overtaken = work.first.first_failure < breaker.last_success;
         match last {
             Some(Last::Deadline) if received.is_some_and(|at| now < at + grace) => Blame::Undecided,

@@ -44,12 +44,16 @@ enum Payer {
     Probe,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 enum Line {
+    #[default]
     Share,
     /// Each topic has its own, and the probes rotate through them.
     Outage(usize, Payer, Attempt),
 }
+
+/// A route's backoff and its slots, which space its probes.
+type Pace = (RetryBackoff, u32);
 
 /// A line, and the position in it.
 type Place = (Line, u64);
@@ -119,9 +123,8 @@ struct Topic {
     credit: [u32; 2],
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct RetryBudget {
-    backoff: RetryBackoff,
     topics: BTreeMap<usize, Topic>,
     /// The partition at each place.
     waiting: BTreeMap<Place, usize>,
@@ -135,19 +138,6 @@ pub(super) struct RetryBudget {
 }
 
 impl RetryBudget {
-    pub(super) fn new(backoff: RetryBackoff) -> Self {
-        Self {
-            backoff,
-            topics: BTreeMap::new(),
-            waiting: BTreeMap::new(),
-            tickets: 0,
-            share: RetryShare::default(),
-            probes: None,
-            probed: Line::Share,
-            unblocked: Vec::new(),
-        }
-    }
-
     pub(super) fn failing_keys(&self) -> usize {
         let counts = self.topics.values().map(|topic| topic.failing_keys);
         counts.sum::<u32>() as usize
@@ -259,7 +249,7 @@ impl RetryBudget {
     }
 
     /// Takes the next partition out of a [`Line::Outage`], if something pays for it. Returns whether that is a probe.
-    fn next_paid(&mut self, slots: u32, now: Instant) -> Option<(usize, Attempt, bool)> {
+    fn next_paid(&mut self, pace: Pace, now: Instant) -> Option<(usize, Attempt, bool)> {
         while let Some(&topic) = self.unblocked.last() {
             for payer in [Payer::CreditOrProbe, Payer::Probe] {
                 for attempt in [Attempt::First, Attempt::Retry] {
@@ -273,7 +263,7 @@ impl RetryBudget {
             }
             self.unblocked.pop();
         }
-        self.next_probe(slots).filter(|due| *due <= now)?;
+        self.next_probe(pace).filter(|due| *due <= now)?;
         let after = |line| (self.waiting.range((Excluded((line, u64::MAX)), Unbounded))).next();
         let (&place, &id) = after(self.probed).or_else(|| after(Line::Share))?;
         let Line::Outage(.., attempt) = place.0 else {
@@ -284,10 +274,10 @@ impl RetryBudget {
         Some((id, attempt, true))
     }
 
-    fn next_probe(&self, slots: u32) -> Option<Instant> {
+    fn next_probe(&self, (backoff, slots): Pace) -> Option<Instant> {
         let ((line, _), _) = self.waiting.last_key_value()?;
         let probes = self.probes.as_ref().filter(|_| *line != Line::Share)?;
-        Some(probes.next(self.backoff, slots))
+        Some(probes.next(backoff, slots))
     }
 }
 
@@ -314,7 +304,7 @@ impl Route {
         }
         let slots = self.slots();
         let retry = (budget.first_in(Line::Share)).and_then(|_| budget.share.next(slots));
-        earlier(retry, budget.next_probe(slots.count))
+        earlier(retry, budget.next_probe((self.backoff, slots.count)))
     }
 
     /// The record must be retried. Its call has held a slot for `time`, and has met an outage if `is_outage`.
@@ -386,8 +376,8 @@ impl<T> Scheduler<T> {
         loop {
             let own = &mut self.routes[route.0];
             let (slots, batch_size) = (own.slots(), own.batch_size);
-            let budget = &mut own.dependency.budget;
-            let id = if let Some((id, attempt, is_probe)) = budget.next_paid(slots.count, now) {
+            let (budget, pace) = (&mut own.dependency.budget, (own.backoff, slots.count));
+            let id = if let Some((id, attempt, is_probe)) = budget.next_paid(pace, now) {
                 let Partition { permits, queue, .. } = &mut self.partitions[id];
                 let records = match attempt {
                     Attempt::First => queue.fresh().min(batch_size),
@@ -400,10 +390,7 @@ impl<T> Scheduler<T> {
                 id
             } else if let Some((place, id)) = budget.first_in(Line::Share)
                 && let Partition { permits, queue, .. } = &mut self.partitions[id]
-                && let time = queue
-                    .next_retries(batch_size)
-                    .map(PendingRecord::slot_time)
-                    .sum()
+                && let time = (queue.next_retries(batch_size).map(PendingRecord::slot_time)).sum()
                 && budget.share.take(time, slots, now)
             {
                 budget.waiting.remove(&place);

@@ -111,7 +111,7 @@ impl<T> Scheduler<T> {
     ) {
         let CallEnd { call, outcome, now } = end;
         let (partition, route) = (&mut self.partitions[id], &self.routes[call.route.0]);
-        let outage = Failures::OneOutage(route.dependency.writes.recoveries());
+        let outage = Failures::OneOutage(route.dependency.writes.recoveries);
         partition.writer.is_acquitted = false;
         let failures = &mut partition.writer.failures;
         *failures = match outcome {

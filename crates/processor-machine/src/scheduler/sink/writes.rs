@@ -18,34 +18,36 @@ pub(super) struct Draft<'a, T> {
 }
 
 impl<'a, T> Draft<'a, T> {
-    pub(super) fn new(scheduler: &'a mut Scheduler<T>, route: RouteId, now: Instant) -> Self {
+    /// Takes a slot and the track's next records, unless they all wait for their keys.
+    pub(super) fn start(
+        scheduler: &'a mut Scheduler<T>,
+        route: RouteId,
+        track: Track,
+        now: Instant,
+    ) -> Option<Work<T>> {
         let collector = &scheduler.routes[route.0].collector;
         let room = Room::new(collector.batch_size.get(), collector.limits.bytes);
-        Self {
+        let mut draft = Self {
             scheduler,
             route,
             now,
             room,
             parts: Vec::new(),
-        }
-    }
-
-    /// Takes a slot and the track's next records, unless they all wait for their keys.
-    pub(super) fn start(mut self, track: Track) -> Option<Work<T>> {
-        let purpose = match track {
-            Track::Shared | Track::Trial => self.add_batch(track),
-            Track::Search => self.add_suspects()?,
-            Track::Retry => self.add_retry()?,
         };
-        let (scheduler, now) = (self.scheduler, self.now);
-        let records = self.parts.iter().map(|(_, batch)| batch.len()).sum();
-        let (partitions, mut parts) = (self.parts.len(), self.parts.into_iter());
+        let purpose = match track {
+            Track::Shared | Track::Trial => draft.add_batch(track),
+            Track::Search => draft.add_suspects()?,
+            Track::Retry => draft.add_retry()?,
+        };
+        let (scheduler, parts) = (draft.scheduler, draft.parts);
+        let records = parts.iter().map(|(_, batch)| batch.len()).sum();
+        let (partitions, mut parts) = (parts.len(), parts.into_iter());
         let (owner, batch) = parts.next()?;
-        let mut call = scheduler.begin_call(self.route, purpose, records, now);
+        let mut call = scheduler.begin_call(route, purpose, records, now);
         call.partitions = u32::try_from(partitions).unwrap_or(u32::MAX);
         let mut work = Work::new(call, owner, batch);
         work.others.extend(parts);
-        scheduler.routes[self.route.0].collector.took_turn(track);
+        scheduler.routes[route.0].collector.took_turn(track);
         Some(work)
     }
 
