@@ -39,10 +39,10 @@ impl Outcomes {
         if now.records <= self.samples[self.recent].records {
             return None;
         }
-        // A sample on another thread can be newer than `now`.
+
         let mut windows = self.samples.iter().rev().skip(1).map(|then| GivenUp {
-            records: now.records.saturating_sub(then.records),
-            finished: now.finished.saturating_sub(then.finished),
+            records: now.records - then.records,
+            finished: now.finished - then.finished,
         });
         windows.find(|window| window.records >= LEAST_RECORDS.max(window.finished / ONE_IN))
     }
