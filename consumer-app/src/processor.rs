@@ -55,7 +55,7 @@ pub use self::model::error::{
 };
 pub use self::model::metadata::FullMetadata;
 pub use self::model::settings::Order;
-use self::model::settings::{FOREVER, GroupKind, LastResort, Stopper};
+use self::model::settings::{FOREVER, LastResort, Stopper};
 use self::model::topics::Topics;
 pub use self::model::unwritable_topic::UnwritableTopic;
 use crate::ConsumerBuilder;
@@ -112,7 +112,7 @@ impl<S> Processor<S> {
     /// # }
     /// ```
     pub fn share_group(mut self) -> Self {
-        self.settings.group = GroupKind::Share;
+        self.settings.source = processor_machine::Source::ShareGroup;
         self
     }
 
@@ -285,7 +285,7 @@ impl<S> Processor<S> {
     /// # }
     /// ```
     pub const fn on_full_commit_metadata(mut self, action: FullMetadata) -> Self {
-        self.settings.metadata.when_full = action;
+        self.settings.on_full_metadata = action;
         self
     }
 
@@ -298,7 +298,7 @@ impl<S> Processor<S> {
     /// # }
     /// ```
     pub const fn max_commit_metadata(mut self, bytes: usize) -> Self {
-        self.settings.metadata.bytes = bytes;
+        self.settings.max_metadata = bytes;
         self
     }
 
@@ -377,7 +377,7 @@ impl<S> Processor<S> {
     pub fn handle(&self) -> ProcessorHandle {
         ProcessorHandle {
             started: self.started.subscribe(),
-            early: self.early.clone(),
+            early: std::sync::Arc::clone(&self.early),
             route: None,
         }
     }

@@ -1,4 +1,5 @@
-//! The two ways in which a consumer group's finished records become final: plain commits and transactions.
+//! The two ways in which a consumer group's finished records become final: plain commits and transactions. The functions here
+//! follow an assignment from its beginning to its end.
 
 mod offsets;
 mod transactions;
@@ -13,8 +14,9 @@ use futures_util::future::LocalBoxFuture;
 use tokio::time::{Instant, sleep};
 
 use self::transactions::rebalances;
+pub(crate) use self::transactions::rebalances::revoke;
 use crate::processor::model::error::ProcessorError;
-use crate::processor::model::settings::{CLOSE_TIMEOUT, Guarantee};
+use crate::processor::model::settings::CLOSE_TIMEOUT;
 use crate::processor::shared::{Shared, State};
 use crate::{ErrorCode, OffsetAndMetadata, Result, TopicPartition};
 
@@ -49,76 +51,51 @@ pub(crate) struct LastCommit<'a> {
     pub(crate) close_timeout: Duration,
 }
 
-/// How a consumer group's offsets are committed. The functions below follow an assignment from its beginning to its end.
-enum Commits {
-    Plain,
-    Transactional,
-}
-
-impl Commits {
-    const fn of(shared: &Shared) -> Self {
-        match shared.settings.guarantee {
-            Guarantee::AtLeastOnce => Self::Plain,
-            Guarantee::ExactlyOnce | Guarantee::ExactlyOnceInOrder => Self::Transactional,
-        }
-    }
-}
-
 /// Commits periodically, for as long as the processor runs.
 pub(crate) async fn run(shared: &Arc<Shared>) -> Infallible {
-    match Commits::of(shared) {
-        Commits::Plain => offsets::commit_periodically(shared).await,
-        Commits::Transactional => transactions::run(shared).await,
+    match shared.settings.is_transactional() {
+        false => offsets::commit_periodically(shared).await,
+        true => transactions::run(shared).await,
     }
 }
 
 /// Reads the commits from which newly assigned partitions continue.
 pub(crate) async fn restore(shared: &Shared, partitions: &[TopicPartition]) -> Restored {
-    match Commits::of(shared) {
-        Commits::Plain => Ok(read_stored(shared, partitions).await),
-        Commits::Transactional => rebalances::restore(shared, partitions).await,
+    match shared.settings.is_transactional() {
+        false => Ok(read_stored(shared, partitions).await),
+        true => rebalances::restore(shared, partitions).await,
     }
 }
 
 /// The scheduler has taken those partitions over.
 pub(crate) fn restored(shared: &Shared, state: &mut State, stored: Stored) {
-    match Commits::of(shared) {
-        Commits::Plain => {}
-        Commits::Transactional => rebalances::restored(state, stored),
+    if shared.settings.is_transactional() {
+        rebalances::restored(state, stored);
     }
 }
 
 /// Commits before the interval is over, for a start position or for a job that has read all its records. Returns whether all
 /// are known to be committed.
 pub(crate) async fn hasten(shared: &Shared, names: &[TopicPartition], are_finished: bool) -> bool {
-    match Commits::of(shared) {
-        Commits::Plain => {
-            let deadline = Instant::now() + CLOSE_TIMEOUT;
-            // The periodic and the final commit report any failure that lasts.
-            are_finished && offsets::commit_by(shared, names, deadline).await.is_ok()
-        }
-        Commits::Transactional => {
-            shared.transactions.wanted.notify_one();
-            false
-        }
+    if shared.settings.is_transactional() {
+        shared.transactions.wanted.notify_one();
+        return false;
     }
+    let deadline = Instant::now() + CLOSE_TIMEOUT;
+    // The periodic and the final commit report any failure that lasts.
+    are_finished && offsets::commit_by(shared, names, deadline).await.is_ok()
 }
 
 /// Commits a job that has finished all its records, and returns whether it may end. A shutdown's own commit has a deadline, at
 /// which a transient error would fail the job. Records that finish in transactions are committed already.
 pub(crate) async fn finished_job(shared: &Shared, partitions: &[TopicPartition]) -> Result<bool> {
-    match Commits::of(shared) {
-        Commits::Plain => offsets::commit_job(shared, partitions).await,
-        Commits::Transactional => Ok(true),
-    }
+    Ok(shared.settings.is_transactional() || offsets::commit_job(shared, partitions).await?)
 }
 
 /// Whether a drain should start the partition's waiting records, because the next owner would otherwise repeat finished ones.
 pub(crate) fn may_start_in_drain(shared: &Shared, state: &State, name: &TopicPartition) -> bool {
-    match Commits::of(shared) {
-        Commits::Plain => offsets::encode(state, name).is_some_and(|(_, fits)| !fits),
-        Commits::Transactional => false,
-    }
+    !shared.settings.is_transactional()
+        && offsets::encode(state, name).is_some_and(|(_, fits)| !fits)
 }
 
 /// The last commit before these partitions are released.
@@ -127,9 +104,9 @@ pub(crate) async fn finally(
     partitions: &[TopicPartition],
     deadline: Instant,
 ) -> Result<()> {
-    match Commits::of(shared) {
-        Commits::Plain => offsets::commit_finally(shared, partitions, deadline).await,
-        Commits::Transactional => rebalances::commit_finally(shared, partitions, deadline).await,
+    match shared.settings.is_transactional() {
+        false => offsets::commit_finally(shared, partitions, deadline).await,
+        true => rebalances::commit_finally(shared, partitions, deadline).await,
     }
 }
 
@@ -139,19 +116,11 @@ pub(crate) async fn at_shutdown(
     partitions: Vec<TopicPartition>,
     close_at: Instant,
 ) -> LastCommit<'_> {
-    match Commits::of(shared) {
-        Commits::Plain => offsets::commit_at_shutdown(shared, partitions, close_at).await,
-        Commits::Transactional => LastCommit {
+    match shared.settings.is_transactional() {
+        false => offsets::commit_at_shutdown(shared, partitions, close_at).await,
+        true => LastCommit {
             result: Box::pin(ready(finally(shared, &partitions, close_at).await)),
             close_timeout: CLOSE_TIMEOUT,
         },
-    }
-}
-
-/// Partitions were revoked or lost, so no commit that is still running may succeed for them.
-pub(crate) async fn released(shared: &Shared) {
-    match Commits::of(shared) {
-        Commits::Plain => {}
-        Commits::Transactional => rebalances::revoke(shared).await,
     }
 }

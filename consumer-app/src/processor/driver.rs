@@ -24,9 +24,9 @@ use std::sync::Arc;
 use futures_util::FutureExt;
 use tokio::time::{Instant, timeout_at};
 
-use self::first_commit::FirstCommits;
 use self::intake::Intake;
 use self::stuck::StuckWatch;
+use crate::handle::start::HeldStarts;
 use crate::processor::attempt::{letters, outputs};
 use crate::processor::commit;
 use crate::processor::model::settings::CLOSE_TIMEOUT;
@@ -34,7 +34,7 @@ use crate::processor::shared::{Shared, log};
 use crate::{Consumer, Error, ShareConsumer};
 
 pub(crate) enum Member {
-    Consumer(Box<Consumer>, Box<FirstCommits>),
+    Consumer(Box<Consumer>, Option<Box<HeldStarts>>),
     Share(Box<ShareConsumer>),
 }
 
@@ -42,7 +42,7 @@ pub(crate) async fn drive(shared: &Arc<Shared>, mut member: Member) {
     let stuck = StuckWatch::register(shared);
     let run = async {
         match &mut member {
-            Member::Consumer(consumer, first) => run_consumer_group(shared, consumer, first).await,
+            Member::Consumer(consumer, starts) => run_group(shared, consumer, starts.take()).await,
             Member::Share(consumer) => share_group::run(shared, consumer).await,
         }
     };
@@ -67,10 +67,10 @@ pub(crate) async fn drive(shared: &Arc<Shared>, mut member: Member) {
     log::stopped(shared);
 }
 
-async fn run_consumer_group(
+async fn run_group(
     shared: &Arc<Shared>,
     consumer: &mut Consumer,
-    first: &mut FirstCommits,
+    starts: Option<Box<HeldStarts>>,
 ) -> Result<(), Error> {
     let drained = async {
         shared.stopping.wait().await;
@@ -85,7 +85,7 @@ async fn run_consumer_group(
         never = fence::watch_membership(shared) => match never {},
         never = until_end::run(shared) => match never {},
         never = commit::run(shared) => match never {},
-        never = first.run(shared) => match never {},
+        never = first_commit::run(shared, starts) => match never {},
         never = Intake::new(shared).run(consumer) => match never {},
     };
     // The close revokes the partitions, which must not start a second final commit.

@@ -31,7 +31,7 @@ use crate::processor::model::assignment::Assignment;
 use crate::processor::model::delivery::{Input, Received};
 use crate::processor::model::error::ProcessorError;
 use crate::processor::model::lock;
-use crate::processor::model::settings::{GroupKind, Settings, Stopper};
+use crate::processor::model::settings::{Settings, Stopper};
 use crate::reports::{GivenUp, ProcessorMetrics, TransactionMetrics};
 use crate::share::AcknowledgeType;
 use crate::{ConsumerHandle, Error, TopicPartition, producer_keys};
@@ -140,7 +140,7 @@ impl Shared {
             assignments: BTreeMap::new(),
             takeovers: 0,
             is_assignment_settled: false,
-            commits: CommitState::new(settings.metadata.bytes),
+            commits: CommitState::default(),
             acknowledgements: Vec::new(),
             totals: ProcessorMetrics::default(),
             given_up: vec![GivenUp::default(); settings.routes.len()],
@@ -150,6 +150,7 @@ impl Shared {
             interruption: None,
             signals: Signals::default(),
         };
+        state.commits.max_metadata = settings.max_metadata;
         state.totals.transactions = (settings.is_transactional()).then(TransactionMetrics::default);
         Self {
             // The start has rejected an invalid value.
@@ -320,7 +321,7 @@ impl Shared {
     #[inline]
     fn count(&self, state: &mut State, record: &Input, route: RouteId, how: Finish) {
         state.count(route, how);
-        if let (Some(record), GroupKind::Share) = (record, self.settings.group) {
+        if let (Some(record), true) = (record, self.settings.is_share_group()) {
             // A dead letter is accepted, because a reject could make the broker write a second one.
             let kind = match how {
                 Finish::Skipped => AcknowledgeType::Reject,

@@ -87,10 +87,11 @@ use crate::tracker::Tracker;
 const HEAD_START: Duration = Duration::from_secs(1);
 
 /// Where a processor's records come from.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Source {
     /// A consumer group reads the log, so a record that has not started can be read again at no cost.
+    #[default]
     Log,
     /// Each admitted record has spent a delivery attempt, so neither an outage nor a shutdown prevents its first call.
     ShareGroup,

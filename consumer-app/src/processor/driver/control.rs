@@ -1,6 +1,6 @@
 //! Changing a processor from other tasks: pauses, limits, and giving up a stuck record.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use processor_machine::{Control, Finish, Receipt, Withdrawal};
@@ -14,6 +14,7 @@ use crate::processor::attempt::Attempt;
 use crate::processor::model::assignment::Task;
 use crate::processor::model::dead_letter::Destination;
 use crate::processor::model::error::Failure;
+use crate::processor::model::lock;
 use crate::processor::model::settings::{
     CONCURRENCY_RULE, LastResort, RATE_RULE, is_concurrency, is_rate, rate,
 };
@@ -81,18 +82,9 @@ pub enum ControlError {
     },
 }
 
-/// The controls that were applied before the start, each with its route.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct EarlyControls(Arc<Mutex<Vec<ScopedControl>>>);
-
-type ScopedControl = (Option<Arc<str>>, Control);
-
-impl EarlyControls {
-    /// The start holds this lock until it has published the processor, so that no control is lost in between.
-    pub(crate) fn lock(&self) -> MutexGuard<'_, Vec<ScopedControl>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
+/// The controls that were applied before the start, each with its route. The start holds the lock until it has published the
+/// processor, so that no control is lost in between.
+pub(crate) type EarlyControls = Arc<Mutex<Vec<(Option<Arc<str>>, Control)>>>;
 
 pub(crate) fn apply(
     shared: &Shared,
@@ -206,7 +198,7 @@ impl ProcessorHandle {
     }
 
     fn control(&self, control: Control) -> Result<(), ControlError> {
-        let mut early = self.early.lock();
+        let mut early = lock(&self.early);
         match self.shared() {
             Some(shared) if shared.stopping.initialized() => Err(ControlError::Stopped),
             Some(shared) => apply(&shared, self.route.as_deref(), control),

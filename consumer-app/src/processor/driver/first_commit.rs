@@ -5,40 +5,32 @@ use std::convert::Infallible;
 
 use buffer_actor::HeldStart;
 
-use super::takeover::Start;
 use crate::handle::start::HeldStarts;
 use crate::processor::commit;
 use crate::processor::shared::position::follow_jump;
 use crate::processor::shared::{Shared, State};
 
-pub(crate) struct FirstCommits {
-    pub(super) held: Option<HeldStarts>,
-    pub(super) start: Start,
-}
-
-impl FirstCommits {
-    pub(super) async fn run(&mut self, shared: &Shared) -> Infallible {
-        // The application's listener may seek if it finds no committed offset.
-        let is_ready = |state: &State, held: &HeldStart| {
-            state.assignments.contains_key(held.state.name())
-                && (self.start == Start::Separately || state.is_assignment_settled)
-        };
-        let commit = async |held: &mut Vec<HeldStart>| {
-            let names = shared.with(|state| {
-                let ready = held.iter().filter(|held| is_ready(state, held));
-                Vec::from_iter(ready.map(|held| held.state.name().clone()))
-            });
-            commit::hasten(shared, &names, true).await;
-            shared.with(|state| {
-                held.extract_if(.., |held| is_ready(state, held) && is_covered(state, held))
-                    .collect()
-            })
-        };
-        if let Some(held) = self.held.take() {
-            held.run(commit).await;
-        }
-        std::future::pending().await
+pub(super) async fn run(shared: &Shared, starts: Option<Box<HeldStarts>>) -> Infallible {
+    // The application's listener may seek if it finds no committed offset.
+    let is_ready = |state: &State, held: &HeldStart| {
+        state.assignments.contains_key(held.state.name())
+            && (!shared.settings.has_listener || state.is_assignment_settled)
+    };
+    let commit = async |held: &mut Vec<HeldStart>| {
+        let names = shared.with(|state| {
+            let ready = held.iter().filter(|held| is_ready(state, held));
+            Vec::from_iter(ready.map(|held| held.state.name().clone()))
+        });
+        commit::hasten(shared, &names, true).await;
+        shared.with(|state| {
+            held.extract_if(.., |held| is_ready(state, held) && is_covered(state, held))
+                .collect()
+        })
+    };
+    if let Some(starts) = starts {
+        starts.run(commit).await;
     }
+    std::future::pending().await
 }
 
 /// Whether no commit of the position itself will follow: the group has it already, or the commit must stay at an unfinished record

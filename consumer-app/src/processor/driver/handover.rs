@@ -10,7 +10,7 @@ use tokio::time::{Instant, timeout};
 use tracing::warn;
 
 use super::handle::ProcessorHandle;
-use super::takeover::{Start, take_over};
+use super::takeover::take_over;
 use crate::group::{Callback, Callbacks};
 use crate::processor::commit;
 use crate::processor::shared::standing::standing;
@@ -33,11 +33,9 @@ impl Callbacks for Listener {
     /// The partitions that stay continue during a drain, and while a new partition waits for its former owner's transaction.
     fn prepare(self: Arc<Self>, event: &RebalanceEvent) -> Option<Callback> {
         let (shared, event) = (self.processor.shared()?, event.clone());
-        let start = Start::new(self.application.is_some());
+
         let is_change = event != RebalanceEvent::Checkpoint;
-        is_change.then(|| -> Callback {
-            Box::pin(async move { rebalance(&shared, start, &event).await })
-        })
+        is_change.then(|| -> Callback { Box::pin(async move { rebalance(&shared, &event).await }) })
     }
 
     fn call(self: Arc<Self>, context: RebalanceContext, event: RebalanceEvent) -> Callback {
@@ -59,7 +57,7 @@ impl Callbacks for Listener {
     }
 }
 
-async fn rebalance(shared: &Shared, start: Start, event: &RebalanceEvent) {
+async fn rebalance(shared: &Shared, event: &RebalanceEvent) {
     log::rebalance(shared, event);
     // A listener call that takes all of this interval costs the membership.
     let interval = shared.consumer.config().max_poll_interval();
@@ -74,7 +72,7 @@ async fn rebalance(shared: &Shared, start: Start, event: &RebalanceEvent) {
             if !partitions.is_empty() {
                 release(shared, partitions);
             }
-            take_over(shared, partitions, start, interval / 2).await
+            take_over(shared, partitions, interval / 2).await
         }
         RebalanceEvent::Revoked(partitions) => {
             let drain_timeout = shared.settings.drain_timeout.min(interval / 2);
@@ -108,7 +106,7 @@ async fn rebalance(shared: &Shared, start: Start, event: &RebalanceEvent) {
     }
     if let RebalanceEvent::Revoked(partitions) | RebalanceEvent::Lost(partitions) = event {
         if !partitions.is_empty() {
-            commit::released(shared).await;
+            commit::revoke(shared).await;
         }
         // The coordinator would remember these records, and take a later assignment's commit below them for a stale one.
         for partition in partitions {

@@ -3,28 +3,26 @@
 use std::convert::Infallible;
 use std::future::{Pending, pending};
 use std::sync::Arc;
-use std::time::Duration;
 
 use buffer_actor::WaitingTopics;
 use buffer_actor::messages::DivideBudget;
-use processor_machine::Stop;
+use processor_machine::{Source, Stop};
 use tokio::runtime::{Builder, Handle};
-use tokio::sync::mpsc::UnboundedReceiver;
-use tokio::sync::oneshot;
-use tokio::sync::watch;
+
+use tokio::sync::{oneshot, watch};
 
 use super::control::{self, EarlyControls};
-use super::first_commit::FirstCommits;
-use super::handle::ProcessorHandle;
+
 use super::handover::Listener;
-use super::takeover::Start;
+
 use super::workers::Worker;
 use super::{Member, drive};
 use crate::ConsumerBuilder;
 use crate::builder::ActorThread;
 use crate::handle::start::HeldStarts;
 use crate::processor::model::error::ProcessorError;
-use crate::processor::model::settings::{GroupKind, Settings};
+use crate::processor::model::lock;
+use crate::processor::model::settings::Settings;
 use crate::processor::model::topics::{self, Topics};
 use crate::processor::shared::{Shared, log};
 use crate::producer_keys::{self, Writes};
@@ -103,11 +101,27 @@ impl<S> Processor<S> {
         }
         let runtime = Handle::try_current().map_err(cannot_start)?;
         let processor = self.handle();
+        self.settings.has_listener = self.builder.has_listener();
         // The application's listener may block, which must not delay heartbeats. Outputs keep the actors' thread busy enough.
         let needs_thread =
-            self.builder.has_listener() || !matches!(self.settings.writes(), Writes::DeadLetters);
-        let start = Start::new(self.builder.has_listener());
-        let (builder, share_events) = configure(&self.settings, self.builder, processor);
+            self.settings.has_listener || self.settings.writes() != Writes::DeadLetters;
+        if self.settings.is_transactional() {
+            // Outputs of an aborted input could not be taken back.
+            self.builder = self.builder.set("isolation.level", "read_committed");
+        }
+        let listener = |application| {
+            Arc::new(Listener {
+                processor,
+                application,
+            }) as _
+        };
+        let (builder, share_events) = match self.settings.source {
+            Source::ShareGroup => {
+                let (builder, events) = self.builder.for_share_processor();
+                (builder, Some(events))
+            }
+            _ => (self.builder.for_processor(listener), None),
+        };
         let (consumer, host) = if self.settings.is_local {
             (builder.spawn_local()?, Host::Local)
         } else if needs_thread {
@@ -123,9 +137,8 @@ impl<S> Processor<S> {
         let member = match share_events {
             Some(events) => {
                 let mut consumer = ShareConsumer::new(consumer, events);
-                consumer
-                    .subscribe(self.settings.routes[0].topics.listed())
-                    .await?;
+                let topics = self.settings.routes[0].topics.listed();
+                consumer.subscribe(topics).await?;
                 Member::Share(Box::new(consumer))
             }
             None => {
@@ -135,17 +148,14 @@ impl<S> Processor<S> {
                         _ => handle.ports.buffer.do_send(delayed_topics(&self.settings)),
                     }
                 }
-                let first = Box::new(FirstCommits {
-                    held: HeldStarts::new(&handle),
-                    start,
-                });
+                let starts = HeldStarts::new(&handle).map(Box::new);
                 topics::subscribe(&handle, &self.settings.routes).await?;
-                Member::Consumer(Box::new(consumer), first)
+                Member::Consumer(Box::new(consumer), starts)
             }
         };
         let shared = Arc::new(Shared::new(self.settings, handle, runtime));
         {
-            let mut early = self.early.lock();
+            let mut early = lock(&self.early);
             for (route, control) in early.drain(..) {
                 const RULE: &str = "a handle was used for a route that does not exist";
                 control::apply(&shared, route.as_deref(), control)
@@ -161,32 +171,6 @@ impl<S> Processor<S> {
         host.spawn(shared, member, end)?;
         Ok((running, self.shutdown, self.workers))
     }
-}
-
-/// Prepares the consumer for its kind of group. Returns the events of a share group too.
-fn configure(
-    settings: &Settings,
-    mut builder: ConsumerBuilder,
-    processor: ProcessorHandle,
-) -> (
-    ConsumerBuilder,
-    Option<UnboundedReceiver<share_actor::Event>>,
-) {
-    if settings.group == GroupKind::Share {
-        let (builder, events) = builder.for_share_processor();
-        return (builder, Some(events));
-    }
-    if settings.is_transactional() {
-        // Outputs of an aborted input could not be taken back.
-        builder = builder.set("isolation.level", "read_committed");
-    }
-    let builder = builder.for_processor(|application| {
-        Arc::new(Listener {
-            processor,
-            application,
-        })
-    });
-    (builder, None)
 }
 
 /// Where the driver runs.
@@ -228,17 +212,12 @@ impl Host {
 
 /// The topics that a route with a delay names or matches.
 fn delayed_topics(settings: &Settings) -> WaitingTopics {
-    let (mut names, mut patterns) = (Vec::new(), Vec::new());
-    let routes = settings.routes.iter();
-    for route in routes.filter(|route| route.policy.delay > Some(Duration::ZERO)) {
-        match &route.topics {
-            Topics::Names(own) => names.extend_from_slice(own),
-            Topics::Pattern(_, regex) => patterns.extend(regex.clone()),
-        }
-    }
-    WaitingTopics::new(move |topic| {
-        names.iter().any(|name| name == topic) || patterns.iter().any(|regex| regex.is_match(topic))
-    })
+    let delayed = settings
+        .routes
+        .iter()
+        .filter(|it| it.policy.delay().is_some());
+    let topics = Vec::from_iter(delayed.map(|route| route.topics.clone()));
+    WaitingTopics::new(move |name| topics.iter().any(|it| it.names(name) || it.matches(name)))
 }
 
 fn cannot_start(error: impl ToString) -> ProcessorError {

@@ -18,38 +18,15 @@ use crate::{OffsetAndMetadata, TopicPartition};
 /// For how long partitions wait for the commits of the others that were assigned with them.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// When the partitions of one assignment may start.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Start {
-    /// Not before all are taken over, because the application's listener is then called for all, and may seek.
-    Together,
-    /// A partition whose former owner has left a transaction open does not delay the others.
-    Separately,
-}
-
-impl Start {
-    pub(super) const fn new(has_listener: bool) -> Self {
-        if has_listener {
-            Self::Together
-        } else {
-            Self::Separately
-        }
-    }
-}
-
-pub(super) async fn take_over(
-    shared: &Shared,
-    partitions: &[TopicPartition],
-    start: Start,
-    limit: Duration,
-) {
-    let mut pending = partitions.to_vec();
+pub(super) async fn take_over(shared: &Shared, partitions: &[TopicPartition], limit: Duration) {
+    // A former owner's open transaction delays only its own partition, unless the application's listener must be called for all.
+    let (mut pending, is_separate) = (partitions.to_vec(), !shared.settings.has_listener);
     while !pending.is_empty() {
         let next = async {
             let stable = tokio::select! {
                 biased;
                 stored = commit::restore(shared, &pending) => return (pending.clone(), stored),
-                stable = some_with_positions(shared, &pending), if start == Start::Separately => stable,
+                stable = some_with_positions(shared, &pending), if is_separate => stable,
             };
             let stored = commit::restore(shared, &stable).await;
             (stable, stored)
@@ -89,7 +66,11 @@ async fn some_with_positions(
 async fn adopt(shared: &Shared, partitions: &[TopicPartition], committed: Stored, limit: Duration) {
     let routes = partitions
         .iter()
-        .map(|partition| route_for(shared, partition));
+        .map(|name| match shared.settings.entry_point {
+            EntryPoint::Routes => shared.settings.route_for(name.topic()),
+            // A single handler also gets the topics to which the application has subscribed the consumer itself.
+            _ => Some(RouteId::ONLY),
+        });
     let Some(routes) = routes.collect::<Option<Vec<_>>>() else {
         const RULE: &str = "the group assigned a topic that matches no route; use patterns that mean the same in RE2 and in Rust";
         return shared.fail(ProcessorError::InvalidSetting(RULE));
@@ -137,14 +118,6 @@ async fn adopt(shared: &Shared, partitions: &[TopicPartition], committed: Stored
     shared.assigned_changed.notify_one();
     // The scheduler starts with no partition paused, whereas the consumer may keep a pause through a rebalance.
     drop(shared.consumer.resume(partitions));
-}
-
-/// A single handler also gets the topics to which the application has subscribed the consumer itself.
-fn route_for(shared: &Shared, partition: &TopicPartition) -> Option<RouteId> {
-    match shared.settings.entry_point {
-        EntryPoint::Routes => shared.settings.route_for(partition.topic()),
-        _ => Some(RouteId::ONLY),
-    }
 }
 
 fn restore(

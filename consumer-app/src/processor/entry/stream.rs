@@ -12,7 +12,7 @@ use crate::processor::attempt::Attempt;
 use crate::processor::driver::start::Processor;
 use crate::processor::model::delivery::Delivery;
 use crate::processor::model::error::{BoxError, Failure, ProcessorError};
-use crate::processor::model::settings::{EntryPoint, GroupKind};
+use crate::processor::model::settings::EntryPoint;
 use crate::processor::shared::time_slice::TimeSlice;
 
 impl<S: Future + Send + 'static> Processor<S> {
@@ -66,7 +66,7 @@ impl<S: Future + Send + 'static> Processor<S> {
             let shared = Arc::clone(&running.shared);
             shared.is_stream_waiting.store(true, Ordering::Relaxed);
             // A share group acquires records only while the stream waits for one.
-            if shared.settings.group == GroupKind::Share {
+            if shared.settings.is_share_group() {
                 shared.intake_changed.notify_one();
             }
             tokio::select! {

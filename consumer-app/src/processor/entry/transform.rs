@@ -31,7 +31,7 @@ impl<S> Processor<S> {
     /// # Ok(()) }
     /// ```
     pub fn exactly_once(mut self) -> Self {
-        self.settings.use_transactions(Guarantee::ExactlyOnce);
+        self.settings.guarantee = Guarantee::ExactlyOnce;
         self
     }
 
@@ -39,8 +39,7 @@ impl<S> Processor<S> {
     /// The committed offset alone then says what was written, so a client that ignores our commit metadata can take the group over
     /// without duplicates. One slow record delays the outputs of its whole partition.
     pub fn exactly_once_in_order(mut self) -> Self {
-        self.settings
-            .use_transactions(Guarantee::ExactlyOnceInOrder);
+        self.settings.guarantee = Guarantee::ExactlyOnceInOrder;
         self
     }
 }

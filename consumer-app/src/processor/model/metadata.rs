@@ -1,6 +1,4 @@
-//! The settings of the commit metadata.
-
-use processor_machine::MAX_METADATA_LENGTH;
+//! The policy for full commit metadata.
 
 /// What a partition does when it has more unfinished records than a commit's metadata can list. See
 /// [`Processor::on_full_commit_metadata`](crate::processor::Processor::on_full_commit_metadata).
@@ -13,19 +11,4 @@ pub enum FullMetadata {
     /// It takes no further records until some have finished, so that every commit lists all finished ones. A partition then holds
     /// 1,000 to 1,500 unfinished records per 4,096 bytes of metadata, including those that wait for their key or for a batch.
     Wait,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct MetadataSettings {
-    pub(crate) bytes: usize,
-    pub(crate) when_full: FullMetadata,
-}
-
-impl Default for MetadataSettings {
-    fn default() -> Self {
-        Self {
-            bytes: MAX_METADATA_LENGTH,
-            when_full: FullMetadata::Continue,
-        }
-    }
 }

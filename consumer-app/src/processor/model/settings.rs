@@ -6,12 +6,13 @@ use std::time::{Duration, SystemTime};
 
 use actor_kit::Backoff;
 use processor_machine::{
-    LONGEST_METADATA, Limits, MAX_ROUTES, Rate, RouteId, RouteLimits, Source, WallTime, WriteLimits,
+    LONGEST_METADATA, Limits, MAX_METADATA_LENGTH, MAX_ROUTES, Rate, RouteId, RouteLimits, Source,
+    WallTime, WriteLimits,
 };
 use tracing::error;
 
 use super::dead_letter::Destination;
-use super::metadata::{FullMetadata, MetadataSettings};
+use super::metadata::FullMetadata;
 use super::topics::Topics;
 use super::unwritable_topic::UnwritableTopic;
 use crate::producer_keys::Writes;
@@ -89,14 +90,6 @@ impl HandlerKind {
     }
 }
 
-/// The kind of group that the processor joins.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) enum GroupKind {
-    #[default]
-    Consumer,
-    Share,
-}
-
 /// How outputs and offsets are committed.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Guarantee {
@@ -159,7 +152,7 @@ impl Policy {
     }
 
     /// A route overrides the processor's delay with zero.
-    fn delay(&self) -> Option<Duration> {
+    pub(crate) fn delay(&self) -> Option<Duration> {
         self.delay.filter(|delay| !delay.is_zero())
     }
 
@@ -260,10 +253,7 @@ impl RouteSettings {
         limits.has_breaker = self.policy.has_breaker();
         limits.batch_size = Some(self.kind.batch_size());
         if let HandlerKind::Sink(_, wait) = self.kind {
-            let overhead = match processor.group {
-                GroupKind::Consumer => RECORD_OVERHEAD,
-                GroupKind::Share => RECORD_OVERHEAD + LOCK_OVERHEAD,
-            };
+            let overhead = RECORD_OVERHEAD + LOCK_OVERHEAD * u64::from(processor.is_share_group());
             let bytes = processor.batch_bytes.unwrap_or(u64::MAX);
             limits.writes = Some(WriteLimits::new(wait.min(FOREVER), bytes, overhead));
         }
@@ -289,17 +279,20 @@ pub(crate) struct Settings {
     pub(crate) rate: Option<Rate>,
     pub(crate) entry_point: EntryPoint,
     pub(crate) guarantee: Guarantee,
-    pub(crate) group: GroupKind,
+    pub(crate) source: Source,
 
     pub(crate) batch_bytes: Option<u64>,
     pub(crate) commit_interval: Option<Duration>,
-    pub(crate) metadata: MetadataSettings,
+    pub(crate) max_metadata: usize,
+    pub(crate) on_full_metadata: FullMetadata,
     pub(crate) drain_timeout: Duration,
     pub(crate) unwritable_topic: UnwritableTopic,
     pub(crate) is_bounded: bool,
     pub(crate) stopper: Stopper,
     pub(crate) is_redrive: bool,
     pub(crate) is_local: bool,
+    /// The application has a rebalance listener, which may block and seek.
+    pub(crate) has_listener: bool,
     pub(crate) wall_clock: Option<fn() -> SystemTime>,
 }
 
@@ -308,6 +301,7 @@ impl Settings {
         Self {
             routes: topics.map(RouteSettings::new).into_iter().collect(),
             drain_timeout: Duration::from_secs(15),
+            max_metadata: MAX_METADATA_LENGTH,
             ..Self::default()
         }
     }
@@ -317,24 +311,22 @@ impl Settings {
 
         limits.rate = self.rate;
         // A transaction already leaves out the records that its metadata cannot list.
-        if (self.metadata.when_full, self.guarantee) == (FullMetadata::Wait, Guarantee::AtLeastOnce)
-        {
-            limits.binding_metadata = Some(self.metadata.bytes);
+        if self.on_full_metadata == FullMetadata::Wait && !self.is_transactional() {
+            limits.binding_metadata = Some(self.max_metadata);
         }
         limits.is_bounded = self.is_bounded;
-        limits.source = match self.group {
-            GroupKind::Consumer => Source::Log,
-            GroupKind::Share => Source::ShareGroup,
-        };
+        limits.source = self.source;
         limits
+    }
+
+    #[inline]
+    pub(crate) fn is_share_group(&self) -> bool {
+        self.source == Source::ShareGroup
     }
 
     /// The concurrency of all routes together, at the start.
     pub(crate) fn slots(&self) -> usize {
-        self.routes
-            .iter()
-            .map(|route| route.policy.concurrency())
-            .sum()
+        self.routes.iter().map(|it| it.policy.concurrency()).sum()
     }
 
     pub(crate) fn has_delay(&self) -> bool {
@@ -370,15 +362,10 @@ impl Settings {
         }
     }
 
-    pub(crate) fn commit_interval(&self) -> Duration {
-        self.commit_interval.unwrap_or(Duration::from_secs(1))
-    }
-
     /// Outputs become visible only with their commit, so transactions are more frequent than other commits by default.
-    pub(crate) fn use_transactions(&mut self, guarantee: Guarantee) {
-        self.guarantee = guarantee;
-        self.commit_interval
-            .get_or_insert(Duration::from_millis(100));
+    pub(crate) fn commit_interval(&self) -> Duration {
+        let default = Duration::from_millis(if self.is_transactional() { 100 } else { 1_000 });
+        self.commit_interval.unwrap_or(default)
     }
 
     /// The name by which a handle and the metrics identify a route: its topic or pattern, or nothing in a processor without routes.
@@ -432,7 +419,7 @@ impl Settings {
             Some("max_batch_bytes must be at least 1")
         } else if self.commit_interval().is_zero() {
             Some("commit_interval must not be zero")
-        } else if self.metadata.bytes > LONGEST_METADATA {
+        } else if self.max_metadata > LONGEST_METADATA {
             Some("max_commit_metadata must not exceed 32767 bytes")
         } else if let Some((route, rule)) = routes().find_map(|it| Some((it, it.violation()?))) {
             // The error has no room for the name.
@@ -449,14 +436,14 @@ impl Settings {
     fn conflict(&self) -> Option<&'static str> {
         let has_batches =
             self.has_kind(|kind| matches!(kind, HandlerKind::Batch(..) | HandlerKind::Sink(..)));
-        let is_exactly_once = self.guarantee != Guarantee::AtLeastOnce;
-        if is_exactly_once && (has_batches || self.writes() != Writes::Transactions) {
+
+        if self.is_transactional() && (has_batches || self.writes() != Writes::Transactions) {
             Some("exactly_once covers only the outputs of run_transform")
         } else if self.batch_bytes.is_some() && !self.has_kind(HandlerKind::is_sink) {
             Some("max_batch_bytes applies only to run_sink")
-        } else if self.group == GroupKind::Consumer {
+        } else if !self.is_share_group() {
             None
-        } else if is_exactly_once {
+        } else if self.is_transactional() {
             Some(
                 "a share group cannot acknowledge records in a transaction; exactly_once needs a consumer group",
             )
@@ -478,7 +465,9 @@ impl Settings {
             Some(
                 "a share group's record would spend its lock and its delivery attempts while it waits; delay needs a consumer group",
             )
-        } else if self.metadata != MetadataSettings::default() {
+        } else if (self.max_metadata, self.on_full_metadata)
+            != (MAX_METADATA_LENGTH, FullMetadata::Continue)
+        {
             Some("a share group has no commit metadata; its settings need a consumer group")
         } else {
             None
@@ -497,8 +486,7 @@ pub(crate) fn is_concurrency(calls: usize) -> bool {
 }
 
 pub(crate) fn rate(calls: u32, period: Duration) -> Option<Rate> {
-    let period = period.min(FOREVER);
-    Some(Rate::new(calls, period))
+    Some(Rate::new(calls, period.min(FOREVER)))
 }
 
 pub(crate) fn is_rate(rate: Option<Rate>) -> bool {

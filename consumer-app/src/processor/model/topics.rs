@@ -10,7 +10,7 @@ use crate::error::abridged;
 use crate::topic_name::is_topic_name;
 use crate::{ConsumerHandle, Result};
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) enum Topics {
     Names(Vec<String>),
     /// With its compiled form, unless it is invalid.

@@ -18,7 +18,7 @@ const SHORT_METADATA: usize = 30;
 #[derive(Default)]
 pub(crate) struct CommitState {
     /// The limit of the metadata, until a broker rejects it.
-    max_metadata: usize,
+    pub(super) max_metadata: usize,
     /// The last commit of each partition, unless it failed.
     pub(crate) sent: BoundOffsets,
     /// For partitions whose metadata the broker rejected: the lowered limit, and its time.
@@ -37,13 +37,6 @@ pub(crate) struct CommitState {
 }
 
 impl CommitState {
-    pub(crate) fn new(max_metadata: usize) -> Self {
-        Self {
-            max_metadata,
-            ..Self::default()
-        }
-    }
-
     pub(crate) fn forget(&mut self, partition: &TopicPartition) {
         self.sent.remove(partition);
         self.limits.remove(partition);
