@@ -3,8 +3,6 @@
 //! Every acquisition spends a delivery attempt. The feed therefore acquires only what can start, and a stop still runs all of that. A
 //! crash cannot, so a record that would be dropped by one runs apart from the others.
 
-mod full_polls;
-
 use std::collections::BTreeSet;
 use std::collections::btree_map::{BTreeMap, Entry};
 use std::sync::Arc;
@@ -16,12 +14,11 @@ use record_batch::PackedRecord;
 use tokio::time::{Instant, timeout_at};
 use tracing::warn;
 
-use self::full_polls::FullPolls;
 use super::handover::{self, CANCEL_TIMEOUT};
 use crate::processor::model::assignment::Assignment;
 use crate::processor::model::delivery::{Input, Received};
 use crate::processor::model::settings::{
-    CLOSE_TIMEOUT, EntryPoint, LOCK_OVERHEAD, RECORD_OVERHEAD,
+    CLOSE_TIMEOUT, EntryPoint, HandlerKind, LOCK_OVERHEAD, RECORD_OVERHEAD,
 };
 use crate::processor::shared::{Shared, State};
 use crate::share::{Receipt, ShareRecord, ShareRecords, Unconfirmed};
@@ -44,20 +41,20 @@ pub(crate) async fn run(shared: &Arc<Shared>, consumer: &mut ShareConsumer) -> R
             observer.count_error(failure.into());
         }
     });
+    let kind = shared.settings.kind_of(RouteId::ONLY);
     let mut feed = Feed {
         shared,
         consumer,
+        kind,
         receipts: BTreeMap::new(),
         record_bytes: RECORD_OVERHEAD,
         excluded: BTreeSet::new(),
         is_slow_turn: false,
-        is_flushing: false,
+
         latest: Vec::new(),
-        full_polls: FullPolls::default(),
+        full_poll_end: None,
         // The feed begins with one record. Batch handlers forgo that, for a full first batch.
-        last_deliveries: LastDeliveries::new(usize::from(
-            shared.settings.kind_of(RouteId::ONLY).batch_size() == 1,
-        )),
+        last_deliveries: LastDeliveries::new(usize::from(kind.batch_size() == 1)),
     };
     feed.take_records().await;
     let drain_timeout = shared.settings.drain_timeout;
@@ -86,6 +83,7 @@ pub(crate) async fn run(shared: &Arc<Shared>, consumer: &mut ShareConsumer) -> R
 struct Feed<'a> {
     shared: &'a Shared,
     consumer: &'a mut ShareConsumer,
+    kind: HandlerKind,
     /// Each unfinished record, with its latest delivery.
     receipts: BTreeMap<RecordId, (Arc<Received>, Receipt)>,
     /// The mean memory of the latest new records.
@@ -95,17 +93,18 @@ struct Feed<'a> {
     excluded: BTreeSet<TopicPartition>,
     /// The previous poll has left out the slow partitions, and the others had too few records.
     is_slow_turn: bool,
-    is_flushing: bool,
+
     /// The records of the latest poll that may be unfinished.
     latest: Vec<RecordId>,
-    full_polls: FullPolls,
+    /// When the latest poll for records ended, if it was full, which shows that the broker has a backlog.
+    full_poll_end: Option<Instant>,
 }
 
 impl Feed<'_> {
     /// Runs until shutdown. It never cancels a poll, which would waste delivery attempts.
     async fn take_records(&mut self) {
         let shared = self.shared;
-        let kind = shared.settings.kind_of(RouteId::ONLY);
+
         let mut polled_at = Instant::now();
         while !shared.stopping.initialized() {
             let count = self.demand();
@@ -115,14 +114,11 @@ impl Feed<'_> {
                 |id| self.receipts.contains_key(id),
                 |name| shared.with(|state| state.scheduler.is_only_retrying(name)),
             );
-            self.set_flushing(allowed == Allowed::Nothing);
-            let is_too_late =
-                self.full_polls
-                    .would_miss_batch(kind, count, self.round_trip(), Instant::now());
-            let allowed = if count == 0 || is_too_late {
-                Allowed::Nothing
-            } else {
-                allowed
+            // Nothing is acquired beside a last delivery, so a sink must not wait for a batch to fill.
+            shared.with_quietly(|state| state.scheduler.set_flushing(allowed == Allowed::Nothing));
+            let allowed = match count == 0 || self.would_miss_batch(count) {
+                true => Allowed::Nothing,
+                false => allowed,
             };
             // A poll would return the records of a late response too, but would spend a round trip on the acknowledgements alone.
             if allowed == Allowed::All
@@ -145,7 +141,9 @@ impl Feed<'_> {
             let fetches = self.fetches_in_turn(allowed).await;
             match self.consumer.poll_at_most(count, timeout).await {
                 Ok(records) => {
-                    self.full_polls.polled(count, records.len(), Instant::now());
+                    if count > 0 {
+                        self.full_poll_end = (records.len() >= count).then(Instant::now);
+                    }
                     if allowed != Allowed::OneOfSuspects {
                         self.is_slow_turn = is_without_slow && records.len() < count;
                     }
@@ -176,7 +174,7 @@ impl Feed<'_> {
         let began = Instant::now();
         // A batch may be waiting for more records.
         while let Some(round_trip) = self.round_trip()
-            && self.shared.settings.kind_of(RouteId::ONLY).batch_size() == 1
+            && self.kind.batch_size() == 1
         {
             self.acknowledge();
             self.latest.retain(|id| self.receipts.contains_key(id));
@@ -206,11 +204,14 @@ impl Feed<'_> {
         }
     }
 
-    /// Nothing is acquired beside a last delivery, so a sink must not wait for a batch to fill.
-    fn set_flushing(&mut self, is_flushing: bool) {
-        if std::mem::replace(&mut self.is_flushing, is_flushing) != is_flushing {
-            (self.shared).with(|state| state.scheduler.set_flushing(is_flushing));
-        }
+    /// Whether the `count` records that would complete a sink's batch would arrive after its write has started. They would begin
+    /// another partial batch, and so on for the whole backlog. A poll after the write fills a whole batch instead.
+    fn would_miss_batch(&self, count: usize) -> bool {
+        let HandlerKind::Sink(max_records, max_wait) = self.kind else {
+            return false;
+        };
+        let left = (self.full_poll_end).and_then(|end| max_wait.checked_sub(end.elapsed()));
+        count < max_records && left.is_some() && left <= self.round_trip()
     }
 
     /// Admits the records that were acquired but not polled: those of a late response, and those beyond a poll's count or memory.
@@ -293,9 +294,7 @@ impl Feed<'_> {
             count += arrivals.len() as u64;
             // The stream would reset this too late: after it has taken the record, when the next poll may have begun.
             if !arrivals.is_empty() {
-                self.shared
-                    .is_stream_waiting
-                    .store(false, Ordering::Relaxed);
+                (self.shared.is_stream_waiting).store(false, Ordering::Relaxed);
             }
             self.shared
                 .with(|state| state.scheduler.admit(partition, arrivals, now));

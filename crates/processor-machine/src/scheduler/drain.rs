@@ -81,7 +81,7 @@ impl<T> Scheduler<T> {
         for route in &mut self.routes {
             route.turns.expect_no_traffic();
         }
-        self.set_flushing(true);
+
         if self.life != Life::UsingUpAcquired {
             for id in Vec::from_iter(self.by_name.values().copied()) {
                 self.shut(id);

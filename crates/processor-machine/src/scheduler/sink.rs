@@ -17,6 +17,7 @@ pub use self::collector::WriteLimits;
 pub(super) use self::collector::{Collector, Writer};
 pub use self::partial_writes::{Chain, RecordResult, Remains};
 use self::writes::Draft;
+use super::drain::Life;
 use super::work::CallEnd;
 use super::{Outcome, RouteId, Scheduler, Work};
 
@@ -98,7 +99,7 @@ impl<T> Scheduler<T> {
 
     /// Whether no further record can join a batch.
     pub(super) const fn is_write_urgent(&self) -> bool {
-        self.is_flushing || self.budget.free() == 0
+        self.is_flushing || !matches!(self.life, Life::Running) || self.budget.free() == 0
     }
 
     pub(super) fn collect(&mut self, id: usize) {
