@@ -11,6 +11,8 @@ use crate::processor::model::settings::{HandlerKind, LastResort};
 use crate::processor::shared::outage_log::Line;
 
 pub(super) const UNTIL_OUTAGE_ENDS: &str = "retrying with backoff until the outage ends";
+const UNTIL_BREAKER_CLOSES: &str =
+    "the circuit breaker is open; retrying with backoff until a call succeeds";
 
 impl Attempt {
     pub(crate) fn fail(mut self, mut failure: Failure) {
@@ -43,23 +45,22 @@ impl Attempt {
             verdict
         });
         self.work = verdict.given_up;
-        match verdict.next {
-            Next::GiveUp => self.give_up(failure, &error),
-            Next::Outage => self.log_outage(&error, UNTIL_OUTAGE_ENDS),
+        let action = match verdict.next {
+            Next::GiveUp => return self.give_up(failure),
+            Next::Outage => return self.log_outage(&error, UNTIL_OUTAGE_ENDS),
+            Next::BreakerOpen => return self.log_outage(&error, UNTIL_BREAKER_CLOSES),
             // An adaptive limit keeps testing the capacity, so this is normal operation.
-            Next::Overloaded => debug!(error, "handler is overloaded; retrying with backoff"),
-            Next::BreakerOpen => self.log_outage(
-                &error,
-                "the circuit breaker is open; retrying with backoff until a call succeeds",
-            ),
-            Next::Singly => self.log(&error, "retrying the records of the batch one by one"),
-            Next::InParts => self.log(&error, "retrying the batch in halves"),
-            Next::AwaitEvidence => self.log(
-                &error,
-                "retrying once other records have shown whether this is an outage",
-            ),
-            _ => self.log(&error, "retrying with backoff"),
-        }
+            Next::Overloaded => {
+                return debug!(error, "handler is overloaded; retrying with backoff");
+            }
+            Next::Singly => "retrying the records of the batch one by one",
+            Next::InParts => "retrying the batch in halves",
+            Next::AwaitEvidence => {
+                "retrying once other records have shown whether this is an outage"
+            }
+            _ => "retrying with backoff",
+        };
+        self.log(&error, action);
     }
 
     pub(super) fn log(&self, error: &str, action: &str) {
@@ -73,7 +74,7 @@ impl Attempt {
         let now = actor_kit::now();
         match self.shared.with(|state| state.outage_log.failed(now)) {
             Some(Line::Call) => self.log(error, action),
-            Some(Line::Summary { failed_calls }) => warn!(
+            Some(Line::Summary(failed_calls)) => warn!(
                 failed_calls,
                 partition = %received.assignment.partition,
                 offset = received.offset(),
@@ -84,12 +85,6 @@ impl Attempt {
         }
     }
 
-    /// Gives up a record whose outputs the broker has rejected in a transaction.
-    pub(crate) fn reject(self, failure: Failure) {
-        let error = summary(&failure);
-        self.give_up(failure, &error);
-    }
-
     pub(crate) fn dead_letter_failed(self, cause: Failure) {
         self.shared.fail(ProcessorError::DeadLetterFailed {
             partition: self.assignment().partition.clone(),
@@ -98,9 +93,9 @@ impl Attempt {
         });
     }
 
-    fn give_up(self, failure: Failure, error: &str) {
+    pub(crate) fn give_up(self, failure: Failure) {
         let runtime = self.shared.runtime.clone();
-        if let Some(letter) = self.begin_to_give_up(failure, error) {
+        if let Some(letter) = self.begin_to_give_up(failure) {
             runtime.spawn(letter);
         }
     }
@@ -109,9 +104,8 @@ impl Attempt {
     pub(super) fn begin_to_give_up(
         self,
         failure: Failure,
-        error: &str,
     ) -> Option<impl Future<Output = bool> + use<>> {
-        let received = &self.first.received;
+        let (received, error) = (&self.first.received, &summary(&failure));
         let policy = self.shared.settings.policy_of(received.assignment.route);
         match policy.last_resort() {
             // A delivery may be dropped before the application has seen it.

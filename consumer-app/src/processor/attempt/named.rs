@@ -8,7 +8,7 @@ use processor_machine::{Finish, Mark, RecordResult};
 
 use super::Attempt;
 use super::failure::UNTIL_OUTAGE_ENDS;
-use crate::processor::model::dead_letter::summary;
+
 use crate::processor::model::error::{Failure, Named};
 use crate::processor::model::settings::LastResort;
 
@@ -86,8 +86,7 @@ async fn finish_link((attempt, failure): Link) -> bool {
         attempt.finish(Finish::Succeeded);
         return true;
     };
-    let error = summary(&failure);
-    match attempt.begin_to_give_up(failure, &error) {
+    match attempt.begin_to_give_up(failure) {
         Some(letter) => letter.await,
         None => true,
     }
@@ -95,10 +94,7 @@ async fn finish_link((attempt, failure): Link) -> bool {
 
 /// `None` unless the error names at least one record, and only records of the write.
 pub(super) fn errors_by_index(named: &Named, records: usize) -> Option<BTreeMap<usize, Failure>> {
-    let errors = named.errors.iter().map(|(index, error)| {
-        (*index < records).then(|| (*index, Failure::Error(Box::new(Arc::clone(error)))))
-    });
-    errors
-        .collect::<Option<BTreeMap<_, _>>>()
-        .filter(|errors| !errors.is_empty())
+    let fail = |error| Failure::Error(Box::new(Arc::clone(error)));
+    let errors = BTreeMap::from_iter(named.errors.iter().map(|(at, error)| (*at, fail(error))));
+    (*errors.last_key_value()?.0 < records).then_some(errors)
 }

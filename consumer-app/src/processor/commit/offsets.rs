@@ -5,7 +5,7 @@ use std::convert::Infallible;
 use std::future::ready;
 use std::time::Duration;
 
-use coordinator_actor::{BoundOffset, BoundOffsets, CommitOutcome, RenewalKind};
+use coordinator_actor::{BoundOffset, BoundOffsets, RenewalKind};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout_at};
@@ -126,13 +126,9 @@ pub(super) async fn commit_by(
         Ok(Ok(failures)) => failures,
         // The close did not wait any longer.
         Err(_) | Ok(Err(Error::Closed)) => {
-            let error = GroupError::TimedOut {
-                group: shared.group().into(),
-                last: None,
-            };
-            CommitOutcome::default()
-                .abort(partitions.to_vec(), error)
-                .failed
+            let group = shared.group().into();
+            let error = GroupError::TimedOut { group, last: None };
+            return Err(error.in_final_commit(partitions.to_vec()).into());
         }
         Ok(Err(error)) => return Err(error),
     };
@@ -147,11 +143,9 @@ pub(super) async fn commit_by(
 
 /// Completes when commits wait for the end of a rebalance.
 async fn until_held(shared: &Shared) {
-    loop {
+    sleep(HOLD_CHECK_INTERVAL).await;
+    while !shared.consumer.are_commits_held().await {
         sleep(HOLD_CHECK_INTERVAL).await;
-        if shared.consumer.are_commits_held().await {
-            return;
-        }
     }
 }
 
@@ -169,10 +163,9 @@ async fn commit(
             return Ok(failures);
         }
         failures.retain(|partition, _| !offsets.contains_key(partition));
-        let mut lengths: BTreeMap<_, _> = offsets
-            .iter()
-            .map(|(partition, offset)| (partition.clone(), offset.next.metadata.len()))
-            .collect();
+        let length =
+            |(name, own): (&TopicPartition, &BoundOffset)| (name.clone(), own.next.metadata.len());
+        let mut lengths = BTreeMap::from_iter(offsets.iter().map(length));
         let timeout = deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
         let mut outcome = shared.consumer.send_commit(Some(offsets), timeout).await?;
         if let (true, Err(error)) = (outcome.failed.is_empty(), outcome.result()) {
@@ -189,9 +182,7 @@ async fn commit(
             outcome = outcome.abort(lengths.keys().cloned(), error);
         }
         // The coordinator also reports on earlier commits of partitions that are being revoked.
-        outcome
-            .failed
-            .retain(|partition, _| lengths.contains_key(partition));
+        outcome.failed.retain(|name, _| lengths.contains_key(name));
         lengths.retain(|partition, length| {
             *length > 0 && outcome.failed.get(partition).is_some_and(is_too_large)
         });

@@ -7,13 +7,13 @@
 pub(super) mod rebalances;
 mod renewals;
 mod settlement;
-mod unwritable;
 
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use actor_kit::Jitter;
+use coordinator_actor::BoundOffset;
 use coordinator_actor::messages::UseTransactions;
 use metadata_actor::messages::LeaderUnknown;
 use processor_machine::{
@@ -24,9 +24,8 @@ use producer_actor::{
     TransactionError, Unavailable, WriteReport,
 };
 use tokio::time::{Instant, sleep, sleep_until};
-use uuid::Uuid;
 
-use self::settlement::{count, has_committed, report, settle};
+use self::settlement::{count, has_committed, report, settle, unwritable};
 use crate::config::GroupProtocol;
 use crate::processor::model::delivery::Input;
 use crate::processor::model::error::ProcessorError;
@@ -42,8 +41,7 @@ const JOIN_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// One partition's part of a transaction.
 struct Part {
     partition: TopicPartition,
-    topic_id: Option<Uuid>,
-    next: OffsetAndMetadata,
+    offset: BoundOffset,
     selection: Selection<Input>,
 }
 
@@ -166,7 +164,7 @@ async fn round(
     };
     let mut selections = Vec::from_iter(parts.iter_mut().map(|part| &mut part.selection));
     let conclusion = planner.end(&mut selections, &ending, &writes, actor_kit::now());
-    let stop = (error.as_ref()).and_then(|error| unwritable::stop(&parts, error));
+    let stop = (error.as_ref()).and_then(|error| unwritable(&parts, error));
     // Held records free no memory, which the other partitions must learn even if no transaction runs.
     if !parts.is_empty() || was_unavailable || !planner.held().is_empty() {
         let rejections = conclusion.rejections;
@@ -196,9 +194,7 @@ async fn commit(
 ) -> (Option<TransactionError>, WriteReport) {
     let records = parts.iter().flat_map(|part| &part.selection.taken);
     let messages = Vec::from_iter(records.map(|record| record.outputs.messages.clone()));
-    let offsets = parts
-        .iter()
-        .map(|part| (&part.partition, part.topic_id, &part.next));
+    let offsets = parts.iter().map(|part| (&part.partition, &part.offset));
     let (result, writes) = transact(shared, producer, (messages, suspects), member, offsets).await;
     let error = match result {
         Err(TransactionError::Unknown) if has_committed(shared, parts).await => None,
@@ -214,11 +210,11 @@ async fn transact(
     producer: &Producer,
     (messages, suspects): (Vec<PackedMessages>, Vec<Unavailable>),
     member: Member,
-    offsets: impl Iterator<Item = (&TopicPartition, Option<Uuid>, &OffsetAndMetadata)>,
+    offsets: impl Iterator<Item = (&TopicPartition, &BoundOffset)>,
 ) -> (Result<(), TransactionError>, WriteReport) {
-    let offsets = offsets.map(|(partition, topic_id, next)| {
+    let offsets = offsets.map(|(partition, BoundOffset { topic_id, next, .. })| {
         let next = InputOffset::new(next.offset, next.leader_epoch, next.metadata.clone());
-        (partition.clone(), next.with_topic_id(topic_id))
+        (partition.clone(), next.with_topic_id(*topic_id))
     });
     let transaction = Transaction::new(Vec::new(), member, offsets.collect()).with_packed(messages);
     let call = producer.transact_isolating(transaction, suspects);
@@ -265,8 +261,7 @@ fn select(shared: &Shared, planner: &mut TransactionPlanner) -> Vec<Part> {
             }
             Some(Part {
                 partition: partition.clone(),
-                topic_id,
-                next,
+                offset: BoundOffset::new(topic_id, next),
                 selection,
             })
         })

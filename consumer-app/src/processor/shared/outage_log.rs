@@ -9,10 +9,8 @@ const SUMMARY_INTERVAL: Duration = Duration::from_secs(30);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Line {
     Call,
-    /// With the total since the outage began.
-    Summary {
-        failed_calls: u64,
-    },
+    /// With the failed calls since the outage began.
+    Summary(u64),
 }
 
 #[derive(Debug, Default)]
@@ -30,16 +28,10 @@ impl OutageLog {
         if self.failed_calls <= LOGGED_CALLS {
             return Some(Line::Call);
         }
-        if self
-            .last_summary
-            .is_some_and(|at| now < at + SUMMARY_INTERVAL)
-        {
-            return None;
-        }
+        let is_due = |at| now >= at + SUMMARY_INTERVAL;
+        self.last_summary.is_none_or(is_due).then_some(())?;
         self.last_summary = Some(now);
-        Some(Line::Summary {
-            failed_calls: self.failed_calls,
-        })
+        Some(Line::Summary(self.failed_calls))
     }
 
     /// No key is failing. Returns the failed calls of an outage that ends with this. One that flickers counts as a single outage.

@@ -12,7 +12,7 @@ use crate::processor::model::error::ProcessorError;
 use crate::processor::shared::transaction_state::Rounds;
 use crate::processor::shared::{Shared, State, standing};
 use crate::reports::TransactionWait;
-use crate::{ErrorCode, GroupError, OffsetAndMetadata, TopicPartition};
+use crate::{ErrorCode, GroupError, TopicPartition};
 
 /// Reads the commits once the producer has started, and has settled any transaction that may hold offsets of an earlier assignment.
 pub(crate) async fn restore(shared: &Shared, partitions: &[TopicPartition]) -> Restored {
@@ -23,28 +23,20 @@ pub(crate) async fn restore(shared: &Shared, partitions: &[TopicPartition]) -> R
 
 fn unreadable(committed: &Stored) -> Option<ProcessorError> {
     committed.iter().find_map(|(partition, next)| {
-        let OffsetAndMetadata {
-            offset, metadata, ..
-        } = next.as_ref()?;
-        let is_unreadable =
-            Finished::is_ours(metadata) && Finished::decode(metadata, partition, *offset).is_err();
-        is_unreadable.then(|| ProcessorError::UnreadableCommit {
-            partition: partition.clone(),
-            offset: *offset,
-        })
+        let (offset, text) = next.as_ref().map(|next| (next.offset, &next.metadata))?;
+        (Finished::is_ours(text) && Finished::decode(text, partition, offset).is_err())
+            .then_some(())?;
+        let partition = partition.clone();
+        Some(ProcessorError::UnreadableCommit { partition, offset })
     })
 }
 
 pub(crate) fn restored(state: &mut State, stored: Stored) {
-    let stored = stored
-        .into_iter()
-        .filter_map(|(partition, next)| Some((partition, next?)));
     for (partition, next) in stored {
-        state.scheduler.resume_commits(&partition);
-        state
-            .commits
-            .stored
-            .insert(partition, BoundOffset::new(None, next));
+        if let Some(next) = next {
+            state.scheduler.resume_commits(&partition);
+            (state.commits.stored).insert(partition, BoundOffset::new(None, next));
+        }
     }
 }
 
@@ -72,9 +64,7 @@ pub(crate) async fn commit_finally(
     if assignments.is_empty() {
         return Ok(());
     }
-    assignments
-        .iter()
-        .for_each(|it| it.begin_last_transaction());
+    (assignments.iter()).for_each(|it| it.begin_last_transaction());
     // A failure of the loop has already become the processor's result.
     let released = BTreeSet::from_iter(partitions);
     let is_over = |rounds: &Rounds| {
@@ -110,7 +100,19 @@ pub(crate) async fn commit_finally(
         let error = format!(
             "the final transaction timed out, and uncommitted records will be redelivered; last error: {cause}"
         );
-        shared.fail(super::unwritable::at_shutdown(shared, error));
+        // The error names the oldest record of a partition that waits for a retry.
+        let (held, oldest) = (
+            rounds.borrow().held.clone(),
+            shared.metrics().oldest_unfinished,
+        );
+        shared.fail(
+            match oldest.iter().find(|it| held.contains(&it.partition)) {
+                Some(record) => {
+                    ProcessorError::cannot_write(&record.partition, record.offset, error)
+                }
+                None => ProcessorError::CannotWrite(error.into()),
+            },
+        );
         return Ok(());
     }
     Err(error.in_final_commit(partitions.to_vec()).into())

@@ -4,17 +4,16 @@
 
 use std::time::Duration;
 
-use coordinator_actor::RenewalKind;
+use coordinator_actor::{BoundOffset, BoundOffsets, RenewalKind};
 use producer_actor::{AbortCause, Producer, TransactionError};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::{debug, warn};
-use uuid::Uuid;
 
 use super::{cannot_write, count, denied_input, identity, is_same, transact};
+use crate::TopicPartition;
 use crate::config::GroupProtocol;
 use crate::processor::model::error::ProcessorError;
 use crate::processor::shared::{Shared, State, renewal, standing};
-use crate::{OffsetAndMetadata, TopicPartition};
 
 /// The longest time for which a renewal delays a release, and its lookup the next transaction.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -41,12 +40,13 @@ pub(super) async fn renew_if_due(
     };
     loop {
         let member = identity(shared).await?;
-        offsets.retain(|(partition, ..)| shared.assignment(partition).is_some());
+        offsets.retain(|partition, _| shared.assignment(partition).is_some());
         if offsets.is_empty() {
             break;
         }
-        let entries = offsets.iter().map(|(name, id, next)| (name, *id, next));
-        let (result, _) = transact(shared, producer, Default::default(), member, entries).await;
+
+        let (result, _) =
+            transact(shared, producer, Default::default(), member, offsets.iter()).await;
         shared.with(|state| count_renewal(state, result.as_ref().err(), are_records_failing));
         let Err(error) = result else { break };
         let denied = denied_input(&error);
@@ -61,9 +61,9 @@ pub(super) async fn renew_if_due(
         let sent = offsets.len();
         // An offset that the broker rejects waits for the next renewal, so that it does not make the others expire.
         if let TransactionError::Aborted(AbortCause::Offsets(rejected)) = &error {
-            offsets.retain(|(partition, ..)| !rejected.contains_key(partition));
+            offsets.retain(|partition, _| !rejected.contains_key(partition));
         }
-        offsets.retain(|(partition, ..)| Some(partition.topic()) != denied);
+        offsets.retain(|partition, _| Some(partition.topic()) != denied);
         if offsets.len() == sent {
             shared.with(|state| state.commits.renewal.failed(Instant::now()));
             return Ok(());
@@ -71,9 +71,7 @@ pub(super) async fn renew_if_due(
     }
     let now = Instant::now();
     shared.with(|state| {
-        let owned = partitions
-            .iter()
-            .filter(|partition| state.assignments.contains_key(*partition));
+        let owned = (partitions.iter()).filter(|name| state.assignments.contains_key(*name));
         owned.for_each(|partition| state.commits.renewal.committed(partition, now));
     });
     Ok(())
@@ -82,24 +80,17 @@ pub(super) async fn renew_if_due(
 /// The offsets that the group has, which no other transaction can change while the loop has its turn. The processor's own copy would
 /// not do: before version 6, TxnOffsetCommit could give the offset of a deleted topic to its successor. Each topic id is read before
 /// the lookup, so that it is never newer than its offset.
-async fn look_up(
-    shared: &Shared,
-    partitions: &[TopicPartition],
-) -> Option<Vec<(TopicPartition, Option<Uuid>, OffsetAndMetadata)>> {
-    let own_copy =
-        |partition| shared.with(|state| Some(state.commits.stored.get(partition)?.next.clone()));
-    let topic_id = |partition| Some(shared.consumer.ports.shared.owned(partition)?.topic_id());
+async fn look_up(shared: &Shared, partitions: &[TopicPartition]) -> Option<BoundOffsets> {
     // A first assignment has nothing to renew.
-    let stored = partitions
-        .iter()
-        .filter_map(|partition| Some((partition, topic_id(partition)?, own_copy(partition)?)));
-    let stored = Vec::from_iter(stored);
+    let mut stored = BoundOffsets::from_iter(partitions.iter().filter_map(|partition| {
+        let topic_id = shared.consumer.ports.shared.owned(partition)?.topic_id();
+        let own = shared.with(|state| state.commits.stored.get(partition).cloned())?;
+        Some((partition.clone(), BoundOffset::new(topic_id, own.next)))
+    }));
     if stored.is_empty() {
-        return Some(Vec::new());
+        return Some(stored);
     }
-    let lookup = shared
-        .consumer
-        .committed(stored.iter().map(|(partition, ..)| *partition));
+    let lookup = shared.consumer.committed(stored.keys());
     let found = tokio::select! {
         biased;
         found = timeout(TIMEOUT, lookup) => found.ok()?,
@@ -107,13 +98,17 @@ async fn look_up(
         () = async { shared.stopping.wait().await; sleep(TIMEOUT / 5).await } => return None,
     };
     let mut found = found.map_err(|error| shared.tolerate(error)).ok()?;
-    let offsets = stored.into_iter().filter_map(|(partition, topic_id, own)| {
-        let found = found.remove(partition)??;
+    stored.retain(|partition, own| {
+        let Some(found) = found.remove(partition).flatten() else {
+            return false;
+        };
         // The own copy has the leader epoch, which brokers do not always return.
-        let next = if is_same(&own, &found) { own } else { found };
-        Some((partition.clone(), topic_id, next))
+        if !is_same(&own.next, &found) {
+            own.next = found;
+        }
+        true
     });
-    Some(offsets.collect())
+    Some(stored)
 }
 
 /// The success of a renewal must not hide from the health that the records' transactions keep aborting.
@@ -142,9 +137,7 @@ pub(super) async fn renew_finally(
 ) {
     let began = Instant::now();
     let is_renewed = |State { commits, .. }: &mut State| {
-        let mut stored = partitions
-            .iter()
-            .filter(|partition| commits.stored.contains_key(*partition));
+        let mut stored = (partitions.iter()).filter(|name| commits.stored.contains_key(*name));
         stored.all(|partition| commits.renewal.is_recent(partition, began))
     };
     let is_over = || shared.transactions.rounds.borrow().has_failed || shared.with(is_renewed);

@@ -4,9 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actor_kit::Backoff;
-use coordinator_actor::BoundOffset;
+
 use processor_machine::{Finish, Rejection, RejectionCause, RouteId, TransactionPlanner};
-use producer_actor::{AbortCause, PackedMessages, TransactionError, TransientCause, WriteReport};
+use producer_actor::{
+    AbortCause, FatalError, Message, PackedMessages, TransactionError, TransientCause, WriteReport,
+};
 use tokio::time::{Instant, sleep};
 use tracing::{debug, warn};
 use uuid::Uuid;
@@ -60,7 +62,7 @@ pub(super) fn settle(
         let failure = Failure::Error(cause.into());
         match how {
             Finish::DeadLettered => attempt.dead_letter_failed(failure),
-            _ => attempt.reject(failure),
+            _ => attempt.give_up(failure),
         }
     }
 }
@@ -110,7 +112,7 @@ pub(super) async fn has_committed(shared: &Shared, parts: &[Part]) -> bool {
             Ok(stored) => {
                 let is_stored = |part: &&Part| {
                     let stored = stored.get(&part.partition).and_then(Option::as_ref);
-                    stored.is_some_and(|stored| is_same(stored, &part.next))
+                    stored.is_some_and(|stored| is_same(stored, &part.offset.next))
                 };
                 return parts.iter().any(is_stored);
             }
@@ -134,7 +136,7 @@ fn end(
 ) {
     let (now, has_run) = (Instant::now(), !parts.is_empty());
     for part in parts {
-        let (partition, next, selection) = (part.partition, part.next, part.selection);
+        let (partition, offset, selection) = (part.partition, part.offset, part.selection);
         let is_owned = state.scheduler.is_owned(&selection);
         if let Some(error) = error {
             if is_owned
@@ -142,7 +144,9 @@ fn end(
                 && let Some(&code) = codes.get(&partition)
                 && is_metadata_too_large(code)
             {
-                state.commits.shorten(&partition, next.metadata.len());
+                state
+                    .commits
+                    .shorten(&partition, offset.next.metadata.len());
             }
             state.scheduler.aborted(selection);
             continue;
@@ -156,10 +160,9 @@ fn end(
         }
         state.scheduler.committed(selection);
         if is_owned {
-            acknowledge(shared, &partition, part.topic_id, next.offset);
+            acknowledge(shared, &partition, offset.topic_id, offset.next.offset);
             state.commits.renewal.committed(&partition, now);
-            let stored = BoundOffset::new(part.topic_id, next);
-            state.commits.stored.insert(partition, stored);
+            state.commits.stored.insert(partition, offset);
         }
     }
     state.scheduler.end_transaction();
@@ -195,4 +198,19 @@ pub(super) fn count(state: &mut State, error: Option<&TransactionError>) {
             totals.last_abort = Some(error.to_string());
         }
     }
+}
+
+/// The processor's result, if a missing or denied topic has failed the transaction of these parts.
+pub(super) fn unwritable(parts: &[Part], error: &TransactionError) -> Option<ProcessorError> {
+    let TransactionError::Fatal(FatalError::Produce(cause)) = error else {
+        return None;
+    };
+    let topic = &**cause.unwritable_topic()?;
+    parts.iter().find_map(|part| {
+        let has_topic = |outputs: Vec<Message>| outputs.iter().any(|it| it.topic() == topic);
+        let mut records = part.selection.taken.iter();
+        let first = records.find(|record| has_topic(record.outputs.messages.to_messages()))?;
+        let (partition, offset, cause) = (&part.partition, first.receipt.offset, error.clone());
+        Some(ProcessorError::cannot_write(partition, offset, cause))
+    })
 }
