@@ -52,34 +52,21 @@ impl Drop for Meter {
     }
 }
 
-/// `None` for a packed record.
-#[inline]
-fn delivery(job: &PendingRecord<Input>) -> Option<Delivery> {
-    Some(Delivery {
-        received: job.record.clone()?,
-        attempt: job.failures.saturating_add(1),
-    })
-}
-
 /// The first record of a call that the scheduler has just handed out.
 fn first_delivery(state: &State, work: &Work<Input>) -> Delivery {
-    delivery(&work.first).unwrap_or_else(|| {
+    let received = work.first.record.clone().unwrap_or_else(|| {
         let (partition, record) = state.scheduler.packed(work).expect("it has no allocation");
         let assignment = Arc::clone(&state.assignments[partition]);
-        Delivery {
-            received: Arc::new(Received::new(assignment, record.into())),
-            attempt: work.first.failures.saturating_add(1),
-        }
-    })
+        Arc::new(Received::new(assignment, record.into()))
+    });
+    Delivery::after(work.first.failures, received)
 }
 
 fn poll_call<T, E: Into<BoxError>>(
     call: Pin<&mut Option<impl Future<Output = Result<T, E>>>>,
     task: &mut Context<'_>,
 ) -> Poll<Result<T, Failure>> {
-    let poll = call
-        .as_pin_mut()
-        .map_or(Poll::Pending, |call| call.poll(task));
+    let poll = (call.as_pin_mut()).map_or(Poll::Pending, |call| call.poll(task));
     poll.map_err(|error| Failure::Error(error.into()))
 }
 
@@ -137,6 +124,8 @@ impl Attempt {
 
     pub(crate) fn deliveries(&self) -> impl Iterator<Item = Delivery> {
         let others = self.work.iter().flat_map(Work::jobs).skip(1);
+        let delivery =
+            |job: &PendingRecord<Input>| Some(Delivery::after(job.failures, job.record.clone()?));
         once(self.first.clone()).chain(others.filter_map(delivery))
     }
 
@@ -202,7 +191,7 @@ impl Attempt {
                         if has_route {
                             self.shared.with(|state| state.scheduler.waited(route));
                         }
-                        self.supervise_from(call, timeout, true).await
+                        self.supervise(call, timeout, true).await
                     }
                 }
             };
@@ -301,18 +290,9 @@ impl Attempt {
     }
 
     /// Runs application code. Returns `None` if it was cancelled or interrupted. Either way it has been dropped before the key is released.
-    async fn supervise<T>(
-        &self,
-        call: impl Future<Output = Result<T, BoxError>>,
-    ) -> Option<Result<T, Failure>> {
-        if self.is_cancelled() {
-            return None;
-        }
-        self.supervise_from(pin!(Some(call)), None, false).await
-    }
-
+    ///
     /// `is_pending` says that this task has just polled the call. Another poll before its wake-up would defeat a `yield_now`.
-    async fn supervise_from<T, E: Into<BoxError>>(
+    async fn supervise<T, E: Into<BoxError>>(
         &self,
         mut call: Pin<&mut Option<impl Future<Output = Result<T, E>>>>,
         timeout: Option<Duration>,
@@ -379,20 +359,21 @@ impl Attempt {
         };
         assignment.interruption(self.task, is_in_call).await;
         // Cancelling a sink's write for a deleted topic would repeat the records of the other topics.
-        if assignment.is_deleted() && self.has_existing_topic() {
+        if assignment.is_deleted() && self.assignments().any(|one| !one.is_deleted()) {
             std::future::pending().await
         }
     }
 
     /// Whether this is a sink's write of which only deleted topics are cancelled, so that its result counts for the others.
     fn outlasts_deletion(&self) -> bool {
-        let first = once(self.assignment());
-        let mut all = first.chain(self.other_assignments());
-        self.has_existing_topic() && all.all(|one| one.is_deleted() || !one.is_cancelled())
+        self.assignments().any(|one| !one.is_deleted())
+            && self
+                .assignments()
+                .all(|one| one.is_deleted() || !one.is_cancelled())
     }
 
-    fn has_existing_topic(&self) -> bool {
-        !self.assignment().is_deleted() || self.other_assignments().any(|other| !other.is_deleted())
+    fn assignments(&self) -> impl Iterator<Item = &Assignment> {
+        once(self.assignment()).chain(self.other_assignments())
     }
 
     /// Keeps the records from starting again until the operator's request has taken its own.

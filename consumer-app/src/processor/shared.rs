@@ -23,7 +23,7 @@ use tokio::sync::{Notify, OnceCell, Semaphore, SetOnce, oneshot};
 use tracing::error;
 
 use self::commit_state::CommitState;
-use self::log::ErrorLog;
+
 use self::outage_log::OutageLog;
 use self::time_slice::Signal;
 use self::transaction_state::Transactions;
@@ -67,7 +67,7 @@ pub(crate) struct Shared {
     changed: Notify,
     /// For each route.
     pub(crate) work_ready: Vec<Notify>,
-    error_log: ErrorLog,
+
     state: Mutex<State>,
 }
 
@@ -89,6 +89,7 @@ pub(crate) struct State {
     /// For each route.
     pub(crate) given_up: Vec<GivenUp>,
     pub(crate) outage_log: OutageLog,
+    last_connection_failure: Option<Instant>,
     pub(crate) error: Option<ProcessorError>,
     /// The result if there is no other error.
     pub(crate) interruption: Option<ProcessorError>,
@@ -145,6 +146,7 @@ impl Shared {
             totals: ProcessorMetrics::default(),
             given_up: vec![GivenUp::default(); settings.routes.len()],
             outage_log: OutageLog::default(),
+            last_connection_failure: None,
             watched: None,
             error: None,
             interruption: None,
@@ -172,7 +174,6 @@ impl Shared {
             transactions: Transactions::default(),
             changed: Notify::new(),
             producer: OnceCell::new(),
-            error_log: ErrorLog::default(),
         }
     }
 
@@ -350,11 +351,8 @@ impl Shared {
 
     /// Stops because of an error. The first error becomes the processor's result.
     pub(crate) fn fail(&self, error: ProcessorError) {
-        error!(
-            group = self.group(),
-            error = error.to_string(),
-            "processor is stopping"
-        );
+        let group = self.group();
+        error!(group, error = error.to_string(), "processor is stopping");
         let cause = match error {
             ProcessorError::HandlerUnavailable(_) => Stop::NoHandler,
             _ => Stop::Error,
@@ -374,7 +372,7 @@ impl Shared {
 
     /// Reports an error that does not stop the processor.
     pub(crate) fn tolerate(&self, error: Error) {
-        self.error_log.record(self, &error);
+        log::tolerated(self, &error);
         self.count_error(error);
     }
 

@@ -1,6 +1,7 @@
 //! Writes dead letters, and checks their topics at the start.
 
 use std::convert::Infallible;
+use std::pin::pin;
 use std::time::Duration;
 
 use actor_kit::Backoff;
@@ -38,11 +39,15 @@ impl Attempt {
             self.shared
                 .with(|state| state.scheduler.detach(work, actor_kit::now()));
         }
+        if self.is_cancelled() {
+            return false;
+        }
         let write = async {
             let _permit = self.shared.letter_writes.acquire().await;
-            sink.write_boxed(letter).await
+            sink(letter).await
         };
-        match self.supervise(write).await {
+        let result = self.supervise(pin!(Some(write)), None, false).await;
+        match result {
             Some(Ok(())) => {
                 self.finish(Finish::DeadLettered);
                 return true;

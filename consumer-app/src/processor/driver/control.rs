@@ -101,12 +101,8 @@ pub(crate) fn apply(
     shared.workers_wanted.notify_one();
     // The intake's demand depends on the concurrency, and in a share group on all controls.
     shared.intake_changed.notify_one();
-    info!(
-        group = shared.group(),
-        route,
-        ?control,
-        "processor control applied"
-    );
+    let group = shared.group();
+    info!(group, route, ?control, "processor control applied");
     Ok(())
 }
 
@@ -269,11 +265,8 @@ impl ProcessorHandle {
         let is_staged =
             shared.settings.is_transactional() && matches!(destination, Destination::Topic(_));
         let (caller, mut committed) = oneshot::channel();
-        shared.with(|state| {
-            state
-                .staged_letters
-                .extend(is_staged.then_some((receipt, caller)))
-        });
+        let letter = is_staged.then_some((receipt, caller));
+        shared.with(|state| state.staged_letters.extend(letter));
         // A task, so that dropping this future does not abandon the write.
         let write = shared.runtime.spawn(async move {
             let _dismissal = dismissal;
@@ -317,9 +310,8 @@ async fn withdraw(
     partition: &TopicPartition,
     offset: i64,
 ) -> Result<(Attempt, Receipt, Option<String>), ControlError> {
-    let assignment = shared
-        .assignment(partition)
-        .ok_or_else(|| not_unfinished(partition, offset))?;
+    let assignment = shared.assignment(partition);
+    let assignment = assignment.ok_or_else(|| not_unfinished(partition, offset))?;
     let _interrupt = assignment.interrupt(offset);
     let deadline = Instant::now() + WITHDRAWAL_TIMEOUT;
     let mut turn = None;
@@ -335,22 +327,16 @@ async fn withdraw(
             match scheduler.withdraw(partition, offset, actor_kit::now()) {
                 Withdrawal::Taken(work) => {
                     let receipt = work.first.receipt;
-                    Ok((
-                        Attempt::without_call(shared, state, *work),
-                        receipt,
-                        last_error,
-                    ))
+                    let attempt = Attempt::without_call(shared, state, *work);
+                    Ok((attempt, receipt, last_error))
                 }
                 other => Err(other),
             }
         });
-        let withdrawal = match found {
+        match found {
             Ok(taken) => return Ok(taken),
-            Err(withdrawal) => withdrawal,
-        };
-        match withdrawal {
             // One transaction can follow another at once, so only their turn is certain to find the record between two.
-            Withdrawal::InTransaction if turn.is_none() => {
+            Err(Withdrawal::InTransaction) if turn.is_none() => {
                 let limit = transaction_timeout(shared.consumer.config()).unwrap_or_default()
                     + WITHDRAWAL_TIMEOUT;
                 let partition = partition.clone();
@@ -359,9 +345,9 @@ async fn withdraw(
                 continue;
             }
             // The loop of transactions has ended.
-            Withdrawal::InTransaction => return Err(ControlError::Stopped),
-            Withdrawal::Busy if Instant::now() < deadline => turn = None,
-            Withdrawal::Busy => {
+            Err(Withdrawal::InTransaction) => return Err(ControlError::Stopped),
+            Err(Withdrawal::Busy) if Instant::now() < deadline => turn = None,
+            Err(Withdrawal::Busy) => {
                 let partition = partition.clone();
                 return Err(ControlError::StillRunning { partition, offset });
             }

@@ -48,20 +48,18 @@ impl DeadLetter {
             ("message", summary(&self.failure)),
             ("timestamp", self.record.timestamp().to_string()),
         ]
-        .map(|(name, value)| {
-            (
-                Bytes::from(format!("{HEADER_PREFIX}{name}")),
-                Some(value.into()),
-            )
-        });
+        .map(|(name, value)| (format!("{HEADER_PREFIX}{name}"), value));
         let mut headers = Vec::new();
         for header in self.record.headers() {
-            if added.iter().all(|(name, _)| name != header.key()) {
+            if added
+                .iter()
+                .all(|(name, _)| name.as_bytes() != header.key())
+            {
                 let value = header.value().map(Bytes::copy_from_slice);
                 headers.push((Bytes::copy_from_slice(header.key()), value));
             }
         }
-        headers.extend(added);
+        headers.extend(added.map(|(name, value)| (name.into(), Some(value.into()))));
         headers
     }
 
@@ -88,10 +86,9 @@ impl Origin {
         let topic = header(letter, "topic").filter(|topic| is_topic_name(topic))?;
         let index = number(letter, "partition").filter(|index: &i32| *index >= 0)?;
         known.take_if(|known| (known.topic(), known.partition()) != (topic, index));
+        let partition = known.get_or_insert_with(|| TopicPartition::new(topic, index));
         Some(Self {
-            partition: known
-                .get_or_insert_with(|| TopicPartition::new(topic, index))
-                .clone(),
+            partition: partition.clone(),
             offset: number(letter, "offset").filter(|offset: &i64| *offset >= 0)?,
             timestamp: number(letter, "timestamp"),
         })
@@ -133,25 +130,21 @@ pub trait DeadLetterSink: Send + Sync + 'static {
 }
 
 /// A [`DeadLetterSink`] of any type.
-pub(crate) trait AnySink: Send + Sync {
-    fn write_boxed(&self, letter: DeadLetter) -> BoxFuture<'_, Result<(), BoxError>>;
-}
-
-impl<S: DeadLetterSink> AnySink for S {
-    fn write_boxed(&self, letter: DeadLetter) -> BoxFuture<'_, Result<(), BoxError>> {
-        Box::pin(self.write(letter))
-    }
-}
+type AnySink = dyn Fn(DeadLetter) -> BoxFuture<'static, Result<(), BoxError>> + Send + Sync;
 
 #[derive(Clone)]
 pub(crate) enum Destination {
     Topic(Arc<str>),
-    Sink(Arc<dyn AnySink>),
+    Sink(Arc<AnySink>),
 }
 
 impl LastResort {
     pub(crate) fn sink(sink: impl DeadLetterSink) -> Self {
-        Self::DeadLetter(Destination::Sink(Arc::new(sink)))
+        let sink = Arc::new(sink);
+        Self::DeadLetter(Destination::Sink(Arc::new(move |letter| {
+            let sink = Arc::clone(&sink);
+            Box::pin(async move { sink.write(letter).await })
+        })))
     }
 }
 

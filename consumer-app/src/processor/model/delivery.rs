@@ -70,6 +70,12 @@ pub struct Delivery {
 }
 
 impl Delivery {
+    #[inline]
+    pub(crate) const fn after(failures: u32, received: Arc<Received>) -> Self {
+        let attempt = failures.saturating_add(1);
+        Self { received, attempt }
+    }
+
     fn origin(&self) -> Option<&Origin> {
         self.received.origin.as_deref()
     }

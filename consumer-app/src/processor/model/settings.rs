@@ -228,7 +228,7 @@ impl RouteSettings {
     }
 
     fn violation(&self) -> Option<&'static str> {
-        if !self.topics.has_valid_names() {
+        if !self.topics.listed().iter().all(|name| is_topic_name(name)) {
             Some(TOPIC_NAME_RULE)
         } else if !is_rate(self.rate) {
             Some(RATE_RULE)

@@ -7,7 +7,7 @@ use regex::Regex;
 
 use super::settings::{NAMES_SHOWN, RouteSettings};
 use crate::error::abridged;
-use crate::topic_name::is_topic_name;
+
 use crate::{ConsumerHandle, Result};
 
 #[derive(Debug, Clone)]
@@ -20,10 +20,8 @@ pub(crate) enum Topics {
 impl Topics {
     /// A pattern matches whole names, as in a subscription.
     pub(crate) fn pattern(pattern: &str) -> Self {
-        Self::Pattern(
-            pattern.to_owned(),
-            Regex::new(&format!("^(?:{pattern})$")).ok(),
-        )
+        let regex = Regex::new(&format!("^(?:{pattern})$"));
+        Self::Pattern(pattern.to_owned(), regex.ok())
     }
 
     pub(crate) const fn is_pattern(&self) -> bool {
@@ -42,10 +40,6 @@ impl Topics {
             Self::Names(names) => names,
             Self::Pattern(..) => &[],
         }
-    }
-
-    pub(crate) fn has_valid_names(&self) -> bool {
-        self.listed().iter().all(|name| is_topic_name(name))
     }
 
     pub(crate) fn names(&self, topic: &str) -> bool {

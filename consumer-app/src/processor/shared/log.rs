@@ -1,8 +1,6 @@
 //! The log lines of the processor's lifecycle, and of the errors that it tolerates.
 
 use std::convert::Infallible;
-use std::sync::Mutex;
-use std::time::Instant;
 
 use coordinator_actor::RebalanceEvent;
 use kafka_wire::WireError;
@@ -11,7 +9,7 @@ use tracing::{debug, error, info, warn};
 use super::Shared;
 use crate::error::abridged;
 use crate::processor::model::error::ProcessorError;
-use crate::processor::model::lock;
+
 use crate::processor::model::settings::NAMES_SHOWN;
 use crate::share::ShareError;
 use crate::{Error, GroupError};
@@ -61,32 +59,21 @@ pub(crate) fn rebalance(shared: &Shared, event: &RebalanceEvent) {
     }
 }
 
-/// Logs the errors that do not stop the processor. While brokers are down, polls and commits repeat the connection failure once
-/// per `default.api.timeout.ms`; those repeats are no new warnings.
-#[derive(Default)]
-pub(crate) struct ErrorLog {
-    last_connection_failure: Mutex<Option<Instant>>,
-}
-
-impl ErrorLog {
-    pub(crate) fn record(&self, shared: &Shared, error: &Error) {
-        let group = shared.group();
-        if self.is_known_outage(shared, error) {
-            debug!(group, %error, "the outage continues");
-        } else {
-            warn!(group, %error, "consumer error; the processor continues");
-        }
-    }
-
-    fn is_known_outage(&self, shared: &Shared, error: &Error) -> bool {
-        if !is_connection_failure(error) {
-            return false;
-        }
-        let now = actor_kit::now();
-        let last = lock(&self.last_connection_failure).replace(now);
-        let gap = shared.consumer.config().default_api_timeout() * 2;
+/// Logs an error that does not stop the processor. While brokers are down, polls and commits repeat the connection failure once per
+/// `default.api.timeout.ms`; those repeats are no new warnings.
+pub(super) fn tolerated(shared: &Shared, error: &Error) {
+    let (now, gap) = (
+        actor_kit::now(),
+        shared.consumer.config().default_api_timeout() * 2,
+    );
+    let is_repeat = || {
+        let last = shared.with_quietly(|state| state.last_connection_failure.replace(now));
         // The metadata actor has logged why it reaches no broker.
         matches!(error, Error::Unreachable { .. }) || last.is_some_and(|last| now - last <= gap)
+    };
+    match is_connection_failure(error) && is_repeat() {
+        true => debug!(group = shared.group(), %error, "the outage continues"),
+        false => warn!(group = shared.group(), %error, "consumer error; the processor continues"),
     }
 }
 

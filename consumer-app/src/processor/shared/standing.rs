@@ -12,14 +12,9 @@ pub(crate) const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Completes when the member learns that it was removed from the group.
 pub(crate) async fn removal(shared: &Shared) {
-    loop {
+    sleep(CHECK_INTERVAL).await;
+    while !standing(shared).await.is_some_and(|it| it.is_removed) {
         sleep(CHECK_INTERVAL).await;
-        if standing(shared)
-            .await
-            .is_some_and(|standing| standing.is_removed)
-        {
-            return;
-        }
     }
 }
 
