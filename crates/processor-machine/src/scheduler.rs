@@ -544,7 +544,7 @@ impl<T> Scheduler<T> {
         }
         partition.charge_waste(&mut self.budget);
         let is_exempt = self.holds_overdraft(id);
-        if self.staging.concerns(&self.partitions[id]) {
+        if self.may_gate_change(id) {
             self.refresh_gate(id);
         }
         if let Some(acquisition) = &mut self.acquisition {

@@ -118,7 +118,9 @@ impl<T> Scheduler<T> {
     /// Reading ahead is no reason to use the pool, and a stopped route would only keep it from the others.
     fn room(&self, id: usize) -> Room {
         let (partition, route, budget) = (&self.partitions[id], self.route_of(id), &self.budget);
-        let promised = self.staging.promised_bytes(partition, route, budget);
+        // The running calls will fill this part of the share.
+        let promised =
+            (self.expected_bytes(id).unwrap_or(0)).saturating_mul(partition.running as u64);
         let reserved = budget.reserved(partition.bytes.saturating_add(promised));
         let left = match partition.is_running_low(&self.routes) && !route.is_stopped() {
             true => self.pool_left_by(id),

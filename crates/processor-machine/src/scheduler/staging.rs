@@ -30,7 +30,7 @@ pub(super) use self::gates::Backpressure;
 use self::gates::ExcessMemory;
 use self::recent_topics::RecentTopics;
 pub use self::selection::{Selection, Taken};
-use super::changes::{List, SWEPT};
+use super::changes::SWEPT;
 use super::work::CallEnd;
 use super::{Outcome, Scheduler, Wait, Work};
 use crate::queue::{Batch, PendingRecord};
@@ -176,10 +176,11 @@ impl Stage {
     /// Whether the open transaction or the next one frees memory, even if no further record finishes.
     fn can_commit(&self, tracker: &Tracker) -> bool {
         self.selected_bytes > 0
-            || self.needed(tracker).is_some_and(|needed| {
-                tracker.get(needed.number).is_some_and(is_staged)
-                    && self.held.is_none_or(|held| needed < held)
-            })
+            || self.count > 0
+                && self.needed(tracker).is_some_and(|needed| {
+                    tracker.get(needed.number).is_some_and(is_staged)
+                        && self.held.is_none_or(|held| needed < held)
+                })
     }
 }
 
@@ -339,36 +340,6 @@ impl<T> Scheduler<T> {
         self.unstage(id, receipt.number);
         let tracker = self.partitions[id].assigned.tracker.iter_mut();
         tracker.for_each(|tracker| tracker.finish_for_good(receipt));
-    }
-
-    #[inline(never)]
-    pub(super) fn refresh_gate(&mut self, id: usize) {
-        let partition = &mut self.partitions[id];
-        let route = &self.routes[partition.route.0];
-        self.staging.update_gate(partition, route, &self.budget);
-        let is_open = partition.gate == Backpressure::Open;
-        let has_staged = partition.stage.count > 0;
-        // Another partition's commit or acknowledgement can open the gate.
-        if !is_open {
-            self.changes.add_to(List::Review, id);
-            self.changes.add_to(List::Gated, id);
-        }
-        if self.staging.new_bytes > 0 {
-            self.staging.is_waiting_for_commit |= !is_open || (has_staged && self.is_full(id));
-        }
-    }
-
-    /// Updates the gate of the partition whose turn it is, which the outputs of another may have closed since its last change. Doing
-    /// that for all partitions at once would cost each call in proportion to their number.
-    pub(super) fn check_next_gate(&mut self, route: super::RouteId) {
-        while self.staging.has_outputs()
-            && let route = &self.routes[route.0]
-            && let Some(turn) = route.turns.first()
-            && let partition = &self.partitions[turn.partition]
-            && partition.gate != self.staging.gate(partition, route, &self.budget)
-        {
-            self.derive(turn.partition);
-        }
     }
 
     /// Whether so much has been staged since the last transaction began that the next should not wait for its interval.

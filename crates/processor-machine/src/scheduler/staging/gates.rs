@@ -14,10 +14,10 @@
 //! Outputs that have overtaken many records keep the memory for many transactions, each of which would have only the needed record.
 //! Within the same bound, a few records [after it](super::Stage::next_in_line) may therefore start too, one at a time.
 
-use super::Staging;
-use crate::budget::Budget;
+use crate::scheduler::changes::List;
 use crate::scheduler::partition::Partition;
-use crate::scheduler::route::Route;
+
+use crate::scheduler::{RouteId, Scheduler};
 use crate::segments::Receipt;
 
 /// The most records that start without room before the first of them has committed. It bounds the search for the next one.
@@ -57,80 +57,50 @@ impl<T> Partition<T> {
             !tracker.is_unfinished(receipt) || self.stage.needed(tracker) == Some(receipt)
         })
     }
-
-    fn can_commit(&self) -> bool {
-        self.stage.count > 0 && self.tracker().is_some_and(|own| self.stage.can_commit(own))
-    }
 }
 
-impl Staging {
+impl<T> Scheduler<T> {
     /// The bytes to expect from one call, if they must fit into its partition's share.
     #[inline]
-    fn expected_bytes<T>(
-        &self,
-        partition: &Partition<T>,
-        route: &Route,
-        budget: &Budget,
-    ) -> Option<u64> {
+    pub(in crate::scheduler) fn expected_bytes(&self, id: usize) -> Option<u64> {
+        let (staging, stage, budget) = (&self.staging, &self.partitions[id].stage, &self.budget);
         // The calls of a route without outputs free memory, so they continue beside a few stuck dead letters.
         let is_exempt = || {
-            !(route.has_outputs || self.has_transactions)
-                && partition.stage.bytes <= budget.share() / LETTERS
+            !(self.route_of(id).has_outputs || staging.has_transactions)
+                && stage.bytes <= budget.share() / LETTERS
                 && budget.free() > 0
         };
-        (self.has_outputs() && budget.pool_free() == 0 && !is_exempt()).then(|| {
-            match partition.stage.usual_bytes {
-                own @ 1.. if self.may_overdraw(route, budget) => own.min(self.largest),
-                _ => self.largest,
+        (staging.has_outputs() && budget.pool_free() == 0 && !is_exempt()).then(|| {
+            match stage.usual_bytes {
+                own @ 1.. if self.may_overdraw(id) => own.min(staging.largest),
+                _ => staging.largest,
             }
         })
     }
 
     /// Whether the pool is overdrawn by less than the outputs of `concurrency` calls. A lower adaptive limit does not undo what the
     /// earlier calls have overdrawn, and must not close the gates of all partitions.
-    fn may_overdraw(&self, route: &Route, budget: &Budget) -> bool {
-        budget.pool_overdrawn() < self.largest.saturating_mul(route.peak_concurrency() as u64)
-    }
-
-    /// Whether a needed record may start without room.
-    fn allows_exemption(&self, route: &Route, budget: &Budget) -> bool {
-        self.repaying == 0 && (self.held == 0 || self.may_overdraw(route, budget))
-    }
-
-    /// The part of a partition's share that its running calls will fill.
-    #[inline]
-    pub(in crate::scheduler) fn promised_bytes<T>(
-        &self,
-        partition: &Partition<T>,
-        route: &Route,
-        budget: &Budget,
-    ) -> u64 {
-        self.expected_bytes(partition, route, budget)
-            .map_or(0, |bytes| bytes.saturating_mul(partition.running as u64))
+    fn may_overdraw(&self, id: usize) -> bool {
+        let calls = self.route_of(id).peak_concurrency() as u64;
+        self.budget.pool_overdrawn() < self.staging.largest.saturating_mul(calls)
     }
 
     #[inline]
-    pub(in crate::scheduler) fn gate<T>(
-        &self,
-        partition: &Partition<T>,
-        route: &Route,
-        budget: &Budget,
-    ) -> Backpressure {
+    pub(in crate::scheduler) fn gate(&self, id: usize) -> Backpressure {
+        let (partition, staging) = (&self.partitions[id], &self.staging);
         let has_room = |bytes: u64| {
-            budget.reserved(partition.bytes) >= bytes.saturating_mul(partition.running as u64 + 1)
+            self.budget.reserved(partition.bytes)
+                >= bytes.saturating_mul(partition.running as u64 + 1)
         };
-        let expected = self.expected_bytes(partition, route, budget);
-        if expected.is_none_or(has_room) {
+        if self.expected_bytes(id).is_none_or(has_room) {
             return Backpressure::Open;
         }
-        let may_overdraw = self.may_overdraw(route, budget);
+        let may_overdraw = self.may_overdraw(id);
         let tracker = partition.tracker().filter(|_| may_overdraw);
-        let reach = (route.concurrency() / 2).min(MAX_REACH);
+        let reach = (self.route_of(id).concurrency() / 2).min(MAX_REACH);
         let next = tracker.and_then(|tracker| partition.stage.next_in_line(tracker, reach));
-        let is_exempt = |receipt: Receipt| {
-            next == Some(receipt)
-                || (self.allows_exemption(route, budget) && partition.is_needed(receipt))
-        };
+        let may_exempt = staging.repaying == 0 && (staging.held == 0 || may_overdraw);
+        let is_exempt = |own| next == Some(own) || may_exempt && partition.is_needed(own);
         if (partition.queue.first_fresh()).is_some_and(|job| is_exempt(job.receipt)) {
             Backpressure::OldestFresh
         } else if partition.queue.oldest_retry().is_some_and(is_exempt) {
@@ -142,32 +112,49 @@ impl Staging {
 
     /// Whether the partition's gate can change. This saves a processor without outputs several updates per call.
     #[inline]
-    pub(in crate::scheduler) fn concerns<T>(&self, partition: &Partition<T>) -> bool {
-        let Partition { stage, gate, .. } = partition;
-        self.has_outputs()
+    pub(in crate::scheduler) fn may_gate_change(&self, id: usize) -> bool {
+        let Partition { stage, gate, .. } = &self.partitions[id];
+        self.staging.has_outputs()
             || stage.count > 0
             || stage.held.is_some()
             || (*gate, stage.excess) != (Backpressure::Open, ExcessMemory::None)
     }
 
-    pub(super) fn update_gate<T>(
-        &mut self,
-        partition: &mut Partition<T>,
-        route: &Route,
-        budget: &Budget,
-    ) {
-        let new = match partition.bytes > budget.share() {
-            true if partition.can_commit() => ExcessMemory::Repaying,
-            true if partition.stage.held.is_some() || partition.stage.writing > 0 => {
-                ExcessMemory::Held
+    #[inline(never)]
+    pub(in crate::scheduler) fn refresh_gate(&mut self, id: usize) {
+        let partition = &mut self.partitions[id];
+        let (tracker, stage) = (&partition.assigned.tracker, &mut partition.stage);
+        let new = match partition.bytes > self.budget.share() {
+            true if tracker.as_ref().is_some_and(|it| stage.can_commit(it)) => {
+                ExcessMemory::Repaying
             }
+            true if stage.held.is_some() || stage.writing > 0 => ExcessMemory::Held,
             _ => ExcessMemory::None,
         };
-        let old = std::mem::replace(&mut partition.stage.excess, new);
-        let recount =
-            |count, excess| count + usize::from(new == excess) - usize::from(old == excess);
-        self.repaying = recount(self.repaying, ExcessMemory::Repaying);
-        self.held = recount(self.held, ExcessMemory::Held);
-        partition.gate = self.gate(partition, route, budget);
+        let (old, has_staged) = (std::mem::replace(&mut stage.excess, new), stage.count > 0);
+        let recount = |count, kind| count + usize::from(new == kind) - usize::from(old == kind);
+        self.staging.repaying = recount(self.staging.repaying, ExcessMemory::Repaying);
+        self.staging.held = recount(self.staging.held, ExcessMemory::Held);
+        self.partitions[id].gate = self.gate(id);
+        let is_open = self.partitions[id].gate == Backpressure::Open;
+        // Another partition's commit or acknowledgement can open the gate.
+        if !is_open {
+            self.changes.add_to(List::Review, id);
+            self.changes.add_to(List::Gated, id);
+        }
+        if self.staging.new_bytes > 0 {
+            self.staging.is_waiting_for_commit |= !is_open || (has_staged && self.is_full(id));
+        }
+    }
+
+    /// Updates the gate of the partition whose turn it is, which the outputs of another may have closed since its last change. Doing
+    /// that for all partitions at once would cost each call in proportion to their number.
+    pub(in crate::scheduler) fn check_next_gate(&mut self, route: RouteId) {
+        while self.staging.has_outputs()
+            && let Some(id) = self.routes[route.0].turns.first().map(|it| it.partition)
+            && self.partitions[id].gate != self.gate(id)
+        {
+            self.derive(id);
+        }
     }
 }

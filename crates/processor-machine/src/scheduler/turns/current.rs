@@ -156,7 +156,7 @@ impl<T> Scheduler<T> {
             && partition.assigned.is_open
             && !partition.permits.is_in_use()
             && !partition.queue.has_retry()
-            && self.staging.gate(partition, own, &self.budget) == Backpressure::Open;
+            && self.gate(id) == Backpressure::Open;
         let work = may_continue.then(|| self.start_call(id, now)).flatten();
         if work.is_none() {
             self.end_turn(route);
