@@ -367,7 +367,7 @@ impl<T> Scheduler<T> {
         route.running += 1;
         route.first_attempts += usize::from(purpose != Purpose::Retry);
         route.last_call = self.calls;
-        route.turns.call_started(now);
+        route.turns.last_start = Some(now);
         route.adapt(|adaptive| adaptive.started(self.calls, now));
         let mut call = Call::new(id, self.calls, purpose, records, now);
         call.wants_workers = route.running > route.busiest;
@@ -453,20 +453,20 @@ impl<T> Scheduler<T> {
 
     fn settle_part(&mut self, owner: Owner, mut batch: Batch<T>, end: CallEnd<'_>) {
         let CallEnd { call, outcome, now } = end;
-        let (id, route) = (owner.partition, call.route);
+        let id = owner.partition;
         self.end_part(id, &mut batch, end);
         if self.partitions[id].revocations != owner.revocations {
             batch.jobs_mut().for_each(|job| self.remove(id, job));
         } else if outcome.is_finish() {
             for job in batch.jobs_mut() {
                 if outcome == Outcome::Succeeded {
-                    self.routes[route.0].record_succeeded(id, &mut self.partitions[id], job, call);
+                    self.record_succeeded(id, job, call);
                 }
                 self.partitions[id].finish(job.receipt, now);
                 self.remove(id, job);
             }
             if outcome == Outcome::GivenUp {
-                self.routes[route.0].close_unfounded_breaker(route, &self.partitions);
+                self.close_unfounded_breaker(call.route);
             }
             self.finished(id, end);
         } else {
@@ -509,8 +509,7 @@ impl<T> Scheduler<T> {
 
     /// Stops counting a record that needs no further call. It may still hold its key, and be the overdraft.
     fn uncount(&mut self, id: usize, job: &mut PendingRecord<T>) {
-        let Partition { route, topic, .. } = self.partitions[id];
-        self.routes[route.0].record_left(topic, job);
+        self.record_left(id, job);
         if let Some(acquisition) = &mut self.acquisition {
             acquisition.removed(&mut self.partitions[id].acquired, job);
         }
@@ -543,16 +542,16 @@ impl<T> Scheduler<T> {
             (partition.queue).examine(if is_probing { usize::MAX } else { 1 });
         }
         partition.charge_waste(&mut self.budget);
-        let is_exempt = self.holds_overdraft(id);
+
         if self.may_gate_change(id) {
             self.refresh_gate(id);
         }
         if let Some(acquisition) = &mut self.acquisition {
             acquisition.changed(id, &mut self.partitions[id]);
         }
+        self.request_permits(id);
         let partition = &mut self.partitions[id];
         let route = &mut self.routes[partition.route.0];
-        route.request_permits(id, partition, is_exempt);
         let fresh = partition.startable_fresh();
         route.fresh = route.fresh - std::mem::replace(&mut partition.counted_fresh, fresh) + fresh;
         partition.wait = partition.wait_with(fresh, self.staging.wait());

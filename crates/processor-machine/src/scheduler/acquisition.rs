@@ -21,7 +21,7 @@ use super::rate::Limiter;
 use super::route::Route;
 use super::turns::half;
 use super::{Outcome, RouteId, Scheduler, Wait};
-use crate::budget::Budget;
+
 use crate::queue::{Batch, PendingRecord};
 
 /// The shortest run of failing records that holds a partition back while others succeed.
@@ -40,17 +40,6 @@ struct Failing {
     records: usize,
     /// Those that no success has made up for.
     run: usize,
-}
-
-impl Failing {
-    const fn add(&mut self) {
-        (self.records, self.run) = (self.records + 1, self.run + 1);
-    }
-
-    fn remove(&mut self) {
-        self.records -= 1;
-        self.run = self.run.min(self.records);
-    }
 }
 
 /// What a share group's calls have shown, in all partitions together. Reading a log spends no delivery attempts, so it needs none.
@@ -152,31 +141,6 @@ impl Acquisition {
         }
     }
 
-    pub(super) fn holds_back<T>(
-        &self,
-        partition: &Partition<T>,
-        partitions: usize,
-        route: &Route,
-        budget: &Budget,
-    ) -> bool {
-        let failing = partition.acquired.failing;
-        let longest_run = match self.failing.run >= tolerance(route) {
-            true => 1,
-            false => RUN.max(route.capacity() / partitions),
-        };
-        // The shares make up one half of the memory, so records that may stay for long must not exceed the other.
-        let is_hoarding = (failing.records > 0 || partition.detached + partition.stage.count > 0)
-            && partition.bytes >= budget.share()
-            && budget.used() >= budget.free();
-        failing.run >= longest_run
-            || is_hoarding
-            || partition.is_at_allowance(route)
-            || (failing.records > 0
-                && partition.has_failed_writes()
-                && partition.permits.is_failing())
-            || (partition.untried() > 0 && partition.waits_apart(route))
-    }
-
     pub(super) fn call_ended<T>(
         &mut self,
         acquired: &mut Acquired,
@@ -196,16 +160,19 @@ impl Acquisition {
             acquired.on_trial -= 1;
             if !outcome.is_finish() {
                 job.is_failing = true;
-                acquired.failing.add();
-                self.failing.add();
+                for failing in [&mut acquired.failing, &mut self.failing] {
+                    (failing.records, failing.run) = (failing.records + 1, failing.run + 1);
+                }
             }
         }
     }
 
     pub(super) fn removed<T>(&mut self, acquired: &mut Acquired, job: &mut PendingRecord<T>) {
         if std::mem::take(&mut job.is_failing) {
-            acquired.failing.remove();
-            self.failing.remove();
+            for failing in [&mut acquired.failing, &mut self.failing] {
+                failing.records -= 1;
+                failing.run = failing.run.min(failing.records);
+            }
         }
     }
 
@@ -258,18 +225,15 @@ impl<T> Scheduler<T> {
     /// Keeps slots free for the partitions of a share group that have had no record yet.
     #[doc(hidden)]
     pub fn expect_traffic(&mut self, now: Instant) {
-        self.routes[RouteId::ONLY.0]
-            .turns
-            .caught_up(usize::MAX, now);
+        (self.routes[RouteId::ONLY.0].turns).caught_up(usize::MAX, now);
     }
 
     /// The vacancies of a stream that waits for an item. Its real concurrency is unknown, so this at most doubles what it runs.
     pub fn stream_vacancies(&self) -> usize {
         let route = &self.routes[RouteId::ONLY.0];
-        if route.turns.is_empty() {
-            self.vacancies().min(route.running.max(1))
-        } else {
-            0
+        match route.turns.is_empty() {
+            true => self.vacancies().min(route.running.max(1)),
+            false => 0,
         }
     }
 
@@ -306,10 +270,26 @@ impl<T> Scheduler<T> {
     }
 
     pub(super) fn is_held_back(&self, partition: &Partition<T>) -> bool {
-        let route = &self.routes[partition.route.0];
-        self.acquisition.as_ref().is_some_and(|own| {
-            own.holds_back(partition, self.partitions.len(), route, &self.budget)
-        })
+        let Some(own) = &self.acquisition else {
+            return false;
+        };
+        let (route, budget) = (&self.routes[partition.route.0], &self.budget);
+        let failing = partition.acquired.failing;
+        let longest_run = match own.failing.run >= tolerance(route) {
+            true => 1,
+            false => RUN.max(route.capacity() / self.partitions.len()),
+        };
+        // The shares make up one half of the memory, so records that may stay for long must not exceed the other.
+        let is_hoarding = (failing.records > 0 || partition.detached + partition.stage.count > 0)
+            && partition.bytes >= budget.share()
+            && budget.used() >= budget.free();
+        failing.run >= longest_run
+            || is_hoarding
+            || partition.is_at_allowance(route)
+            || (failing.records > 0
+                && partition.has_failed_writes()
+                && partition.permits.is_failing())
+            || (partition.untried() > 0 && partition.waits_apart(route))
     }
 }
 

@@ -164,10 +164,6 @@ impl<T> Partition<T> {
         self.running > 0 || self.stage.writing > 0
     }
 
-    pub(super) const fn has_unfinished(&self) -> bool {
-        self.jobs > 0 || self.assigned.deferred.is_some()
-    }
-
     /// Whether this reception of the record has not finished, and no rewind or revocation has made it stale.
     pub(super) fn is_unfinished(&self, receipt: Receipt) -> bool {
         self.tracker().is_some_and(|own| own.is_unfinished(receipt))

@@ -269,9 +269,7 @@ impl<T> Scheduler<T> {
     pub(super) fn set_paused(&mut self, id: usize, is_paused: bool) {
         let partition = &mut self.partitions[id];
         if std::mem::replace(&mut partition.assigned.is_paused, is_paused) != is_paused {
-            self.reviews
-                .commands
-                .push((partition.name.clone(), is_paused));
+            (self.reviews.commands).push((partition.name.clone(), is_paused));
             self.is_intake_due = true;
             self.changes.add_to(List::Waiters, id);
         }

@@ -55,10 +55,7 @@ impl Limiter {
 
     /// The part of the period that one call uses up.
     pub(super) fn spacing(&self) -> Duration {
-        self.rate
-            .period
-            .checked_div(self.rate.calls)
-            .unwrap_or_default()
+        self.rate.period / self.rate.calls.max(1)
     }
 
     /// Replaces the rate. The calls in the window count against the new one.

@@ -115,8 +115,7 @@ impl<T> Scheduler<T> {
     #[doc(hidden)]
     pub fn do_all_slots_hang(&self, route: RouteId, since: Instant) -> bool {
         let route = &self.routes[route.0];
-        route.running >= route.concurrency()
-            && route.turns.last_start().is_some_and(|at| at <= since)
+        route.running >= route.concurrency() && route.turns.last_start.is_some_and(|at| at <= since)
     }
 
     /// Whether staged or unread records of the partition wait for room in its commit metadata, and not just for a slot.
@@ -179,20 +178,18 @@ impl<T> Scheduler<T> {
             let route = self.partitions[*id].route;
             next_due[route.0].get_or_insert(until.saturating_duration_since(now));
         }
-        let routes = self.routes.iter().enumerate();
-        let routes = routes.map(|(index, route)| {
+        let routes = self.routes.iter().enumerate().map(|(index, route)| {
             // A breaker and a lowered limit outlast the revocation of their route's records, but then they hold nothing back.
-            let own = || partitions().filter(|(_, found)| found.route.0 == index);
+
             let floor = route.adaptive.as_ref().and_then(|limit| limit.floor(now));
             RouteReport {
                 concurrency: route.concurrency(),
                 max_concurrency: route.limits.concurrency,
-                floor: floor.filter(|_| own().next().is_some()),
+                floor: floor.filter(|_| partitions().any(|(_, it)| it.route.0 == index)),
                 next_due: next_due[index],
                 running: route.running,
                 is_paused: route.is_paused(),
-                is_breaker_open: route.is_breaker_open()
-                    && own().any(|(_, found)| found.has_unfinished()),
+                is_breaker_open: route.is_breaker_open() && self.has_unfinished(RouteId(index)),
                 crowded_since: route.dependency.crowded_since(now),
             }
         });
@@ -200,9 +197,7 @@ impl<T> Scheduler<T> {
             running: self.running_records + self.staging.awaited,
             waiting,
             retrying: unfinished - self.running_records - waiting,
-            staged: partitions()
-                .map(|(_, found)| found.stage.uncommitted())
-                .sum(),
+            staged: partitions().map(|(_, it)| it.stage.uncommitted()).sum(),
             held_bytes: self.budget.used() + self.overdraft.map_or(0, |record| record.bytes),
             failing_keys: self.failing_keys(),
             oldest: oldest.collect(),

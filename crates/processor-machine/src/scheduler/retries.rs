@@ -1,7 +1,7 @@
 //! The backoff of failed calls.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use actor_kit::earlier;
 
@@ -10,7 +10,7 @@ use super::rate::Limiter;
 use super::route::Route;
 use super::work::CallEnd;
 use super::{Outcome, Retry, RouteId, Scheduler};
-use crate::queue::{Batch, PendingRecord};
+use crate::queue::Batch;
 
 /// Calls and their partitions, by the end of the backoff and the number of the first job.
 pub(super) type Backoffs<T> = BTreeMap<(Instant, u64), (usize, Batch<T>)>;
@@ -43,7 +43,7 @@ impl<T> Scheduler<T> {
             job.retries = job.retries.saturating_add(1);
             job.has_delay = matches!(retry, Retry::After(_));
             let is_outage = outcome == Outcome::Outage && job.holds_key;
-            self.report_failure(id, job, is_outage, end);
+            self.record_failed(id, job, is_outage, end);
         }
         if matches!(outcome, Outcome::Outage | Outcome::Overloaded) {
             return self.retry_at(due, id, batch);
@@ -57,26 +57,6 @@ impl<T> Scheduler<T> {
                 self.partitions[id].queue.push(job);
             }
         }
-    }
-
-    /// Reports a record that must be retried to its dependency. Under a rate limit, a call counts for as long as it uses up that limit.
-    pub(super) fn report_failure(
-        &mut self,
-        id: usize,
-        job: &mut PendingRecord<T>,
-        is_outage: bool,
-        end: CallEnd<'_>,
-    ) {
-        let (CallEnd { call, now, .. }, topic) = (end, self.partitions[id].topic);
-        let route = &mut self.routes[call.route.0];
-        let least = route.spacing(self.limiter.as_ref()) * route.slots().count;
-        let time = match end.outcome {
-            Outcome::Abandoned => Duration::ZERO,
-            _ => now.saturating_duration_since(call.started).max(least),
-        };
-        job.slot_micros =
-            u32::try_from(time.as_micros() / u128::from(call.size)).unwrap_or(u32::MAX);
-        route.record_failed(topic, job, (time, is_outage), now);
     }
 
     /// Retries what failed during the breaker's outage at once. Poison records are singled out only while others are still succeeding.

@@ -237,10 +237,10 @@ impl<T> Scheduler<T> {
         self.end_part(id, &mut batch, end);
         let mut job = batch.first;
         if outcome == Outcome::Succeeded {
-            self.routes[route.0].record_succeeded(id, &mut self.partitions[id], &job, call);
+            self.record_succeeded(id, &job, call);
         }
         self.uncount(id, &mut job);
-        self.routes[route.0].close_unfounded_breaker(route, &self.partitions);
+        self.close_unfounded_breaker(route);
 
         let (partition, number) = (&mut self.partitions[id], job.receipt.number);
         if !holds_key {

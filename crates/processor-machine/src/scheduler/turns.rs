@@ -40,7 +40,8 @@ pub(super) struct Turns {
     caught_up: [Option<(usize, Instant)>; 2],
     /// By partition: until when it may take more than half of the slots.
     proven_until: Vec<Option<Instant>>,
-    last_start: Option<Instant>,
+    /// Only a start lets traffic and successes expire. Otherwise a pause would hand the other slots to a partition that hangs.
+    pub(super) last_start: Option<Instant>,
 }
 
 impl Turns {
@@ -58,25 +59,11 @@ impl Turns {
         if !expected.any(|(other, until)| *other != id && Some(*until) > self.last_start) {
             return available;
         }
-        let most = match self
-            .proven_until
-            .get(id)
-            .is_some_and(|until| *until > self.last_start)
-        {
+        let most = match self.proven_until.get(id) > Some(&self.last_start) {
             true => available,
             false => available.min(half(slots)),
         };
         most.min(reserve.max(available.saturating_sub(reserve)))
-    }
-
-    /// Only a start lets traffic and successes expire. Otherwise a pause would hand the other slots to a partition that hangs.
-    #[inline]
-    pub(super) const fn call_started(&mut self, now: Instant) {
-        self.last_start = Some(now);
-    }
-
-    pub(super) const fn last_start(&self) -> Option<Instant> {
-        self.last_start
     }
 
     /// The partition has started all its records.

@@ -12,14 +12,13 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use kafka_types::TopicPartition;
-use slab::Slab;
 
 use super::budget::RetryBudget;
 use crate::queue::{OrderKey, PendingRecord};
 use crate::scheduler::partition::Partition;
 use crate::scheduler::route::Route;
 use crate::scheduler::work::{Call, Contact};
-use crate::scheduler::{RouteId, Work};
+use crate::scheduler::{RouteId, Scheduler, Work};
 
 /// The failing records that open the breaker. With default settings, they occur within one record's attempts even at one record per
 /// second. Records of one key count too, or an outage would drain a topic with few keys into the dead-letter topic.
@@ -106,10 +105,9 @@ impl Breaker {
         }
         let key = job.key.map(|key| (partition, key));
         let suspect = key.filter(|key| self.suspects.contains(key));
-        let evidence = if has_waited {
-            self.last_proof
-        } else {
-            self.last_success
+        let evidence = match has_waited {
+            true => self.last_proof,
+            false => self.last_success,
         };
         if job.first_failure < evidence {
             if let (Some(key), None) = (key, suspect) {
@@ -210,17 +208,18 @@ impl Route {
             (breaker.suspects).retain(|(other, key)| (*other, Some(*key)) != (id, job.key));
         }
     }
+}
 
+impl<T> Scheduler<T> {
     /// Closes an open breaker whose route has no record left. Its next poison record would otherwise count as an outage.
-    pub(in crate::scheduler) fn close_unfounded_breaker<T>(
-        &mut self,
-        own: RouteId,
-        partitions: &Slab<Partition<T>>,
-    ) {
-        let has_records =
-            |(_, found): (_, &Partition<T>)| found.route == own && found.has_unfinished();
-        if self.is_breaker_open() && !partitions.iter().any(has_records) {
-            self.dependency.breaker = Some(Breaker::default());
+    pub(in crate::scheduler) fn close_unfounded_breaker(&mut self, id: RouteId) {
+        if self.routes[id.0].is_breaker_open() && !self.has_unfinished(id) {
+            self.routes[id.0].dependency.breaker = Some(Breaker::default());
         }
+    }
+
+    pub(in crate::scheduler) fn has_unfinished(&self, route: RouteId) -> bool {
+        let mut own = self.partitions.iter().filter(|(_, it)| it.route == route);
+        own.any(|(_, it)| it.jobs > 0 || it.assigned.deferred.is_some())
     }
 }

@@ -22,7 +22,7 @@ use crate::queue::PendingRecord;
 use crate::scheduler::partition::Partition;
 use crate::scheduler::retry_backoff::RetryBackoff;
 use crate::scheduler::route::Route;
-use crate::scheduler::work::{Call, Contact};
+use crate::scheduler::work::{Call, CallEnd, Contact, Outcome};
 use crate::scheduler::{RouteId, Scheduler};
 
 /// The first attempts for which a successful record pays. A topic keeps its speed while one new record in 16 succeeds.
@@ -282,19 +282,6 @@ impl RetryBudget {
 }
 
 impl Route {
-    /// Updates the permits that the partition waits for.
-    #[inline]
-    pub(in crate::scheduler) fn request_permits<T>(
-        &mut self,
-        id: usize,
-        partition: &mut Partition<T>,
-        is_exempt: bool,
-    ) {
-        if partition.permits.is_in_use() || partition.queue.has_retry() {
-            self.dependency.budget.request(id, partition, is_exempt);
-        }
-    }
-
     /// When to call [`Scheduler::grant_permits`].
     #[inline]
     pub(in crate::scheduler) fn next_permit(&self) -> Option<Instant> {
@@ -306,16 +293,36 @@ impl Route {
         let retry = (budget.first_in(Line::Share)).and_then(|_| budget.share.next(slots));
         earlier(retry, budget.next_probe((self.backoff, slots.count)))
     }
+}
 
-    /// The record must be retried. Its call has held a slot for `time`, and has met an outage if `is_outage`.
-    pub(in crate::scheduler) fn record_failed<T>(
+impl<T> Scheduler<T> {
+    /// Updates the permits that the partition waits for.
+    #[inline]
+    pub(in crate::scheduler) fn request_permits(&mut self, id: usize) {
+        let (is_exempt, partition) = (self.holds_overdraft(id), &mut self.partitions[id]);
+        if partition.permits.is_in_use() || partition.queue.has_retry() {
+            (self.routes[partition.route.0].dependency.budget).request(id, partition, is_exempt);
+        }
+    }
+
+    /// Reports a record that must be retried. Under a rate limit, its call counts for as long as it uses up that limit.
+    pub(in crate::scheduler) fn record_failed(
         &mut self,
-        topic: usize,
+        id: usize,
         job: &mut PendingRecord<T>,
-        (time, is_outage): (Duration, bool),
-        now: Instant,
+        is_outage: bool,
+        end: CallEnd<'_>,
     ) {
-        let budget = &mut self.dependency.budget;
+        let (CallEnd { call, now, .. }, topic) = (end, self.partitions[id].topic);
+        let route = &mut self.routes[call.route.0];
+        let least = route.spacing(self.limiter.as_ref()) * route.slots().count;
+        let time = match end.outcome {
+            Outcome::Abandoned => Duration::ZERO,
+            _ => now.saturating_duration_since(call.started).max(least),
+        };
+        job.slot_micros =
+            u32::try_from(time.as_micros() / u128::from(call.size)).unwrap_or(u32::MAX);
+        let budget = &mut route.dependency.budget;
         budget.share.begin(now);
         let was_outage = std::mem::replace(&mut job.is_in_outage, is_outage);
         match (was_outage, is_outage) {
@@ -329,38 +336,33 @@ impl Route {
     }
 
     #[inline]
-    pub(in crate::scheduler) fn record_succeeded<T>(
+    pub(in crate::scheduler) fn record_succeeded(
         &mut self,
         id: usize,
-        partition: &mut Partition<T>,
         job: &PendingRecord<T>,
         call: &Call,
     ) {
-        self.key_succeeded(id, job);
+        let (route, partition) = (&mut self.routes[call.route.0], &mut self.partitions[id]);
+        route.key_succeeded(id, job);
         if job.retries > 0 {
-            let capacity = u32::try_from(self.capacity()).unwrap_or(u32::MAX);
-            (self.dependency.budget.share).succeeded(job.slot_time(), capacity);
+            let capacity = u32::try_from(route.capacity()).unwrap_or(u32::MAX);
+            (route.dependency.budget.share).succeeded(job.slot_time(), capacity);
         }
         partition.permits.forget_failures();
-        if self.dependency.budget.probes.is_some() && call.contact != Contact::None {
-            self.dependency.budget.earn(partition.topic, call);
+        if route.dependency.budget.probes.is_some() && call.contact != Contact::None {
+            route.dependency.budget.earn(partition.topic, call);
         }
     }
 
     /// The record has finished or was discarded.
     #[inline]
-    pub(in crate::scheduler) fn record_left<T>(
-        &mut self,
-        topic: usize,
-        job: &mut PendingRecord<T>,
-    ) {
+    pub(in crate::scheduler) fn record_left(&mut self, id: usize, job: &mut PendingRecord<T>) {
         if std::mem::take(&mut job.is_in_outage) {
-            self.dependency.budget.key_left(topic);
+            let Partition { route, topic, .. } = self.partitions[id];
+            self.routes[route.0].dependency.budget.key_left(topic);
         }
     }
-}
 
-impl<T> Scheduler<T> {
     /// Grants the permits that the route's budget can pay for.
     #[inline]
     pub(in crate::scheduler) fn grant_permits(&mut self, route: RouteId, now: Instant) {

@@ -110,10 +110,7 @@ impl Probes {
         };
         let backoff = backoff.clamp(at - self.began);
         let latest = at + backoff * records.min(OUTAGE_FAILURES) / OUTAGE_FAILURES;
-        let paid_at = self
-            .paid_at
-            .unwrap_or(at)
-            .max(at + PROBE_INTERVAL * records);
+        let paid_at = (self.paid_at.unwrap_or(at)).max(at + PROBE_INTERVAL * records);
         let slots = Slots {
             count: slots,
             is_contended: false,

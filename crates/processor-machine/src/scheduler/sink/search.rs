@@ -137,7 +137,7 @@ impl<T> Scheduler<T> {
         let backoff = route.backoff;
         let is_in_outage = outcome == Outcome::Unavailable;
         for mut job in batch.into_jobs() {
-            self.report_failure(id, &mut job, is_in_outage, end);
+            self.record_failed(id, &mut job, is_in_outage, end);
             job.batch_limit = job.batch_limit.min(limit);
             job.is_isolated |= outcome == Outcome::Named;
             let delay = match call.retry {
