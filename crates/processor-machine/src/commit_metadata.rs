@@ -28,27 +28,22 @@ pub(crate) enum Version {
     V1,
     V2,
     V3,
+    /// The [second part](crate::seen_metadata) of the metadata.
+    Seen,
 }
 
 impl Version {
-    const fn prefix(self) -> &'static str {
+    pub(crate) const fn prefix(self) -> &'static str {
         match self {
             Self::V1 => "done.v1:",
             Self::V2 => "done.v2:",
             Self::V3 => "done.v3:",
-        }
-    }
-
-    /// What the checksum covers of the prefix. Otherwise a changed prefix would shift the fields of a body that still verifies.
-    const fn salt(self) -> &'static str {
-        match self {
-            Self::V1 => "",
-            _ => self.prefix(),
+            Self::Seen => "seen.v1:",
         }
     }
 
     /// The most bytes of a body in `limit` characters.
-    fn capacity(self, limit: usize) -> usize {
+    pub(crate) fn capacity(self, limit: usize) -> usize {
         let characters = (limit.min(LONGEST_METADATA)).saturating_sub(self.prefix().len());
         (characters * 3 / 4).saturating_sub(CHECKSUM_BYTES)
     }
@@ -227,36 +222,24 @@ impl Finished {
         if text.is_empty() {
             return Ok(Self::default());
         }
-        let (version, encoded) = [Version::V1, Version::V2, Version::V3]
+        let version = [Version::V1, Version::V2, Version::V3]
             .into_iter()
-            .find_map(|version| Some((version, text.strip_prefix(version.prefix())?)))
+            .find(|version| text.starts_with(version.prefix()))
             .ok_or(Unreadable::Foreign)?;
-        if text.len() > LONGEST_METADATA {
-            return Err(Unreadable::Damaged);
-        }
-        let bytes = URL_SAFE_NO_PAD
-            .decode(encoded)
-            .or(Err(Unreadable::Damaged))?;
-        bytes
-            .split_last_chunk()
-            .filter(|(body, sum)| **sum == checksum(version.salt(), body, partition, committed))
-            .and_then(|(body, _)| Self::parse(version, body, committed))
-            .ok_or(Unreadable::Damaged)
+        let body = unseal(version, text, partition, committed);
+        (body.and_then(|body| Self::parse(version, &body, committed))).ok_or(Unreadable::Damaged)
     }
 
     fn parse(version: Version, mut body: &[u8], committed: i64) -> Option<Self> {
-        let failing_since = match version {
+        let nanos = match version {
             Version::V1 => None,
-            Version::V2 => Some(WallTime::from_nanos(take_varint(&mut body)?)),
-            Version::V3 => {
-                (Some(take_varint(&mut body)?).filter(|nanos| *nanos > 0)).map(WallTime::from_nanos)
-            }
+            _ => Some(take_varint(&mut body)?).filter(|nanos| *nanos > 0 || version == Version::V2),
         };
-        let epoch = take_varint(&mut body)?.checked_sub(1);
-        let leader_epoch = epoch.map(i32::try_from).transpose().ok()?;
+        let (failing_since, leader_epoch) =
+            (nanos.map(WallTime::from_nanos), take_epoch(&mut body)?);
         let entries = match version {
-            Version::V1 | Version::V2 => Vec::new(),
             Version::V3 => take_entries(&mut body, committed)?,
+            _ => Vec::new(),
         };
         let may_begin_at_once = entries.first().is_some_and(|entry| entry.from == committed);
         let (mut ranges, mut end) = (Vec::new(), committed);
@@ -305,28 +288,36 @@ fn take_entries(body: &mut &[u8], committed: i64) -> Option<Vec<KeyEntry>> {
 }
 
 /// Adds the checksum and the prefix.
-pub(crate) fn seal(
-    version: Version,
-    mut body: Vec<u8>,
-    partition: &TopicPartition,
-    committed: i64,
-) -> String {
-    body.extend(checksum(version.salt(), &body, partition, committed));
+pub(crate) fn seal(version: Version, mut body: Vec<u8>, name: &TopicPartition, at: i64) -> String {
+    body.extend(checksum(version, &body, name, at));
     version.prefix().to_owned() + &URL_SAFE_NO_PAD.encode(body)
 }
 
-/// Covers the partition and the offset too, because tools that move or translate offsets may keep their metadata.
-pub(crate) fn checksum(
-    prefix: &str,
-    body: &[u8],
-    partition: &TopicPartition,
-    committed: i64,
-) -> [u8; CHECKSUM_BYTES] {
+/// Returns the body, if the prefix, the length and the checksum are right.
+pub(crate) fn unseal(
+    version: Version,
+    text: &str,
+    name: &TopicPartition,
+    at: i64,
+) -> Option<Vec<u8>> {
+    (text.len() <= LONGEST_METADATA).then_some(())?;
+    let bytes = URL_SAFE_NO_PAD
+        .decode(text.strip_prefix(version.prefix())?)
+        .ok()?;
+    let (body, sum) = bytes.split_last_chunk()?;
+    (*sum == checksum(version, body, name, at)).then(|| body.to_vec())
+}
+
+/// Covers the partition and the committed offset too, because tools that move or translate offsets may keep their metadata.
+fn checksum(version: Version, body: &[u8], name: &TopicPartition, at: i64) -> [u8; CHECKSUM_BYTES] {
     let mut crc = crc32fast::Hasher::new();
-    crc.update(prefix.as_bytes());
-    crc.update(partition.topic().as_bytes());
-    crc.update(&partition.partition().to_be_bytes());
-    crc.update(&committed.to_be_bytes());
+    // Without the prefix, a changed one would shift the fields of a body that still verifies.
+    if version != Version::V1 {
+        crc.update(version.prefix().as_bytes());
+    }
+    crc.update(name.topic().as_bytes());
+    crc.update(&name.partition().to_be_bytes());
+    crc.update(&at.to_be_bytes());
     crc.update(body);
     crc.finalize().to_be_bytes()
 }
@@ -346,6 +337,11 @@ pub(crate) fn put_varint(out: &mut Vec<u8>, mut value: u64) {
 pub(crate) fn put_epoch(out: &mut Vec<u8>, epoch: Option<i32>) {
     let epoch = epoch.and_then(|epoch| u64::try_from(epoch).ok());
     put_varint(out, epoch.map_or(0, |epoch| epoch + 1));
+}
+
+pub(crate) fn take_epoch(bytes: &mut &[u8]) -> Option<Option<i32>> {
+    let epoch = take_varint(bytes)?.checked_sub(1);
+    epoch.map(i32::try_from).transpose().ok()
 }
 
 /// Reads at most 63 bits.

@@ -3,14 +3,13 @@
 //! This is a stored format, specified in `docs/decisions/processor.md`. It follows the [list of finished offsets](crate::Finished), or
 //! stands alone. It is written only for records without a usable timestamp, and a reader that ignores it only delays them again.
 
-use base64::Engine;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use kafka_types::TopicPartition;
 
-use crate::commit_metadata::{LONGEST_METADATA, checksum, put_epoch, put_varint, take_varint};
+use crate::commit_metadata::{
+    LONGEST_METADATA, Version, put_epoch, put_varint, seal, take_epoch, take_varint, unseal,
+};
 use crate::scheduler::LogId;
 
-const PREFIX: &str = "seen.v1:";
 const SEPARATOR: char = ';';
 
 /// When the log had reached some offsets after the committed one.
@@ -26,9 +25,9 @@ pub(crate) struct Seen {
 /// Splits commit metadata into the list of finished offsets and the encoded observed log ends.
 pub(crate) fn split(text: &str) -> (&str, Option<&str>) {
     let (finished, last) = text.split_once(SEPARATOR).unwrap_or(("", text));
-    match last.strip_prefix(PREFIX) {
-        Some(seen) => (finished, Some(seen)),
-        None => (text, None),
+    match last.starts_with(Version::Seen.prefix()) {
+        true => (finished, Some(last)),
+        false => (text, None),
     }
 }
 
@@ -41,9 +40,8 @@ impl Seen {
         committed: i64,
         limit: usize,
     ) {
-        let used = text.len() + usize::from(!text.is_empty()) + PREFIX.len();
-        let characters = limit.min(LONGEST_METADATA).saturating_sub(used);
-        let capacity = (characters * 3 / 4).saturating_sub(size_of::<u32>());
+        let used = text.len() + usize::from(!text.is_empty());
+        let capacity = Version::Seen.capacity(limit.min(LONGEST_METADATA).saturating_sub(used));
         let mut body = Vec::from(self.log.topic.to_be_bytes());
         put_epoch(&mut body, self.log.leader_epoch);
         put_varint(&mut body, self.needed_end.abs_diff(committed));
@@ -58,23 +56,18 @@ impl Seen {
         }
         let Some(length) = length else { return };
         body.truncate(length);
-        body.extend(checksum(PREFIX, &body, partition, committed));
         text.extend((!text.is_empty()).then_some(SEPARATOR));
-        text.push_str(PREFIX);
-        URL_SAFE_NO_PAD.encode_string(body, text);
+        text.push_str(&seal(Version::Seen, body, partition, committed));
     }
 
     /// Reads the observed log ends in the metadata of the offset `committed`; `None` if it has none, or they are damaged.
     pub(crate) fn decode(text: &str, partition: &TopicPartition, committed: i64) -> Option<Self> {
         let encoded = split(text).1.filter(|_| text.len() <= LONGEST_METADATA)?;
-        let bytes = URL_SAFE_NO_PAD.decode(encoded).ok()?;
-        let (body, _) = (bytes.split_last_chunk())
-            .filter(|(body, sum)| **sum == checksum(PREFIX, body, partition, committed))?;
+        let body = unseal(Version::Seen, encoded, partition, committed)?;
         let (topic, mut body) = body.split_first_chunk()?;
-        let epoch = take_varint(&mut body)?.checked_sub(1);
         let log = LogId {
             topic: u32::from_be_bytes(*topic),
-            leader_epoch: epoch.map(i32::try_from).transpose().ok()?,
+            leader_epoch: take_epoch(&mut body)?,
         };
         let needed_end = committed.checked_add_unsigned(take_varint(&mut body)?)?;
         let (mut ends, mut end, mut millis) = (Vec::new(), committed, 0_u64);
