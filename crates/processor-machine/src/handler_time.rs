@@ -33,10 +33,7 @@ impl HandlerTime {
             *total += count;
             Some(*total)
         });
-        BOUNDS_MS
-            .map(Duration::from_millis)
-            .into_iter()
-            .zip(cumulative)
+        std::iter::zip(BOUNDS_MS.map(Duration::from_millis), cumulative)
     }
 
     #[inline]

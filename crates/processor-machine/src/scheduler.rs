@@ -177,12 +177,8 @@ pub struct Scheduler<T> {
     revision: u64,
     /// The draining partitions that may still start calls.
     closing: BTreeSet<(Closing, usize)>,
-    /// How often a partition was examined.
     #[cfg(test)]
-    pub(crate) visits: u64,
-    /// Lets a test with few partitions take the paths of a large assignment.
-    #[cfg(test)]
-    pub(crate) poses_as_large: bool,
+    pub(crate) probe: invariants::Probe,
 }
 
 impl<T> Scheduler<T> {
@@ -225,9 +221,7 @@ impl<T> Scheduler<T> {
             revision: 0,
             closing: BTreeSet::new(),
             #[cfg(test)]
-            visits: 0,
-            #[cfg(test)]
-            poses_as_large: false,
+            probe: invariants::Probe::default(),
         }
     }
 
@@ -533,9 +527,7 @@ impl<T> Scheduler<T> {
             return;
         }
         #[cfg(test)]
-        {
-            self.visits += 1;
-        }
+        self.probe.visit();
         // The running call of a long turn would block the records of its key, although it has ended before the next one starts.
         if route.turn.partition() != Some(id) {
             let is_probing = partition.permits.is_probing();

@@ -240,9 +240,9 @@ impl<T> Queue<T> {
             }
         }
         let is_futile = pick == Pick::Unsuspected && !overtaken.is_empty() && self.fresh.len() == 0;
-        overtaken
-            .into_iter()
-            .for_each(|job| self.push_unclaimed(job));
+        for job in overtaken {
+            self.push_unclaimed(job);
+        }
         self.unclaimed.is_overtaking_futile |= is_futile;
         let first = (!jobs.is_empty()).then(|| jobs.remove(0))?;
         Some(Batch { first, rest: jobs })

@@ -113,7 +113,7 @@ impl<T> Scheduler<T> {
     /// The number of partitions, which decides whether visiting all is cheap.
     pub(super) fn size(&self) -> usize {
         #[cfg(test)]
-        if self.poses_as_large {
+        if self.probe.poses_as_large {
             return usize::MAX;
         }
         self.partitions.len()

@@ -147,8 +147,7 @@ impl Delays {
     }
 
     pub(super) fn expire_departed(&mut self) {
-        self.departed
-            .retain(|_, (_, since)| self.now < Some(*since + RETENTION));
+        (self.departed).retain(|_, (_, since)| self.now < Some(*since + RETENTION));
     }
 
     /// Another record is next after a jump of the position. After a rewind, the offsets that were seen may be those of another log.

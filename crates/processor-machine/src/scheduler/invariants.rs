@@ -6,6 +6,20 @@ use super::Scheduler;
 use crate::segments::Segments;
 use crate::tracker::Tracker;
 
+#[derive(Debug, Default)]
+pub(crate) struct Probe {
+    /// How often a partition was examined.
+    pub(crate) visits: u64,
+    /// Lets a test with few partitions take the paths of a large assignment.
+    pub(crate) poses_as_large: bool,
+}
+
+impl Probe {
+    pub(super) const fn visit(&mut self) {
+        self.visits += 1;
+    }
+}
+
 pub(crate) fn check_invariants<T>(scheduler: &Scheduler<T>) {
     let partitions = || scheduler.partitions.iter();
     for (id, partition) in partitions() {

@@ -336,10 +336,7 @@ impl Route {
             rate.period.saturating_mul(partitions) / rate.calls
         })
     }
-}
 
-/// `shared` is always the rate limit of the whole processor.
-impl Route {
     /// Reports a successful call, which has just returned its slot, to an adaptive limit.
     #[inline]
     pub(super) fn adapt_to_success(&mut self, call: &Call, now: Instant) {
@@ -381,22 +378,11 @@ impl Route {
         true
     }
 
-    /// The time for which one call uses up the route's rate limits.
+    /// The time for which one call uses up the route's rate limit, or the processor's `shared` one.
     #[inline]
     pub(super) fn spacing(&self, shared: Option<&Limiter>) -> Duration {
         let spacing = |limiter: Option<&Limiter>| limiter.map_or(Duration::ZERO, Limiter::spacing);
         spacing(self.limiter.as_ref()).max(spacing(shared))
-    }
-
-    /// A rate limit that allows the route no further call.
-    #[inline]
-    pub(super) fn exhausted_limiter<'a>(
-        &'a self,
-        shared: Option<&'a Limiter>,
-    ) -> Option<&'a Limiter> {
-        let is_exhausted = |limiter: &&Limiter| limiter.available() == 0;
-        let own = self.limiter.as_ref().filter(is_exhausted);
-        own.or_else(|| shared.filter(is_exhausted))
     }
 
     /// Applies `change` to each rate limit of the route's calls. Returns whether there is any.

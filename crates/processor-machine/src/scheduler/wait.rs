@@ -16,6 +16,7 @@ use std::time::Instant;
 use kafka_types::TopicPartition;
 
 use super::partition::Partition;
+use super::rate::Limiter;
 use super::route::Route;
 use super::staging::Backpressure;
 use super::{RouteId, RouteSet, Scheduler};
@@ -154,14 +155,18 @@ impl<T> Scheduler<T> {
     /// Why the route starts no call, whichever records are ready.
     #[inline]
     pub(super) fn route_wait(&self, route: &Route) -> Option<Wait> {
+        let exhausted = |limiter: &Option<Limiter>| {
+            let limiter = limiter.as_ref().filter(|it| it.available() == 0)?;
+            Some(Wait::RateLimit(limiter.reopens_at()))
+        };
         if route.turn.partition().is_some() {
             Some(Wait::Turn)
         } else if let Some(wait) = route.own_wait() {
             Some(wait)
         } else if self.is_suspended {
             Some(Wait::Unconfirmed)
-        } else if let Some(limiter) = route.exhausted_limiter(self.limiter.as_ref()) {
-            Some(Wait::RateLimit(limiter.reopens_at()))
+        } else if let Some(wait) = exhausted(&route.limiter).or_else(|| exhausted(&self.limiter)) {
+            Some(wait)
         } else if !route.has_slot() {
             Some(Wait::Slots)
         } else {

@@ -123,9 +123,9 @@ fn a_commit_examines_only_the_partitions_that_have_changed() {
 fn assert_flat(create: impl Fn(usize) -> World, step: impl Fn(&mut World)) {
     let [few, many] = [500, 5000].map(|partitions| {
         let mut world = create(partitions);
-        world.scheduler.visits = 0;
+        world.scheduler.probe.visits = 0;
         (0..40).for_each(|_| step(&mut world));
-        world.scheduler.visits
+        world.scheduler.probe.visits
     });
     assert!(many <= 2 * few, "{few} visits, then {many}");
 }

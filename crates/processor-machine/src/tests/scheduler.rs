@@ -172,7 +172,7 @@ impl Model {
         });
         let logs = logs.collect();
         let mut scheduler = Scheduler::new(limits, routes.clone(), Jitter::new(seed));
-        scheduler.poses_as_large = seed % 5 >= 3;
+        scheduler.probe.poses_as_large = seed % 5 >= 3;
         scheduler.assign((0..3).map(|partition| {
             (
                 name(partition),

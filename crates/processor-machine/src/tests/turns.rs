@@ -63,12 +63,12 @@ impl Worker {
 fn partitions_alternate_in_long_turns_whatever_their_keys() {
     for keys in [1, 8, 5_000] {
         let mut worker = Worker::new(keys);
-        worker.scheduler.visits = 0;
+        worker.scheduler.probe.visits = 0;
         let calls = Vec::from_iter((0..6_400).map(|_| worker.call(SHORT).unwrap()));
         assert!(calls.iter().all(|(_, is_alone)| *is_alone));
         assert!(calls.chunk_by(PartialEq::eq).all(|turn| turn.len() <= 128));
         check!(calls.chunk_by(PartialEq::eq).count(), <= 101);
-        check!(worker.scheduler.visits, <= 400);
+        check!(worker.scheduler.probe.visits, <= 400);
         assert!(!worker.has_room_for_another());
     }
 }

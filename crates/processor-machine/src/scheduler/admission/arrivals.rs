@@ -73,7 +73,7 @@ impl<T> Scheduler<T> {
             return;
         };
         let bytes = std::mem::take(&mut arrival.bytes);
-        if let Some(number) = self.enqueue(id, arrival, None, now) {
+        if let Some(number) = self.enqueue(id, Incoming::Own(arrival), now) {
             self.overdraft = Some(Overdraft {
                 partition: id,
                 number,
@@ -93,7 +93,7 @@ impl<T> Scheduler<T> {
         arrivals: impl IntoIterator<Item = Arrival<T>>,
         now: Instant,
     ) {
-        self.admit_all(name, arrivals.into_iter().map(|it| (it, None)), now);
+        self.admit_all(name, arrivals.into_iter().map(Incoming::Own), now);
     }
 
     #[doc(hidden)]
@@ -106,16 +106,7 @@ impl<T> Scheduler<T> {
         T: Default,
     {
         self.blank = Some(T::default);
-        let arrivals = records.into_iter().map(|record| match record {
-            Incoming::Own(arrival) => (arrival, None),
-            Incoming::Packed(record, key) => {
-                let (offset, epoch) = (record.offset(), record.leader_epoch());
-                let bytes = record.packed_size() as u64 + PACKED_OVERHEAD;
-                let arrival = Arrival::new(T::default(), offset, epoch, key, bytes);
-                (arrival, Some(record))
-            }
-        });
-        self.admit_all(name, arrivals, now);
+        self.admit_all(name, records.into_iter(), now);
     }
 
     /// The partition and the first record of a call that has just been handed out, if that record is packed.
@@ -133,15 +124,15 @@ impl<T> Scheduler<T> {
     fn admit_all<'a>(
         &mut self,
         name: &TopicPartition,
-        arrivals: impl Iterator<Item = (Arrival<T>, Option<Record<'a>>)>,
+        arrivals: impl Iterator<Item = Incoming<'a, T>>,
         now: Instant,
     ) {
         if let Some(&id) = self.by_name.get(name) {
             if let Some(tracker) = &mut self.partitions[id].assigned.tracker {
                 tracker.unfinished.expected = arrivals.size_hint().0;
             }
-            for (arrival, packed) in arrivals {
-                self.enqueue(id, arrival, packed, now);
+            for incoming in arrivals {
+                self.enqueue(id, incoming, now);
             }
             let assigned = &mut self.partitions[id].assigned;
             (assigned.tracker.iter_mut()).for_each(|tracker| tracker.unfinished.trim());
@@ -152,13 +143,16 @@ impl<T> Scheduler<T> {
 
     /// Returns the record's number if it became a job.
     #[inline]
-    fn enqueue(
-        &mut self,
-        id: usize,
-        arrival: Arrival<T>,
-        packed: Option<Record<'_>>,
-        now: Instant,
-    ) -> Option<u64> {
+    fn enqueue(&mut self, id: usize, incoming: Incoming<'_, T>, now: Instant) -> Option<u64> {
+        let (arrival, packed) = match incoming {
+            Incoming::Own(arrival) => (arrival, None),
+            Incoming::Packed(record, key) => {
+                let (offset, epoch) = (record.offset(), record.leader_epoch());
+                let bytes = record.packed_size() as u64 + PACKED_OVERHEAD;
+                let arrival = Arrival::new(self.blank?(), offset, epoch, key, bytes);
+                (arrival, Some(record))
+            }
+        };
         let partition = &mut self.partitions[id];
         let is_wanted = arrival.offset < partition.bound();
         let tracker = partition.assigned.tracker.as_mut().filter(|_| is_wanted)?;

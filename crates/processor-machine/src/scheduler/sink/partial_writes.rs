@@ -87,16 +87,11 @@ impl<T> Scheduler<T> {
             results = Vec::from_iter(results.into_iter().map(RecordResult::without_sink));
         }
         let failing = self.failing_partitions(&work, &results);
-        let outcome = if results.contains(&RecordResult::Written) {
-            Outcome::Succeeded
-        } else {
-            Outcome::Named
-        };
-        if outcome != Outcome::Succeeded {
+        let mut outcome = Outcome::Succeeded;
+        if !results.contains(&RecordResult::Written) {
             let route = &mut self.routes[work.call.route.0];
-            route
-                .dependency
-                .failed(&work.call, route.concurrency(), now);
+            (route.dependency).failed(&work.call, route.concurrency(), now);
+            outcome = Outcome::Named;
         }
         self.end_call(&mut work.call, outcome, now);
         let singles = work.divide(&mut self.partitions).into_iter().zip(results);
