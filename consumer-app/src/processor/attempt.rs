@@ -22,9 +22,10 @@ use producer_actor::{Message, ProduceError};
 use tokio::task::coop;
 use tracing::{Instrument, Span};
 
-use crate::processor::model::assignment::{Assignment, Task};
-use crate::processor::model::delivery::{Delivery, Input, Received};
-use crate::processor::model::error::{BoxError, Failure, Outage, ProcessorError, Unavailable};
+use crate::processor::model::{
+    Assignment, BoxError, Delivery, Failure, Input, Outage, ProcessorError, Received, Task,
+    Unavailable,
+};
 use crate::processor::shared::time_slice::TimeSlice;
 use crate::processor::shared::{Shared, State};
 

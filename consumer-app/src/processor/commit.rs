@@ -15,8 +15,7 @@ use tokio::time::{Instant, sleep};
 
 use self::transactions::rebalances;
 pub(crate) use self::transactions::rebalances::revoke;
-use crate::processor::model::error::ProcessorError;
-use crate::processor::model::settings::CLOSE_TIMEOUT;
+use crate::processor::model::{CLOSE_TIMEOUT, ProcessorError};
 use crate::processor::shared::{Shared, State};
 use crate::{ErrorCode, OffsetAndMetadata, Result, TopicPartition};
 

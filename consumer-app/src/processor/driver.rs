@@ -29,7 +29,7 @@ use self::stuck::StuckWatch;
 use crate::handle::start::HeldStarts;
 use crate::processor::attempt::{letters, outputs};
 use crate::processor::commit;
-use crate::processor::model::settings::CLOSE_TIMEOUT;
+use crate::processor::model::CLOSE_TIMEOUT;
 use crate::processor::shared::{Shared, log};
 use crate::{Consumer, Error, ShareConsumer};
 

@@ -13,6 +13,20 @@ pub(crate) mod unwritable_topic;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+pub(crate) use self::assignment::{Assignment, Task};
+pub(crate) use self::dead_letter::{DeadLetter, DeadLetterSink, Destination, Origin, summary};
+pub(crate) use self::delivery::{Delivery, Input, Received};
+pub(crate) use self::error::{
+    BoxError, Failure, Named, Outage, Permanent, ProcessorError, Unavailable,
+};
+pub(crate) use self::settings::{
+    CLOSE_TIMEOUT, CONCURRENCY_RULE, EntryPoint, FOREVER, Guarantee, HandlerKind, LOCK_OVERHEAD,
+    LastResort, NAMES_SHOWN, Order, RATE_RULE, RECORD_OVERHEAD, RouteSettings, Settings, Stopper,
+    is_concurrency, is_rate, rate,
+};
+pub(crate) use self::topics::Topics;
+pub(crate) use self::unwritable_topic::UnwritableTopic;
+
 /// Ignores poisoning, so that the processor can still shut down after a panic.
 #[inline]
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

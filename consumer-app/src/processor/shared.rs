@@ -27,11 +27,9 @@ use self::commit_state::CommitState;
 use self::outage_log::OutageLog;
 use self::time_slice::Signal;
 use self::transaction_state::Transactions;
-use crate::processor::model::assignment::Assignment;
-use crate::processor::model::delivery::{Input, Received};
-use crate::processor::model::error::ProcessorError;
-use crate::processor::model::lock;
-use crate::processor::model::settings::{Settings, Stopper};
+use crate::processor::model::{
+    Assignment, Input, ProcessorError, Received, Settings, Stopper, lock,
+};
 use crate::reports::{GivenUp, ProcessorMetrics, TransactionMetrics};
 use crate::share::AcknowledgeType;
 use crate::{ConsumerHandle, Error, TopicPartition, producer_keys};

@@ -5,9 +5,7 @@ use tracing::{debug, warn};
 
 use super::named::errors_by_index;
 use super::{Attempt, span};
-use crate::processor::model::dead_letter::summary;
-use crate::processor::model::error::{Failure, Named, ProcessorError};
-use crate::processor::model::settings::{HandlerKind, LastResort};
+use crate::processor::model::{Failure, HandlerKind, LastResort, Named, ProcessorError, summary};
 use crate::processor::shared::outage_log::Line;
 
 pub(super) const UNTIL_OUTAGE_ENDS: &str = "retrying with backoff until the outage ends";

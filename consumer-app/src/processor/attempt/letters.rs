@@ -14,9 +14,7 @@ use tracing::warn;
 
 use super::Attempt;
 use crate::ErrorCode;
-use crate::processor::model::dead_letter::{DeadLetter, Destination};
-use crate::processor::model::error::Failure;
-use crate::processor::model::unwritable_topic::UnwritableTopic;
+use crate::processor::model::{DeadLetter, Destination, Failure, UnwritableTopic};
 use crate::processor::shared::Shared;
 
 impl Attempt {

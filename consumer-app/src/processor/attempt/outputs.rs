@@ -8,8 +8,7 @@ use producer_actor::{ProduceError, Ticket};
 use tokio::task::coop;
 
 use super::Attempt;
-use crate::processor::model::error::{Failure, Permanent, ProcessorError};
-use crate::processor::model::unwritable_topic::UnwritableTopic;
+use crate::processor::model::{Failure, Permanent, ProcessorError, UnwritableTopic};
 use crate::processor::shared::Shared;
 
 /// The results that are applied under one lock, so that a large response does not stop the handlers for long.

@@ -4,7 +4,7 @@ use tracing::field::Empty;
 use tracing::{Span, info_span};
 
 use super::Attempt;
-use crate::processor::model::error::Failure;
+use crate::processor::model::Failure;
 
 pub(crate) fn process(attempt: &Attempt) -> Span {
     let (record, shared) = (&attempt.first, &attempt.shared);

@@ -12,7 +12,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout_at};
 use tracing::warn;
 
 use super::{LastCommit, is_metadata_too_large};
-use crate::processor::model::settings::CLOSE_TIMEOUT;
+use crate::processor::model::CLOSE_TIMEOUT;
 use crate::processor::shared::position::{synchronise, take_uncommitted};
 use crate::processor::shared::renewal;
 use crate::processor::shared::{Shared, State};

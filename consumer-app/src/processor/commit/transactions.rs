@@ -27,9 +27,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use self::settlement::{count, has_committed, report, settle, unwritable};
 use crate::config::GroupProtocol;
-use crate::processor::model::delivery::Input;
-use crate::processor::model::error::ProcessorError;
-use crate::processor::model::settings::Guarantee;
+use crate::processor::model::{Guarantee, Input, ProcessorError};
 use crate::processor::shared::position::{synchronise, take_uncommitted};
 use crate::processor::shared::{Shared, renewal, standing};
 use crate::producer::member_of;

@@ -11,12 +11,9 @@ use tracing::{info, warn};
 use super::handle::ProcessorHandle;
 use crate::TopicPartition;
 use crate::processor::attempt::Attempt;
-use crate::processor::model::assignment::Task;
-use crate::processor::model::dead_letter::Destination;
-use crate::processor::model::error::Failure;
-use crate::processor::model::lock;
-use crate::processor::model::settings::{
-    CONCURRENCY_RULE, LastResort, RATE_RULE, is_concurrency, is_rate, rate,
+use crate::processor::model::{
+    CONCURRENCY_RULE, Destination, Failure, LastResort, RATE_RULE, Task, is_concurrency, is_rate,
+    lock, rate,
 };
 use crate::processor::shared::{Shared, State};
 use crate::producer_keys::transaction_timeout;

@@ -19,10 +19,7 @@ use tracing::warn;
 use uuid::Uuid;
 
 use crate::facade::read_limit;
-use crate::processor::model::assignment::Assignment;
-use crate::processor::model::dead_letter::Origin;
-use crate::processor::model::delivery::{Input, Received};
-use crate::processor::model::settings::{Order, RECORD_OVERHEAD};
+use crate::processor::model::{Assignment, Input, Order, Origin, RECORD_OVERHEAD, Received};
 use crate::processor::shared::position::follow_jump;
 use crate::processor::shared::{Shared, State};
 use crate::reader::{Demand, Sink};

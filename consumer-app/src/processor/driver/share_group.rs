@@ -15,10 +15,9 @@ use tokio::time::{Instant, timeout_at};
 use tracing::warn;
 
 use super::handover::{self, CANCEL_TIMEOUT};
-use crate::processor::model::assignment::Assignment;
-use crate::processor::model::delivery::{Input, Received};
-use crate::processor::model::settings::{
-    CLOSE_TIMEOUT, EntryPoint, HandlerKind, LOCK_OVERHEAD, RECORD_OVERHEAD,
+use crate::processor::model::{
+    Assignment, CLOSE_TIMEOUT, EntryPoint, HandlerKind, Input, LOCK_OVERHEAD, RECORD_OVERHEAD,
+    Received,
 };
 use crate::processor::shared::{Shared, State};
 use crate::share::{Receipt, ShareRecord, ShareRecords, Unconfirmed};

@@ -14,8 +14,7 @@ use tracing::{info, warn};
 
 use super::given_up::Outcomes;
 use crate::TopicPartition;
-use crate::processor::model::lock;
-use crate::processor::model::settings::Order;
+use crate::processor::model::{Order, lock};
 use crate::processor::shared::{Shared, State};
 use crate::reports::{
     Bounds, HandlerReport, Handlers, ProcessorMetrics, Unfinished, UnfinishedRecord,

@@ -9,9 +9,7 @@ use tracing::warn;
 
 use super::log_start;
 use crate::processor::commit::{self, Stored};
-use crate::processor::model::assignment::Assignment;
-use crate::processor::model::error::ProcessorError;
-use crate::processor::model::settings::EntryPoint;
+use crate::processor::model::{Assignment, EntryPoint, ProcessorError};
 use crate::processor::shared::Shared;
 use crate::{OffsetAndMetadata, TopicPartition};
 

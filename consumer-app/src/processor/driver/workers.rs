@@ -13,9 +13,7 @@ use tokio::task::{JoinError, JoinSet};
 use super::start::Processor;
 use crate::output::Output;
 use crate::processor::attempt::Attempt;
-use crate::processor::model::delivery::Delivery;
-use crate::processor::model::error::{BoxError, Permanent, ProcessorError};
-use crate::processor::model::settings::HandlerKind;
+use crate::processor::model::{BoxError, Delivery, HandlerKind, Permanent, ProcessorError};
 use crate::processor::shared::Shared;
 use crate::processor::shared::time_slice::TimeSlice;
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::processor::driver::start::Processor;
-use crate::processor::model::settings::{FOREVER, rate};
+use crate::processor::model::{FOREVER, rate};
 
 impl<S> Processor<S> {
     /// Starts at most `calls` handler calls in any `period`, retries included. A batch is one call. A record that waits for the limit

@@ -8,9 +8,7 @@ use futures_util::FutureExt;
 
 use crate::processor::driver::start::Processor;
 use crate::processor::driver::workers::Worker;
-use crate::processor::model::delivery::Delivery;
-use crate::processor::model::error::{BoxError, ProcessorError, Unavailable};
-use crate::processor::model::settings::HandlerKind;
+use crate::processor::model::{BoxError, Delivery, HandlerKind, ProcessorError, Unavailable};
 use crate::processor::shared::log;
 
 /// Passes a clone of `state` to each call of `handler`, for [`Processor::run`], the batch entry points and [routes](crate::processor::Route). An

@@ -7,13 +7,10 @@ use crate::ConsumerBuilder;
 use crate::output::Output;
 use crate::processor::driver::start::Processor;
 use crate::processor::driver::workers::Worker;
-use crate::processor::model::dead_letter::DeadLetterSink;
-use crate::processor::model::delivery::Delivery;
-use crate::processor::model::error::{BoxError, ProcessorError};
-use crate::processor::model::settings::{
-    EntryPoint, FOREVER, HandlerKind, LastResort, Order, RouteSettings, rate,
+use crate::processor::model::{
+    BoxError, DeadLetterSink, Delivery, EntryPoint, FOREVER, HandlerKind, LastResort, Order,
+    ProcessorError, RouteSettings, Topics, rate,
 };
-use crate::processor::model::topics::Topics;
 
 impl ConsumerBuilder {
     /// Like [`processor`](Self::processor), for all topics whose whole name matches `pattern`, including those created later; see

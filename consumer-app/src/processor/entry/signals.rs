@@ -3,7 +3,7 @@
 use tracing::error;
 
 use crate::processor::driver::start::Processor;
-use crate::processor::model::settings::Stopper;
+use crate::processor::model::Stopper;
 use crate::signal::ShutdownSignal;
 
 impl<S> Processor<S> {

@@ -4,9 +4,7 @@ use std::time::Duration;
 
 use crate::processor::driver::start::Processor;
 use crate::processor::driver::workers::Worker;
-use crate::processor::model::delivery::Delivery;
-use crate::processor::model::error::{BoxError, Named, ProcessorError};
-use crate::processor::model::settings::HandlerKind;
+use crate::processor::model::{BoxError, Delivery, HandlerKind, Named, ProcessorError};
 
 impl<S> Processor<S> {
     /// Limits each batch of [`run_sink`](Self::run_sink) to this many bytes of keys, values and headers. A larger record is written

@@ -10,9 +10,7 @@ use tracing::Span;
 
 use crate::processor::attempt::Attempt;
 use crate::processor::driver::start::Processor;
-use crate::processor::model::delivery::Delivery;
-use crate::processor::model::error::{BoxError, Failure, ProcessorError};
-use crate::processor::model::settings::EntryPoint;
+use crate::processor::model::{BoxError, Delivery, EntryPoint, Failure, ProcessorError};
 use crate::processor::shared::time_slice::TimeSlice;
 
 impl<S: Future + Send + 'static> Processor<S> {

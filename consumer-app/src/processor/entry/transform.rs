@@ -3,9 +3,7 @@
 use crate::output::Output;
 use crate::processor::driver::start::Processor;
 use crate::processor::driver::workers::Worker;
-use crate::processor::model::delivery::Delivery;
-use crate::processor::model::error::{BoxError, ProcessorError};
-use crate::processor::model::settings::Guarantee;
+use crate::processor::model::{BoxError, Delivery, Guarantee, ProcessorError};
 
 impl<S> Processor<S> {
     /// Commits the outputs of [`run_transform`](Self::run_transform), the dead letters and the input offsets in one Kafka transaction

@@ -8,9 +8,8 @@ use tracing::{debug, error, info, warn};
 
 use super::Shared;
 use crate::error::abridged;
-use crate::processor::model::error::ProcessorError;
+use crate::processor::model::{NAMES_SHOWN, ProcessorError};
 
-use crate::processor::model::settings::NAMES_SHOWN;
 use crate::share::ShareError;
 use crate::{Error, GroupError};
 

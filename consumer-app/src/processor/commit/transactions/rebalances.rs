@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::renewals;
 use crate::processor::commit::{Restored, Stored, read_stored};
-use crate::processor::model::error::ProcessorError;
+use crate::processor::model::ProcessorError;
 use crate::processor::shared::transaction_state::Rounds;
 use crate::processor::shared::{Shared, State, standing};
 use crate::reports::TransactionWait;

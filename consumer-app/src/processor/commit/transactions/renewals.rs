@@ -12,7 +12,7 @@ use tracing::{debug, warn};
 use super::{cannot_write, count, denied_input, identity, is_same, transact};
 use crate::TopicPartition;
 use crate::config::GroupProtocol;
-use crate::processor::model::error::ProcessorError;
+use crate::processor::model::ProcessorError;
 use crate::processor::shared::{Shared, State, renewal, standing};
 
 /// The longest time for which a renewal delays a release, and its lookup the next transaction.

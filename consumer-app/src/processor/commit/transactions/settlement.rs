@@ -17,7 +17,7 @@ use super::{Part, cannot_write, denied_input, is_same};
 use crate::TopicPartition;
 use crate::processor::attempt::Attempt;
 use crate::processor::commit::is_metadata_too_large;
-use crate::processor::model::error::{Failure, Permanent, ProcessorError};
+use crate::processor::model::{Failure, Permanent, ProcessorError};
 use crate::processor::shared::{Shared, State};
 
 const LOOKUP_BACKOFF: Backoff = Backoff {
