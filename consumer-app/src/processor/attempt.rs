@@ -32,6 +32,8 @@ use crate::processor::shared::{Shared, State};
 /// For how long the records of an interrupted call wait for the operator's request.
 const WITHDRAWAL_DELAY: Duration = Duration::from_millis(100);
 
+const REGISTRY_TIMEOUT: &str = "handler_timeout expired while waiting for the schema registry";
+
 /// Holds a slot. Dropping it returns the slot and leaves the records unfinished.
 pub(crate) struct Attempt {
     pub(crate) shared: Arc<Shared>,
@@ -305,10 +307,7 @@ impl Attempt {
                 // Checked here, because dropping the call ends its lookups.
                 let is_looking_up = |record: Delivery| record.lookups().load(Ordering::Relaxed) > 0;
                 if self.deliveries().any(is_looking_up) {
-                    let outage = Outage::new(
-                        "handler_timeout expired while waiting for the schema registry",
-                    );
-                    return Some(Failure::Error(outage.into()));
+                    return Some(Failure::Error(Outage::new(REGISTRY_TIMEOUT).into()));
                 }
                 timeout.map(Failure::TimedOut)
             };

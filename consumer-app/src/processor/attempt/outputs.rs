@@ -56,12 +56,9 @@ pub(crate) async fn follow_writes(shared: &Arc<Shared>) -> Infallible {
 fn acknowledge(shared: &Shared, tickets: &[Ticket]) {
     shared.with(|state| {
         state.scheduler.acknowledged(tickets, actor_kit::now());
-        for caller in tickets
-            .iter()
-            .filter_map(|it| state.awaited_letters.remove(it))
-        {
+        for ticket in tickets {
             // The runtime may be shutting down.
-            let _ = caller.send(());
+            (state.awaited_letters.remove(ticket)).map(|caller| caller.send(()));
         }
         shared.count_written(state);
     });

@@ -69,9 +69,8 @@ impl<'a> Intake<'a> {
         let shared = self.shared;
         loop {
             self.review(consumer);
-            for (partitions, is_paused) in
-                shared.with_quietly(|state| state.scheduler.take_pauses())
-            {
+            let pauses = shared.with_quietly(|state| state.scheduler.take_pauses());
+            for (partitions, is_paused) in pauses {
                 set_paused(consumer, &partitions, is_paused).await;
             }
             let has_backlog = self.has_backlog;
@@ -84,8 +83,7 @@ impl<'a> Intake<'a> {
                     () = async { sleep(REVIEW_INTERVAL).await }, if has_backlog => Ok(()),
                 }
             };
-            let polled = yielding(polling).await;
-            match polled {
+            match yielding(polling).await {
                 Ok(()) => {}
                 Err(error) if !self.is_final(&error) => shared.tolerate(error),
                 // The first error is the result; this one repeats until the close.
@@ -104,9 +102,7 @@ impl<'a> Intake<'a> {
             && error.is_ambiguous()
         {
             let limit = self.shared.consumer.config().default_api_timeout();
-            return self
-                .rejections
-                .has_lasted(actor_kit::now(), limit.max(LONGEST_SESSION));
+            return (self.rejections).has_lasted(actor_kit::now(), limit.max(LONGEST_SESSION));
         }
         error.needs_operator()
     }
@@ -118,11 +114,9 @@ impl<'a> Intake<'a> {
         }
         self.next_review = now + REVIEW_INTERVAL;
         let (ports, read_limit) = (&consumer.ports, read_limit(consumer.config()));
-        let previous = self.shortage;
-        self.shortage = ports.memory.shortage().map(|wait| {
-            let same = previous.filter(|(previous, _)| *previous == wait);
-            same.unwrap_or((wait, now))
-        });
+        let wait = ports.memory.shortage();
+        self.shortage.take_if(|(earlier, _)| Some(*earlier) != wait);
+        self.shortage = self.shortage.or(wait.map(|wait| (wait, now)));
         let shortage = (self.shortage)
             .map(|(_, since)| Shortage::new(now - since, ports.memory.has_evicted_much()));
         let is_caught_up = |name: &TopicPartition| {
@@ -239,10 +233,8 @@ impl Sink for Intake<'_> {
         let (settings, route) = (&self.shared.settings, assignment.route);
         // The calls of batches can hold all records at once, which would then be in memory twice.
         let may_pack = settings.kind_of(route).batch_size() == 1 && !settings.is_redrive;
-        let (order, mut arrivals) = (
-            settings.policy_of(route).order,
-            Vec::with_capacity(records.len()),
-        );
+        let order = settings.policy_of(route).order;
+        let mut arrivals = Vec::with_capacity(records.len());
         for record in records.iter().map(|record| record.inner) {
             arrivals.push(match may_pack && record.packed_size() <= LARGEST_PACKED {
                 true => Incoming::Packed(record, self.order_key(record, order)),

@@ -73,13 +73,12 @@ async fn adopt(shared: &Shared, partitions: &[TopicPartition], committed: Stored
         const RULE: &str = "the group assigned a topic that matches no route; use patterns that mean the same in RE2 and in Rust";
         return shared.fail(ProcessorError::InvalidSetting(RULE));
     };
-    let trackers = partitions.iter().zip(&routes).map(|(partition, route)| {
+    let mut trackers = Vec::from_iter(partitions.iter().zip(&routes).map(|(name, route)| {
         let has_deadline = shared.settings.policy_of(*route).retry_for.is_some();
-        let committed = committed.get(partition).and_then(Option::as_ref);
-        let tracker = committed.map(|next| restore(partition, next, has_deadline));
-        (partition.clone(), tracker.unwrap_or_default())
-    });
-    let mut trackers: Vec<_> = trackers.collect();
+        let committed = committed.get(name).and_then(Option::as_ref);
+        let tracker = committed.map(|next| restore(name, next, has_deadline));
+        (name.clone(), tracker.unwrap_or_default())
+    }));
     tokio::select! {
         biased;
         _ = shared.stopping.wait() => return,
@@ -92,19 +91,14 @@ async fn adopt(shared: &Shared, partitions: &[TopicPartition], committed: Stored
             return;
         }
         state.takeovers += 1;
-        for (name, tracker) in &trackers {
-            if tracker.read_ahead().is_some() {
-                state.commits.unchecked.insert(name.clone());
-            }
-        }
+        let restored = trackers.iter().filter(|(_, it)| it.read_ahead().is_some());
+        (state.commits.unchecked).extend(restored.map(|(name, _)| name.clone()));
         let scheduler = &mut state.scheduler;
         let added = trackers.into_iter().zip(&routes);
         scheduler.assign(added.map(|((partition, tracker), route)| (partition, *route, tracker)));
-        if let Some((wall, now)) = times {
-            for (partition, next) in &committed {
-                if let Some(next) = next {
-                    scheduler.restore_delay(partition, next.offset, &next.metadata, now, wall);
-                }
+        for (name, next) in &committed {
+            if let Some((next, (wall, now))) = next.as_ref().zip(times) {
+                scheduler.restore_delay(name, next.offset, &next.metadata, now, wall);
             }
         }
         commit::restored(shared, state, committed);

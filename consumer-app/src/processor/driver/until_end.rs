@@ -85,10 +85,9 @@ impl Job<'_> {
         let is_at_log_end = |name: &_| is_at_log_end(shared, name) == Some(true);
         let mut wanted = shared.with(|state| state.scheduler.ends_to_look_up(is_at_log_end));
         while !wanted.is_empty() {
-            let cut = if self.backlog.lock().has_all_ends() {
-                Cut::Final
-            } else {
-                Cut::Provisional
+            let cut = match self.backlog.lock().has_all_ends() {
+                true => Cut::Final,
+                false => Cut::Provisional,
             };
             let names = Vec::from_iter(wanted.iter().map(|(name, _)| name.clone()));
             let ends = shared.consumer.available_offsets(&names, END_SPEC).await;
@@ -219,10 +218,9 @@ fn progress(shared: &Shared, name: &TopicPartition) -> Progress {
         Progress::Beyond => {
             let is_paused =
                 (shared.consumer.ports.shared.get(name)).is_some_and(|state| state.is_paused());
-            if is_paused || is_at_log_end(shared, name).is_some() {
-                Progress::Finished
-            } else {
-                Progress::Reading
+            match is_paused || is_at_log_end(shared, name).is_some() {
+                true => Progress::Finished,
+                false => Progress::Reading,
             }
         }
         progress => progress,

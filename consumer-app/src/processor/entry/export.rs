@@ -25,10 +25,7 @@ impl ProcessorHandle {
     /// tokio::spawn(processor.handle().export_metrics(Duration::from_secs(5)));
     /// # }
     /// ```
-    pub fn export_metrics(
-        &self,
-        every: Duration,
-    ) -> impl Future<Output = ()> + Send + 'static + use<> {
+    pub fn export_metrics(&self, every: Duration) -> impl Future<Output = ()> + Send + use<> {
         let handle = self.clone();
         async move {
             let Some(consumer) = handle.consumer().await else {
@@ -60,7 +57,9 @@ struct Exporter<'a> {
 impl Exporter<'_> {
     fn record(&mut self, metrics: &ProcessorMetrics) {
         for series in processor::series(metrics) {
-            let route = series.route.map(|route| ("route", route.to_owned()));
+            let route = series
+                .route
+                .map(|route| Label::new("route", route.to_owned()));
             let key = self.key(series.name, route);
             match series.kind {
                 MetricKind::Gauge => gauge(&key, series.meaning).set(series.value),
@@ -70,7 +69,7 @@ impl Exporter<'_> {
         // The crate's histograms take single samples, so the buckets are counters. Its counters are integers, so the sum is a gauge.
         let name = |suffix| format!("{HANDLER_TIME}-{suffix}");
         for (bound, calls) in processor::buckets(metrics) {
-            let key = self.key(&name("bucket"), Some(("le", bound)));
+            let key = self.key(&name("bucket"), Some(Label::new("le", bound)));
             self.count(key, HANDLER_TIME_MEANING, calls);
         }
         let time = &metrics.handler_time;
@@ -81,12 +80,10 @@ impl Exporter<'_> {
             .increment(time.sum().saturating_sub(previous));
     }
 
-    fn key(&self, name: &str, label: Option<(&'static str, String)>) -> Key {
-        let labels = [("client-id", self.client_id.to_owned())].into_iter();
-        let labels = labels
-            .chain(label)
-            .map(|(name, value)| Label::new(name, value));
-        Key::from_parts(format!("kafka.{GROUP}.{name}"), labels.collect::<Vec<_>>())
+    fn key(&self, name: &str, label: Option<Label>) -> Key {
+        let client = Label::new("client-id", self.client_id.to_owned());
+        let labels = Vec::from_iter([client].into_iter().chain(label));
+        Key::from_parts(format!("kafka.{GROUP}.{name}"), labels)
     }
 
     fn count(&mut self, key: Key, meaning: &'static str, total: u64) {

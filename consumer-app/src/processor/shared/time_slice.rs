@@ -26,9 +26,8 @@ pub(crate) struct TimeSlice {
 
 impl TimeSlice {
     pub(crate) fn new() -> Self {
-        Self {
-            ends: actor_kit::now() + LENGTH,
-        }
+        let ends = actor_kit::now() + LENGTH;
+        Self { ends }
     }
 
     pub(crate) fn restart(&mut self, now: Instant) {

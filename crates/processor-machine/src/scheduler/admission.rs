@@ -322,19 +322,16 @@ impl<T> Scheduler<T> {
         if let Some(deferred) = partition.assigned.deferred.take() {
             tracker.finish(deferred.receipt);
         }
-        partition.assigned.needed = None;
-        partition.assigned.claim = None;
-        partition.assigned.last_finish = None;
-        partition.assigned.last_error = None;
+        let assigned = &mut partition.assigned;
+        (assigned.needed, assigned.claim) = (None, None);
+        (assigned.last_finish, assigned.last_error) = (None, None);
         self.revision += 1;
         self.prune_stage(id);
         self.delays.reset(id, &mut self.partitions[id], is_rewind);
         if is_rewind {
             self.reset_end(id);
         }
-        if let Some(overdraft) = &mut self.overdraft
-            && overdraft.partition == id
-        {
+        if let Some(overdraft) = self.overdraft.as_mut().filter(|it| it.partition == id) {
             overdraft.is_passed = true;
         }
         self.refresh(id);

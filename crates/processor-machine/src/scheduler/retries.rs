@@ -75,9 +75,7 @@ impl<T> Scheduler<T> {
     }
 
     pub(super) fn retry_at(&mut self, due: Instant, id: usize, batch: Batch<T>) {
-        if let Some(overdraft) = &mut self.overdraft
-            && overdraft.partition == id
-        {
+        if let Some(overdraft) = self.overdraft.as_mut().filter(|it| it.partition == id) {
             overdraft.retry_at = Some(due);
         }
         (self.backoffs).insert((due, batch.first.receipt.number), (id, batch));

@@ -57,11 +57,8 @@ impl Tracker {
         let is_whole = |Checkpoint { position, finished }: &Checkpoint| {
             finished.fit(partition, position.offset, limit).end == finished.end()
         };
-        let extend = |fold: &Fold| {
-            self.extend(fold, self.unfinished.holes(fold.end))
-                .filter(is_whole)
-        };
-        let extended = self.fold.get().map(Box::as_ref).and_then(extend);
+        let extend = |fold: &Fold| self.extend(fold, self.unfinished.holes(fold.end));
+        let extended = self.fold.get().and_then(|it| extend(it)).filter(is_whole);
         let Checkpoint { position, finished } = extended.or_else(|| self.checkpoint())?;
         let fit = |finished: &Finished| finished.fit(partition, position.offset, limit);
         let (mut best, end) = (fit(&finished), finished.end());
@@ -119,10 +116,8 @@ impl Tracker {
     ) -> Option<(Checkpoint, Vec<i64>)> {
         let (mut finishing, mut end) = (finishing.peekable(), self.written_end);
         let (mut rest, mut overtaking) = (Vec::new(), Vec::new());
-        for mut hole in self
-            .unfinished
-            .holes(fold.map_or(i64::MIN, |fold| fold.end))
-        {
+        let from = fold.map_or(i64::MIN, |fold| fold.end);
+        for mut hole in self.unfinished.holes(from) {
             while let Some(offset) = finishing.next_if(|offset| hole.contains(offset)) {
                 if hole.start < offset {
                     rest.push(hole.start..offset);
@@ -154,13 +149,13 @@ impl Tracker {
 
     fn checkpoint_with(&self, holes: impl Iterator<Item = Range<i64>>) -> Option<Checkpoint> {
         let (next, mut holes) = (self.position?, holes.peekable());
-        let mut position = match holes.peek().map(|hole| hole.start) {
-            Some(at) => Position::new(
+        let mut position = next;
+        if let Some(at) = holes.peek().map(|hole| hole.start) {
+            position = Position::new(
                 at,
                 self.unfinished.at_offset(at)?.reception().previous_epoch,
-            ),
-            None => next,
-        };
+            );
+        }
         let leader_epoch = next.leader_epoch.max(self.restored_epoch);
         let between = std::iter::from_fn(|| {
             let start = holes.next()?.end.max(self.foreign_end);

@@ -47,7 +47,11 @@ pub(super) async fn renew_if_due(
 
         let (result, _) =
             transact(shared, producer, Default::default(), member, offsets.iter()).await;
-        shared.with(|state| count_renewal(state, result.as_ref().err(), are_records_failing));
+        // The success of a renewal must not hide from the health that the records' transactions keep aborting.
+        shared.with(|state| match &mut state.totals.transactions {
+            Some(totals) if are_records_failing && result.is_ok() => totals.commits += 1,
+            _ => count(state, result.as_ref().err()),
+        });
         let Err(error) = result else { break };
         let denied = denied_input(&error);
         match &error {
@@ -109,16 +113,6 @@ async fn look_up(shared: &Shared, partitions: &[TopicPartition]) -> Option<Bound
         true
     });
     Some(stored)
-}
-
-/// The success of a renewal must not hide from the health that the records' transactions keep aborting.
-fn count_renewal(state: &mut State, error: Option<&TransactionError>, are_records_failing: bool) {
-    match error {
-        None if are_records_failing => {
-            state.totals.transactions.get_or_insert_default().commits += 1
-        }
-        _ => count(state, error),
-    }
 }
 
 /// One more attempt before the loop ends with a fatal error.
