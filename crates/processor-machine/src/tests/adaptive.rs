@@ -1,6 +1,5 @@
 //! The adaptive limit of real schedulers against simulated dependencies. `SEEDS` repeats each test with other call times.
 
 mod comparison;
-pub(super) mod published;
 mod scenarios;
 mod setups;

@@ -36,7 +36,7 @@ fn one_in<const N: u64>(number: usize) -> bool {
 fn each_world(setup: Setup, check: impl Fn(World, f64)) {
     for seed in 0..seeds(1).min(20) {
         let mut world = World::new(setup, seed);
-        world.join(None);
+        world.join();
         world.setup.fails = |_| false;
         let rate = world.run(5).rate;
         world.setup = setup;
@@ -52,7 +52,7 @@ fn healthy_records_keep_their_rate(setup: Setup, seconds: u32) {
         once.failure = Refused;
     }
     let mut control = World::new(once, 0);
-    control.join(None);
+    control.join();
     control.setup.fails = |_| false;
     control.run(5);
     control.setup = once;

@@ -7,7 +7,6 @@ use actor_kit::{Backoff, Jitter};
 use fastrand::Rng;
 use kafka_types::TopicPartition;
 
-use super::adaptive::published::Controller;
 use crate::{
     Arrival, Contact, Control, Fault, Limits, Mark, OrderKey, Outcome, OverloadSignal, Rate,
     RecordResult, RouteId, RouteLimits, RouteReport, Scheduler, Tracker, WallTime, Work,
@@ -157,12 +156,9 @@ impl Measured {
 
 struct Member {
     scheduler: Scheduler<usize>,
-    /// Replaces the adaptive limit.
-    controller: Option<Box<dyn Controller>>,
     backlog: usize,
     admitted: Vec<Instant>,
     untried: usize,
-    running: usize,
 }
 
 struct Call {
@@ -219,7 +215,7 @@ impl World {
     }
 
     /// Adds a member with the processor's default retries.
-    pub(super) fn join(&mut self, controller: Option<Box<dyn Controller>>) {
+    pub(super) fn join(&mut self) {
         let mut route = RouteLimits::new(
             self.setup.maximum,
             Backoff {
@@ -230,10 +226,7 @@ impl World {
         (route.max_attempts, route.has_breaker) = (self.setup.max_attempts, self.setup.has_breaker);
         route.rate = self.setup.rate;
         route.writes = (self.setup.is_sink).then_some(WriteLimits::new(100 * MS, u64::MAX, 0));
-        match &controller {
-            Some(controller) => route.concurrency = controller.limit().min(self.setup.maximum),
-            None => route.target_call_time = Some(self.setup.target).filter(|time| !time.is_zero()),
-        }
+        route.target_call_time = Some(self.setup.target).filter(|time| !time.is_zero());
         let limits = Limits {
             batch_size: self.setup.batch_size,
             ..Limits::new(1 << 40, 500)
@@ -246,11 +239,9 @@ impl World {
         );
         self.members.push(Member {
             scheduler,
-            controller,
             backlog: self.setup.backlog,
             admitted: Vec::new(),
             untried: 0,
-            running: 0,
         });
     }
 
@@ -361,7 +352,6 @@ impl World {
             }
             member.untried -= work.jobs().filter(|job| job.retries == 0).count();
             self.measured.calls += 1;
-            member.running += 1;
             self.call(index, work);
         }
     }
@@ -453,16 +443,6 @@ impl World {
             Response::Outage => fault.mark = Some(Mark::Outage),
             Response::Error | Response::Refused | Response::Named => {}
         }
-        if let Some(controller) = &mut member.controller
-            && !matches!(response, Response::Cached(_))
-        {
-            controller.ended(call.started..now, member.running, fault.strain.is_some());
-            member.scheduler.control(
-                None,
-                Control::Concurrency(controller.limit().min(self.setup.maximum)),
-            );
-        }
-        member.running -= 1;
         if matches!(response, Response::Served | Response::Cached(_)) {
             self.succeeded += call.work.len();
             measured.rates[call.member] += call.work.len() as f64;
@@ -490,9 +470,6 @@ impl World {
             for (_, work) in remains.chains.into_iter().flatten() {
                 member.scheduler.settle(work, Outcome::GivenUp, now);
             }
-        } else if response == Response::Rejected && member.controller.is_some() {
-            // With fixed slots the scheduler would take this for an outage, and slow the other controller down.
-            member.scheduler.settle(call.work, Outcome::Overloaded, now);
         } else if let Some(work) = member.scheduler.failed(call.work, fault, now).given_up {
             self.given_up += 1;
             member.scheduler.settle(work, Outcome::GivenUp, now);

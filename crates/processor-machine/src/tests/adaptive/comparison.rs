@@ -1,16 +1,12 @@
-//! The adaptive limit and the published controllers against the best fixed limit.
+//! The adaptive limit against the best fixed limit.
 
-use std::fmt::Write;
+use std::time::Duration;
 
-use super::published::{Controller, Fixed, Published, RULES};
 use super::setups::{batches, bucket, cache, hangs, heavy_tail, window};
 use crate::Contact;
 use crate::tests::seeds;
 use crate::tests::world::Excess::{Queued, Rejected};
 use crate::tests::world::{Response, SECOND, Setup, World, about, log_normal};
-
-/// The page that publishes the results, relative to this crate.
-const PAGE: &str = "../../docs/decisions/processor.md";
 
 /// The seconds before the measurement, and of each third of it.
 const WARM_UP: u32 = 60;
@@ -106,13 +102,9 @@ fn cases() -> Vec<Case> {
 
 impl Case {
     /// The useful rate, and the rejected part of the calls. A storm of rejections ends the run, with a rate of 0.
-    fn measure(
-        &self,
-        seed: u64,
-        controller: impl Fn() -> Option<Box<dyn Controller>>,
-    ) -> (f64, f64) {
+    fn measure(&self, seed: u64) -> (f64, f64) {
         let mut world = World::new(self.setup, seed);
-        (0..self.members).for_each(|_| world.join(controller()));
+        (0..self.members).for_each(|_| world.join());
         let (mut rate, mut rejections, mut calls) = (0.0, 0, 0);
         for second in 0..WARM_UP + 3 * THIRD {
             if second == WARM_UP {
@@ -142,13 +134,13 @@ impl Case {
         if let Some(quota) = setup.quota {
             return quota.calls as f64 / quota.refill.as_secs_f64();
         }
-        setup.excess = Queued;
+        (setup.excess, setup.target) = (Queued, Duration::ZERO);
         Self {
             setup,
             members: 1,
             ..*self
         }
-        .measure(0, || Some(Box::new(Fixed(setup.maximum))))
+        .measure(0)
         .0
     }
 }
@@ -163,43 +155,8 @@ fn limit_reaches_most_of_the_best_fixed_rate_with_few_rejections() {
     let mut failures = Vec::new();
     for case in cases() {
         let best = case.best_rate();
-        let results =
-            (0..seeds(1)).map(|seed| (case.name, seed, best, case.measure(seed, || None)));
+        let results = (0..seeds(1)).map(|seed| (case.name, seed, best, case.measure(seed)));
         failures.extend(results.filter(|(.., result)| !passes(*result, best)));
     }
     assert!(failures.is_empty(), "{failures:.2?}");
-}
-
-#[test]
-#[ignore = "simulates many calls"]
-fn each_published_controller_fails_against_some_dependency() {
-    let mut has_failed = [false; 5];
-    let mut table = String::new();
-    for case in cases() {
-        let best = case.best_rate();
-        write!(table, "| {} |", case.name).unwrap();
-        for (index, rule) in [None].into_iter().chain(RULES.map(Some)).enumerate() {
-            let result = case.measure(0, || {
-                Some(Box::new(Published::new(rule?, case.setup.maximum)))
-            });
-            has_failed[index] |= !passes(result, best);
-            let mark = if passes(result, best) { "" } else { "**" };
-            if result.0 == 0.0 {
-                table.push_str(" **storm** |");
-            } else {
-                write!(
-                    table,
-                    " {mark}{:.0} / {:.0}{mark} |",
-                    100.0 * result.0 / best,
-                    100.0 * result.1
-                )
-                .unwrap();
-            }
-        }
-        table.push('\n');
-    }
-    print!("{table}");
-    assert_eq!(has_failed, [false, true, true, true, true]);
-    let page = std::fs::read_to_string(PAGE).unwrap();
-    assert!(page.contains(&table), "copy the printed rows to {PAGE}");
 }

@@ -1,6 +1,7 @@
 //! What an application expects of the limit. Most inputs and bounds are those of the processor's end-to-end tests.
 
-use super::published::Fixed;
+use std::time::Duration;
+
 use crate::tests::seeds;
 use crate::tests::world::{Setup, World};
 
@@ -24,13 +25,15 @@ fn worlds_with(difficult: &[u64], setup: Setup) -> impl Iterator<Item = World> {
         .map(move |seed| {
             println!("seed {seed}");
             let mut world = World::new(setup, seed);
-            world.join(None);
+            world.join();
             world
         })
 }
 
-fn fixed(setup: Setup) -> World {
+/// A world with one member that always has the maximum of slots.
+fn fixed(mut setup: Setup) -> World {
+    setup.target = Duration::ZERO;
     let mut world = World::new(setup, 0);
-    world.join(Some(Box::new(Fixed(setup.maximum))));
+    world.join();
     world
 }

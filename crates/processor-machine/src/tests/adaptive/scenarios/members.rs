@@ -10,9 +10,9 @@ use crate::tests::world::{SECOND, Setup, about};
 fn late_member_gets_its_share() {
     for excess in [Rejected, Queued] {
         for mut world in worlds_with(&[159], Setup::new(excess, 80, about::<200>, 400)) {
-            (0..2).for_each(|_| world.join(None));
+            (0..2).for_each(|_| world.join());
             world.run(30);
-            world.join(None);
+            world.join();
             world.run(60);
             let shared = world.run(40);
             check!(shared.rate, >= 320.0);
@@ -29,7 +29,7 @@ fn many_members_do_not_drive_a_queue_up() {
         for mut world in worlds_with(&[4], Setup::new(Queued, 60, about::<500>, target_ms)) {
             for _ in 0..11 {
                 world.run(10);
-                world.join(None);
+                world.join();
             }
             world.run(600);
             let late = world.run(100);
@@ -44,7 +44,7 @@ fn many_members_do_not_drive_a_queue_up() {
 #[ignore = "simulates many calls"]
 fn members_that_start_together_share_fairly() {
     for mut world in worlds(waves(50)) {
-        (0..3).for_each(|_| world.join(None));
+        (0..3).for_each(|_| world.join());
         let all = world.run(20);
         check!(all.rate, >= 0.9 * 2500.0);
         check!(all.rejected(), <= 0.05);
