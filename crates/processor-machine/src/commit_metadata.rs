@@ -1,6 +1,6 @@
 //! The commit metadata: which offsets after the committed one are already finished, and since when its record has been failing.
 //!
-//! This is a stored format, specified in `docs/decisions/processor.md`. Every later release must read all versions. An earlier
+//! This is a stored format, specified in `docs/commit-metadata.md`. Every later release must read all versions. An earlier
 //! release ignores a later version and repeats the finished records, so the lowest version that can hold the content is written:
 //! version 2 only if there is a time of failure, and version 3 only if there are entries for keys.
 

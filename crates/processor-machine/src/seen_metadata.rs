@@ -1,6 +1,6 @@
 //! The part of the commit metadata that says since when the waiting records of a delayed partition exist.
 //!
-//! This is a stored format, specified in `docs/decisions/processor.md`. It follows the [list of finished offsets](crate::Finished), or
+//! This is a stored format, specified in `docs/commit-metadata.md`. It follows the [list of finished offsets](crate::Finished), or
 //! stands alone. It is written only for records without a usable timestamp, and a reader that ignores it only delays them again.
 
 use kafka_types::TopicPartition;

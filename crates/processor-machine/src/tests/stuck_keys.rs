@@ -1,4 +1,4 @@
-//! The tracker's commits behind stuck keys, against a model of the log. `docs/decisions/processor.md` defines K1 to K5.
+//! The tracker's commits behind stuck keys, against a model of the log. `docs/commit-metadata.md` defines K1 to K5.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
