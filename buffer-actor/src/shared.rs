@@ -185,8 +185,7 @@ impl PartitionState {
     }
 
     /// Records a sample of the lag (from `position` to `end`) and of the lead (from the log start to `position`). The
-    /// lag is skipped if `end` is unknown, and the lead if the log start offset is unknown (F065 in
-    /// `docs/coverage.md`).
+    /// lag is skipped if `end` is unknown, and the lead if the log start offset is unknown.
     pub fn observe_lag(&self, now: Instant, position: i64, end: i64) {
         let start = self.log_start_offset();
         let mut lags = self.lags.lock().unwrap_or_else(PoisonError::into_inner);

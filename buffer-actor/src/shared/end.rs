@@ -79,7 +79,7 @@ impl PartitionState {
         (end >= 0).then_some(end)
     }
 
-    /// The offsets from `offset` to the known end that retention has not deleted; never negative (F067). Read `offset`
+    /// The offsets from `offset` to the known end that retention has not deleted; never negative. Read `offset`
     /// first, so that a concurrent update can only move the end further ahead of it.
     #[doc(hidden)]
     pub fn lag_from(&self, offset: i64, limit: ReadLimit) -> Option<i64> {

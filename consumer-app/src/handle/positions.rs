@@ -68,7 +68,7 @@ impl ConsumerHandle {
     /// ```
     pub fn current_lag(&self, partition: &TopicPartition) -> Option<u64> {
         let (end, position) = (self.known_end(partition)?, self.position(partition)?);
-        // The position can exceed the known end, for example the last stable offset, so the lag is clamped to 0 (F067).
+        // The position can exceed the known end, for example the last stable offset, so the lag is clamped to 0.
         Some(u64::try_from(end.saturating_sub(position)).unwrap_or(0))
     }
 

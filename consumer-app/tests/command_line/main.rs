@@ -1,5 +1,4 @@
-//! Runs the command line as a process, against the embedded broker over TCP. A test name's prefix `fNNN` refers to a
-//! field report in `docs/coverage.md`.
+//! Runs the command line as a process, against the embedded broker over TCP.
 //!
 //! No test depends on timing: every wait has a limit far above what a healthy machine needs.
 

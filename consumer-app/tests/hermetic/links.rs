@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use crate::coverage::{files, workspace};
+use crate::repository::{files, workspace};
 
 /// The lines outside code fences.
 fn prose(text: &str) -> impl Iterator<Item = &str> {

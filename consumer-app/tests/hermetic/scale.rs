@@ -170,7 +170,7 @@ fn concurrent_offset_lookups_share_a_few_requests_per_node() {
 /// One failed lookup sends the buffer a message for each partition. Actix handles at most 256 of them before it runs
 /// the other actors, whose responses, offers and leader changes must keep their order.
 #[test]
-fn m13_fetching_continues_while_1000_messages_wait_for_the_buffer() {
+fn fetching_continues_while_1000_messages_wait_for_the_buffer() {
     run(async {
         let broker = broker_of(2, 2);
         broker.create_topic("denied", 2_000).unwrap();

@@ -118,7 +118,7 @@ fn b178_b179_a_partition_paused_from_the_start_gets_a_position_and_resumes() {
         let mut consumer = reader_of(&broker, 1, &[]).await;
         consumer.pause([&tp(0)]).await.unwrap();
         assert!(poll(&mut consumer).await.is_empty());
-        // The position of a paused partition is still looked up (B179).
+        // The position of a paused partition is still looked up.
         assert_eq!(consumer.position(&tp(0)), Some(0));
         assert!(fetch_offsets(&broker, &tp(0)).len() <= 1);
         broker.clear_requests();
@@ -129,8 +129,7 @@ fn b178_b179_a_partition_paused_from_the_start_gets_a_position_and_resumes() {
     });
 }
 
-/// Resuming a partition that is not paused changes nothing (F028), and a seek in one partition does not affect another
-/// (F027).
+/// Resuming a partition that is not paused changes nothing, and a seek in one partition does not affect another.
 #[test]
 fn f027_f028_b181_seeks_and_redundant_resumes_do_not_affect_other_partitions() {
     run(async {

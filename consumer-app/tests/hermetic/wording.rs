@@ -4,7 +4,7 @@ use std::path::Path;
 
 use regex::Regex;
 
-use crate::coverage::{files, workspace};
+use crate::repository::{files, workspace};
 
 /// Each banned word as a lower-case pattern, and what to write instead. A dot matches a space or an underscore.
 const BANNED: &[(&str, &str)] = &[

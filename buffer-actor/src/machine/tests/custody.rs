@@ -11,8 +11,7 @@ fn partition_in_flight_gets_no_second_request_and_is_next_fetched_after_its_buff
     assert_eq!(world.reserve(Lane::Session), None);
     assert_eq!(world.reserve(Lane::Quick), None);
     let replies = vec![data(&first.asks[0], 10, 100), data(&first.asks[1], 0, 0)];
-    // The next Fetch request is granted before the application has taken any records of the previous response (B003 in
-    // `docs/coverage.md`).
+    // The next Fetch request is granted before the application has taken any records of the previous response.
     let second = grant(world.done(&first, replies)).unwrap();
     assert_eq!(offsets(&second), [(10, false), (0, false)]);
     let items = world.take();

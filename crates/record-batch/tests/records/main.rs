@@ -1,7 +1,5 @@
 //! Tests of the public API. Expected values come from the vectors in `tests/fixtures.txt`, which other decoders
 //! confirmed, and from an encoder that shares no code with the reader.
-//!
-//! Name prefixes such as `f045` and `b076` refer to the field reports and behaviours in docs/coverage.md.
 
 mod allocations;
 mod bombs;
