@@ -1,4 +1,4 @@
-//! A share group crosses a range that compaction has removed, unless Kafka reloads its state there. See `docs/limits.md`.
+//! A share group crosses a range that compaction has removed, unless Kafka reloads its state there. See `docs/compatibility.md`.
 
 use std::time::Duration;
 

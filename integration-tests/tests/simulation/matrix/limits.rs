@@ -1,4 +1,4 @@
-//! The exceptions to the promises. Each is a row of `docs/limits.md`, and no checker excuses anything else.
+//! The exceptions to the promises. Each is a row of the index in `integration-tests/README.md`, and no checker excuses anything else.
 
 macro_rules! limits {
     ($($limit:ident = $id:literal,)+) => {
@@ -54,11 +54,15 @@ limits! {
     LetterInOrder = "letter-in-order",
 }
 
-const PAGE: &str = include_str!("../../../../docs/limits.md");
+const PAGE: &str = include_str!("../../../README.md");
 
 /// The id of each row, and the promises that it lists.
 fn rows() -> impl Iterator<Item = (&'static str, &'static str)> {
-    PAGE.lines().filter_map(|line| {
+    let index = PAGE
+        .split("\n#")
+        .find(|section| section.starts_with("## Index of exceptions\n"))
+        .expect("the index");
+    index.lines().filter_map(|line| {
         let (id, rest) = line.strip_prefix("| `")?.split_once("` | ")?;
         Some((id, rest.split_once(" | ")?.0))
     })
