@@ -13,7 +13,8 @@ const HEAD: &str = "\
 `consumer.metrics()` returns a snapshot, as typed fields and under the names of the Java client 4.4 (`Metrics::iter`,
 or `Metrics::iter_nodes` for `consumer-node-metrics`). [Monitoring](guide/monitoring.md) explains how to export them.
 An exported name is `kafka.<group>.<name>`, which Prometheus shows as
-`kafka_consumer_fetch_manager_metrics_records_lag_max`, with tags as labels.
+`kafka_consumer_fetch_manager_metrics_records_lag_max`, with tags as labels. The series of a
+[processor](guide/monitoring.md#processor) and of a [producer](guide/monitoring.md#producer) are on that page.
 
 - Every metric has the tag `client-id`, besides those in the tables. As in Java, broker 1 has the tag `node-id=node-1`.
   Connections to bootstrap addresses count only in `consumer-metrics`.
