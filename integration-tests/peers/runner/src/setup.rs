@@ -54,6 +54,6 @@ fn machine() -> Result<String> {
         "{model}, {} cores, {:.0} GB, Linux {}; Apache Kafka 4.4.0",
         std::thread::available_parallelism()?,
         kib * 1024.0 / 1e9,
-        kernel.trim()
+        kernel.trim().split('-').next().unwrap_or_default()
     ))
 }
