@@ -160,3 +160,39 @@ pub(crate) fn decode_field<'a, T, E: Into<Box<dyn StdError + Send + Sync>>>(
         source: source.into(),
     })
 }
+
+/// The text and JSON accessors of an owned record, in terms of its `decode`.
+macro_rules! decoders {
+    () => {
+        /// The key as text; `None` is null. It fails like [`Record::key_str`](crate::Record::key_str).
+        pub fn key_str(&self) -> Result<Option<&str>, NotDecodable> {
+            self.decode(Field::Key, std::str::from_utf8)
+        }
+
+        /// The value as text; `None` is null. It fails like [`Record::value_str`](crate::Record::value_str).
+        pub fn value_str(&self) -> Result<Option<&str>, NotDecodable> {
+            self.decode(Field::Value, std::str::from_utf8)
+        }
+
+        /// The key as JSON; `None` is null. It fails like [`Record::key_json`](crate::Record::key_json).
+        ///
+        /// Requires the feature `json`.
+        #[cfg(feature = "json")]
+        pub fn key_json<'a, T: serde::Deserialize<'a>>(
+            &'a self,
+        ) -> Result<Option<T>, NotDecodable> {
+            self.decode(Field::Key, serde_json::from_slice)
+        }
+
+        /// The value as JSON; `None` is null. It fails like [`Record::value_json`](crate::Record::value_json).
+        ///
+        /// Requires the feature `json`.
+        #[cfg(feature = "json")]
+        pub fn value_json<'a, T: serde::Deserialize<'a>>(
+            &'a self,
+        ) -> Result<Option<T>, NotDecodable> {
+            self.decode(Field::Value, serde_json::from_slice)
+        }
+    };
+}
+pub(crate) use decoders;

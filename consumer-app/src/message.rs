@@ -14,7 +14,7 @@ use record_batch::{Headers, PackedRecord, TimestampType};
 
 #[cfg(feature = "test-util")]
 pub use self::builder::MessageBuilder;
-use crate::decode::{Field, NotDecodable, decode_field};
+use crate::decode::{Field, NotDecodable, decode_field, decoders};
 use crate::records::{HeldToken, Record};
 
 /// One record with its topic and partition, from [`Consumer::recv`](crate::Consumer::recv). It is `Send + Sync + 'static`, and
@@ -113,31 +113,7 @@ impl Message {
         self.record.as_record().headers()
     }
 
-    /// The key as text; `None` is null. It fails like [`Record::key_str`].
-    pub fn key_str(&self) -> Result<Option<&str>, NotDecodable> {
-        self.decode(Field::Key, std::str::from_utf8)
-    }
-
-    /// The value as text; `None` is null. It fails like [`Record::value_str`].
-    pub fn value_str(&self) -> Result<Option<&str>, NotDecodable> {
-        self.decode(Field::Value, std::str::from_utf8)
-    }
-
-    /// The key as JSON; `None` is null. It fails like [`Record::key_json`].
-    ///
-    /// Requires the feature `json`.
-    #[cfg(feature = "json")]
-    pub fn key_json<'a, T: serde::Deserialize<'a>>(&'a self) -> Result<Option<T>, NotDecodable> {
-        self.decode(Field::Key, serde_json::from_slice)
-    }
-
-    /// The value as JSON; `None` is null. It fails like [`Record::value_json`].
-    ///
-    /// Requires the feature `json`.
-    #[cfg(feature = "json")]
-    pub fn value_json<'a, T: serde::Deserialize<'a>>(&'a self) -> Result<Option<T>, NotDecodable> {
-        self.decode(Field::Value, serde_json::from_slice)
-    }
+    decoders!();
 
     /// Applies a custom decoder to a non-null key or value. It fails like [`Record::decode`].
     pub fn decode<'a, T, E: Into<Box<dyn StdError + Send + Sync>>>(

@@ -11,8 +11,8 @@ use super::{Message, Source};
 #[must_use]
 pub struct MessageBuilder {
     topic: String,
-    partition: i32,
-    offset: i64,
+    pub(crate) partition: i32,
+    pub(crate) offset: i64,
     record: ProducerRecord,
 }
 

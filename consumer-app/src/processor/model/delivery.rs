@@ -10,7 +10,7 @@ use record_batch::PackedRecord;
 use super::assignment::Assignment;
 use super::dead_letter::Origin;
 use super::error::BoxError;
-use crate::decode::decode_field;
+use crate::decode::{decode_field, decoders};
 use crate::{Field, Headers, NotDecodable, OwnedRecord, TimestampType, TopicPartition};
 
 /// A record copied out of its batch, so that a slow record does not retain a whole Fetch response.
@@ -159,31 +159,7 @@ impl Delivery {
         self.received.record.as_record().to_owned()
     }
 
-    /// The key as text; `None` is null. It fails like [`Record::key_str`](crate::Record::key_str).
-    pub fn key_str(&self) -> Result<Option<&str>, NotDecodable> {
-        self.decode(Field::Key, std::str::from_utf8)
-    }
-
-    /// The value as text; `None` is null. It fails like [`Record::value_str`](crate::Record::value_str).
-    pub fn value_str(&self) -> Result<Option<&str>, NotDecodable> {
-        self.decode(Field::Value, std::str::from_utf8)
-    }
-
-    /// The key as JSON; `None` is null. It fails like [`Record::key_json`](crate::Record::key_json).
-    ///
-    /// Requires the feature `json`.
-    #[cfg(feature = "json")]
-    pub fn key_json<'a, T: serde::Deserialize<'a>>(&'a self) -> Result<Option<T>, NotDecodable> {
-        self.decode(Field::Key, serde_json::from_slice)
-    }
-
-    /// The value as JSON; `None` is null. It fails like [`Record::value_json`](crate::Record::value_json).
-    ///
-    /// Requires the feature `json`.
-    #[cfg(feature = "json")]
-    pub fn value_json<'a, T: serde::Deserialize<'a>>(&'a self) -> Result<Option<T>, NotDecodable> {
-        self.decode(Field::Value, serde_json::from_slice)
-    }
+    decoders!();
 
     /// Applies a custom decoder to a non-null key or value. It fails like [`Record::decode`](crate::Record::decode).
     pub fn decode<'a, T, E: Into<BoxError>>(

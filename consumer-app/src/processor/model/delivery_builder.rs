@@ -1,22 +1,18 @@
 //! Constructs a [`Delivery`] for a handler's test.
 
 use processor_machine::RouteId;
-use record_batch::{DecodeOptions, Decoder, FreshBuffers, PackedRecord, entries};
-use test_broker::{BatchBuilder, ProducerRecord};
+use test_broker::ProducerRecord;
 
 use super::assignment::Assignment;
 use super::delivery::{Delivery, Received};
-use crate::TopicPartition;
+use crate::message::{Message, MessageBuilder};
 
 /// Builds the record that a handler receives, without a consumer; see [`Delivery::builder`]. Requires the feature `test-util`.
 #[derive(Debug, Clone)]
 #[must_use]
 pub struct DeliveryBuilder {
-    topic: String,
-    partition: i32,
-    offset: i64,
+    message: MessageBuilder,
     attempt: u32,
-    record: ProducerRecord,
 }
 
 impl Delivery {
@@ -35,11 +31,8 @@ impl Delivery {
     /// ```
     pub fn builder(topic: &str, record: impl Into<ProducerRecord>) -> DeliveryBuilder {
         DeliveryBuilder {
-            topic: topic.to_owned(),
-            partition: 0,
-            offset: 0,
+            message: Message::builder(topic, record),
             attempt: 1,
-            record: record.into(),
         }
     }
 }
@@ -47,13 +40,13 @@ impl Delivery {
 impl DeliveryBuilder {
     /// Sets the partition index.
     pub const fn partition(mut self, partition: i32) -> Self {
-        self.partition = partition;
+        self.message.partition = partition;
         self
     }
 
     /// Sets the offset.
     pub const fn offset(mut self, offset: i64) -> Self {
-        self.offset = offset;
+        self.message.offset = offset;
         self
     }
 
@@ -69,20 +62,7 @@ impl DeliveryBuilder {
     /// If no processor could deliver it: the attempt is 0, the partition or the offset is negative, or the offset is `i64::MAX`.
     pub fn build(self) -> Delivery {
         assert!(self.attempt > 0, "attempts count from 1");
-        assert!(self.partition >= 0, "a partition index cannot be negative");
-        assert!(
-            (0..i64::MAX).contains(&self.offset),
-            "an offset must be at least 0 and below i64::MAX"
-        );
-        // The record passes through the real decoder, so it equals one from a broker.
-        let batch = BatchBuilder::new().base_offset(self.offset);
-        let bytes = batch.record(self.record).build();
-        let entry = entries(&bytes).next().and_then(Result::ok);
-        let batch = Decoder::new(DecodeOptions::default())
-            .decode(&bytes, &entry.expect("one batch"), &mut FreshBuffers)
-            .expect("a valid batch");
-        let record = PackedRecord::from(batch.records().next().expect("one record"));
-        let partition = TopicPartition::new(self.topic.as_str(), self.partition);
+        let (partition, record) = self.message.into_parts();
         Delivery {
             received: Received::new(Assignment::new(partition, RouteId::ONLY), record).into(),
             attempt: self.attempt,
