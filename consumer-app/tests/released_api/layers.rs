@@ -56,6 +56,7 @@ const MODULES: [(&str, &[&str]); 6] = [
             "counters",
             "decode",
             "error",
+            "message",
             "output",
             "producer_keys",
             "records",
