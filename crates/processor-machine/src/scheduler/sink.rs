@@ -65,8 +65,7 @@ impl<T> Scheduler<T> {
     /// Finished records have freed memory, so partitions that were full can wait for more records again.
     pub(super) fn review_full(&mut self, route: RouteId) {
         for track in [Track::Shared, Track::Trial] {
-            let next_full =
-                |own: &Scheduler<T>, from| own.routes[route.0].collector.next_full(track, from);
+            let next_full = |own: &Self, from| own.routes[route.0].collector.next_full(track, from);
             let (mut from, mut still_full) = (0, 0);
             while still_full < FULL_CHECKS
                 && let Some(id) = next_full(self, from)
