@@ -249,7 +249,7 @@ impl Reader {
             }
             self.receive_ready();
             let group = self.rebalances.as_mut();
-            let has_events = group.is_some_and(Rebalances::receive_events);
+            let has_events = group.is_some_and(|group| group.receive_events(&self.shared));
             if self.shared.changes() != self.seen_changes {
                 active.begin_wait();
                 self.apply_changes().await?;
@@ -331,7 +331,7 @@ impl Reader {
         self.parked = Parked::default();
         self.mark_processed();
         if let Some(group) = &mut self.rebalances
-            && group.receive_events()
+            && group.receive_events(&self.shared)
         {
             // The coordinator waits for the listener, as in any other poll.
             let now = actor_kit::now();

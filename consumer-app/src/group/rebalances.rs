@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Instant;
 
+use buffer_actor::SharedState;
 use coordinator_actor::messages::Rebalance;
 use coordinator_actor::{EventId, GroupError, PollClock, Polling, RebalanceEvent};
 
@@ -121,11 +122,11 @@ impl Rebalances {
     /// The coordinator notifies the buffer before it sends an event. The caller must complete a round trip to the
     /// buffer after this call and before [`handle_events`](Self::handle_events). That ensures that no record of a
     /// revoked partition is delivered after the confirmation, which commits the partition. Each event counts as a
-    /// change, so that the reader begins that round trip.
-    pub(crate) fn receive_events(&mut self) -> bool {
+    /// change of `shared`, so that the reader begins that round trip.
+    pub(crate) fn receive_events(&mut self, shared: &SharedState) -> bool {
         while let Ok(rebalance) = self.port.events.try_recv() {
             self.received.push_back(rebalance);
-            self.handle.ports.shared.notify();
+            shared.notify();
         }
         !self.received.is_empty() || (self.running.is_some() && !self.prepare_beside_polls())
     }

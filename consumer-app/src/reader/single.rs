@@ -13,7 +13,6 @@ use buffer_actor::EndWatch;
 
 use super::{Leased, Polled, Reader};
 use crate::error::{Error, Result};
-use crate::group::Rebalances;
 use crate::message::Message;
 use crate::records::Records;
 
@@ -89,6 +88,6 @@ impl Reader {
             || self.shared.changes() != self.seen_changes
             || self.status.is_closed()
             || self.status.has_failed()
-            || (self.rebalances.as_mut()).is_some_and(Rebalances::receive_events)
+            || (self.rebalances.as_mut()).is_some_and(|group| group.receive_events(&self.shared))
     }
 }
