@@ -16,6 +16,7 @@ use test_broker::{ApiKey, ProducerRecord};
 mod allocations {
     mod commits;
     mod producer;
+    mod recv;
     mod seeks;
 }
 

@@ -381,3 +381,24 @@ fn recv_counts_the_same_records_and_bytes_as_poll_and_sends_no_more_messages() {
         );
     }
 }
+
+#[test]
+fn a_full_budget_causes_no_actor_message_per_compressed_batch() {
+    run(async {
+        let broker = broker(4);
+        for batch in 0..4000 {
+            let value = Vec::from_iter((0..1000).map(|_| fastrand::u8(..)));
+            broker
+                .produce_compressed("t", batch % 4, Compression::Lz4, [value])
+                .unwrap();
+        }
+        let mut consumer = reader_of(&broker, 4, &[("buffer.memory", "1048576")]).await;
+        take(&mut consumer, 4000).await;
+        let metrics = consumer.metrics().await.unwrap();
+        let (messages, responses) = (metrics.messages, metrics.data_bearing_responses);
+        assert!(
+            messages < 400,
+            "{messages} messages for {responses} responses"
+        );
+    });
+}
