@@ -23,6 +23,7 @@ pub(super) async fn run(process: &Arc<Process>) -> Result<(), ProcessorError> {
     let builder = builder(process);
     match process.world.scenario.api {
         Api::Poll => Ok(loops::poll(process, builder).await?),
+        Api::Recv => Ok(loops::recv(process, builder).await?),
         Api::Streams | Api::StoringStreams => Ok(loops::streams(process, builder).await?),
         Api::SharePoll => Ok(loops::share_poll(process, builder).await?),
         _ => processor::run(process, builder).await,

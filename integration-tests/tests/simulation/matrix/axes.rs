@@ -21,6 +21,8 @@ axes! {
         ExactlyOnceInOrder,
         /// A poll loop that commits after each poll, and seeks back after a failure.
         Poll,
+        /// A `recv` loop that stops in the middle of a fetch to process a few messages, commits its position, and cancels calls.
+        Recv,
         /// Partition streams, whose tasks drop their stream after a failure.
         Streams,
         /// The same with `enable.auto.offset.store=false`.
@@ -275,8 +277,8 @@ pub(super) fn expensive() -> [Values; 2] {
 
 #[rustfmt::skip]
 pub(super) fn rules() -> Vec<Rule> {
-    use Api::{Batches, ExactlyOnce, ExactlyOnceInOrder, Poll, Run, SharePoll, ShareRun, ShareSink, Sink, StoringStreams, Stream, Streams, Transform};
-    let plain = of([Poll, Streams, StoringStreams, SharePoll]);
+    use Api::{Batches, ExactlyOnce, ExactlyOnceInOrder, Poll, Recv, Run, SharePoll, ShareRun, ShareSink, Sink, StoringStreams, Stream, Streams, Transform};
+    let plain = of([Poll, Recv, Streams, StoringStreams, SharePoll]);
     let share = of([ShareRun, ShareSink, SharePoll]);
     let share_processor = of([ShareRun, ShareSink]);
     let routes = of([Subscription::RouteNames, Subscription::RoutePatterns, Subscription::RouteBoth]);
@@ -312,7 +314,7 @@ pub(super) fn rules() -> Vec<Rule> {
         Rule::meaningless(plain, of([Handler::RetryAfter])),
         Rule::meaningless(plain, of([Remedy::Skip, Remedy::DeadLetter])),
         // Only a poll loop makes its own commits.
-        Rule::meaningless(not([Poll]), of([Caller::CommitsEachRecord])),
+        Rule::meaningless(not([Poll, Recv]), of([Caller::CommitsEachRecord])),
         // A share group has one protocol, and neither offsets nor static members.
         Rule::meaningless(of([SharePoll]), of([Subscription::Pattern])),
         Rule::meaningless(share, not([Group::Range])),
@@ -348,7 +350,7 @@ pub(super) fn rules() -> Vec<Rule> {
         Rule::meaningless(jobs, of([Topic::Mirrored])),
         Rule::meaningless(of([Load::Transactional]), of([Topic::Mirrored])),
         // Without the safe reset, a consumer starts as Java's does. A job that starts at the end has no work.
-        Rule::meaningless(of([Poll, Streams, StoringStreams]), of([Start::AtEnd])),
+        Rule::meaningless(of([Poll, Recv, Streams, StoringStreams]), of([Start::AtEnd])),
         Rule::meaningless(jobs, of([Start::AtEnd, Start::AtEndSafely])),
         // A job would have ended by then.
         Rule::meaningless(jobs, of([Onset::Later])),
@@ -359,7 +361,7 @@ impl Scenario {
     /// Whether the handler's trouble concerns a dependency or a slot that all records need.
     pub(super) fn shares_handler(&self) -> bool {
         // A poll loop has one thread, and a sink one write at a time.
-        let has_one_slot = self.api.is_sink() || matches!(self.api, Api::Poll | Api::SharePoll);
+        let has_one_slot = self.api.is_sink() || self.api.is_loop();
         self.handler.is_full_outage()
             || matches!(self.handler, Handler::Unmarked | Handler::Quota)
             || has_one_slot && (self.handler.has_long_calls() || self.handler == Handler::CacheHits)
@@ -393,8 +395,13 @@ impl Api {
         matches!(self, Self::Streams | Self::StoringStreams)
     }
 
+    /// Whether one task both receives and processes the records.
+    pub(super) const fn is_loop(self) -> bool {
+        matches!(self, Self::Poll | Self::Recv | Self::SharePoll)
+    }
+
     pub(super) const fn is_processor(self) -> bool {
-        !self.is_streams() && !matches!(self, Self::Poll | Self::SharePoll)
+        !self.is_streams() && !self.is_loop()
     }
 
     pub(super) const fn is_exactly_once(self) -> bool {

@@ -23,8 +23,8 @@ const ABSENT: &str = "–";
 
 const COLUMNS: [(&str, &[Api]); 9] = [
     (
-        "`poll`, partition streams",
-        &[Api::Poll, Api::Streams, Api::StoringStreams],
+        "`poll`, `recv`, partition streams",
+        &[Api::Poll, Api::Recv, Api::Streams, Api::StoringStreams],
     ),
     ("`run`", &[Api::Run]),
     ("`run_batches`", &[Api::Batches]),

@@ -39,6 +39,8 @@ impl Scenario {
             api if api.has_outputs() && matches!(self.load, Load::Backlog | Load::Flood) => {
                 CALL_TIME / 50
             }
+            // A record then takes about as long as in the other loops.
+            _ if self.messages_per_call() == 1 => CALL_TIME / 25,
             _ => CALL_TIME,
         }
     }

@@ -26,7 +26,10 @@ pub(super) fn of(scenario: Scenario) -> Option<Scenario> {
     // Slow writes and the number of brokers outlast the trouble.
     let is_lasting = scenario.broker == Broker::Slow || scenario.broker.is_of_one_node();
     (!scenario.life.is_job()).then_some(Scenario {
-        life: Life::Service,
+        life: match scenario.messages_per_call() {
+            1 => scenario.life,
+            _ => Life::Service,
+        },
         start: Start::NewGroup,
         load: if scenario.load == Load::FanOut && scenario.cannot_commit(MOST_OUTPUTS) {
             Load::Light
@@ -84,7 +87,12 @@ async fn handled(world: &World, records: Range<RecordId>) {
 pub(super) fn jitter(scenario: Scenario) -> Duration {
     let window =
         SECOND * u32::from(scenario.controls == Controls::RateLimit || scenario.api.is_sink());
-    let pause = RETRY_DELAY * u32::from(scenario.api == Api::Poll);
+    let pause = match scenario.api {
+        Api::Poll => RETRY_DELAY,
+        // The loop first finishes the messages that it holds, with a call for each partition.
+        Api::Recv => scenario.call_time(true) * Input::ALL.len() as u32,
+        _ => Duration::ZERO,
+    };
     window + pause + 2 * (scenario.call_time(true) + scenario.request_time())
 }
 
@@ -98,6 +106,7 @@ pub(super) fn least_time(twin: &History) -> Duration {
         // A batch is a run of a partition, and holds all keys in it.
         Api::Batches => (1, BATCH_RECORDS),
         Api::SharePoll => (1, 1),
+        Api::Recv => (1, scenario.messages_per_call()),
         Api::Poll | Api::Streams | Api::StoringStreams => (1, BATCH_RECORDS),
         _ => (CONCURRENCY, 1),
     };

@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use test_broker::{ApiKey, Clock, Fault, ShareGroupConfig, ShareOffsetReset, TestBroker};
 use tokio::time::{Instant, sleep};
 
-use super::axes::{Broker, Cluster, LastResort, Link, Load, Member, Scenario, Start};
+use super::axes::{Api, Broker, Cluster, LastResort, Life, Link, Load, Member, Scenario, Start};
 use super::handler::FAN_OUT_BYTES;
 use super::history::{EXTRA, History, Input, LATE, MAIN, SIDE};
 
@@ -235,6 +235,14 @@ impl Scenario {
         self.link.round_trip()
             + self.link.storage_time()
             + SLOW_WRITE * u32::from(self.broker == Broker::Slow)
+    }
+
+    /// How many messages a `recv` loop processes at once. For the readiness, a message is processed when the next `recv` begins.
+    pub(super) const fn messages_per_call(&self) -> usize {
+        match (self.api, self.life) {
+            (Api::Recv, Life::Ready) => 1,
+            _ => BATCH_RECORDS,
+        }
     }
 
     pub(super) const fn transaction_timeout(&self) -> Duration {

@@ -1,16 +1,17 @@
-//! The application without a processor: a poll loop, a task per partition stream, and a share consumer.
+//! The application without a processor: a poll loop, a `recv` loop, a task per partition stream, and a share consumer.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
 use consumer_app::share::AcknowledgeType;
 use consumer_app::{
-    Consumer, ConsumerBuilder, PartitionStream, RebalanceContext, RebalanceListener, Result,
-    TopicPartition,
+    Consumer, ConsumerBuilder, Error, Message, PartitionStream, RebalanceContext,
+    RebalanceListener, Result, TopicPartition,
 };
-use futures_util::StreamExt;
+use futures_util::{FutureExt, StreamExt};
 use tokio::task::spawn_local;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{pattern, topics};
 use crate::matrix::axes::{Api, Caller, Subscription};
@@ -102,6 +103,84 @@ pub(super) async fn poll(process: &Arc<Process>, builder: ConsumerBuilder) -> Re
             sleep(RETRY_DELAY).await;
         }
         for partition in failed {
+            drop(consumer.resume([&partition]).await);
+        }
+    }
+    let closed = consumer.close(8 * SECOND).await;
+    result.and(closed)
+}
+
+/// Waits for one message, and adds those that are ready. The actors share this thread, so no rebalance can begin after the first.
+async fn gather(consumer: &mut Consumer, messages: &mut Vec<Message>, most: usize) -> Result<()> {
+    let Ok(first) = timeout(RETRY_DELAY, consumer.recv()).await else {
+        return Ok(());
+    };
+    messages.push(first?);
+    while messages.len() < most
+        && let Some(next) = consumer.recv().now_or_never()
+    {
+        messages.push(next?);
+    }
+    Ok(())
+}
+
+/// Stores the position, which must therefore not have passed a record that `recv` has yet to return.
+fn store_position(consumer: &Consumer, partition: &TopicPartition) {
+    if let Some(position) = consumer.position(partition) {
+        // This fails once the partition has another owner.
+        drop(consumer.store_next_offset(partition, position));
+    }
+}
+
+pub(super) async fn recv(process: &Arc<Process>, builder: ConsumerBuilder) -> Result<()> {
+    // The loop holds messages across calls, so a call must not mark them as processed.
+    let builder = builder
+        .enable_auto_offset_store(false)
+        .set("enable.auto.commit", "false")
+        .rebalance_listener(CommitOnRevocation);
+    let mut consumer = subscribed(process, builder).await?;
+    let (caller, most) = (
+        process.world.scenario.caller,
+        process.world.scenario.messages_per_call(),
+    );
+    let (mut result, mut messages) = (Ok(()), Vec::new());
+    let (mut retries, mut committed) = (VecDeque::new(), Instant::now());
+    while result.is_ok()
+        && let Some(gathered) =
+            unless_signalled(process, gather(&mut consumer, &mut messages, most)).await
+    {
+        if gathered.as_ref().is_err_and(Error::needs_operator) {
+            result = gathered;
+        }
+        messages.sort_by(|one, other| one.topic_partition().cmp(other.topic_partition()));
+        for run in messages.chunk_by(|one, next| one.topic_partition() == next.topic_partition()) {
+            let partition = run[0].topic_partition();
+            if !store(process, run.iter().map(|it| id_of(it.value())).collect()).await {
+                // Each fails only for a partition that the member has lost, and can no longer commit.
+                drop(consumer.pause([partition]).await);
+                drop(consumer.seek(partition, run[0].offset()).await);
+                retries.push_back((Instant::now() + RETRY_DELAY, partition.clone()));
+                continue;
+            }
+            if caller == Caller::CommitsEachRecord {
+                run.iter().for_each(|it| drop(consumer.commit_record(it)));
+            }
+            store_position(&consumer, partition);
+        }
+        if messages.is_empty() {
+            // Positions also pass transaction markers.
+            (consumer.assignment().iter()).for_each(|it| store_position(&consumer, it));
+        }
+        // A backlog would wait for a round trip after every few messages.
+        if committed.elapsed() >= RETRY_DELAY {
+            match caller {
+                Caller::Awaits => drop(unless_signalled(process, consumer.commit()).await),
+                Caller::CommitsEachRecord => drop(consumer.commit()),
+            }
+            committed = Instant::now();
+        }
+        messages.clear();
+        while let Some((_, partition)) = retries.pop_front_if(|(at, _)| *at <= Instant::now()) {
             drop(consumer.resume([&partition]).await);
         }
     }

@@ -92,7 +92,7 @@ pub(super) async fn run(
             }
             Ok(())
         }
-        Api::Poll | Api::Streams | Api::StoringStreams | Api::SharePoll => {
+        Api::Poll | Api::Recv | Api::Streams | Api::StoringStreams | Api::SharePoll => {
             unreachable!("not a processor")
         }
     }

@@ -46,8 +46,8 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
                 // A cause ends a few requests before the progress that follows it.
                 && !(previous.view(view.process)).is_some_and(|then| names_a_cause(history, previous, then, input))
             {
-                let is_own_loop = matches!(scenario.api, Api::Poll | Api::SharePoll)
-                    && history.handler_trouble.is_active_at(since);
+                let is_own_loop =
+                    scenario.api.is_loop() && history.handler_trouble.is_active_at(since);
                 let detail = format_args!(
                     "{input:?} has stalled since {since:?}: {:?}; {}",
                     view.of(input).map(|found| found.status),
