@@ -8,6 +8,7 @@
 //!
 //! To guard another response, add its table to a submodule such as `cluster.rs`, and to [`response`].
 
+mod admin;
 mod cluster;
 mod groups;
 mod produce;
@@ -49,7 +50,12 @@ pub fn response(api: ApiKey) -> Option<&'static Schema> {
     match api {
         ApiKey::ApiVersions => Some(&API_VERSIONS),
         ApiKey::Produce => Some(&PRODUCE),
-        ApiKey::CreateTopics => Some(&produce::CREATE_TOPICS),
+        ApiKey::CreateTopics => Some(&admin::CREATE_TOPICS),
+        ApiKey::DeleteTopics => Some(&admin::DELETE_TOPICS),
+        ApiKey::DescribeConfigs => Some(&admin::DESCRIBE_CONFIGS),
+        ApiKey::IncrementalAlterConfigs => Some(&admin::INCREMENTAL_ALTER_CONFIGS),
+        ApiKey::ConsumerGroupDescribe => Some(&admin::CONSUMER_GROUP_DESCRIBE),
+        ApiKey::ShareGroupDescribe => Some(&admin::SHARE_GROUP_DESCRIBE),
         ApiKey::InitProducerId => Some(&INIT_PRODUCER_ID),
         ApiKey::AddPartitionsToTxn => Some(&ADD_PARTITIONS_TO_TXN),
         ApiKey::AddOffsetsToTxn => Some(&ADD_OFFSETS_TO_TXN),

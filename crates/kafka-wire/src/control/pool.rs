@@ -71,6 +71,14 @@ impl Pool {
         }
     }
 
+    /// Like [`link`](Self::link), but a new link joins the pool before it opens, so that concurrent callers share it.
+    #[doc(hidden)]
+    pub fn share(&mut self, now: Instant, peer: Peer, options: &LinkOptions) -> Link {
+        let link = self.link(peer, options);
+        (self.0).insert(link.peer.address.clone(), (link.clone(), now));
+        link
+    }
+
     /// The pooled link to `address` and its connection, if that is open.
     #[doc(hidden)]
     pub fn open(&self, address: &Address) -> Option<(&Link, &ControlClient)> {

@@ -1,4 +1,4 @@
-//! The schemas of the Produce and CreateTopics responses.
+//! The schema of the Produce response.
 
 use super::schema::{Field, INT16, INT32, INT64, Kind, Schema, UUID};
 
@@ -28,24 +28,6 @@ pub static PRODUCE: Schema = Schema {
         )
         .since(10)
         .tagged(0),
-    ],
-};
-
-/// CreateTopicsResponse, v2 to v4.
-pub(super) static CREATE_TOPICS: Schema = Schema {
-    name: "CreateTopicsResponse",
-    versions: (2, 4),
-    flexible_since: 5,
-    fields: &[
-        Field::new("throttle_time_ms", INT32),
-        Field::new(
-            "topics",
-            Kind::Array(&Kind::Struct(&[
-                Field::new("name", Kind::String),
-                Field::new("error_code", INT16),
-                Field::new("error_message", Kind::String).nullable_since(2),
-            ])),
-        ),
     ],
 };
 

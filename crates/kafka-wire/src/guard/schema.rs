@@ -98,6 +98,7 @@ pub(super) enum Kind {
 }
 
 pub(super) const BOOLEAN: Kind = Kind::Fixed(1);
+pub(super) const INT8: Kind = Kind::Fixed(1);
 pub(super) const INT16: Kind = Kind::Fixed(2);
 pub(super) const INT32: Kind = Kind::Fixed(4);
 pub(super) const INT64: Kind = Kind::Fixed(8);

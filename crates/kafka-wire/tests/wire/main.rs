@@ -1,5 +1,6 @@
 //! Tests the wire layer with `kafka-protocol` as an oracle, and with hostile input under a counting allocator.
 
+mod admin;
 mod allocations;
 mod fetch_request;
 mod fetch_response;

@@ -52,6 +52,7 @@ pub(crate) fn cases() -> impl Iterator<Item = Case> {
         .into_iter()
         .chain(crate::telemetry::cases())
         .chain([create_topics])
+        .chain(crate::admin::cases())
 }
 
 fn create_topics(random: &mut Random) -> CreateTopicsResponse {
