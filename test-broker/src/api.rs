@@ -1,6 +1,7 @@
 //! The request handlers, one file per API. Each is a synchronous step over the cluster state.
 
 mod api_versions;
+mod configs;
 mod consumer_group_describe;
 mod consumer_group_heartbeat;
 mod create_topics;
@@ -147,6 +148,12 @@ pub(crate) fn handle(
         Request::DeleteTopics(request) => {
             respond(context, &delete_topics::handle(cluster, context, &request))
         }
+        Request::DescribeConfigs(request) => {
+            respond(context, &configs::describe(cluster, context, &request))
+        }
+        Request::IncrementalAlterConfigs(request) => {
+            respond(context, &configs::alter(cluster, context, &request))
+        }
         Request::InitProducerId(request) => respond(
             context,
             &init_producer_id::handle(cluster, context, &request),
@@ -206,6 +213,10 @@ pub(crate) fn handle(
         Request::ShareGroupHeartbeat(request) => respond(
             context,
             &share::heartbeat::handle(cluster, context, &request),
+        ),
+        Request::ShareGroupDescribe(request) => respond(
+            context,
+            &share::describe::handle(cluster, context, &request),
         ),
         Request::ShareFetch(request, options) => {
             share::fetch::handle(cluster, context, &request, options)

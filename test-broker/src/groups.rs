@@ -77,6 +77,14 @@ impl Group {
         matches!(self.membership, Membership::Share(_))
     }
 
+    /// The membership state, if this is a share group.
+    pub(crate) fn share(&self) -> Option<&ShareGroup> {
+        match &self.membership {
+            Membership::Share(group) => Some(group),
+            Membership::Classic(_) | Membership::Consumer(_) => None,
+        }
+    }
+
     /// The membership state, if this is a classic group.
     pub(crate) fn classic(&self) -> Option<&ClassicGroup> {
         match &self.membership {

@@ -65,7 +65,8 @@
 //! - `segment.bytes` may be below Kafka's minimum of 1 MiB.
 //! - The internal topics, such as `__consumer_offsets` and `__transaction_state`, do not exist, and their names are not reserved.
 //! - Producer ids expire only through [`TestBroker::expire_producer_ids`]. Truncating or compacting a log restores them.
-//! - CreateTopics returns only the configs that were set.
+//! - CreateTopics returns only the configs that were set. Only topics have configs, and DescribeConfigs returns no synonyms or
+//!   documentation. Each value is validated alone, so contradictory ones are accepted.
 //! - Committed offsets last as long as their topics, unless [`Builder::offsets_retention`] is set.
 //! - A transaction is aborted exactly at its timeout; Kafka checks every 10 s. All its markers are written at one instant, even to
 //!   partitions without a leader. Transactional ids expire only through [`TestBroker::expire_transactional_id`].

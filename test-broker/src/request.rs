@@ -10,12 +10,14 @@ mod txn_offset_commit;
 use bytes::Bytes;
 use kafka_protocol::messages::{
     AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, ApiKey, ConsumerGroupDescribeRequest,
-    ConsumerGroupHeartbeatRequest, CreateTopicsRequest, DeleteTopicsRequest, DescribeGroupsRequest,
-    EndTxnRequest, FetchRequest, FindCoordinatorRequest, GetTelemetrySubscriptionsRequest,
-    HeartbeatRequest, InitProducerIdRequest, JoinGroupRequest, LeaveGroupRequest,
+    ConsumerGroupHeartbeatRequest, CreateTopicsRequest, DeleteTopicsRequest,
+    DescribeConfigsRequest, DescribeGroupsRequest, EndTxnRequest, FetchRequest,
+    FindCoordinatorRequest, GetTelemetrySubscriptionsRequest, HeartbeatRequest,
+    IncrementalAlterConfigsRequest, InitProducerIdRequest, JoinGroupRequest, LeaveGroupRequest,
     ListGroupsRequest, ListOffsetsRequest, MetadataRequest, OffsetCommitRequest,
     OffsetFetchRequest, OffsetForLeaderEpochRequest, ProduceRequest, PushTelemetryRequest,
-    SaslAuthenticateRequest, SaslHandshakeRequest, ShareGroupHeartbeatRequest, SyncGroupRequest,
+    SaslAuthenticateRequest, SaslHandshakeRequest, ShareGroupDescribeRequest,
+    ShareGroupHeartbeatRequest, SyncGroupRequest,
 };
 use kafka_protocol::protocol::Decodable;
 
@@ -35,6 +37,8 @@ pub(crate) enum Request {
     Metadata(MetadataRequest),
     CreateTopics(CreateTopicsRequest),
     DeleteTopics(DeleteTopicsRequest),
+    DescribeConfigs(DescribeConfigsRequest),
+    IncrementalAlterConfigs(IncrementalAlterConfigsRequest),
     InitProducerId(InitProducerIdRequest),
     AddPartitionsToTxn(AddPartitionsToTxnRequest),
     AddOffsetsToTxn(AddOffsetsToTxnRequest),
@@ -54,6 +58,7 @@ pub(crate) enum Request {
     ConsumerGroupHeartbeat(ConsumerGroupHeartbeatRequest),
     ConsumerGroupDescribe(ConsumerGroupDescribeRequest),
     ShareGroupHeartbeat(ShareGroupHeartbeatRequest),
+    ShareGroupDescribe(ShareGroupDescribeRequest),
     ShareFetch(ShareRequest, ShareFetchOptions),
     ShareAcknowledge(ShareRequest),
     OffsetCommit(OffsetCommitRequest),
@@ -77,6 +82,10 @@ impl Request {
             ApiKey::Metadata => Self::Metadata(decoded(body, version)?),
             ApiKey::CreateTopics => Self::CreateTopics(decoded(body, version)?),
             ApiKey::DeleteTopics => Self::DeleteTopics(decoded(body, version)?),
+            ApiKey::DescribeConfigs => Self::DescribeConfigs(decoded(body, version)?),
+            ApiKey::IncrementalAlterConfigs => {
+                Self::IncrementalAlterConfigs(decoded(body, version)?)
+            }
             ApiKey::InitProducerId => Self::InitProducerId(decoded(body, version)?),
             ApiKey::AddPartitionsToTxn => Self::AddPartitionsToTxn(decoded(body, version)?),
             ApiKey::AddOffsetsToTxn => Self::AddOffsetsToTxn(decoded(body, version)?),
@@ -98,6 +107,7 @@ impl Request {
             ApiKey::ConsumerGroupHeartbeat => Self::ConsumerGroupHeartbeat(decoded(body, version)?),
             ApiKey::ConsumerGroupDescribe => Self::ConsumerGroupDescribe(decoded(body, version)?),
             ApiKey::ShareGroupHeartbeat => Self::ShareGroupHeartbeat(decoded(body, version)?),
+            ApiKey::ShareGroupDescribe => Self::ShareGroupDescribe(decoded(body, version)?),
             ApiKey::ShareFetch => {
                 let (request, options) = ShareRequest::decode_fetch(body, version)?;
                 Self::ShareFetch(request, options)
@@ -139,6 +149,7 @@ impl Request {
             | Self::ConsumerGroupHeartbeat(_)
             | Self::ConsumerGroupDescribe(_)
             | Self::ShareGroupHeartbeat(_)
+            | Self::ShareGroupDescribe(_)
             | Self::JoinGroup(_)
             | Self::SyncGroup(_)
             | Self::Heartbeat(_)
@@ -166,6 +177,14 @@ impl Request {
                         Some(name) => name.as_str() == topic,
                         None => Some(own.topic_id) == id,
                     })
+            }
+            Self::DescribeConfigs(request) => {
+                let mut resources = request.resources.iter();
+                resources.any(|own| own.resource_name.as_str() == topic)
+            }
+            Self::IncrementalAlterConfigs(request) => {
+                let mut resources = request.resources.iter();
+                resources.any(|own| own.resource_name.as_str() == topic)
             }
             Self::Produce(request) => request.topic_data.iter().any(|own| {
                 (own.name.as_str() == topic || Some(own.topic_id) == id)

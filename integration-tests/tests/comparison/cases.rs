@@ -2,6 +2,7 @@
 
 mod acls;
 mod api_versions;
+mod configs;
 mod deletion;
 mod fetch_errors;
 mod fetch_limits;
@@ -115,6 +116,7 @@ pub(crate) fn all(totals: &Arc<Mutex<Totals>>) -> Vec<Trial> {
         subject(totals, "read_replicas", Two, read_replicas::run),
         subject(totals, "waiting", Two, waiting::run),
         subject(totals, "deletion", Two, deletion::run),
+        subject(totals, "configs", Two, configs::run),
         subject(totals, "nodes", Two, nodes::run),
         subject(totals, "leader_epochs", Two, leader_epochs::run),
         subject(totals, "transactions", Two, transactions::run),

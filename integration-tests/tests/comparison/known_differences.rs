@@ -5,7 +5,7 @@ use crate::engine::{ABSENT, Known};
 const ANY: std::ops::RangeInclusive<i16> = i16::MIN..=i16::MAX;
 
 /// Each of these differences must occur, and any other difference is a failure.
-pub(crate) const KNOWN_DIFFERENCES: [Known; 15] = [
+pub(crate) const KNOWN_DIFFERENCES: [Known; 19] = [
     Known {
         subject: "share_acquisition",
         case: "share-retention: * the log start",
@@ -40,7 +40,7 @@ pub(crate) const KNOWN_DIFFERENCES: [Known; 15] = [
         field: "api_keys[*].*",
         real: "*",
         ours: ABSENT,
-        reason: "no administration of transactions and share groups, no streams groups, configurations, quotas, and nothing between brokers",
+        reason: "no administration of transactions and share groups, no streams groups, quotas, and nothing between brokers",
     },
     Known {
         subject: "api_versions",
@@ -140,5 +140,41 @@ pub(crate) const KNOWN_DIFFERENCES: [Known; 15] = [
         real: "*",
         ours: "*",
         reason: "the test broker has no share coordinator",
+    },
+    Known {
+        subject: "configs",
+        case: "*",
+        versions: ANY,
+        field: "results[0].configs[min.insync.replicas].config_source",
+        real: "3",
+        ours: "5",
+        reason: "Kafka stores this default for the whole cluster, because of its eligible leader replicas (KIP-966)",
+    },
+    Known {
+        subject: "configs",
+        case: "segment.bytes=*",
+        versions: ANY,
+        field: "responses[0].error_*",
+        real: "*",
+        ours: "*",
+        reason: "the test broker has no minimum of 1 MiB, so that a test needs no large batch",
+    },
+    Known {
+        subject: "configs",
+        case: "remote.storage.enable=TRUE",
+        versions: ANY,
+        field: "responses[0].error_*",
+        real: "*",
+        ours: "*",
+        reason: "Kafka accepts this only with tiered storage, and the test broker ignores it",
+    },
+    Known {
+        subject: "share_members",
+        case: "*",
+        versions: ANY,
+        field: "groups[0].*_epoch",
+        real: "*",
+        ours: "*",
+        reason: "Kafka adds an epoch when it has initialized a share partition, and assigns nothing for an empty group",
     },
 ];

@@ -1,6 +1,7 @@
 //! Concise builders for the cases' requests.
 
 mod committed;
+pub(crate) mod configs;
 mod consumer_groups;
 mod fetch;
 mod groups;

@@ -7,12 +7,10 @@ use kafka_protocol::messages::create_topics_response::{
 };
 use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 
+use super::configs::DYNAMIC_TOPIC_CONFIG;
 use super::{RequestContext, text};
 use crate::cluster::{Cluster, NewTopic, Topic, TopicError};
 use crate::topic_config::TopicConfig;
-
-/// Config source of a value that was set for the topic.
-const DYNAMIC_TOPIC_CONFIG: i8 = 1;
 
 /// Creates topics. Every node accepts the request, because KRaft brokers forward it to the controller.
 pub(super) fn handle(

@@ -1,6 +1,7 @@
 //! The share group APIs (KIP-932), and the steps that ShareFetch and ShareAcknowledge have in common.
 
 pub(super) mod acknowledge;
+pub(super) mod describe;
 pub(super) mod fetch;
 pub(super) mod heartbeat;
 mod response;

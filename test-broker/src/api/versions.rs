@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 use kafka_protocol::messages::ApiKey;
 
 /// The APIs that are served, with the versions of Apache Kafka 4.4 that the broker can decode.
-const SERVED: [(ApiKey, RangeInclusive<i16>); 29] = [
+const SERVED: [(ApiKey, RangeInclusive<i16>); 32] = [
     (ApiKey::Produce, 3..=13),
     (ApiKey::Fetch, 4..=18),
     (ApiKey::ListOffsets, 1..=10),
@@ -21,12 +21,15 @@ const SERVED: [(ApiKey, RangeInclusive<i16>); 29] = [
     (ApiKey::ConsumerGroupHeartbeat, 0..=1),
     (ApiKey::ConsumerGroupDescribe, 0..=1),
     (ApiKey::ShareGroupHeartbeat, 1..=1),
+    (ApiKey::ShareGroupDescribe, 1..=1),
     (ApiKey::ShareFetch, 1..=2),
     (ApiKey::ShareAcknowledge, 1..=2),
     (ApiKey::SaslHandshake, 0..=1),
     (ApiKey::ApiVersions, 0..=5),
     (ApiKey::CreateTopics, 2..=7),
     (ApiKey::DeleteTopics, 1..=6),
+    (ApiKey::DescribeConfigs, 1..=4),
+    (ApiKey::IncrementalAlterConfigs, 0..=1),
     (ApiKey::InitProducerId, 0..=5),
     (ApiKey::AddPartitionsToTxn, 0..=3),
     (ApiKey::AddOffsetsToTxn, 0..=4),

@@ -122,7 +122,7 @@ impl TestBroker {
     /// Requests for the topic fail with TOPIC_AUTHORIZATION_FAILED, and listings of all topics or offsets omit it. A group
     /// heartbeat fails only if it lists the topic. A KIP-848 pattern stops matching it when the group next resolves its
     /// patterns: for a new pattern, after any topic is created, or after ten minutes. The methods of `TestBroker`,
-    /// CreateTopics and DeleteTopics ignore the ACL.
+    /// CreateTopics and DeleteTopics ignore the ACL. In Kafka, the last two do so for a principal with those rights on the cluster.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]

@@ -124,6 +124,12 @@ impl Topics {
         self.by_name.get_mut(name)
     }
 
+    pub(crate) fn configure(&mut self, name: &str, config: TopicConfig) {
+        if let Some(topic) = self.get_mut(name) {
+            topic.config = config;
+        }
+    }
+
     pub(crate) fn name_of(&self, id: Uuid) -> Option<&Arc<str>> {
         self.names.get(&id)
     }

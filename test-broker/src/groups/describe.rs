@@ -6,7 +6,7 @@ use record_batch::TopicPartition;
 
 use super::classic::{ClassicGroup, State};
 use super::consumer::ConsumerGroup;
-use super::share::ShareGroup;
+use super::share::{ASSIGNOR, ShareGroup};
 use super::{Group, Membership};
 use crate::cluster::Topics;
 
@@ -150,7 +150,7 @@ fn describe_share(group: &ShareGroup, topics: &Topics) -> GroupDescription {
     });
     let (state, assignor) = match group.members.is_empty() {
         true => (GroupState::Empty, None),
-        false => (GroupState::Stable, Some("simple".to_owned())),
+        false => (GroupState::Stable, Some(ASSIGNOR.to_owned())),
     };
     GroupDescription {
         protocol: GroupProtocol::Share,

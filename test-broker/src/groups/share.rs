@@ -8,32 +8,36 @@ use kafka_protocol::ResponseError;
 use super::timers::Timers;
 use crate::cluster::{PartitionId, Topics};
 
+pub(crate) const ASSIGNOR: &str = "simple";
 pub(crate) const JOIN: i32 = 0;
 pub(crate) const LEAVE: i32 = -1;
 
 #[derive(Debug)]
 pub(crate) struct ShareGroup {
-    pub(super) epoch: i32,
+    pub(crate) epoch: i32,
     /// The members in join order.
-    pub(super) members: Vec<Member>,
+    pub(crate) members: Vec<Member>,
     session_timeout: Duration,
     expiry: Timers<String>,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Member {
-    pub(super) id: String,
-    pub(super) client_id: String,
-    pub(super) epoch: i32,
-    pub(super) assigned: BTreeSet<PartitionId>,
+pub(crate) struct Member {
+    pub(crate) id: String,
+    pub(crate) client_id: String,
+    pub(crate) rack: Option<String>,
+    pub(crate) epoch: i32,
+    pub(crate) assigned: BTreeSet<PartitionId>,
     /// The previous epoch is still accepted, because the response with the current one may have been lost.
     previous_epoch: i32,
-    topics: BTreeSet<String>,
+    pub(crate) topics: BTreeSet<String>,
 }
 
 pub(crate) struct Heartbeat<'a> {
     pub(crate) member: &'a str,
     pub(crate) client_id: &'a str,
+    /// `None` if unchanged.
+    pub(crate) rack: Option<&'a str>,
     pub(crate) epoch: i32,
     /// `None` if unchanged.
     pub(crate) topics: Option<BTreeSet<String>>,
@@ -84,6 +88,7 @@ impl ShareGroup {
             return Err(ResponseError::FencedMemberEpoch);
         }
         heartbeat.client_id.clone_into(&mut member.client_id);
+        member.rack = heartbeat.rack.map(str::to_owned).or(member.rack.take());
         let is_full = heartbeat.topics.is_some();
         let subscription = heartbeat.topics.filter(|names| *names != member.topics);
         let resubscribed = subscription.is_some();

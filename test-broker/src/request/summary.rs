@@ -230,6 +230,9 @@ impl Request {
             | Self::DescribeGroups(_)
             | Self::CreateTopics(_)
             | Self::DeleteTopics(_)
+            | Self::DescribeConfigs(_)
+            | Self::IncrementalAlterConfigs(_)
+            | Self::ShareGroupDescribe(_)
             | Self::SaslHandshake(_)
             | Self::SaslAuthenticate(_) => RequestSummary::Other,
         }

@@ -48,6 +48,9 @@ pub(super) fn samples(samples: &mut Vec<Sample>) {
     all(samples, |_| {
         ConsumerGroupDescribeRequest::default().with_group_ids(vec![group(), group()])
     });
+    all(samples, |_| {
+        ShareGroupDescribeRequest::default().with_group_ids(vec![group(), group()])
+    });
     all(samples, |version| {
         let request = ListGroupsRequest::default();
         let request = match version {

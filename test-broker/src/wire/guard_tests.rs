@@ -99,6 +99,21 @@ fn samples() -> Vec<Sample> {
         }
     });
     all(&mut samples, |_| {
+        let resource = describe_configs_request::DescribeConfigsResource::default()
+            .with_resource_name(text("a"))
+            .with_configuration_keys(Some(vec![text("b"), text("c")]));
+        let resources = vec![resource.clone(), resource.with_configuration_keys(None)];
+        DescribeConfigsRequest::default().with_resources(resources)
+    });
+    all(&mut samples, |_| {
+        use incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+        let config = AlterableConfig::default().with_name(text("b"));
+        let resource = AlterConfigsResource::default()
+            .with_resource_name(text("a"))
+            .with_configs(vec![config.clone(), config.with_value(None)]);
+        IncrementalAlterConfigsRequest::default().with_resources(vec![resource.clone(), resource])
+    });
+    all(&mut samples, |_| {
         SaslHandshakeRequest::default().with_mechanism(text("PLAIN"))
     });
     all(&mut samples, |_| {

@@ -1,5 +1,6 @@
 //! The layouts of the supported requests, in enough detail to validate them without decoding.
 
+mod configs;
 pub(super) mod share;
 mod transactions;
 
@@ -266,6 +267,8 @@ pub(super) fn layout_of(api: ApiKey) -> Option<&'static Layout> {
         ApiKey::Metadata => &METADATA,
         ApiKey::CreateTopics => &CREATE_TOPICS,
         ApiKey::DeleteTopics => &DELETE_TOPICS,
+        ApiKey::DescribeConfigs => &configs::DESCRIBE,
+        ApiKey::IncrementalAlterConfigs => &configs::ALTER,
         ApiKey::InitProducerId => &INIT_PRODUCER_ID,
         ApiKey::AddPartitionsToTxn => &transactions::ADD_PARTITIONS,
         ApiKey::AddOffsetsToTxn => &transactions::ADD_OFFSETS,
@@ -283,7 +286,7 @@ pub(super) fn layout_of(api: ApiKey) -> Option<&'static Layout> {
         ApiKey::ListGroups => &LIST_GROUPS,
         ApiKey::DescribeGroups => &DESCRIBE_GROUPS,
         ApiKey::ConsumerGroupHeartbeat => &CONSUMER_GROUP_HEARTBEAT,
-        ApiKey::ConsumerGroupDescribe => &CONSUMER_GROUP_DESCRIBE,
+        ApiKey::ConsumerGroupDescribe | ApiKey::ShareGroupDescribe => &CONSUMER_GROUP_DESCRIBE,
         ApiKey::ShareGroupHeartbeat => &share::HEARTBEAT,
         ApiKey::ShareFetch => &share::FETCH,
         ApiKey::ShareAcknowledge => &share::ACKNOWLEDGE,

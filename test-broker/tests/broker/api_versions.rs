@@ -28,7 +28,7 @@ async fn query(builder: Builder, version: i16) -> ApiVersionsResponse {
 }
 
 /// The versions that Apache Kafka 4.4.0 advertises, limited to those that this broker can decode and serve.
-const OFFERED: [(i16, i16, i16); 29] = [
+const OFFERED: [(i16, i16, i16); 32] = [
     (0, 0, 13),
     (1, 4, 18),
     (2, 1, 10),
@@ -52,10 +52,13 @@ const OFFERED: [(i16, i16, i16); 29] = [
     (25, 0, 4),
     (26, 0, 5),
     (28, 0, 6),
+    (32, 1, 4),
     (36, 0, 2),
+    (44, 0, 1),
     (68, 0, 1),
     (69, 0, 1),
     (76, 1, 1),
+    (77, 1, 1),
     (78, 1, 2),
     (79, 1, 2),
 ];

@@ -8,8 +8,8 @@ use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{
-    ConsumerGroupHeartbeatRequest, CreateAclsRequest, DeleteAclsRequest, FetchRequest,
-    ListOffsetsRequest, MetadataRequest, OffsetCommitRequest, OffsetFetchRequest,
+    ConsumerGroupHeartbeatRequest, CreateAclsRequest, DeleteAclsRequest, DeleteTopicsRequest,
+    FetchRequest, ListOffsetsRequest, MetadataRequest, OffsetCommitRequest, OffsetFetchRequest,
     OffsetForLeaderEpochRequest, ProduceRequest,
 };
 use tokio::time::{Instant, sleep};
@@ -19,8 +19,8 @@ use super::transactional_producer::{Protocol, Step, TransactionalProducer};
 use super::{share, versions};
 use crate::engine::{Names, Pair};
 use crate::requests::{
-    Fetch, ListOffsets, Produce, beat, commit, describe_consumer_groups, fetch_committed,
-    full_beat, metadata, metadata_of, offset_for_leader_epoch, text, topic_name,
+    Fetch, ListOffsets, Produce, beat, commit, configs, create_topic, describe_consumer_groups,
+    fetch_committed, full_beat, metadata, metadata_of, offset_for_leader_epoch, text, topic_name,
 };
 
 const OPEN: &str = "acls-open";
@@ -51,6 +51,7 @@ pub(crate) async fn run(pair: &mut Pair) -> Result<()> {
     deny(pair, ABSENT).await?;
     // The listing of all topics comes first, because groups and transactions add internal topics in Kafka.
     topic_metadata(pair).await?;
+    administration(pair).await?;
     logs(pair).await?;
     session(pair).await?;
     offsets(pair).await?;
@@ -127,6 +128,21 @@ async fn topic_metadata(pair: &mut Pair) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// The ACL prevents neither a creation nor a deletion, because the principal has those rights on the cluster.
+async fn administration(pair: &mut Pair) -> Result<()> {
+    for topic in [SECRET, ABSENT] {
+        pair.compare(topic, 4, |_| configs::describe(topic)).await?;
+        let change = [("retention.ms", configs::SET, Some("1"))];
+        pair.compare(topic, 1, |_| configs::alter(topic, &change))
+            .await?;
+        let create = create_topic(topic, &[&[1]], &[]).with_validate_only(true);
+        pair.compare(topic, 4, |_| create.clone()).await?;
+    }
+    let delete = DeleteTopicsRequest::default().with_timeout_ms(10_000);
+    let delete = delete.with_topic_names(vec![topic_name(ABSENT)]);
+    pair.compare(ABSENT, 5, |_| delete.clone()).await.map(drop)
 }
 
 /// Reads and writes an existing partition, a missing partition and a missing topic.

@@ -1,5 +1,6 @@
 //! Converts each API's responses into comparable fields.
 
+mod configs;
 mod groups;
 mod share;
 mod transactions;

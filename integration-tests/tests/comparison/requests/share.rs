@@ -9,7 +9,7 @@ use bytes::{BufMut, BytesMut};
 use kafka_protocol::messages::share_fetch_request::{
     AcknowledgementBatch, FetchPartition, FetchTopic, ForgottenTopic,
 };
-use kafka_protocol::messages::{ApiKey, ShareGroupHeartbeatRequest};
+use kafka_protocol::messages::{ApiKey, ShareGroupDescribeRequest, ShareGroupHeartbeatRequest};
 use kafka_protocol::protocol::Encodable;
 use uuid::Uuid;
 
@@ -231,4 +231,8 @@ impl Share {
 fn put_array(body: &mut BytesMut, element: Option<impl Encodable>) -> Result<()> {
     body.put_u8(1 + u8::from(element.is_some()));
     element.map_or(Ok(()), |element| element.encode(body, 1))
+}
+
+pub(crate) fn describe(group: &str) -> ShareGroupDescribeRequest {
+    ShareGroupDescribeRequest::default().with_group_ids(vec![text(group).into()])
 }

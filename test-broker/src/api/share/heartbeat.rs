@@ -63,6 +63,7 @@ fn apply(
     let heartbeat = Heartbeat {
         member: &request.member_id,
         client_id: context.client_id.as_deref().unwrap_or_default(),
+        rack: request.rack_id.as_deref(),
         epoch,
         topics: names.map(|names| names.iter().map(|name| name.to_string()).collect()),
         session_timeout: cluster.shares.config(group).session_timeout,

@@ -5,7 +5,7 @@ use anyhow::Result;
 use super::group::Group;
 use crate::cases::acls::{allow, deny};
 use crate::engine::Pair;
-use crate::requests::share::{ACCEPT, ack, fetch, heartbeat, open};
+use crate::requests::share::{ACCEPT, ack, describe, fetch, heartbeat, open};
 
 pub(crate) async fn run(pair: &mut Pair) -> Result<()> {
     let mut group = Group::with_batches(pair, "acls", &[], 2).await?;
@@ -14,6 +14,7 @@ pub(crate) async fn run(pair: &mut Pair) -> Result<()> {
     deny(group.pair, &topic).await?;
     let join = heartbeat(&id, "b", 0, Some(&[&topic]));
     group.pair.compare("denied", 1, |_| join.clone()).await?;
+    group.pair.compare("denied", 1, |_| describe(&id)).await?;
     group
         .run([
             ("a fetch", fetch()),

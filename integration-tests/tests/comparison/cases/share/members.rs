@@ -1,4 +1,4 @@
-//! ShareGroupHeartbeat, and group ids that belong to another type of group.
+//! ShareGroupHeartbeat, ShareGroupDescribe, and group ids that belong to another type of group.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use test_broker::ShareGroupConfig;
 
 use super::group::Group;
 use crate::engine::Pair;
-use crate::requests::share::{ACCEPT, ack, heartbeat, open};
+use crate::requests::share::{ACCEPT, ack, describe, heartbeat, open};
 use crate::requests::{self, commit, fetch_committed, full_beat, join, text};
 
 const TOPIC: &str = "share-members";
@@ -19,6 +19,12 @@ pub(crate) async fn run(pair: &mut Pair) -> Result<()> {
     group.append(0).await?;
     group.run([("open", open())]).await?;
     let id = group.id.clone();
+    group.pair.compare("assigned", 1, |_| describe(&id)).await?;
+    let operations = describe(&id).with_include_authorized_operations(true);
+    group
+        .pair
+        .compare("operations", 1, |_| operations.clone())
+        .await?;
     let leave = heartbeat(&id, "a", -1, None);
     group.pair.compare("leave", 1, |_| leave.clone()).await?;
     group.run([("after leaving", ack(0..=9, ACCEPT))]).await?;
@@ -58,8 +64,12 @@ async fn epochs(pair: &mut Pair) -> Result<()> {
     for (case, member, epoch, topics) in cases {
         pair.compare(case, 1, |_| heartbeat(&id, member, epoch, topics))
             .await?;
+        pair.compare(case, 1, |_| describe(&id)).await?;
     }
     pair.compare("no group id", 1, |_| heartbeat("", "a", 0, topics))
+        .await?;
+    pair.compare("no group id", 1, |_| describe("")).await?;
+    pair.compare_at(2, "not the coordinator", 1, |_| describe(&id))
         .await?;
     pair.compare_at(2, "not the coordinator", 1, |_| {
         heartbeat(&id, "a", 0, topics)
@@ -73,6 +83,13 @@ async fn other_types(pair: &mut Pair, share: &str) -> Result<()> {
     let offsets = |id: &str| commit(id, text(""), -1, (TOPIC, 0, 1), "");
     let case = "an empty share group";
     pair.compare(case, 1, |_| consumer(share)).await?;
+    pair.compare(case, 1, |_| describe(share)).await?;
+    pair.compare(case, 1, |_| requests::describe_consumer_groups(&[share]))
+        .await?;
+    for version in [5, 6] {
+        pair.compare(case, version, |_| requests::describe_groups(&[share]))
+            .await?;
+    }
     pair.compare(case, 9, |_| join(9, share, TOPIC, text("")))
         .await?;
     pair.compare(case, 4, |_| requests::heartbeat(share, text("a"), 1))
@@ -88,6 +105,7 @@ async fn other_types(pair: &mut Pair, share: &str) -> Result<()> {
     pair.compare("commit", 9, |_| offsets(&with_offsets))
         .await?;
     for id in [with_member, with_offsets] {
+        pair.compare(&id, 1, |_| describe(&id)).await?;
         pair.compare(&id, 1, |_| heartbeat(&id, "b", 0, Some(&[TOPIC])))
             .await?;
     }

@@ -2,7 +2,7 @@
 
 use kafka_protocol::messages::{
     ApiKey, ShareAcknowledgeRequest, ShareAcknowledgeResponse, ShareFetchRequest,
-    ShareFetchResponse, ShareGroupHeartbeatRequest,
+    ShareFetchResponse, ShareGroupDescribeRequest, ShareGroupHeartbeatRequest,
 };
 
 use super::{Compared, Fields, Names, records};
@@ -12,6 +12,18 @@ impl Compared for ShareGroupHeartbeatRequest {
 
     fn fields(response: &Self::Response, _names: &Names) -> Fields {
         without_messages(Fields::of(response))
+    }
+}
+
+impl Compared for ShareGroupDescribeRequest {
+    const API: ApiKey = ApiKey::ShareGroupDescribe;
+
+    fn fields(response: &Self::Response, _names: &Names) -> Fields {
+        let mut sorted = response.clone();
+        for group in &mut sorted.groups {
+            group.members.sort_by(|a, b| a.member_id.cmp(&b.member_id));
+        }
+        without_messages(Fields::of(&sorted))
     }
 }
 
