@@ -23,6 +23,7 @@ use fetch_actor::{FetchActor, LaneHandle};
 use kafka_wire::connect::Connect;
 use kafka_wire::control::LinkOptions;
 use metadata_actor::MetadataActor;
+use metadata_actor::admin::ClusterConfig;
 use session_actor::FetchStats;
 use share_actor::ShareActor;
 use tokio::sync::oneshot;
@@ -61,6 +62,16 @@ impl Plan {
             client_id: self.config.client_id().into(),
             setup_timeout: self.config.socket_connection_setup_timeout(),
             connector: Arc::clone(&self.connector),
+        }
+    }
+
+    pub(crate) fn cluster_config(&self) -> ClusterConfig {
+        ClusterConfig {
+            bootstrap: settings::bootstrap(&self.config),
+            retry: retry(&self.config),
+            request_timeout: self.config.request_timeout(),
+            api_timeout: self.config.default_api_timeout(),
+            max_idle: self.config.connections_max_idle(),
         }
     }
 }

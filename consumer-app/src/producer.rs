@@ -178,12 +178,8 @@ impl Producer {
         &self,
         topic: NewTopic,
     ) -> impl Future<Output = crate::Result<bool>> + Send + 'static + use<> {
-        let sent = check_subscribed_name(topic.name()).map(|()| {
-            (
-                topic.name().into(),
-                self.sender.create_topic(topic, self.settings.api_timeout),
-            )
-        });
+        let sent = check_subscribed_name(topic.name())
+            .map(|()| (topic.name().into(), self.sender.create_topic(topic)));
         async {
             let (topic, created) = sent?;
             created

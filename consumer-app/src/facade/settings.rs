@@ -77,6 +77,7 @@ pub(crate) fn producer(config: &ConsumerConfig, writes: Writes) -> ProducerConfi
     producer.request_timeout = config.request_timeout();
     // As in Java, a record gets at least the time of one request.
     producer.delivery_timeout = config.default_api_timeout().max(config.request_timeout());
+    producer.api_timeout = config.default_api_timeout();
     producer.metadata_max_age = config.metadata_max_age();
     producer.max_idle = config.connections_max_idle();
     producer.auto_create_topics = config.allow_auto_create_topics();

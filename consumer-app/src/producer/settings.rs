@@ -24,7 +24,6 @@ pub(super) enum Mode {
 pub(super) struct Settings {
     pub(super) mode: Mode,
     pub(super) partitioner: Partitioner,
-    pub(super) api_timeout: Duration,
     pub(super) max_transaction_block: Duration,
     pub(super) record_memory: usize,
 }
@@ -66,7 +65,6 @@ pub(super) fn read(config: &ConsumerConfig) -> Result<(Settings, ProducerConfig)
             None => Mode::Plain,
         },
         partitioner: producer_keys::partitioner(config).unwrap_or_default(),
-        api_timeout: config.default_api_timeout(),
         max_transaction_block: intake.max_transaction_block(),
         record_memory: intake.memory,
     };

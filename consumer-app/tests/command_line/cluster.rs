@@ -102,7 +102,11 @@ fn all_groups_never_omits_a_group_silently() {
     );
     let failed = run(&words(&broker, "lag --all-groups"));
     assert_eq!((failed.code, failed.text()), (Some(1), ""));
-    assert!(failed.stderr.contains("ListGroups failed"), "{failed:?}");
+    let names_the_broker = failed.stderr.contains("ListGroups request to broker 2");
+    assert!(
+        names_the_broker && failed.stderr.contains("INVALID_REQUEST"),
+        "{failed:?}"
+    );
 }
 
 #[test]

@@ -4,6 +4,8 @@
 //! brokers; the actor performs the I/O.
 
 mod actor;
+#[doc(hidden)]
+pub mod admin;
 mod buffer;
 mod codec;
 mod failure;

@@ -46,7 +46,7 @@ use super::queries::{Ended, Listed, OffsetsUnknown, Queries, QueryId};
 use super::refresh::Refresh;
 use super::request_queue::{Kind, RequestQueue, Topics};
 use super::topic_ids::{Assigned, TopicIds};
-use super::unavailable::{REPORT_AFTER, UnavailablePartitions};
+use super::unavailable::{UnavailablePartitions, report_after};
 use super::view::View;
 use super::watch::Watch;
 use crate::messages::WatchTopics;
@@ -440,7 +440,7 @@ impl MetadataMachine {
     }
 
     fn report_after(&self) -> Duration {
-        REPORT_AFTER.min(self.config.api_timeout / 2)
+        report_after(self.config.api_timeout)
     }
 
     /// Returns when [`timeout`](Self::timeout) must be called next.

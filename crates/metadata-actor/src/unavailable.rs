@@ -14,6 +14,11 @@ use super::view::missing_error;
 /// A partition that is missing from metadata is reported to the application after this time, and then at this interval.
 pub(super) const REPORT_AFTER: Duration = Duration::from_secs(4);
 
+/// For how long a call retries a missing topic, which may be new.
+pub(super) fn report_after(api_timeout: Duration) -> Duration {
+    REPORT_AFTER.min(api_timeout / 2)
+}
+
 /// How long the metadata error of an assigned partition must last before it is first reported to the application.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct ReportDelays {

@@ -3,6 +3,7 @@
 pub(crate) mod commands;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -12,6 +13,7 @@ use actor_kit::{Alarm, Vital, earlier, now};
 use kafka_types::Peer;
 use kafka_wire::WireError;
 use kafka_wire::control::{ControlClient, LinkOptions, Pool};
+use metadata_actor::admin::ClusterClient;
 use record_batch::encode::compress_parts;
 use tokio::sync::{oneshot, watch};
 use tracing::warn;
@@ -37,6 +39,8 @@ pub struct ProducerActor {
     leaders: Pool,
     /// A broker serves a connection's requests one at a time, so a stalled Produce request would delay the abort.
     coordinators: Pool,
+    /// Serves the calls that write no records.
+    admin: Rc<ClusterClient>,
     link_options: LinkOptions,
     alarm: Alarm,
     vital: Vital,
@@ -47,6 +51,7 @@ impl ProducerActor {
     pub fn new(config: ProducerConfig, link_options: LinkOptions, seed: u64) -> Self {
         Self {
             shared: Arc::new(Shared::new(config.clone(), seed)),
+            admin: Rc::new(ClusterClient::new(config.cluster(), link_options.clone())),
             config,
             sends: BTreeMap::new(),
             transactions: BTreeMap::new(),

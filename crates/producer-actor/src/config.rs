@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use actor_kit::Backoff;
 use kafka_types::Address;
+use metadata_actor::admin::ClusterConfig;
 use record_batch::Compression;
 
 /// The settings of a [`ProducerActor`](crate::ProducerActor), named after Kafka's keys.
@@ -20,6 +21,9 @@ pub struct ProducerConfig {
     /// `default.api.timeout.ms`: how long one send is retried. A Produce request in flight is still awaited. With
     /// idempotence or transactions, it limits only the wait for a missing topic.
     pub delivery_timeout: Duration,
+    /// `default.api.timeout.ms`, for the calls that write no records.
+    #[doc(hidden)]
+    pub api_timeout: Duration,
     /// `metadata.max.age.ms`.
     pub metadata_max_age: Duration,
     /// `connections.max.idle.ms`.
@@ -74,6 +78,7 @@ impl ProducerConfig {
             },
             request_timeout: Duration::from_secs(30),
             delivery_timeout: Duration::from_secs(60),
+            api_timeout: Duration::from_secs(60),
             metadata_max_age: Duration::from_secs(300),
             max_idle: Some(Duration::from_secs(540)),
             auto_create_topics: false,
@@ -117,6 +122,16 @@ pub struct IntakeConfig {
 }
 
 impl ProducerConfig {
+    pub(crate) fn cluster(&self) -> ClusterConfig {
+        ClusterConfig {
+            bootstrap: self.bootstrap.clone(),
+            retry: self.retry,
+            request_timeout: self.request_timeout,
+            api_timeout: self.api_timeout,
+            max_idle: self.max_idle,
+        }
+    }
+
     /// For how long a request on a leader's connection may make no progress. By the deadline, all its records have expired, and
     /// waiting longer would only fail later records on a connection that may be dead.
     pub(crate) fn silence_limit(&self) -> Duration {

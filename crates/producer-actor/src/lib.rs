@@ -32,7 +32,6 @@ mod streak;
 #[cfg(test)]
 mod tests;
 mod ticket;
-mod topics;
 mod transaction;
 
 pub use actor::ProducerActor;
@@ -40,6 +39,7 @@ pub use config::{IntakeConfig, ProducerConfig, TransactionConfig, UnwritableTopi
 pub use error::{ProduceError, RetriedError, SendFailure};
 pub use handle::Producer;
 pub use message::{Message, Placement, View};
+pub use metadata_actor::admin::{NewTopic, RequestError as CreateError};
 pub use outcome::{Cause, Failure, Outcome, Written};
 pub use packed::PackedMessages;
 pub use partitioner::Partitioner;
@@ -47,7 +47,6 @@ pub use record_batch::Compression;
 pub use released::Packer;
 pub use report::{Unavailable, WriteReport};
 pub use ticket::{OutputResults, Ticket};
-pub use topics::{CreateError, NewTopic};
 pub use transaction::{
     AbortCause, FatalError, InputOffset, Member, Resource, Transaction, TransactionError,
     TransientCause,

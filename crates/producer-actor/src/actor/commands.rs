@@ -1,20 +1,22 @@
 //! The messages that the actor receives.
 
 use std::pin::Pin;
+use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use actix::fut::{ActorFutureExt, wrap_future};
 use actix::{ActorContext, AsyncContext, Context, Handler};
 use actor_kit::{Stop, earlier, now};
+use metadata_actor::admin::{ClusterClient, NewTopic, RequestError};
 use metadata_actor::messages::SnapshotChanged;
 use tokio::sync::oneshot::Sender as Reply;
 
 use super::ProducerActor;
 use crate::intake::Status;
+use crate::intake::machine::Intake;
 use crate::machine::{CallId, Ending, Job};
-use crate::{
-    AbortCause, CreateError, Message, NewTopic, SendFailure, TransactionError, WriteReport, topics,
-};
+use crate::{AbortCause, Message, SendFailure, TransactionError, WriteReport};
 
 /// A close waits no longer, so that its deadline fits the clock.
 const LONGEST_CLOSE: Duration = Duration::from_secs(365 * 86_400);
@@ -40,7 +42,8 @@ pub(crate) enum Command {
     /// The member is about to release input partitions.
     Revoke,
     Describe(Reply<Status>),
-    CreateTopic(NewTopic, Duration, Reply<Result<bool, CreateError>>),
+    CreateTopic(NewTopic, Reply<Result<bool, RequestError>>),
+    CountPartitions(Arc<str>, Reply<Result<usize, RequestError>>),
     Close(Duration),
 }
 
@@ -78,13 +81,14 @@ impl Handler<Command> for ProducerActor {
             Command::End(id, ending) => self.update(ctx, |intake| intake.end(id, ending)),
             Command::Revoke => self.update(ctx, |intake| intake.machine.revoke()),
             Command::Describe(reply) => drop(reply.send(self.shared.with(|it| it.status()))),
-            Command::CreateTopic(topic, timeout, reply) => {
-                let (config, links) = (&self.config, self.link_options.clone());
-                let peers = self.shared.with(|intake| {
-                    Vec::from_iter(intake.machine.writer.cluster.peers(&config.bootstrap))
+            Command::CreateTopic(topic, reply) => {
+                self.administer(ctx, reply, async move |it| it.create_topic(&topic).await);
+            }
+            Command::CountPartitions(topic, reply) => {
+                let auto_create = self.config.auto_create_topics;
+                self.administer(ctx, reply, async move |client| {
+                    client.partition_count(&topic, auto_create).await
                 });
-                let created = topics::create(topic, peers, links, config.retry, timeout);
-                ctx.spawn(wrap_future(async { drop(reply.send(created.await)) }));
             }
             Command::Close(timeout) => {
                 self.close_at = earlier(self.close_at, Some(now() + timeout.min(LONGEST_CLOSE)));
@@ -97,6 +101,22 @@ impl Handler<Command> for ProducerActor {
                 });
             }
         }
+    }
+}
+
+impl ProducerActor {
+    fn administer<T: 'static>(
+        &self,
+        ctx: &mut Context<Self>,
+        reply: Reply<T>,
+        call: impl AsyncFnOnce(&ClusterClient) -> T + 'static,
+    ) {
+        let client = Rc::clone(&self.admin);
+        let known = |intake: &mut Intake| Vec::from_iter(intake.machine.writer.cluster.peers(&[]));
+        client.set_brokers(self.shared.with(known));
+        ctx.spawn(wrap_future(async move {
+            drop(reply.send(call(&client).await));
+        }));
     }
 }
 

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use actix::{Actor, Addr};
+use metadata_actor::admin::{NewTopic, RequestError};
 use tokio::sync::oneshot;
 
 use super::machine::{Intake, Ticket};
@@ -12,7 +13,7 @@ use super::results::Unreported;
 use super::{Receipt, Shared, Status, Tally, lock};
 use crate::actor::commands::Command;
 use crate::machine::CallId;
-use crate::{Cause, CreateError, NewTopic, ProducerActor, View};
+use crate::{Cause, ProducerActor, View};
 
 /// Dropping the last clone closes the producer in the background.
 pub struct Sender {
@@ -169,15 +170,19 @@ impl Sender {
     }
 
     /// Fails if the actor has stopped. The result is `false` if the topic existed.
-    pub fn create_topic(
-        &self,
-        topic: NewTopic,
-        timeout: Duration,
-    ) -> oneshot::Receiver<Result<bool, CreateError>> {
+    pub fn create_topic(&self, topic: NewTopic) -> oneshot::Receiver<Result<bool, RequestError>> {
         let (reply, result) = oneshot::channel();
-        self.core
-            .actor
-            .do_send(Command::CreateTopic(topic, timeout, reply));
+        self.core.actor.do_send(Command::CreateTopic(topic, reply));
+        result
+    }
+
+    /// Fails if the actor has stopped.
+    pub fn count_partitions(
+        &self,
+        topic: Arc<str>,
+    ) -> oneshot::Receiver<Result<usize, RequestError>> {
+        let (reply, result) = oneshot::channel();
+        (self.core.actor).do_send(Command::CountPartitions(topic, reply));
         result
     }
 }

@@ -1,0 +1,309 @@
+//! Chooses the broker for a call, shares the connections among calls, and retries.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use actor_kit::{Backoff, now};
+use kafka_protocol::messages::list_groups_response::ListedGroup;
+use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
+use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
+use kafka_protocol::messages::{ApiKey, ListGroupsRequest, MetadataRequest, TopicName};
+use kafka_protocol::protocol::{Request, VersionRange};
+use kafka_types::{Address, ErrorCode, Peer};
+use kafka_wire::WireError;
+use kafka_wire::control::{ControlClient, LinkOptions, Pool, find_coordinator};
+use tokio::time::{sleep, timeout};
+
+use super::{RequestError, text};
+use crate::unavailable::report_after;
+
+/// Older versions always create a missing topic.
+const METADATA: VersionRange = VersionRange { min: 4, max: 13 };
+
+/// A cluster's id and its live brokers.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ClusterDescription {
+    /// The cluster id. Some Kafka-compatible services have none.
+    pub id: Option<String>,
+    /// The brokers by id.
+    pub brokers: BTreeMap<i32, Broker>,
+}
+
+/// A broker of a cluster.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Broker {
+    /// The address that it advertises on the listener that the client uses.
+    pub address: Address,
+    /// Its `broker.rack`.
+    pub rack: Option<String>,
+}
+
+impl ClusterDescription {
+    fn peers(&self) -> impl Iterator<Item = Peer> {
+        self.brokers.iter().map(|(id, broker)| Peer {
+            node: Some(*id),
+            address: broker.address.clone(),
+        })
+    }
+}
+
+/// The settings of a [`ClusterClient`].
+#[derive(Debug, Clone)]
+pub struct ClusterConfig {
+    /// `bootstrap.servers`.
+    pub bootstrap: Vec<Address>,
+    /// `retry.backoff.ms` and `retry.backoff.max.ms`.
+    pub retry: Backoff,
+    /// `request.timeout.ms`.
+    pub request_timeout: Duration,
+    /// `default.api.timeout.ms`.
+    pub api_timeout: Duration,
+    /// `connections.max.idle.ms`.
+    pub max_idle: Option<Duration>,
+}
+
+/// Runs any number of concurrent calls in a `LocalSet`, with at most one connection per address.
+pub struct ClusterClient {
+    config: ClusterConfig,
+    options: LinkOptions,
+    pool: RefCell<Pool>,
+    /// The known brokers and the bootstrap servers. The first gets the requests that any broker can serve, until a call fails.
+    peers: RefCell<VecDeque<Peer>>,
+}
+
+/// An open connection of a [`ClusterClient`].
+#[derive(Debug)]
+pub struct Connection {
+    client: ControlClient,
+    pub(super) limit: Duration,
+}
+
+/// The parts of a Metadata response.
+pub(super) struct Metadata {
+    cluster: ClusterDescription,
+    controller: i32,
+    pub(super) topics: Vec<MetadataResponseTopic>,
+}
+
+impl ClusterClient {
+    /// Creates a client, which connects at its first call.
+    pub fn new(config: ClusterConfig, options: LinkOptions) -> Self {
+        Self {
+            peers: RefCell::new(bootstrap_peers(&config).collect()),
+            pool: RefCell::default(),
+            config,
+            options,
+        }
+    }
+
+    /// Replaces the known brokers, so that calls outlast the bootstrap servers. An empty list has no effect.
+    pub fn set_brokers(&self, brokers: impl IntoIterator<Item = Peer>) {
+        let mut peers = VecDeque::from_iter(brokers);
+        if peers.is_empty() {
+            return;
+        }
+        // The broker in use keeps its turn. Clients that bootstrap through a load balancer spread over the brokers.
+        let in_use = self.first().map(|peer| peer.address);
+        let kept = (peers.iter()).position(|peer| Some(&peer.address) == in_use.as_ref());
+        let first = kept.unwrap_or_else(|| fastrand::usize(..peers.len()));
+        peers.extend(bootstrap_peers(&self.config));
+        peers.rotate_left(first);
+        (self.pool.borrow_mut()).retain(|address| peers.iter().any(|it| it.address == *address));
+        self.peers.replace(peers);
+    }
+
+    fn first(&self) -> Option<Peer> {
+        self.peers.borrow().front().cloned()
+    }
+
+    fn knows_brokers(&self) -> bool {
+        self.peers.borrow().iter().any(|peer| peer.node.is_some())
+    }
+
+    /// Gives the next broker its turn, unless a concurrent call has done so.
+    fn pass_over(&self, peer: Option<&Peer>) {
+        let mut peers = self.peers.borrow_mut();
+        if peer.is_some() && peers.front() == peer {
+            peers.rotate_left(1);
+        }
+    }
+
+    /// Repeats `attempt` with a backoff while its error is retriable, for at most `default.api.timeout.ms`. Each attempt must look
+    /// up its broker, which is how a call follows a controller or a coordinator.
+    pub async fn retry<T>(
+        &self,
+        mut attempt: impl AsyncFnMut() -> Result<T, RequestError>,
+    ) -> Result<T, RequestError> {
+        let limit = self.config.api_timeout;
+        let (mut result, mut in_use) = (Err(RequestError::TimedOut), None);
+        let attempts = async {
+            let mut missing_since = None;
+            for failures in 0.. {
+                in_use = self.first();
+                result = attempt().await;
+                let Some(error) = result.as_ref().err().filter(|it| it.is_retriable()) else {
+                    return;
+                };
+                // A new topic takes a moment to reach every broker, but a wrong name should not take the whole timeout.
+                if error.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
+                    && now() - *missing_since.get_or_insert_with(now) >= report_after(limit)
+                {
+                    return;
+                }
+                self.pass_over(in_use.take().as_ref());
+                sleep(self.config.retry.delay(failures, fastrand::u64(..))).await;
+            }
+        };
+        if timeout(limit, attempts).await.is_err() {
+            self.pass_over(in_use.as_ref());
+        }
+        result
+    }
+
+    async fn connect(&self, peer: Peer) -> Result<Connection, RequestError> {
+        let link = {
+            let mut pool = self.pool.borrow_mut();
+            pool.close_idle(now(), self.config.max_idle);
+            pool.share(now(), peer, &self.options)
+        };
+        // The calls that wait for a link try to open it one after another, so the setup timeout does not bound their wait.
+        let patience = self.config.request_timeout.max(self.options.setup_timeout);
+        let stalled = |_| WireError::NoResponse {
+            peer: link.peer().clone(),
+            api: ApiKey::ApiVersions,
+            after: patience,
+            limit: "request.timeout.ms",
+        };
+        let client = timeout(patience, link.client()).await.map_err(stalled)??;
+        Ok(Connection {
+            client: client.clone(),
+            // A silent broker leaves time for another attempt.
+            limit: (self.config.request_timeout).min(self.config.api_timeout / 2),
+        })
+    }
+
+    async fn connect_first(&self) -> Result<Connection, RequestError> {
+        let none = RequestError::rejected(ApiKey::Metadata, ErrorCode::BROKER_NOT_AVAILABLE);
+        self.connect(self.first().ok_or(none)?).await
+    }
+
+    /// Connects to any broker.
+    pub async fn any_broker(&self) -> Result<Connection, RequestError> {
+        if !self.knows_brokers() {
+            self.describe().await?;
+        }
+        self.connect_first().await
+    }
+
+    /// Connects to the controller that `metadata` names. With ZooKeeper, no other broker creates or deletes a topic.
+    pub(super) async fn controller(&self, metadata: &Metadata) -> Result<Connection, RequestError> {
+        let controller = Some(metadata.controller);
+        match metadata.cluster.peers().find(|it| it.node == controller) {
+            Some(peer) => self.connect(peer).await,
+            None => self.connect_first().await,
+        }
+    }
+
+    /// Looks up a group's coordinator, and connects to it.
+    pub async fn coordinator(&self, group: &str) -> Result<Connection, RequestError> {
+        let broker = self.any_broker().await?;
+        let found = find_coordinator(&broker.client, group, broker.limit).await?;
+        let peer = found.map_err(|code| RequestError::rejected(ApiKey::FindCoordinator, code))?;
+        self.connect(peer).await
+    }
+
+    /// Looks up the brokers, and returns a future for each, which lists the groups that the broker coordinates.
+    pub async fn groups_by_broker(
+        &self,
+    ) -> Result<
+        Vec<impl Future<Output = Result<(Connection, Vec<ListedGroup>), RequestError>>>,
+        RequestError,
+    > {
+        let list = move |peer: Peer| async move {
+            let (api, broker) = (ApiKey::ListGroups, self.connect(peer.clone()).await?);
+            let response = broker.call(ListGroupsRequest::default()).await?;
+            match ErrorCode(response.error_code) {
+                ErrorCode::NONE => Ok((broker, response.groups)),
+                code => Err(WireError::Rejected { peer, api, code }.into()),
+            }
+        };
+        Ok(self.describe().await?.peers().map(list).collect())
+    }
+
+    /// Requests the cluster's description, once.
+    pub async fn describe(&self) -> Result<ClusterDescription, RequestError> {
+        Ok(self.metadata(None, false).await?.cluster)
+    }
+
+    pub(super) async fn metadata(
+        &self,
+        topic: Option<&str>,
+        auto_create: bool,
+    ) -> Result<Metadata, RequestError> {
+        let name = topic.map(text).transpose()?.map(TopicName);
+        let topics = name.map(|name| MetadataRequestTopic::default().with_name(Some(name)));
+        let request = MetadataRequest::default()
+            .with_topics(Some(Vec::from_iter(topics)))
+            .with_allow_auto_topic_creation(auto_create);
+        let (api, broker) = (ApiKey::Metadata, self.connect_first().await?);
+        let response = (broker.call_version(broker.version(api, METADATA)?, request)).await?;
+        if ErrorCode(response.error_code) == ErrorCode::REBOOTSTRAP_REQUIRED {
+            self.peers.replace(bootstrap_peers(&self.config).collect());
+        }
+        RequestError::check(api, response.error_code, None)?;
+        let brokers = response.brokers.iter().filter_map(|broker| {
+            let address = Address::new(broker.host.as_str(), broker.port.try_into().ok()?);
+            let rack = broker.rack.as_deref().map(str::to_owned);
+            Some((broker.node_id.0, Broker { address, rack }))
+        });
+        let cluster = ClusterDescription {
+            id: response.cluster_id.as_deref().map(str::to_owned),
+            brokers: brokers.collect(),
+        };
+        // A broker that is starting lists no brokers, which must not pass for a cluster without groups.
+        if cluster.brokers.is_empty() {
+            return Err(RequestError::rejected(api, ErrorCode::BROKER_NOT_AVAILABLE));
+        }
+        self.set_brokers(cluster.peers());
+        Ok(Metadata {
+            cluster,
+            controller: response.controller_id.0,
+            topics: response.topics,
+        })
+    }
+}
+
+fn bootstrap_peers(config: &ClusterConfig) -> impl Iterator<Item = Peer> {
+    config.bootstrap.iter().map(|address| Peer {
+        node: None,
+        address: address.clone(),
+    })
+}
+
+impl Connection {
+    /// The newest of our versions that the broker supports.
+    pub fn version(&self, api: ApiKey, ours: VersionRange) -> Result<i16, RequestError> {
+        Ok(self.client.versions().choose(api, ours)?)
+    }
+
+    /// Sends a request in the newest version that both sides support.
+    pub async fn call<R: Request<Response: Send + 'static>>(
+        &self,
+        request: R,
+    ) -> Result<R::Response, RequestError> {
+        self.call_version(self.client.version::<R>()?, request)
+            .await
+    }
+
+    /// Sends a request. Its timeout does not count the wait behind the requests of other calls, while those advance.
+    pub async fn call_version<R: Request<Response: Send + 'static>>(
+        &self,
+        version: i16,
+        request: R,
+    ) -> Result<R::Response, RequestError> {
+        Ok(self.client.pipeline(version, &request, self.limit).await?)
+    }
+}

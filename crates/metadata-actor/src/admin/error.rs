@@ -1,0 +1,121 @@
+//! Why a call about the cluster has failed, and what to do about it.
+
+use kafka_protocol::messages::ApiKey;
+use kafka_protocol::protocol::StrBytes;
+use kafka_types::ErrorCode;
+use kafka_wire::WireError;
+
+/// Why an admin call has failed. After retries, it is the last failure.
+#[derive(Debug, Clone, thiserror::Error)]
+#[non_exhaustive]
+pub enum RequestError {
+    /// The broker has rejected the request.
+    #[error("{api:?} failed: {code}{}{}", detail(reason.as_deref()), remedy(*api, *code))]
+    #[non_exhaustive]
+    Rejected {
+        /// The request.
+        api: ApiKey,
+        /// The broker's error code.
+        code: ErrorCode,
+        /// The broker's message.
+        reason: Option<String>,
+    },
+    /// There was no usable response.
+    #[error(transparent)]
+    Connection(#[from] WireError),
+    /// No attempt has ended in time.
+    #[error("no broker has responded within default.api.timeout.ms")]
+    TimedOut,
+    /// A name or a value does not fit into a request.
+    #[error("a name or value has {bytes} bytes, and Kafka allows {}", i16::MAX)]
+    #[non_exhaustive]
+    TooLong {
+        /// Its length.
+        bytes: usize,
+    },
+    /// The client's task has panicked, or its `LocalSet` was dropped.
+    #[error("the client has stopped; create a new one")]
+    Stopped,
+}
+
+impl RequestError {
+    /// Whether another attempt may succeed without an operator's action.
+    pub fn is_retriable(&self) -> bool {
+        use ApiKey::{CreateTopics, DeleteTopics, IncrementalAlterConfigs};
+        match self {
+            // For these requests, the code is the decision of the cluster's policy about the topic.
+            Self::Rejected {
+                api: CreateTopics | DeleteTopics | IncrementalAlterConfigs,
+                code: ErrorCode::POLICY_VIOLATION,
+                ..
+            } => false,
+            Self::Rejected { code, .. } => {
+                code.is_retried() || *code == ErrorCode::REBOOTSTRAP_REQUIRED
+            }
+            Self::Connection(source) => source.is_retriable(),
+            Self::TimedOut => true,
+            Self::TooLong { .. } | Self::Stopped => false,
+        }
+    }
+
+    /// The error code with which a broker has rejected the request.
+    pub const fn code(&self) -> Option<ErrorCode> {
+        match self {
+            Self::Rejected { code, .. } | Self::Connection(WireError::Rejected { code, .. }) => {
+                Some(*code)
+            }
+            _ => None,
+        }
+    }
+
+    /// A rejection without a message.
+    #[doc(hidden)]
+    pub const fn rejected(api: ApiKey, code: ErrorCode) -> Self {
+        let reason = None;
+        Self::Rejected { api, code, reason }
+    }
+
+    /// Converts the error code and the message of a response.
+    #[doc(hidden)]
+    pub fn check(api: ApiKey, code: i16, message: Option<&StrBytes>) -> Result<(), Self> {
+        let message = message.filter(|message| !message.is_empty());
+        // A message must not forge lines in the application's log.
+        let reason = message.map(|message| message.replace(char::is_control, " "));
+        match ErrorCode(code) {
+            ErrorCode::NONE => Ok(()),
+            code => Err(Self::Rejected { api, code, reason }),
+        }
+    }
+
+    /// Takes the result for the one topic or group that a request has named.
+    #[doc(hidden)]
+    pub fn only<T>(api: ApiKey, mut results: Vec<T>) -> Result<T, Self> {
+        (results.pop()).ok_or(Self::rejected(api, ErrorCode::UNKNOWN_SERVER_ERROR))
+    }
+}
+
+fn detail(reason: Option<&str>) -> String {
+    reason.map_or_else(String::new, |reason| {
+        format!(": {}", reason.trim_end_matches('.'))
+    })
+}
+
+const fn remedy(api: ApiKey, code: ErrorCode) -> &'static str {
+    match code {
+        ErrorCode::TOPIC_AUTHORIZATION_FAILED => match api {
+            ApiKey::CreateTopics => "; grant the Create ACL on the topic or the cluster",
+            ApiKey::DeleteTopics => "; grant the Delete ACL on the topic",
+            ApiKey::DescribeConfigs => "; grant the DescribeConfigs ACL on the topic",
+            ApiKey::IncrementalAlterConfigs => "; grant the AlterConfigs ACL on the topic",
+            ApiKey::ConsumerGroupDescribe | ApiKey::ShareGroupDescribe => {
+                "; grant the Describe ACL on the group's topics"
+            }
+            _ => "; grant the Describe ACL on the topic",
+        },
+        ErrorCode::GROUP_AUTHORIZATION_FAILED => "; grant the Describe ACL on the group",
+        ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => "; create the topic, or check its name",
+        ErrorCode::GROUP_ID_NOT_FOUND => "; no classic, consumer or share group has this id",
+        ErrorCode::TOPIC_DELETION_DISABLED => "; set delete.topic.enable=true on the brokers",
+        _ => "",
+    }
+}

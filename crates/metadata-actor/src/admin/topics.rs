@@ -1,0 +1,147 @@
+//! Creates, deletes and looks up topics.
+
+use std::collections::BTreeMap;
+
+use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
+use kafka_protocol::messages::{ApiKey, CreateTopicsRequest, DeleteTopicsRequest, TopicName};
+use kafka_protocol::protocol::{Message, VersionRange};
+use kafka_types::ErrorCode;
+
+use super::{ClusterClient, Connection, RequestError, text};
+
+/// Later versions only add details to the response.
+const CREATE_TOPICS: VersionRange = VersionRange { min: 2, max: 4 };
+/// The first version of DeleteTopics that accepts topic ids (KIP-516).
+const DELETE_BY_ID: i16 = 6;
+
+/// A topic to create.
+///
+/// ```
+/// # use metadata_actor::admin::NewTopic;
+/// let topic = NewTopic::new("orders", 12).replication_factor(3).set("min.insync.replicas", "2");
+/// ```
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct NewTopic {
+    name: String,
+    partitions: i32,
+    replication_factor: i16,
+    configs: BTreeMap<String, String>,
+}
+
+impl NewTopic {
+    /// A topic with the broker's default replication factor and settings. -1 selects its default partition count too.
+    pub fn new(name: &str, partitions: i32) -> Self {
+        Self {
+            name: name.to_owned(),
+            partitions,
+            replication_factor: -1,
+            configs: BTreeMap::new(),
+        }
+    }
+
+    /// The number of replicas. Brokers before Kafka 2.4 have no default.
+    #[must_use]
+    pub const fn replication_factor(mut self, factor: i16) -> Self {
+        self.replication_factor = factor;
+        self
+    }
+
+    /// Sets a topic configuration, such as `retention.ms`.
+    #[must_use]
+    pub fn set(mut self, key: &str, value: &str) -> Self {
+        self.configs.insert(key.to_owned(), value.to_owned());
+        self
+    }
+
+    /// The topic's name.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+}
+
+impl ClusterClient {
+    /// Creates a topic. Returns `false` if it exists.
+    pub async fn create_topic(&self, topic: &NewTopic) -> Result<bool, RequestError> {
+        let configs = topic.configs.iter().map(|(key, value)| {
+            Ok(CreatableTopicConfig::default()
+                .with_name(text(key)?)
+                .with_value(Some(text(value)?)))
+        });
+        let entry = CreatableTopic::default()
+            .with_name(TopicName(text(&topic.name)?))
+            .with_num_partitions(topic.partitions)
+            .with_replication_factor(topic.replication_factor)
+            .with_configs(configs.collect::<Result<_, RequestError>>()?);
+        let api = ApiKey::CreateTopics;
+        self.retry(async || {
+            let controller = self.controller(&self.metadata(None, false).await?).await?;
+            let request = CreateTopicsRequest::default()
+                .with_topics(vec![entry.clone()])
+                .with_timeout_ms(timeout_ms(&controller));
+            let version = controller.version(api, CREATE_TOPICS)?;
+            let response = controller.call_version(version, request).await?;
+            let result = RequestError::only(api, response.topics)?;
+            if ErrorCode(result.error_code) == ErrorCode::TOPIC_ALREADY_EXISTS {
+                return Ok(false);
+            }
+            RequestError::check(api, result.error_code, result.error_message.as_ref())?;
+            Ok(true)
+        })
+        .await
+    }
+
+    /// Deletes a topic. Returns `false` if it does not exist.
+    ///
+    /// The first request names the topic, because a broker's metadata can be stale. A retry sends the id that the topic had then.
+    /// The first request may have succeeded, and another client may have created a new topic of that name since.
+    pub async fn delete_topic(&self, topic: &str) -> Result<bool, RequestError> {
+        let (api, name) = (ApiKey::DeleteTopics, TopicName(text(topic)?));
+        let mut first_id = None;
+        self.retry(async || {
+            let metadata = self.metadata(Some(topic), false).await?;
+            let controller = self.controller(&metadata).await?;
+            let version = controller.version(api, DeleteTopicsRequest::VERSIONS)?;
+            let request = DeleteTopicsRequest::default().with_timeout_ms(timeout_ms(&controller));
+            let entry = DeleteTopicState::default();
+            let request = match first_id {
+                _ if version < DELETE_BY_ID => request.with_topic_names(vec![name.clone()]),
+                Some(id) => request.with_topics(vec![entry.with_name(None).with_topic_id(id)]),
+                None => request.with_topics(vec![entry.with_name(Some(name.clone()))]),
+            };
+            let id = metadata.topics.first().map(|topic| topic.topic_id);
+            first_id = first_id.or(id.filter(|id| !id.is_nil()));
+            let response = controller.call_version(version, request).await?;
+            let result = RequestError::only(api, response.responses)?;
+            if let ErrorCode::UNKNOWN_TOPIC_OR_PARTITION | ErrorCode::UNKNOWN_TOPIC_ID =
+                ErrorCode(result.error_code)
+            {
+                return Ok(false);
+            }
+            RequestError::check(api, result.error_code, result.error_message.as_ref())?;
+            Ok(true)
+        })
+        .await
+    }
+
+    /// Requests a topic's number of partitions. With `auto_create`, the broker may create the topic.
+    pub async fn partition_count(
+        &self,
+        topic: &str,
+        auto_create: bool,
+    ) -> Result<usize, RequestError> {
+        self.retry(async || {
+            let metadata = self.metadata(Some(topic), auto_create).await?;
+            let topic = RequestError::only(ApiKey::Metadata, metadata.topics)?;
+            RequestError::check(ApiKey::Metadata, topic.error_code, None)?;
+            Ok(topic.partitions.len())
+        })
+        .await
+    }
+}
+
+/// For how long the controller may work on a request.
+fn timeout_ms(controller: &Connection) -> i32 {
+    controller.limit.as_millis().try_into().unwrap_or(i32::MAX)
+}
