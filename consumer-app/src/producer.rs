@@ -18,6 +18,7 @@ mod builder;
 mod error;
 mod inputs;
 mod of_processor;
+mod partitions;
 mod settings;
 mod status;
 mod transaction;

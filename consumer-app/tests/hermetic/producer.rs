@@ -9,6 +9,7 @@ mod flushes;
 mod health;
 mod idempotence;
 mod keys;
+mod lookups;
 mod partitions;
 mod queue;
 mod rejections;
