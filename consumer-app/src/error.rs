@@ -1,5 +1,6 @@
 //! The errors of the consumer's calls.
 
+mod operation;
 mod unconfirmed;
 
 use std::sync::Arc;
@@ -13,6 +14,7 @@ use kafka_wire::WireError;
 use record_batch::BatchError;
 use share_actor::ShareError;
 
+pub use self::operation::Operation;
 pub use self::unconfirmed::Unconfirmed;
 use crate::config::ConfigErrors;
 
@@ -138,10 +140,10 @@ pub enum Error {
     /// A topic name is blank.
     #[error("the topic name is blank")]
     BlankTopic,
-    /// A subscription has a name that no topic can have, such as a regular expression. The subscription is unchanged.
+    /// A call has a name that no topic can have, such as a regular expression. The call has had no effect.
     #[error(
-        "cannot subscribe to {topic:?}: invalid topic name (INVALID_TOPIC_EXCEPTION); use 1 to 249 of the characters a-z, A-Z, \
-         0-9, '.', '_' and '-', or call Consumer::subscribe_pattern with a regular expression"
+        "{topic:?} is an invalid topic name (INVALID_TOPIC_EXCEPTION); use 1 to 249 of the characters a-z, A-Z, 0-9, '.', '_' \
+         and '-', or, to subscribe with a regular expression, call Consumer::subscribe_pattern"
     )]
     #[non_exhaustive]
     InvalidTopicName {
@@ -187,6 +189,15 @@ pub enum Error {
         topic: Arc<str>,
         /// The cause.
         source: Box<producer_actor::CreateError>,
+    },
+    /// Another call of an [`Admin`](crate::admin::Admin) has failed.
+    #[error("cannot {operation}: {source}")]
+    #[non_exhaustive]
+    Admin {
+        /// The call, with its topic or group.
+        operation: Operation,
+        /// The cause.
+        source: Box<metadata_actor::admin::RequestError>,
     },
 }
 
@@ -322,7 +333,9 @@ impl Error {
             | Self::Failed
             | Self::ProducerClosed
             | Self::Start(_) => false,
-            Self::TopicNotCreated { source, .. } => source.is_retriable(),
+            Self::TopicNotCreated { source, .. } | Self::Admin { source, .. } => {
+                source.is_retriable()
+            }
         }
     }
 

@@ -61,7 +61,7 @@
 //! }
 //! ```
 //!
-//! A [`Producer`] publishes records.
+//! A [`Producer`] publishes records. An [`Admin`](admin::Admin) manages topics and describes groups.
 //!
 //! The module [`guide`] has the manual; begin with [getting started](guide::getting_started).
 //!
@@ -149,6 +149,7 @@ pub mod processor;
 pub mod schema;
 
 // Clients.
+pub mod admin;
 mod builder;
 mod consumer;
 mod gap;
@@ -235,6 +236,7 @@ pub use gap::GapCheck;
 /// The examples of the README and the guide, as doctests.
 #[cfg(doctest)]
 #[doc = include_str!("../../README.md")]
+#[doc = include_str!("../../docs/guide/administration.md")]
 #[doc = include_str!("../../docs/guide/authentication.md")]
 #[doc = include_str!("../../docs/guide/configuration-files.md")]
 #[doc = include_str!("../../docs/guide/delays-and-concurrency.md")]

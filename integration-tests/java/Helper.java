@@ -37,6 +37,7 @@ public final class Helper {
         Producing producing = new Producing(clients);
         Consuming consuming = new Consuming(clients);
         Groups groups = new Groups(clients);
+        Administration administration = new Administration(clients);
         Metrics metrics = new Metrics();
         Map<String, Command> commands = Map.ofEntries(
             Map.entry("format", Storage::format),
@@ -53,6 +54,8 @@ public final class Helper {
             Map.entry("committed", topics::committed),
             Map.entry("describe_group", groups::describe),
             Map.entry("share_lag", groups::shareLag),
+            Map.entry("admin", administration::call),
+            Map.entry("deny", administration::deny),
             Map.entry("produce", producing::produce),
             Map.entry("produce_records", producing::produceRecords),
             Map.entry("end_transaction", producing::endTransaction),

@@ -27,6 +27,7 @@
     reason = "the harness drives real processes, and no actor calls it"
 )]
 
+mod administration;
 mod assignors;
 mod cache;
 mod cluster;

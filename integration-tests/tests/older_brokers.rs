@@ -1,5 +1,7 @@
 //! Codecs, transactions, classic groups, SASL, dead letters and pipelines on older brokers, and the errors for settings that they do not support.
 
+#[path = "older_brokers/admin.rs"]
+mod admin;
 #[path = "groups/dead_letters.rs"]
 mod dead_letters;
 #[path = "chaos/pipeline.rs"]

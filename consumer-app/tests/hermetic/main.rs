@@ -2,6 +2,7 @@
 //! The tests assert on counts and simulated time, so the machine's speed does not affect them.
 
 mod addresses;
+mod admin;
 mod bad_input;
 mod batches;
 mod close;

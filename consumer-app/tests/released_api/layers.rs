@@ -72,8 +72,8 @@ const MODULES: [(&str, &[&str]); 6] = [
     (
         "clients",
         &[
-            "builder", "consumer", "gap", "group", "handle", "producer", "reader", "share",
-            "streams",
+            "admin", "builder", "consumer", "gap", "group", "handle", "producer", "reader",
+            "share", "streams",
         ],
     ),
     ("processor", &["processor", "schema"]),

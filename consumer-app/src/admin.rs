@@ -1,0 +1,276 @@
+//! Manages topics, and describes groups and the cluster.
+//!
+//! ```no_run
+//! use consumer_app::Consumer;
+//! use consumer_app::admin::NewTopic;
+//!
+//! # async fn example() -> consumer_app::Result<()> {
+//! let admin = Consumer::builder().bootstrap_servers("localhost:9092").build_admin()?;
+//! admin.create_topic(NewTopic::new("orders", 12)).await?;
+//! admin.set_topic_config("orders", [("retention.ms", "86400000")]).await?;
+//! for member in admin.describe_group("billing").await?.members {
+//!     println!("{} reads {:?}", member.client_id, member.partitions);
+//! }
+//! # Ok(()) }
+//! ```
+//!
+//! The guide is [`crate::guide::administration`].
+
+mod builder;
+mod configs;
+mod groups;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use futures_util::future::LocalBoxFuture;
+use metadata_actor::admin::ClusterClient;
+pub use metadata_actor::admin::{Broker, ClusterDescription, NewTopic, RequestError};
+use tokio::sync::{mpsc, oneshot};
+
+pub use self::configs::{ConfigEntry, ConfigSource};
+pub use self::groups::{GroupDescription, GroupListing, GroupMember, GroupProtocol, GroupState};
+pub use crate::error::Operation;
+use crate::topic_name::check_subscribed_name;
+use crate::{Error, Result};
+
+/// A call, which runs where the client's connections are.
+type Call = Box<dyn FnOnce(Rc<ClusterClient>) -> LocalBoxFuture<'static, ()> + Send>;
+
+/// The admin client, from [`build_admin`](crate::ConsumerBuilder::build_admin). Clones share the connections, and work on any thread
+/// and executor. The client ends when its last clone and the last future of a call are dropped.
+///
+/// A call begins at once, and retries for `default.api.timeout.ms`. Calls run concurrently, so await one before another that
+/// depends on it. A change may take effect although its call has timed out, or its future was dropped.
+#[derive(Clone)]
+#[non_exhaustive]
+pub struct Admin {
+    calls: mpsc::UnboundedSender<Call>,
+}
+
+impl Admin {
+    /// Creates a topic; Java's `createTopics`. Returns `false` if it exists already, with whatever settings. A retry after a lost
+    /// response also finds that.
+    ///
+    /// ```
+    /// # use consumer_app::admin::{Admin, NewTopic};
+    /// # async fn example(admin: Admin) -> consumer_app::Result<bool> {
+    /// admin.create_topic(NewTopic::new("orders", 12).replication_factor(3)).await
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// An invalid name; [`Error::TopicNotCreated`], as from [`Producer::create_topic`](crate::Producer::create_topic).
+    pub fn create_topic(
+        &self,
+        topic: NewTopic,
+    ) -> impl Future<Output = Result<bool>> + Send + 'static + use<> {
+        let name = Arc::from(topic.name());
+        let created = check_subscribed_name(&name)
+            .map(|()| self.start(async move |client| client.create_topic(&topic).await));
+        async move {
+            created?.await.map_err(|source| Error::TopicNotCreated {
+                topic: name,
+                source: Box::new(source),
+            })
+        }
+    }
+
+    /// Deletes a topic with all its records; Java's `deleteTopics`. Returns `false` if it does not exist. A retry after a lost
+    /// response also finds that.
+    ///
+    /// ```
+    /// # async fn example(admin: consumer_app::admin::Admin) -> consumer_app::Result<bool> {
+    /// admin.delete_topic("orders.test").await
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// An invalid name; [`Error::Admin`].
+    pub fn delete_topic(
+        &self,
+        topic: &str,
+    ) -> impl Future<Output = Result<bool>> + Send + 'static + use<> {
+        self.run_for_topic(topic, Operation::DeleteTopic, ClusterClient::delete_topic)
+    }
+
+    /// Returns all settings of a topic, including the defaults; Java's `describeConfigs`. A broker may learn of a change a moment
+    /// after [`set_topic_config`](Self::set_topic_config) has returned.
+    ///
+    /// ```
+    /// # async fn example(admin: consumer_app::admin::Admin) -> consumer_app::Result<()> {
+    /// let config = admin.topic_config("orders").await?;
+    /// println!("{:?}", config["retention.ms"].value);
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// An invalid name; [`Error::Admin`]. A missing topic is retried for a few seconds, because it may be new.
+    pub fn topic_config(
+        &self,
+        topic: &str,
+    ) -> impl Future<Output = Result<BTreeMap<String, ConfigEntry>>> + Send + 'static + use<> {
+        self.run_for_topic(topic, Operation::TopicConfig, configs::describe)
+    }
+
+    /// Changes the listed settings of a topic, all or none, and keeps the others; Java's `incrementalAlterConfigs`. Needs Kafka 2.3.
+    ///
+    /// ```
+    /// # async fn example(admin: consumer_app::admin::Admin) -> consumer_app::Result<()> {
+    /// admin.set_topic_config("orders", [("retention.ms", "86400000")]).await
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// As [`topic_config`](Self::topic_config). For an invalid setting, the error has the broker's explanation.
+    pub fn set_topic_config<I, K, V>(
+        &self,
+        topic: &str,
+        settings: I,
+    ) -> impl Future<Output = Result<()>> + Send + 'static + use<I, K, V>
+    where
+        I: IntoIterator<Item = (K, V)>,
+        K: AsRef<str>,
+        V: AsRef<str>,
+    {
+        let owned = |(key, value): (K, V)| (key.as_ref().to_owned(), value.as_ref().to_owned());
+        self.set_owned(topic, settings.into_iter().map(owned).collect())
+    }
+
+    /// Keeps the caller's types, which may borrow, out of the future.
+    fn set_owned(
+        &self,
+        topic: &str,
+        settings: BTreeMap<String, String>,
+    ) -> impl Future<Output = Result<()>> + Send + 'static + use<> {
+        self.run_for_topic(
+            topic,
+            Operation::SetTopicConfig,
+            async move |client, topic| configs::set(client, topic, &settings).await,
+        )
+    }
+
+    /// Returns all groups that the client may describe, by id; Java's `listGroups`.
+    ///
+    /// ```
+    /// # async fn example(admin: consumer_app::admin::Admin) -> consumer_app::Result<()> {
+    /// for (id, group) in admin.list_groups().await? {
+    ///     println!("{id} is {:?}", group.state);
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// [`Error::Admin`] if any broker fails, since each knows only the groups that it coordinates.
+    pub fn list_groups(
+        &self,
+    ) -> impl Future<Output = Result<BTreeMap<String, GroupListing>>> + Send + 'static + use<> {
+        self.run(Operation::ListGroups, groups::list)
+    }
+
+    /// Describes a classic group, a consumer group (KIP-848) or a share group; Java's `describeConsumerGroups` and
+    /// `describeShareGroups`.
+    ///
+    /// ```
+    /// # async fn example(admin: consumer_app::admin::Admin) -> consumer_app::Result<()> {
+    /// for member in admin.describe_group("billing").await?.members {
+    ///     println!("{} on {} has {} partitions", member.client_id, member.host, member.partitions.len());
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// [`Error::Admin`]. Its [code](RequestError::code) is `GROUP_ID_NOT_FOUND` if there is no such group.
+    pub fn describe_group(
+        &self,
+        group: &str,
+    ) -> impl Future<Output = Result<GroupDescription>> + Send + 'static + use<> {
+        let group = Arc::<str>::from(group);
+        let operation = Operation::DescribeGroup(Arc::clone(&group));
+        self.run(operation, async move |client| {
+            groups::describe(client, &group).await
+        })
+    }
+
+    /// Returns the cluster's id and its live brokers; Java's `describeCluster`.
+    ///
+    /// ```
+    /// # async fn example(admin: consumer_app::admin::Admin) -> consumer_app::Result<()> {
+    /// for (id, broker) in admin.cluster().await?.brokers {
+    ///     println!("broker {id} is at {}", broker.address);
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// [`Error::Admin`].
+    pub fn cluster(
+        &self,
+    ) -> impl Future<Output = Result<ClusterDescription>> + Send + 'static + use<> {
+        self.run(Operation::Cluster, async |client| {
+            client.retry(async || client.describe().await).await
+        })
+    }
+
+    fn run_for_topic<T, F>(
+        &self,
+        topic: &str,
+        operation: fn(Arc<str>) -> Operation,
+        call: F,
+    ) -> impl Future<Output = Result<T>> + Send + 'static + use<T, F>
+    where
+        T: Send + 'static,
+        F: AsyncFnOnce(&ClusterClient, &str) -> Outcome<T> + Send + 'static,
+    {
+        let result = check_subscribed_name(topic).map(|()| {
+            let topic = Arc::<str>::from(topic);
+            let operation = operation(Arc::clone(&topic));
+            self.run(operation, async move |client| call(client, &topic).await)
+        });
+        async { result?.await }
+    }
+
+    fn run<T, F>(
+        &self,
+        operation: Operation,
+        call: F,
+    ) -> impl Future<Output = Result<T>> + Send + 'static + use<T, F>
+    where
+        T: Send + 'static,
+        F: AsyncFnOnce(&ClusterClient) -> Outcome<T> + Send + 'static,
+    {
+        let result = self.start(call);
+        async {
+            let source = result.await.map_err(Box::new);
+            source.map_err(|source| Error::Admin { operation, source })
+        }
+    }
+
+    fn start<T, F>(&self, call: F) -> impl Future<Output = Outcome<T>> + Send + 'static + use<T, F>
+    where
+        T: Send + 'static,
+        F: AsyncFnOnce(&ClusterClient) -> Outcome<T> + Send + 'static,
+    {
+        let (reply, result) = oneshot::channel();
+        // If the client has stopped, the reply is dropped here.
+        drop(self.calls.send(Box::new(|client| {
+            Box::pin(async move { drop(reply.send(call(&client).await)) })
+        })));
+        let running = self.clone();
+        async move {
+            let result = result.await;
+            drop(running);
+            result.unwrap_or(Err(RequestError::Stopped))
+        }
+    }
+}
+
+type Outcome<T> = std::result::Result<T, RequestError>;
+
+impl fmt::Debug for Admin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Admin").finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,39 @@
+//! Names the admin call that has failed.
+
+use std::fmt;
+use std::sync::Arc;
+
+/// A call of an [`Admin`](crate::admin::Admin), with its topic or group.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Operation {
+    /// `delete_topic`.
+    DeleteTopic(Arc<str>),
+    /// `topic_config`.
+    TopicConfig(Arc<str>),
+    /// `set_topic_config`.
+    SetTopicConfig(Arc<str>),
+    /// `list_groups`.
+    ListGroups,
+    /// `describe_group`.
+    DescribeGroup(Arc<str>),
+    /// `cluster`.
+    Cluster,
+}
+
+impl fmt::Display for Operation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::DeleteTopic(topic) => write!(f, "delete the topic {topic}"),
+            Self::TopicConfig(topic) => write!(f, "read the settings of the topic {topic}"),
+            Self::SetTopicConfig(topic) => write!(f, "change the settings of the topic {topic}"),
+            Self::ListGroups => f.write_str("list the groups"),
+            // A group id may have any characters and any length.
+            Self::DescribeGroup(group) => {
+                let shown = &group[..group.floor_char_boundary(250)];
+                write!(f, "describe the group {shown:?}")
+            }
+            Self::Cluster => f.write_str("describe the cluster"),
+        }
+    }
+}

@@ -1,0 +1,171 @@
+//! Groups of all three types.
+
+use consumer_app::admin::{GroupProtocol, GroupState};
+use consumer_app::testing::share_builder;
+use test_broker::{Fault, ResponseError};
+
+use super::*;
+use crate::support::partitions;
+
+/// Joins the group that has the protocol's name, and polls in the background. The member stays after an error.
+fn join(broker: &TestBroker, protocol: &str, client: &str) {
+    if protocol == "share" {
+        let builder = share_builder(broker, protocol).client_id(client);
+        let mut member = builder.spawn_share_local().unwrap();
+        tokio::task::spawn_local(async move {
+            member.subscribe(["t"]).await.unwrap();
+            while member.poll(SECOND).await.is_ok() {}
+            std::future::pending::<()>().await;
+        });
+        return;
+    }
+    let builder = builder(broker).group_id(protocol).client_id(client);
+    let builder = builder.set("group.protocol", protocol);
+    let mut member = builder
+        .set("group.instance.id", client)
+        .spawn_local()
+        .unwrap();
+    tokio::task::spawn_local(async move {
+        member.subscribe(["t"]).await.unwrap();
+        while member.poll(SECOND).await.is_ok() {}
+        std::future::pending::<()>().await;
+    });
+}
+
+#[test]
+fn groups_of_each_type_are_listed_and_described() {
+    run(async {
+        let broker = broker_of(3, 4);
+        let types = [
+            ("classic", GroupProtocol::Classic, "consumer"),
+            ("consumer", GroupProtocol::Consumer, "consumer"),
+            ("share", GroupProtocol::Share, "share"),
+        ];
+        for (node, (name, ..)) in (1..).zip(types) {
+            broker.move_coordinator(name, node).unwrap();
+            join(&broker, name, "a");
+            join(&broker, name, "b");
+        }
+        sleep(30 * SECOND).await;
+        let admin = start(&broker);
+        let listed = admin.list_groups().await.unwrap();
+        assert_eq!(listed.len(), 3);
+        for (name, protocol, protocol_type) in types {
+            let (listed, group) = (&listed[name], admin.describe_group(name).await.unwrap());
+            let expected = (GroupState::Stable, protocol, protocol_type);
+            assert_eq!(
+                (listed.state, listed.protocol, &*listed.protocol_type),
+                expected
+            );
+            assert_eq!(
+                (group.state, group.protocol, &*group.protocol_type),
+                expected
+            );
+            let mut members = broker.group(name).unwrap().members;
+            members.sort_by(|a, b| a.member_id.cmp(&b.member_id));
+            assert_eq!(group.members.len(), 2);
+            for (ours, theirs) in group.members.iter().zip(members) {
+                assert_eq!(
+                    (
+                        &ours.id,
+                        &ours.instance_id,
+                        &ours.client_id,
+                        &ours.partitions
+                    ),
+                    (
+                        &theirs.member_id,
+                        &theirs.instance_id,
+                        &theirs.client_id,
+                        &theirs.assignment
+                    )
+                );
+                assert_eq!(ours.host, "/127.0.0.1");
+                assert_eq!(ours.partitions.len(), if name == "share" { 4 } else { 2 });
+            }
+        }
+    });
+}
+
+#[test]
+fn older_brokers_describe_classic_groups_and_report_missing_ones_alike() {
+    for is_old in [false, true] {
+        run(async {
+            let mut broker = TestBroker::builder().topic("t", 2);
+            if is_old {
+                broker = (broker.without_api(ApiKey::ConsumerGroupDescribe))
+                    .without_api(ApiKey::ShareGroupDescribe)
+                    .api_versions(ApiKey::DescribeGroups, 0..=4)
+                    .api_versions(ApiKey::ListGroups, 0..=2);
+            }
+            let broker = broker.start_in_memory().unwrap();
+            join(&broker, "classic", "a");
+            sleep(10 * SECOND).await;
+            let admin = start(&broker);
+            let listed = &admin.list_groups().await.unwrap()["classic"];
+            let state = if is_old {
+                GroupState::Unknown
+            } else {
+                GroupState::Stable
+            };
+            assert_eq!(
+                (listed.protocol, listed.state),
+                (GroupProtocol::Classic, state)
+            );
+            let group = admin.describe_group("classic").await.unwrap();
+            assert_eq!(group.members[0].partitions, partitions(2));
+            assert_eq!(
+                admin
+                    .describe_group("absent")
+                    .await
+                    .unwrap_err()
+                    .to_string(),
+                "cannot describe the group \"absent\": DescribeGroups failed: GROUP_ID_NOT_FOUND (69); no classic, consumer or \
+                 share group has this id"
+            );
+        });
+    }
+}
+
+#[test]
+fn a_missing_acl_on_the_group_or_on_its_topic_is_named() {
+    run(async {
+        let broker = broker(1);
+        let groups = ["consumer", "share"];
+        for group in groups {
+            join(&broker, group, "a");
+        }
+        sleep(10 * SECOND).await;
+        let admin = start(&broker);
+        let fails_with = async |remedy: &str| {
+            for group in groups {
+                let text = admin.describe_group(group).await.unwrap_err().to_string();
+                assert!(
+                    text.contains(&format!("{group:?}")) && text.ends_with(remedy),
+                    "{text}"
+                );
+            }
+        };
+        broker.deny_topic("t");
+        fails_with("grant the Describe ACL on the group's topics").await;
+        let denied = Fault::error(ResponseError::GroupAuthorizationFailed);
+        broker.inject(denied.on(ApiKey::FindCoordinator));
+        fails_with("GROUP_AUTHORIZATION_FAILED (30); grant the Describe ACL on the group").await;
+    });
+}
+
+#[test]
+fn the_offsets_of_many_groups_are_listed_in_a_few_round_trips() {
+    run(async {
+        let broker = broker_of(2, 1);
+        let round_trip = Duration::from_millis(100);
+        broker.set_link(Link::default().round_trip(round_trip));
+        for number in 0..200 {
+            broker
+                .set_committed(&format!("g{number}"), "t", 0, 0)
+                .unwrap();
+        }
+        let (consumer, began) = (crate::support::consumer(&broker), Instant::now());
+        assert_eq!(consumer.list_group_offsets().await.unwrap().len(), 200);
+        assert!(began.elapsed() < 15 * round_trip, "{:?}", began.elapsed());
+    });
+}

@@ -1,0 +1,204 @@
+//! Calls that meet a change of the controller or the coordinator, a lost response or an outage.
+
+use test_broker::{Fault, ResponseError};
+
+use super::*;
+
+/// Makes the call that sends `api`, on a cluster with the topic `t` and the group `g`.
+async fn call(admin: &Admin, api: ApiKey) -> consumer_app::Result<()> {
+    match api {
+        ApiKey::CreateTopics => assert!(admin.create_topic(NewTopic::new("new", 1)).await?),
+        ApiKey::DeleteTopics => assert!(admin.delete_topic("t").await?),
+        ApiKey::DescribeConfigs => assert!(!admin.topic_config("t").await?.is_empty()),
+        ApiKey::IncrementalAlterConfigs => {
+            admin.set_topic_config("t", [("segment.ms", "9")]).await?
+        }
+        ApiKey::ListGroups => assert_eq!(admin.list_groups().await?.len(), 1),
+        ApiKey::Metadata => assert!(admin.cluster().await?.id.is_some()),
+        _ => assert!(admin.describe_group("g").await?.members.is_empty()),
+    }
+    Ok(())
+}
+
+const APIS: [ApiKey; 9] = [
+    ApiKey::CreateTopics,
+    ApiKey::DeleteTopics,
+    ApiKey::DescribeConfigs,
+    ApiKey::IncrementalAlterConfigs,
+    ApiKey::ListGroups,
+    ApiKey::Metadata,
+    ApiKey::FindCoordinator,
+    ApiKey::ConsumerGroupDescribe,
+    ApiKey::DescribeGroups,
+];
+
+fn cluster() -> TestBroker {
+    let broker = broker_of(3, 1);
+    broker.set_committed("g", "t", 0, 0).unwrap();
+    broker
+}
+
+#[test]
+fn every_request_is_retried_after_a_transient_failure() {
+    for api in APIS {
+        for fault in [
+            Fault::close(),
+            Fault::silence(),
+            Fault::error(ResponseError::RequestTimedOut),
+            Fault::error(ResponseError::UnknownServerError),
+        ] {
+            run(async {
+                let broker = cluster();
+                let injected = broker.inject(fault.clone().on(api).times(1));
+                let result = call(&start(&broker), api).await;
+                assert!(result.is_ok(), "{api:?}, {fault:?}: {result:?}");
+                assert_eq!(broker.fault_hits(injected), 1);
+            });
+        }
+    }
+}
+
+#[test]
+fn a_lasting_failure_is_returned_at_the_deadline() {
+    for api in APIS {
+        run(async {
+            let broker = cluster();
+            broker.inject(Fault::error(ResponseError::RequestTimedOut).on(api));
+            let admin = builder(&broker).set("default.api.timeout.ms", "5000");
+            let (admin, began) = (admin.spawn_admin_local().unwrap(), Instant::now());
+            let error = call(&admin, api).await.unwrap_err();
+            assert_eq!(began.elapsed(), 5 * SECOND);
+            assert_eq!(code(&error), Some(ErrorCode::REQUEST_TIMED_OUT));
+            assert!(error.is_retriable() && error.to_string().contains(&format!("{api:?}")));
+        });
+    }
+}
+
+#[test]
+fn a_call_follows_a_controller_that_dies_while_it_has_the_request() {
+    for api in [
+        ApiKey::CreateTopics,
+        ApiKey::DeleteTopics,
+        ApiKey::IncrementalAlterConfigs,
+    ] {
+        run(async {
+            let broker = cluster();
+            broker.inject(Fault::silence().on(api).node(1));
+            let admin = start(&broker);
+            let (result, ()) = tokio::join!(call(&admin, api), async {
+                sleep(SECOND).await;
+                broker.kill_node(1).await.unwrap();
+            });
+            result.unwrap();
+            assert_eq!(receivers(&broker, api), [1, 2]);
+        });
+    }
+}
+
+#[test]
+fn a_description_follows_a_coordinator_that_moves_and_loads() {
+    run(async {
+        let (broker, api) = (cluster(), ApiKey::ConsumerGroupDescribe);
+        broker.move_coordinator("g", 2).unwrap();
+        broker.inject(Fault::delay(2 * SECOND).on(api).times(1));
+        let described = start(&broker).describe_group("g");
+        sleep(SECOND).await;
+        broker.move_coordinator("g", 3).unwrap();
+        broker.set_coordinator_loading("g", true);
+        sleep(3 * SECOND).await;
+        broker.set_coordinator_loading("g", false);
+        described.await.unwrap();
+        let mut receivers = receivers(&broker, api);
+        assert!(receivers.len() > 2);
+        receivers.dedup();
+        assert_eq!(receivers, [2, 3]);
+    });
+}
+
+#[test]
+fn a_retry_after_a_lost_response_finds_its_work_done() {
+    run(async {
+        let broker = cluster();
+        for api in [ApiKey::CreateTopics, ApiKey::DeleteTopics] {
+            broker.inject(Fault::close().on(api).after_applying().times(1));
+        }
+        let admin = start(&broker);
+        assert!(!admin.create_topic(NewTopic::new("new", 1)).await.unwrap());
+        assert!(!admin.delete_topic("t").await.unwrap());
+        assert!(broker.topic_id("new").is_ok() && broker.topic_id("t").is_err());
+    });
+}
+
+#[test]
+fn a_retried_deletion_spares_a_new_topic_of_the_same_name() {
+    run(async {
+        let (broker, api) = (cluster(), ApiKey::DeleteTopics);
+        broker.inject(Fault::silence().on(api).after_applying().times(1));
+        let deleted = start(&broker).delete_topic("t");
+        sleep(SECOND).await;
+        broker.create_topic("t", 1).unwrap();
+        assert!(!deleted.await.unwrap());
+        assert_eq!(receivers(&broker, api).len(), 2);
+        assert!(broker.topic_id("t").is_ok());
+    });
+}
+
+#[test]
+fn a_policy_violation_is_final_for_a_change_only() {
+    for (api, attempts) in [
+        (ApiKey::IncrementalAlterConfigs, 1),
+        (ApiKey::DescribeConfigs, 2),
+    ] {
+        run(async {
+            let broker = cluster();
+            broker.inject(
+                Fault::error(ResponseError::PolicyViolation)
+                    .on(api)
+                    .times(1),
+            );
+            assert_eq!(call(&start(&broker), api).await.is_ok(), attempts == 2);
+            assert_eq!(receivers(&broker, api).len(), attempts);
+        });
+    }
+}
+
+#[test]
+fn calls_outlast_the_only_bootstrap_server() {
+    for api in APIS {
+        run(async {
+            let broker = cluster();
+            let servers = broker.bootstrap_servers();
+            let first = builder(&broker).bootstrap_servers(servers.split(',').next().unwrap());
+            let admin = first.spawn_admin_local().unwrap();
+            admin.topic_config("t").await.unwrap();
+            broker.kill_node(1).await.unwrap();
+            call(&admin, api).await.unwrap();
+        });
+    }
+}
+
+#[test]
+fn a_frozen_broker_is_passed_over_even_if_it_outlasts_a_call() {
+    run(async {
+        let broker = cluster();
+        broker.freeze_node(1).unwrap();
+        let admin = builder(&broker).set("default.api.timeout.ms", "2000");
+        let admin = admin.spawn_admin_local().unwrap();
+        let error = admin.cluster().await.unwrap_err().to_string();
+        assert!(error.ends_with("within default.api.timeout.ms"), "{error}");
+        admin.cluster().await.unwrap();
+    });
+}
+
+#[test]
+fn an_outdated_broker_list_leads_back_to_the_bootstrap_servers() {
+    run(async {
+        let broker = cluster();
+        let admin = start(&broker);
+        admin.cluster().await.unwrap();
+        let rebootstrap = ResponseError::Unknown(ErrorCode::REBOOTSTRAP_REQUIRED.0);
+        let fault = broker.inject(Fault::error(rebootstrap).on(ApiKey::Metadata).times(1));
+        assert_eq!(admin.cluster().await.unwrap().brokers.len(), 3);
+        assert_eq!(broker.fault_hits(fault), 1);
+    });
+}

@@ -1,0 +1,139 @@
+//! Compares the admin client with Java's `Admin` on Apache Kafka.
+
+mod oracle;
+
+use anyhow::Result;
+use consumer_app::admin::NewTopic;
+use integration_tests::kafka::Cluster;
+use serde_json::json;
+use tokio::time::sleep;
+
+use self::oracle::{Clients, SECOND};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_call_agrees_with_java() -> Result<()> {
+    let kafka = Cluster::builder()
+        .nodes(2)
+        .node_property(2, "broker.rack", "west")
+        .property("log.retention.bytes", "5000000000")
+        .property("group.consumer.min.heartbeat.interval.ms", "300")
+        .property("group.consumer.heartbeat.interval.ms", "300")
+        .short_share_timeouts()
+        .start()?;
+    let clients = Clients::new(&kafka)?;
+    clients.cluster(2).await?;
+    clients.topics().await?;
+    clients.groups(&["classic", "consumer", "share"]).await?;
+    let missing = clients
+        .agree("describeConsumerGroups", "absent", &[])
+        .await?;
+    assert_eq!(missing, json!({"error": "GROUP_ID_NOT_FOUND"}));
+    let blank = clients.agree("describeConsumerGroups", "", &[]).await?;
+    assert_eq!(blank, json!({"error": "INVALID_GROUP_ID"}));
+    Ok(())
+}
+
+/// Each call is denied the one operation that its error then recommends.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_missing_acl_is_reported_as_in_java_and_named() -> Result<()> {
+    let authorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    let kafka = Cluster::builder()
+        .property("authorizer.class.name", authorizer)
+        .property("allow.everyone.if.no.acl.found", "true")
+        .short_share_timeouts()
+        .start()?;
+    let clients = Clients::new(&kafka)?;
+    kafka.create_topic("t", 4, 1, &[])?;
+    let members = ["consumer", "share"].map(|group| clients.join(group, "a"));
+    for group in ["consumer", "share"] {
+        clients.stable(group, 1).await?;
+    }
+    // These operations on the cluster would permit them on every topic.
+    for operation in ["CREATE", "DELETE"] {
+        kafka.deny("CLUSTER", "kafka-cluster", operation)?;
+    }
+    let topics = "Describe ACL on the group's topics";
+    for (call, name, (resource, denied, operation), remedy) in [
+        (
+            "createTopics",
+            "new",
+            ("TOPIC", "new", "CREATE"),
+            "Create ACL",
+        ),
+        ("deleteTopics", "t", ("TOPIC", "t", "DELETE"), "Delete ACL"),
+        (
+            "describeConfigs",
+            "t",
+            ("TOPIC", "t", "DESCRIBE_CONFIGS"),
+            "DescribeConfigs ACL",
+        ),
+        (
+            "incrementalAlterConfigs",
+            "t",
+            ("TOPIC", "t", "ALTER_CONFIGS"),
+            "AlterConfigs ACL",
+        ),
+        (
+            "describeConsumerGroups",
+            "g",
+            ("GROUP", "g", "DESCRIBE"),
+            "Describe ACL on the group",
+        ),
+        (
+            "describeConsumerGroups",
+            "consumer",
+            ("TOPIC", "t", "DESCRIBE"),
+            topics,
+        ),
+        (
+            "describeShareGroups",
+            "share",
+            ("TOPIC", "t", "DESCRIBE"),
+            topics,
+        ),
+    ] {
+        kafka.deny(resource, denied, operation)?;
+        let settings = [("retention.ms", "1000")];
+        let expected = json!({"error": format!("{resource}_AUTHORIZATION_FAILED")});
+        assert_eq!(
+            clients.agree(call, name, &settings).await?,
+            expected,
+            "{call}"
+        );
+        let error = clients
+            .ours(call, name, &settings)
+            .await
+            .unwrap_err()
+            .to_string();
+        println!("{error}");
+        assert!(error.contains(name) && error.contains(remedy), "{error}");
+    }
+    drop(members);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn changes_wait_for_a_controller_that_restarts() -> Result<()> {
+    let kafka = Cluster::builder().nodes(2).isolated_controller().start()?;
+    let clients = Clients::new(&kafka)?;
+    for topic in ["deleted", "changed"] {
+        kafka.create_topic(topic, 1, 1, &[])?;
+    }
+    // The requests time out at the client several times, while the broker still tries to forward them.
+    let builder = clients.builder().set("request.timeout.ms", "1000");
+    let admin = builder
+        .set("default.api.timeout.ms", "120000")
+        .build_admin()?;
+    kafka.kill(1)?;
+    let calls = (
+        admin.create_topic(NewTopic::new("created", 1)),
+        admin.delete_topic("deleted"),
+        admin.set_topic_config("changed", [("retention.ms", "7000")]),
+    );
+    sleep(3 * SECOND).await;
+    kafka.start_node(1)?;
+    tokio::try_join!(calls.0, calls.1, calls.2)?;
+    clients.retention("created", json!("604800000")).await?;
+    clients.retention("changed", json!("7000")).await?;
+    clients.retention("deleted", json!(null)).await
+}
