@@ -1,8 +1,9 @@
-//! librdkafka, built from the sources in the crate `rdkafka`. Modes: `poll`, the crate's `BaseConsumer`; `batch`, the C function
-//! `rd_kafka_consume_batch_queue`, which the crate does not wrap.
+//! librdkafka, built from the sources in the crate `rdkafka`. Modes: `poll`, the crate's `BaseConsumer`; `recv`, its
+//! `StreamConsumer`; `batch`, the C function `rd_kafka_consume_batch_queue`, which the crate does not wrap.
 
 mod batch;
 mod poll;
+mod recv;
 mod timed;
 mod write;
 
@@ -20,9 +21,10 @@ fn main() -> Result<()> {
     }
     match arguments.mode.as_str() {
         "poll" => poll::run(&arguments),
-        "batch" if arguments.group.is_some() => bail!("--group needs the mode poll"),
+        "batch" | "recv" if arguments.group.is_some() => bail!("--group needs the mode poll"),
         "batch" => batch::run(&arguments),
-        other => bail!("no mode {other:?}: there are poll and batch"),
+        "recv" => recv::run(&arguments),
+        other => bail!("no mode {other:?}: there are poll, recv and batch"),
     }
 }
 

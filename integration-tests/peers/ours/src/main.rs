@@ -2,7 +2,7 @@
 //!
 //! The modes are `poll` (borrowed records), `local` (the same, with the actors on the application's thread), `batches`
 //! (`poll_batches`, decoded on the polling thread), `backlog` (polls without waiting, and sleeps when nothing is
-//! buffered) and `processor` (one pass through a handler, in a group).
+//! buffered), `recv` (one owned record per call) and `processor` (one pass through a handler, in a group).
 
 mod timed;
 mod write;
@@ -10,7 +10,7 @@ mod write;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use clap::Parser;
 use consumer_app::processor::Delivery;
 use consumer_app::{Consumer, ConsumerBuilder, OffsetReset, Record, TopicPartition};
@@ -128,6 +128,15 @@ async fn pass(consumer: &mut Consumer, arguments: &Arguments) -> Result<()> {
         let all = (0..arguments.partitions).map(|partition| TopicPartition::new(topic, partition));
         consumer.assign(all).await?;
     }
+    if arguments.mode == "recv" {
+        ensure!(arguments.group.is_none(), "the mode recv makes no commits");
+        let limit = Duration::from_secs(arguments.limit);
+        let reading = tokio::time::timeout(limit, receive(consumer, arguments.records));
+        let tally = reading
+            .await
+            .context("the pass exceeded its time limit")??;
+        return meter.end(&client, &tally);
+    }
     let mut tally = Tally::default();
     while tally.records() < arguments.records {
         meter.check(&tally)?;
@@ -138,6 +147,20 @@ async fn pass(consumer: &mut Consumer, arguments: &Arguments) -> Result<()> {
         }
     }
     meter.end(&client, &tally)
+}
+
+async fn receive(consumer: &mut Consumer, records: u64) -> Result<Tally> {
+    let mut tally = Tally::default();
+    while tally.records() < records {
+        tally.polled();
+        let message = consumer.recv().await?;
+        tally.add(
+            message.offset(),
+            length(message.key()),
+            length(message.value()),
+        );
+    }
+    Ok(tally)
 }
 
 async fn read(consumer: &mut Consumer, mode: &str, tally: &mut Tally) -> Result<()> {
@@ -164,7 +187,9 @@ async fn read(consumer: &mut Consumer, mode: &str, tally: &mut Tally) -> Result<
                 add(tally, record);
             }
         }
-        other => bail!("no mode {other:?}: there are poll, local, batches, backlog and processor"),
+        other => {
+            bail!("no mode {other:?}: there are poll, local, batches, backlog, recv and processor")
+        }
     }
     Ok(())
 }

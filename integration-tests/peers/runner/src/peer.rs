@@ -72,6 +72,8 @@ pub(crate) const BACKLOG: &str = "ours-backlog";
 pub(crate) const JAVA: &str = "java-classic";
 pub(crate) const LIBRDKAFKA: &str = "librdkafka-poll";
 const LIBRDKAFKA_BATCH: &str = "librdkafka-batch";
+pub(crate) const LIBRDKAFKA_RECV: &str = "librdkafka-recv";
+pub(crate) const RECV: &str = "ours-recv";
 pub(crate) const LOCAL: &str = "ours-local";
 pub(crate) const PROCESSOR: &str = "ours-processor";
 pub(crate) const FRANZ: &str = "franz-default";
@@ -82,7 +84,7 @@ const KRAFKA: &str = "krafka";
 const ONE_BATCH: (&str, &str) = ("max.partition.fetch.bytes", "1");
 const CRC: (&str, &str) = ("check.crcs", "true");
 
-pub(crate) static PEERS: [Peer; 14] = [
+pub(crate) static PEERS: [Peer; 16] = [
     Peer {
         name: FLOOR,
         label: "bare reader (baseline)",
@@ -125,6 +127,15 @@ pub(crate) static PEERS: [Peer; 14] = [
         what: "`poll_batches`, decoded on the same thread",
         program: Program::Ours,
         mode: "batches",
+        large: Some(&[]),
+        single: None,
+    },
+    Peer {
+        name: RECV,
+        label: "this client, recv",
+        what: "`recv`, one owned record per call",
+        program: Program::Ours,
+        mode: "recv",
         large: Some(&[]),
         single: None,
     },
@@ -172,6 +183,15 @@ pub(crate) static PEERS: [Peer; 14] = [
         mode: "poll",
         large: Some(&[]),
         single: Some(&[ONE_BATCH]),
+    },
+    Peer {
+        name: LIBRDKAFKA_RECV,
+        label: "librdkafka, recv",
+        what: "crate `rdkafka`, `StreamConsumer::recv`; its defaults, CRC off",
+        program: Program::Librdkafka,
+        mode: "recv",
+        large: Some(&[]),
+        single: None,
     },
     Peer {
         name: LIBRDKAFKA_BATCH,

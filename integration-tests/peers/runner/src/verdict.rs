@@ -2,7 +2,8 @@
 
 use crate::figures::{Figures, Results, rounded};
 use crate::peer::{
-    self, BACKLOG, FLOOR, JAVA, LIBRDKAFKA, LOCAL, OURS, OURS_8_MIB, PROCESSOR, Program,
+    self, BACKLOG, FLOOR, JAVA, LIBRDKAFKA, LIBRDKAFKA_RECV, LOCAL, OURS, OURS_8_MIB, PROCESSOR,
+    Program, RECV,
 };
 use crate::topic::{LOG_END, SINGLE, TLS, Topic, Workload};
 
@@ -26,6 +27,8 @@ const NEAR_FLOOR: f64 = 1.25;
 const LOCAL_AT_LOG_END: f64 = 0.65;
 /// The maximum CPU time per record of the processor at the log end, relative to our own poll loop.
 const PROCESSOR_AT_LOG_END: f64 = 1.3;
+/// The maximum CPU time per record of `recv` on a backlog, relative to rdkafka's `StreamConsumer::recv`.
+const RECV_ON_BACKLOG: f64 = 0.5;
 /// The maximum CPU time per record of our first pass over TLS, relative to Java after its warm-up.
 const FIRST_TLS_PASS: f64 = 0.5;
 /// The maximum bytes received per byte of the log. It exceeds 1 because the broker truncates a response's last batch,
@@ -79,6 +82,7 @@ impl Standing {
 pub(crate) fn verdicts(results: &Results<'_>) -> Vec<Verdict> {
     let mut verdicts = Vec::new();
     for topic in results.topics() {
+        verdicts.extend(recv_on_backlog(results, topic.name));
         let Some(ours) = results.get(topic.name, OURS) else {
             continue;
         };
@@ -103,6 +107,15 @@ pub(crate) fn verdicts(results: &Results<'_>) -> Vec<Verdict> {
     verdicts.extend(processor_at_log_end(results));
     small_fetches(results, &mut verdicts);
     verdicts
+}
+
+fn recv_on_backlog(results: &Results<'_>, topic: &str) -> Option<Verdict> {
+    let cpu = |peer| Some(results.get(topic, peer)?.cpu_ns.median);
+    Some(Verdict::at_most(
+        format!("{topic}, CPU per record, {RECV} of {LIBRDKAFKA_RECV}"),
+        cpu(RECV)? / cpu(LIBRDKAFKA_RECV)?,
+        RECV_ON_BACKLOG,
+    ))
 }
 
 fn first_tls_pass(results: &Results<'_>) -> Option<Verdict> {
@@ -323,6 +336,19 @@ mod tests {
         for (ns, reached) in [(129.0, true), (131.0, false)] {
             let runs = [(PROCESSOR, ns), (OURS, 100.0)]
                 .map(|(peer, ns)| sample::run(1, LOG_END, peer, ns, 1.0));
+            let verdicts = verdicts(&Results::of(&runs));
+            assert!(
+                matches!(&verdicts[..], [only] if only.reached == reached),
+                "{ns}"
+            );
+        }
+    }
+
+    #[test]
+    fn recv_is_compared_with_rdkafkas_recv() {
+        for (ns, reached) in [(49.0, true), (51.0, false)] {
+            let runs = [(RECV, ns), (LIBRDKAFKA_RECV, 100.0), (LIBRDKAFKA, 10.0)]
+                .map(|(peer, ns)| sample::run(1, "100B-none", peer, ns, 1.0));
             let verdicts = verdicts(&Results::of(&runs));
             assert!(
                 matches!(&verdicts[..], [only] if only.reached == reached),
