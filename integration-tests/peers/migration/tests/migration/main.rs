@@ -1,7 +1,10 @@
 //! Checks that programs behave the same after a port from rdkafka, which is the oracle.
 
+mod calls;
 mod connections;
+mod example;
 mod gateway;
+mod offsets;
 mod original;
 mod partitioners;
 mod ported;
