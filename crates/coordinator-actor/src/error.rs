@@ -112,8 +112,9 @@ pub enum GroupError {
     /// The commit failed because this member is no longer in the group. Its partitions may have been reassigned.
     #[error(
         "group {group}: offsets were not committed because this member is no longer in the group{}, and its partitions may \
-         have been reassigned; poll more often, lower max.poll.records or raise max.poll.interval.ms",
-        code_suffix(*error)
+         have been reassigned; poll more often, lower max.poll.records or raise max.poll.interval.ms{}",
+        code_suffix(*error),
+        outsider_suffix(*error)
     )]
     CommitFailed {
         /// `group.id`.
@@ -270,6 +271,16 @@ fn code_suffix(error: ErrorCode) -> String {
     match error {
         ErrorCode::NONE => String::new(),
         error => format!(" ({error})"),
+    }
+}
+
+/// The broker has one code for a removed member and for a consumer that never joined.
+fn outsider_suffix(error: ErrorCode) -> &'static str {
+    match error {
+        ErrorCode::UNKNOWN_MEMBER_ID => {
+            ". Without a subscription, stop the group's members before you commit"
+        }
+        _ => "",
     }
 }
 

@@ -201,6 +201,17 @@ fn f021_b132_a_member_rejoins_when_a_commit_reveals_its_removal() {
 }
 
 #[test]
+fn a_commit_from_outside_an_active_group_says_that_its_members_must_stop() {
+    each(|protocol| async move {
+        let (broker, _member) = after_reading(1, 2, manual, protocol).await;
+        let tool = manual(&broker, protocol).spawn_local().unwrap();
+        let error = group_error(tool.commit_offsets([(tp(0), 1)]).await).to_string();
+        assert!(error.contains("stop the group's members"), "{error}");
+        assert_eq!(committed(&broker, 0), None);
+    });
+}
+
+#[test]
 fn f021_b146_a_commit_of_a_removed_member_fails_and_stores_nothing() {
     each(|protocol| async move {
         let (broker, consumer) = after_reading(1, 2, manual, protocol).await;
