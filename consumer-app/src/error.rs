@@ -16,7 +16,7 @@ use share_actor::ShareError;
 
 pub use self::operation::Operation;
 pub use self::unconfirmed::Unconfirmed;
-use crate::config::ConfigErrors;
+use crate::config::{ConfigError, ConfigErrors};
 
 /// An error returned by the consumer.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -199,6 +199,14 @@ pub enum Error {
         /// The cause.
         source: Box<metadata_actor::admin::RequestError>,
     },
+}
+
+impl From<ConfigError> for Error {
+    fn from(error: ConfigError) -> Self {
+        let mut errors = ConfigErrors::new();
+        errors.extend([error]);
+        Self::Config(errors)
+    }
 }
 
 impl From<PartitionError> for Error {

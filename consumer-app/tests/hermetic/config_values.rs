@@ -39,3 +39,13 @@ fn consumer_joins_its_group_with_every_documented_value() {
         }
     }
 }
+
+#[test]
+fn a_rejected_setting_converts_to_the_consumers_error() {
+    let configure = || -> consumer_app::Result<()> {
+        Ok(ConsumerConfig::librdkafka().set("fetch.min.bytes", "many")?)
+    };
+    let error = configure().unwrap_err();
+    assert!(matches!(&error, consumer_app::Error::Config(errors) if errors.as_slice().len() == 1));
+    assert!(error.to_string().contains("fetch.min.bytes"), "{error}");
+}
