@@ -124,7 +124,7 @@ impl StuckWatch {
                     true => {
                         "it waits for a transaction to commit its outputs; check the health, or skip it"
                     }
-                    false => "check the handler, handler_timeout and max_attempts",
+                    false => "check the handler's errors, handler_timeout and the limit on retries",
                 };
                 warn!(
                     partition = %oldest.partition,
