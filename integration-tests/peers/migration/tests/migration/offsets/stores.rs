@@ -34,6 +34,17 @@ async fn the_port_of_store_offsets_adds_nothing() -> Result<()> {
 }
 
 #[tokio::test]
+async fn the_last_store_wins_although_it_is_lower() -> Result<()> {
+    let pair = Pair::after(100, MANUAL_STORES).await?;
+    for offset in [79, 49] {
+        pair.old.store_offset(&pair.topic.name, 0, offset)?;
+        (pair.new).store_next_offset(&pair.topic.partition(0), offset + 1)?;
+    }
+    assert_eq!(pair.commit().await?, both(&[(0, 50)]));
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_store_beyond_the_position_differs_by_failing() -> Result<()> {
     let pair = Pair::after(100, MANUAL_STORES).await?;
     (pair.old).store_offsets(&pair.topic.list(&[(0, Offset::Offset(500))])?)?;
