@@ -48,7 +48,7 @@ pub(crate) async fn run(shared: &Arc<Shared>, consumer: &mut ShareConsumer) -> R
         receipts: BTreeMap::new(),
         record_bytes: RECORD_OVERHEAD,
         excluded: BTreeSet::new(),
-        is_slow_turn: false,
+        turn: Turn::Fast,
 
         latest: Vec::new(),
         full_poll_end: None,
@@ -79,6 +79,14 @@ pub(crate) async fn run(shared: &Arc<Shared>, consumer: &mut ShareConsumer) -> R
     consumer.close(CLOSE_TIMEOUT).await
 }
 
+/// Who gets the free slots while slow partitions have half of all. A poll with too few records passes the turn on.
+#[derive(Clone, Copy)]
+enum Turn {
+    Fast,
+    AllButSlowest,
+    All,
+}
+
 struct Feed<'a> {
     shared: &'a Shared,
     consumer: &'a mut ShareConsumer,
@@ -90,8 +98,7 @@ struct Feed<'a> {
     last_deliveries: LastDeliveries,
     /// The partitions from which the consumer acquires nothing.
     excluded: BTreeSet<TopicPartition>,
-    /// The previous poll has left out the slow partitions, and the others had too few records.
-    is_slow_turn: bool,
+    turn: Turn,
 
     /// The records of the latest poll that may be unfinished.
     latest: Vec<RecordId>,
@@ -127,13 +134,14 @@ impl Feed<'_> {
                 self.admit(&late);
                 continue;
             }
-            let (count, is_without_slow) =
-                self.choose_partitions(count.min(allowed.records()), allowed);
+            let (count, next_turn) = self.choose_partitions(count.min(allowed.records()), allowed);
             let timeout = match count {
                 0 if self.is_woken_by(polled_at + BUSY_POLL).await => continue,
                 0 => Duration::ZERO,
                 _ if self.last_deliveries.is_prolonged(allowed) => BUSY_POLL,
-                _ if is_without_slow || self.last_deliveries.is_hurried(allowed) => Duration::ZERO,
+                _ if next_turn.is_some() || self.last_deliveries.is_hurried(allowed) => {
+                    Duration::ZERO
+                }
                 _ if self.receipts.is_empty() => IDLE_POLL,
                 _ => BUSY_POLL,
             };
@@ -144,7 +152,9 @@ impl Feed<'_> {
                         self.full_poll_end = (records.len() >= count).then(Instant::now);
                     }
                     if allowed != Allowed::OneOfSuspects {
-                        self.is_slow_turn = is_without_slow && records.len() < count;
+                        self.turn = next_turn
+                            .filter(|_| records.len() < count)
+                            .unwrap_or(Turn::Fast);
                     }
                     self.admit(&records);
                     let has_records = !records.is_empty();
@@ -229,10 +239,10 @@ impl Feed<'_> {
         }
     }
 
-    /// Excludes partitions from the next poll. Returns its count, and whether it leaves out slow partitions that could use the slots.
-    fn choose_partitions(&mut self, count: usize, allowed: Allowed) -> (usize, bool) {
+    /// Excludes partitions from the next poll. Returns its count, and the next turn if it leaves out slow partitions.
+    fn choose_partitions(&mut self, count: usize, allowed: Allowed) -> (usize, Option<Turn>) {
         if count == 0 {
-            return (0, false);
+            return (0, None);
         }
         let (mut excluded, slow) = self.shared.with(|State { scheduler, .. }| {
             let held_back = BTreeSet::from_iter(scheduler.held_back().cloned());
@@ -240,14 +250,20 @@ impl Feed<'_> {
         });
         let assignment = || self.shared.consumer.assignment();
         excluded.extend(self.last_deliveries.excluded(allowed, assignment));
-        let choice = match slow.filter(|_| !self.is_slow_turn && allowed != Allowed::OneOfSuspects)
-        {
-            Some(slow) if slow.room == 0 => {
+        let choice = match (
+            slow.filter(|_| allowed != Allowed::OneOfSuspects),
+            self.turn,
+        ) {
+            (Some(slow), Turn::Fast) if slow.room > 0 => (count.min(slow.room), None),
+            (Some(slow), Turn::Fast) => {
                 excluded.extend(slow.names);
-                (count, true)
+                (count, Some(Turn::AllButSlowest))
             }
-            Some(slow) => (count.min(slow.room), false),
-            None => (count, false),
+            (Some(slow), Turn::AllButSlowest) if slow.slowest > 0 => {
+                excluded.extend(slow.names.into_iter().rev().take(slow.slowest));
+                (count, Some(Turn::All))
+            }
+            _ => (count, None),
         };
         if excluded != self.excluded {
             self.excluded = excluded.clone();
