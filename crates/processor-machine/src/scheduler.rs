@@ -227,7 +227,10 @@ impl<T> Scheduler<T> {
 
     /// Adds partitions that are not assigned.
     pub fn assign(&mut self, added: impl IntoIterator<Item = (TopicPartition, RouteId, Tracker)>) {
+        let mut routes = vec![false; self.routes.len()];
         for (name, route, tracker) in added {
+            self.routes[route.0].turns.has_new_partitions |=
+                std::mem::replace(&mut routes[route.0], true);
             let id = match self.by_name.get(&name) {
                 Some(id) => *id,
                 None => self.insert(name, route),
@@ -361,7 +364,7 @@ impl<T> Scheduler<T> {
         route.running += 1;
         route.first_attempts += usize::from(purpose != Purpose::Retry);
         route.last_call = self.calls;
-        route.turns.last_start = Some(now);
+        route.turns.started(now);
         route.adapt(|adaptive| adaptive.started(self.calls, now));
         let mut call = Call::new(id, self.calls, purpose, records, now);
         call.wants_workers = route.running > route.busiest;

@@ -19,7 +19,7 @@ use super::index::Index;
 use super::partition::Partition;
 use super::rate::Limiter;
 use super::route::Route;
-use super::turns::half;
+use super::turns::{UNSEEN, half};
 use super::{Outcome, RouteId, Scheduler, Wait};
 
 use crate::queue::{Batch, PendingRecord};
@@ -228,7 +228,7 @@ impl<T> Scheduler<T> {
     /// Keeps slots free for the partitions of a share group that have had no record yet.
     #[doc(hidden)]
     pub fn expect_traffic(&mut self, now: Instant) {
-        (self.routes[RouteId::ONLY.0].turns).caught_up(usize::MAX, now);
+        (self.routes[RouteId::ONLY.0].turns).caught_up(UNSEEN, now);
     }
 
     /// The vacancies of a stream that waits for an item. Its real concurrency is unknown, so this at most doubles what it runs.

@@ -11,6 +11,9 @@ use std::time::{Duration, Instant};
 /// For how long a partition that has caught up is expected to receive more records, and a success at half of the slots counts.
 const RECENT: Duration = Duration::from_secs(10);
 
+/// Stands for the partitions that have had no record yet. They may stay idle, so they get no reserve.
+pub(super) const UNSEEN: usize = usize::MAX;
+
 /// One in this many slots is spare, rounded to the nearest number. A route with fewer than 8 slots has none, and limits no partition.
 const SPARE_PARTS: usize = 16;
 
@@ -42,6 +45,8 @@ pub(super) struct Turns {
     proven_until: Vec<Option<Instant>>,
     /// Only a start lets traffic and successes expire. Otherwise a pause would hand the other slots to a partition that hangs.
     pub(super) last_start: Option<Instant>,
+    /// Some partitions may have records that their first response has yet to bring.
+    pub(super) has_new_partitions: bool,
 }
 
 impl Turns {
@@ -55,15 +60,27 @@ impl Turns {
         available: usize,
         reserve: usize,
     ) -> usize {
-        let mut expected = self.caught_up.iter().flatten();
-        if !expected.any(|(other, until)| *other != id && Some(*until) > self.last_start) {
-            return available;
-        }
+        let expected = (self.caught_up.iter().flatten())
+            .find(|(other, until)| *other != id && Some(*until) > self.last_start);
+        let reserve = match expected {
+            None => return available,
+            Some((UNSEEN, _)) => 0,
+            Some(_) => reserve,
+        };
         let most = match self.proven_until.get(id) > Some(&self.last_start) {
             true => available,
             false => available.min(half(slots)),
         };
         most.min(reserve.max(available.saturating_sub(reserve)))
+    }
+
+    #[inline]
+    pub(super) fn started(&mut self, now: Instant) {
+        self.last_start = Some(now);
+        if self.has_new_partitions {
+            self.has_new_partitions = false;
+            self.caught_up(UNSEEN, now);
+        }
     }
 
     /// The partition has started all its records.
@@ -75,7 +92,7 @@ impl Turns {
     }
 
     pub(super) const fn expect_no_traffic(&mut self) {
-        self.caught_up = [None; 2];
+        (self.caught_up, self.has_new_partitions) = ([None; 2], false);
     }
 
     pub(super) fn succeeded_at_half(&mut self, id: usize, now: Instant) {
