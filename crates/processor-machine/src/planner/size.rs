@@ -2,7 +2,7 @@
 //!
 //! The limit starts small, because the first backlog would otherwise meet a quota or a slow broker with all its size. It then follows
 //! the measured rate, whenever it has held records back. That rate takes a broker's fixed delay for an effect of size, so a limit that the
-//! rate does not raise is doubled on trial. Each trial that fails makes the next one wait four times as long.
+//! rate does not raise is raised on trial. A trial fails if the writes then take longer, and makes the next one wait four times as long.
 
 use std::time::{Duration, Instant};
 
@@ -30,7 +30,8 @@ pub(super) struct SizeLimit {
     bytes: u64,
     /// The commits that must fill the limit before the next trial, and how many the latest failed trial has imposed.
     trial_wait: (u32, u32),
-    is_on_trial: bool,
+    /// The limit and the write time before the current trial.
+    trial: Option<(u64, Duration)>,
     quota_until: Option<Instant>,
 }
 
@@ -39,7 +40,7 @@ impl SizeLimit {
         Self {
             bytes: FIRST_LIMIT,
             trial_wait: (0, 0),
-            is_on_trial: false,
+            trial: None,
             quota_until: None,
         }
     }
@@ -59,14 +60,20 @@ impl SizeLimit {
     pub(super) fn filled(&mut self, bytes: u64, report: &WriteReport, now: Instant) {
         // A small transaction beside one large record does not test the limit.
         let is_full = bytes >= self.bytes / 4;
-        if is_full && std::mem::take(&mut self.is_on_trial) {
-            self.trial_wait = (0, 0);
-        }
+
         let write_time = report.write_time.unwrap_or_default();
         let others = report.total_time.saturating_sub(write_time);
         let budget = (report.timeout * 3 / 4).saturating_sub(others);
         let fit = scale(bytes, budget, write_time + report.throttle_left);
         let limit = self.bytes.max(bytes);
+        let trial = self.trial.filter(|_| is_full);
+        let has_passed = trial.is_some_and(|(_, before)| write_time <= before + before / 8);
+        if let Some((before, _)) = trial {
+            if !has_passed && fit < bytes {
+                return self.lower_to(before);
+            }
+            (self.trial, self.trial_wait) = (None, (0, 0));
+        }
         let next = if !report.throttle_time.is_zero() && fit < bytes && report.requests > 1 {
             fit.max(one_request(bytes, report))
         } else if self.quota_until > Some(now) {
@@ -80,8 +87,12 @@ impl SizeLimit {
             self.trial_wait.0 = wait;
             limit
         } else {
-            self.is_on_trial = true;
-            limit.saturating_mul(2)
+            self.trial = Some((limit, write_time));
+            // If the brokers serve the requests one at a time, twice as many would time out.
+            match has_passed || report.requests <= 1 {
+                true => limit.saturating_mul(2),
+                false => limit + limit / 4,
+            }
         };
         self.bytes = next.clamp(1, MAX_LIMIT);
     }
@@ -113,7 +124,7 @@ impl SizeLimit {
     }
 
     pub(super) fn lower_to(&mut self, limit: u64) {
-        if std::mem::take(&mut self.is_on_trial) {
+        if self.trial.take().is_some() {
             let wait = (self.trial_wait.1 * 4).clamp(4, MAX_TRIAL_WAIT);
             self.trial_wait = (wait, wait);
         }

@@ -234,6 +234,18 @@ fn the_size_limit_recovers_although_each_request_takes_most_of_the_timeout() {
 }
 
 #[test]
+fn the_size_limit_causes_no_timeout_on_a_broker_that_serves_one_request_at_a_time() {
+    let mut test = Pipeline::new();
+    test.stage(0, 0..1000, &[output("out", 20_000)]);
+    while let records @ 1.. = test.begin().len() as u32 {
+        let mut report = report(SECOND / 2 * records);
+        report.requests = records;
+        assert!(report.total_time < TIMEOUT, "{records} records");
+        test.end(&Ending::Committed, &report);
+    }
+}
+
+#[test]
 fn a_timeout_of_the_coordinator_does_not_limit_the_size() {
     let mut test = Pipeline::new();
     test.stage(0, 0..100, &[output("out", 1)]);
