@@ -8,7 +8,7 @@ use std::time::Duration;
 use consumer_app::health::RebalanceKind;
 
 use super::{Breach, Findings};
-use crate::matrix::axes::{Api, Broker, Member};
+use crate::matrix::axes::{Api, Broker, Member, Remedy};
 use crate::matrix::history::{Call, Effect, History, Record};
 use crate::matrix::limits::Limit;
 use crate::matrix::world::{HEARTBEAT_INTERVAL, SECOND, SESSION_TIMEOUT};
@@ -29,11 +29,17 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
             let call = &history.calls[effect.call];
             let limit = (is_of_former_owner(history, call) && !scenario.api.is_exactly_once())
                 .then_some(Limit::FormerOwner);
+            // A batch that fails is repeated as a whole.
+            let ahead = &history.calls[last.call];
+            let repeated = match scenario.api {
+                Api::Batches if !ahead.failed.is_empty() => &ahead.records,
+                _ => &ahead.failed,
+            };
             let is_gone = record.deleted.is_some()
-                && scenario.member != Member::None
-                && history.calls[last.call].failed.contains(&earlier.id);
-            let limit = limit
-                .or((scenario.api.is_sink() && is_gone).then_some(Limit::DeletedBeforeRewrite));
+                && (scenario.member != Member::None || scenario.remedy == Remedy::Restart)
+                && repeated.contains(&earlier.id);
+            let is_batched = scenario.api.is_sink() || scenario.api == Api::Batches;
+            let limit = limit.or((is_batched && is_gone).then_some(Limit::DeletedBeforeRewrite));
             let detail = format_args!(
                 "{earlier} is written after {record}, by the call of process {} at {:?}",
                 call.process, call.started
