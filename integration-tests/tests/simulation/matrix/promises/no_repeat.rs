@@ -12,6 +12,8 @@ use crate::matrix::limits::Limit;
 use crate::matrix::world::{LOCK_DURATION, REQUEST_TIMEOUT, SECOND};
 
 const AUTO_COMMIT_INTERVAL: Duration = Duration::from_secs(5);
+/// `retry.backoff.max.ms`.
+const RETRY_BACKOFF: Duration = SECOND;
 
 pub(super) fn check(history: &History, findings: &mut Findings) {
     let scenario = history.scenario;
@@ -196,14 +198,16 @@ fn has_lost_its_commit(history: &History, record: &Record) -> bool {
     };
     let finished = record.finish.map_or(history.settled, |(at, _)| at);
     let first = match record.effects.first() {
-        Some(effect) => Some(&history.calls[effect.call]),
-        None => calls().next(),
+        Some(effect) if record.letters.len() < 2 => Some(&history.calls[effect.call]),
+        _ => calls().next(),
     };
     let (Some(first), Some(last)) = (first, calls().next_back()) else {
         return false;
     };
+    // After the timeout, the member backs off, finds its coordinator, and learns of its removal.
+    let unaware = REQUEST_TIMEOUT + RETRY_BACKOFF + 2 * scenario.request_time();
     let lost = |during: Range<Duration>| {
-        history.has_lost_progress_in(during.start.saturating_sub(REQUEST_TIMEOUT)..during.end)
+        history.has_lost_progress_in(during.start.saturating_sub(unaware)..during.end)
     };
     let cut_off = calls()
         .filter_map(|call| history.processes[call.process].cut_off())
