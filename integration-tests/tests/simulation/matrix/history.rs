@@ -10,6 +10,7 @@ use consumer_app::processor::{ControlError, ProcessorError};
 use test_broker::ApiKey;
 
 use super::axes::{Order, Scenario};
+use super::world::REQUEST_TIMEOUT;
 
 pub(super) const MAIN: &str = "in-main";
 pub(super) const SIDE: &str = "in-side";
@@ -457,6 +458,13 @@ impl History {
         use ApiKey::{Fetch, ListOffsets, OffsetForLeaderEpoch};
         self.lost_in(during)
             .any(|api| !matches!(api, Some(Fetch | ListOffsets | OffsetForLeaderEpoch)))
+    }
+
+    /// Whether an OffsetCommit that the broker has delayed beyond its timeout can arrive at this time.
+    pub(super) fn has_late_commit_at(&self, at: Duration) -> bool {
+        let sent = at.saturating_sub(2 * REQUEST_TIMEOUT)..at.saturating_sub(REQUEST_TIMEOUT);
+        self.lost_in(sent)
+            .any(|api| api == Some(ApiKey::OffsetCommit))
     }
 
     fn lost_in(&self, during: Range<Duration>) -> impl Iterator<Item = Option<ApiKey>> {

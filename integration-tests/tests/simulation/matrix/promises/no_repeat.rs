@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::explained::has_held;
 use super::{Breach, Findings};
 use crate::matrix::axes::{Api, Broker, Cluster, LastResort, Metadata, Order, Topic};
-use crate::matrix::history::{Call, Effect, History, Input, Record, Trouble};
+use crate::matrix::history::{Call, Effect, History, Input, Record, Sample, Trouble};
 use crate::matrix::limits::Limit;
 use crate::matrix::world::{LOCK_DURATION, REQUEST_TIMEOUT, SECOND};
 
@@ -216,35 +216,37 @@ fn has_lost_its_commit(history: &History, record: &Record) -> bool {
         true => AUTO_COMMIT_INTERVAL,
         false => SECOND,
     };
+    // A commit that has timed out may still arrive, after a later one.
+    let is_stored = |sample: &Sample| sample.of(record.input).committed > Some(record.offset);
+    let between = history.samples_in(finished..last.started);
+    let is_overwritten = (between.iter().skip_while(|sample| !is_stored(sample)))
+        .find(|sample| !is_stored(sample))
+        .is_some_and(|sample| history.has_late_commit_at(sample.at));
     // The sample that shows a commit comes up to a second after it.
     let needed = interval + SECOND + 2 * scenario.request_time();
-    let could_commit = history
-        .samples_in(finished..last.started)
-        .iter()
-        .any(|sample| {
-            let window = sample.at..sample.at + needed;
-            // A loop commits only between its calls.
-            let is_in_call = |call: &Call| {
-                call.process == first.process
-                    && call.started < window.end
-                    && call.ended.is_none_or(|at| at > window.start)
-                    && call.is_long
-            };
-            sample.of(record.input).committed > Some(record.offset)
-                && history.processes[last.process].cut_off().is_none()
-                || window.end < cut_off.unwrap_or(last.started).min(last.started)
-                    && !lost(window.clone())
-                    && sample.view(first.process).is_none_or(|view| {
-                        has_held(record.input, view, first.started, sample.at)
-                            || !lost(first.started..sample.at)
-                    })
-                    && history.steady_owner(record.input, window.clone()) == Some(first.process)
-                    && history
-                        .samples_in(window.clone())
-                        .iter()
-                        .all(|sample| sample.is_group_stable)
-                    && (scenario.api.is_processor() || !history.calls.iter().any(is_in_call))
-        });
+    let could_commit = between.iter().any(|sample| {
+        let window = sample.at..sample.at + needed;
+        // A loop commits only between its calls.
+        let is_in_call = |call: &Call| {
+            call.process == first.process
+                && call.started < window.end
+                && call.ended.is_none_or(|at| at > window.start)
+                && call.is_long
+        };
+        is_stored(sample) && !is_overwritten && history.processes[last.process].cut_off().is_none()
+            || window.end < cut_off.unwrap_or(last.started).min(last.started)
+                && !lost(window.clone())
+                && sample.view(first.process).is_none_or(|view| {
+                    has_held(record.input, view, first.started, sample.at)
+                        || !lost(first.started..sample.at)
+                })
+                && history.steady_owner(record.input, window.clone()) == Some(first.process)
+                && history
+                    .samples_in(window.clone())
+                    .iter()
+                    .all(|sample| sample.is_group_stable)
+                && (scenario.api.is_processor() || !history.calls.iter().any(is_in_call))
+    });
     (cut_off.is_some() || lost(first.started..last.started.max(finished))) && !could_commit
 }
 
