@@ -2,6 +2,7 @@
 //! serves monitoring, and lets the reader check whether its records are stale. Fetch decisions never depend on it.
 
 mod age;
+mod by_partition;
 mod end;
 mod jump;
 mod lease;
@@ -18,9 +19,9 @@ use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Instant;
 
-use dashmap::DashMap;
 use kafka_types::TopicPartition;
 
+use self::by_partition::ByPartition;
 use self::end::EndState;
 pub use self::end::{EndWatch, PartitionEof, ReadLimit};
 use actor_kit::{Commands, Sampled, Samples};
@@ -265,15 +266,15 @@ pub struct SharedState(Arc<Inner>);
 
 #[derive(Debug, Default)]
 struct Inner {
-    partitions: DashMap<TopicPartition, Arc<PartitionState>>,
+    partitions: ByPartition<Arc<PartitionState>>,
     /// Revoked partitions whose offsets the member may still commit.
-    revoked: DashMap<TopicPartition, Arc<PartitionState>>,
+    revoked: ByPartition<Arc<PartitionState>>,
     index: Arc<Mutex<settled::Index>>,
     stores_manually: AtomicBool,
     rules: OnceLock<CommitRules>,
     /// Offsets that this consumer committed before their topic was deleted and recreated. If a later lookup returns
     /// such an offset, it is ignored.
-    stale_commits: DashMap<TopicPartition, i64>,
+    stale_commits: ByPartition<i64>,
     /// Whether `stale_commits` has ever had an entry. Until then, a commit saves a lookup for each partition.
     has_had_stale_commits: AtomicBool,
     commit_evidence: Mutex<topic_id::CommitEvidence>,
@@ -299,13 +300,13 @@ impl SharedState {
 
     /// Returns the shared state of a partition, or `None` if it is not assigned.
     pub fn get(&self, name: &TopicPartition) -> Option<Arc<PartitionState>> {
-        self.0.partitions.get(name).map(|state| Arc::clone(&state))
+        self.0.partitions.get(name)
     }
 
     /// Returns the shared state of a partition whose offset may be committed: one that is assigned, or whose revocation
     /// has not completed yet.
     pub fn owned(&self, name: &TopicPartition) -> Option<Arc<PartitionState>> {
-        let revoked = || self.0.revoked.get(name).map(|state| Arc::clone(&state));
+        let revoked = || self.0.revoked.get(name);
         self.get(name).or_else(revoked)
     }
 
@@ -341,7 +342,7 @@ impl SharedState {
     /// Whether this consumer committed `offset` to a deleted topic of the same name.
     #[doc(hidden)]
     pub fn is_stale_commit(&self, name: &TopicPartition, offset: i64) -> bool {
-        self.0.stale_commits.get(name).as_deref() == Some(&offset)
+        self.0.stale_commits.get(name) == Some(offset)
     }
 
     /// Records a successful commit for the partition. It overwrote any offset committed for a deleted topic of the same
@@ -379,7 +380,7 @@ impl SharedState {
     /// are already processed count as stored. Call it on the buffer's thread.
     pub fn store_offsets_manually(&self) {
         if !self.0.stores_manually.swap(true, Ordering::Relaxed) {
-            for state in self.0.partitions.iter().chain(&self.0.revoked) {
+            for state in self.all().into_iter().chain(self.revoked()) {
                 state.store_manually();
             }
         }
@@ -393,11 +394,7 @@ impl SharedState {
 
     /// All assigned partitions, in no order.
     pub fn all(&self) -> Vec<Arc<PartitionState>> {
-        self.0
-            .partitions
-            .iter()
-            .map(|state| Arc::clone(&state))
-            .collect()
+        self.0.partitions.values()
     }
 
     /// Returns the delivery counters of each topic that is or was assigned, after removing the topics that have been
@@ -459,7 +456,7 @@ impl SharedState {
         // assigned again and have a new state.
         self.0
             .partitions
-            .remove_if(&state.name, |_, current| Arc::ptr_eq(current, state));
+            .remove_if(&state.name, |current| Arc::ptr_eq(current, state));
         state.lock().entry.unlist();
         state.retire();
     }

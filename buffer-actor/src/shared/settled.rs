@@ -195,12 +195,7 @@ impl SharedState {
     /// The partitions whose revocation has begun and not ended, in no order.
     #[doc(hidden)]
     pub fn revoked(&self) -> Vec<Arc<PartitionState>> {
-        // An iteration allocates for each shard of the map.
-        if self.0.revoked.is_empty() {
-            return Vec::new();
-        }
-        let revoked = self.0.revoked.iter();
-        revoked.map(|state| Arc::clone(&state)).collect()
+        self.0.revoked.values()
     }
 }
 
