@@ -5,8 +5,6 @@
     reason = "the labs measure real time and wait for processes, and no actor calls them"
 )]
 
-#[cfg(feature = "scale-lab")]
-mod decode;
 #[cfg(feature = "real-kafka")]
 mod liveness;
 #[cfg(feature = "real-kafka")]
@@ -35,8 +33,6 @@ use serde::{Deserialize, Serialize};
 enum Lab {
     #[cfg(feature = "scale-lab")]
     Scale(scale::Arguments),
-    #[cfg(feature = "scale-lab")]
-    Decode(decode::Arguments),
     #[cfg(feature = "real-kafka")]
     Overlap(overlap::Arguments),
     #[cfg(feature = "real-kafka")]
@@ -107,8 +103,6 @@ fn main() -> Result<ExitCode> {
     let all_met = match Lab::parse() {
         #[cfg(feature = "scale-lab")]
         Lab::Scale(arguments) => scale::run(arguments)?,
-        #[cfg(feature = "scale-lab")]
-        Lab::Decode(arguments) => decode::run(arguments)?,
         #[cfg(feature = "real-kafka")]
         Lab::Overlap(arguments) => overlap::run(arguments)?,
         #[cfg(feature = "real-kafka")]
