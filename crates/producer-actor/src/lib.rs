@@ -38,6 +38,8 @@ pub use actor::ProducerActor;
 pub use config::{IntakeConfig, ProducerConfig, TransactionConfig, UnwritableTopic};
 pub use error::{ProduceError, RetriedError, SendFailure};
 pub use handle::Producer;
+#[cfg(feature = "test-fuzz")]
+pub use machine::check_rebuild;
 pub use message::{Message, Placement, View};
 pub use metadata_actor::admin::{NewTopic, RequestError as CreateError};
 pub use outcome::{Cause, Failure, Outcome, Written};

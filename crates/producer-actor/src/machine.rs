@@ -44,6 +44,8 @@ use kafka_types::{Address, ErrorCode, NodeId, Peer, TopicPartition};
 use kafka_wire::WireError;
 use record_batch::encode::BatchFields;
 
+#[cfg(feature = "test-fuzz")]
+pub use self::batch::rebuilds::check_rebuild;
 pub(crate) use self::cluster::{Cluster, Leaders};
 use self::lists::Lists;
 pub(crate) use self::queue::{Destination, QueueId};

@@ -2,6 +2,13 @@
 //!
 //! A record is encoded when it is appended. Each attempt adds only the header, so a retry sends the same bytes.
 
+#[cfg(any(test, feature = "test-fuzz"))]
+#[cfg_attr(
+    not(feature = "test-fuzz"),
+    expect(unreachable_pub, reason = "the feature exports the check")
+)]
+pub(crate) mod rebuilds;
+
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! Pairs data with any schema, through the fake registry. The fuzz target uses this file too.
+//! Pairs data with any schema, through the fake registry. The fuzz targets use this file too.
 
 #[path = "../support/fake_registry.rs"]
 mod fake_registry;
@@ -27,13 +27,22 @@ pub(crate) fn lookup<'a>(
     references: &[&str],
     data: &'a [u8],
 ) -> Result<Payload<'a>, Error> {
+    lookup_as("AVRO", schema, references, data)
+}
+
+pub(crate) fn lookup_as<'a>(
+    format: &str,
+    schema: &str,
+    references: &[&str],
+    data: &'a [u8],
+) -> Result<Payload<'a>, Error> {
     thread_local!(static REGISTRY: RefCell<Registry> = RefCell::new(start()));
     REGISTRY.with_borrow_mut(|registry| {
         registry.lookups += 1;
         let subject = registry.lookups.to_string();
         let names = (1..=references.len())
             .map(|version| json!({"name": format!("r{version}"), "subject": subject, "version": version}));
-        let root = json!({"schema": schema, "references": Vec::from_iter(names)});
+        let root = json!({"schemaType": format, "schema": schema, "references": Vec::from_iter(names)});
         let header = &HEADERS[registry.lookups % HEADERS.len()];
         let id = u16::from_be_bytes([header[3], header[4]]);
         let mut state = fake_registry::State::default();
@@ -55,7 +64,11 @@ fn start() -> Registry {
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     Registry {
         runtime: runtime.enable_all().build().unwrap(),
-        client: client.cache_capacity(1).build().unwrap(),
+        client: client
+            .cache_capacity(1)
+            .validate_json(true)
+            .build()
+            .unwrap(),
         server,
         lookups: 0,
     }

@@ -1,8 +1,5 @@
 //! Treats arbitrary bytes as the `records` field of a Fetch response. The header scan, the decoder with every codec,
 //! the record iterator and the transaction filter must neither panic nor contradict each other.
-//!
-//! After `cargo install cargo-fuzz --locked`, run this in the `record-batch` directory:
-//! `fuzz/seed && cargo fuzz run -s none records -- -max_total_time=720 -max_len=65536 -malloc_limit_mb=64`
 
 #![no_main]
 

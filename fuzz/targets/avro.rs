@@ -1,12 +1,9 @@
 //! Treats arbitrary bytes as three lines: a writer's schema, a reader's, and the data. The parser and the decoders must
 //! neither panic nor contradict each other.
-//!
-//! After `cargo install cargo-fuzz --locked`, run this in the `schema-registry` directory:
-//! `cargo fuzz run -s none avro fuzz/corpus/avro fuzz/seeds/avro -- -max_total_time=720 -malloc_limit_mb=64`
 
 #![no_main]
 
-#[path = "../../tests/avro/registry.rs"]
+#[path = "../../crates/schema-registry/tests/avro/registry.rs"]
 mod registry;
 
 use libfuzzer_sys::fuzz_target;

@@ -1,13 +1,10 @@
 //! Treats arbitrary bytes as a schema on one line, followed by the data. The parser and the decoders must neither panic
 //! nor contradict each other.
-//!
-//! After `cargo install cargo-fuzz --locked`, run this in the `schema-registry` directory:
-//! `cargo fuzz run -s none protobuf fuzz/corpus/protobuf fuzz/seeds/protobuf -- -max_total_time=720 -malloc_limit_mb=64`
 
 #![no_main]
 
 #[expect(dead_code, reason = "the tests use the encoder")]
-#[path = "../../tests/protobuf/support.rs"]
+#[path = "../../crates/schema-registry/tests/protobuf/support.rs"]
 mod support;
 
 libfuzzer_sys::fuzz_target!(|input: &[u8]| {
