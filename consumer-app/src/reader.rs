@@ -284,7 +284,13 @@ impl Reader {
                 return Err(error.into());
             }
             self.kept.warn_if_due(now, &self.memory, &self.shared);
-            let mut gathered = gather(self, polled, now);
+            let is_unconfirmed =
+                (self.rebalances.as_mut()).is_some_and(|it| it.is_unconfirmed(now));
+            let mut gathered = if is_unconfirmed {
+                None
+            } else {
+                gather(self, polled, now)
+            };
             self.share_leases();
             self.add_eofs(&mut gathered, polled);
             if let Some(result) = gathered {
@@ -299,7 +305,9 @@ impl Reader {
                 return Ok(());
             }
             active.begin_wait();
-            self.wait(now, deadline).await?;
+            let report = self.next_report(now).filter(|_| !is_unconfirmed);
+            self.wait(report.map_or(deadline, |at| at.min(deadline)))
+                .await?;
             has_sent_take = true;
             now = actor_kit::now();
             active.end_wait(now);
@@ -368,14 +376,17 @@ impl Reader {
         self.receive_all().await
     }
 
-    /// Waits for a lease, until `deadline` or until an error or a warning is due.
-    async fn wait(&mut self, now: Instant, deadline: Instant) -> Result<()> {
+    /// When an error or a warning is due.
+    fn next_report(&self, now: Instant) -> Option<Instant> {
         let reports = self.parts.iter().filter_map(|item| match item {
             Leased::Part(part) => part.next_report_at(),
             Leased::Error(_) => None,
         });
-        let watched = reports.chain(self.kept.next_check(now)).min();
-        let until = watched.map_or(deadline, |at| at.min(deadline));
+        reports.chain(self.kept.next_check(now)).min()
+    }
+
+    /// Waits for a lease.
+    async fn wait(&mut self, until: Instant) -> Result<()> {
         let too_late = |pending: &PendingTake| pending.until.is_some_and(|at| at > until);
         // An earlier poll's take may wait beyond `until`. A new take replaces it, and the buffer responds to the old
         // one at once.

@@ -28,6 +28,8 @@ pub(crate) struct Rebalances {
     received: VecDeque<Rebalance>,
     /// The event that a poll has started to handle, until the listener's call completes.
     running: Option<Running>,
+    /// The end of the session has been logged.
+    has_warned: bool,
 }
 
 /// An event in progress. Dropping it confirms the event to the coordinator.
@@ -91,6 +93,7 @@ impl Rebalances {
             handle,
             received: VecDeque::new(),
             running: None,
+            has_warned: false,
         }
     }
 
@@ -105,6 +108,27 @@ impl Rebalances {
     /// Records the start of a poll that may last until `deadline`.
     pub(crate) fn enter(&self, now: Instant, deadline: Instant) -> Polling {
         self.port.poll_clock.enter(now, deadline)
+    }
+
+    /// Whether records must wait, because other members may own their partitions by `now`.
+    #[inline]
+    pub(crate) fn is_unconfirmed(&mut self, now: Instant) -> bool {
+        let has_ended = self.port.poll_clock.has_session_ended(now);
+        self.has_warned = has_ended && (self.has_warned || self.warn_of_session_end());
+        has_ended
+    }
+
+    /// Returns whether it has warned. A member without partitions sends no heartbeats while it waits for a rebalance.
+    #[cold]
+    fn warn_of_session_end(&self) -> bool {
+        let has_partitions = !self.handle.assignment().is_empty();
+        if has_partitions {
+            tracing::warn!(
+                group = self.handle.config().group_id(),
+                "no heartbeat has succeeded within the session timeout; no record is delivered until the coordinator confirms the membership"
+            );
+        }
+        has_partitions
     }
 
     /// The fatal error that has ended the membership, if any.

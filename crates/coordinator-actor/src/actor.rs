@@ -204,6 +204,9 @@ impl CoordinatorActor {
                 self.perform(effect, now, &mut effects, ctx);
             }
         }
+        if self.poll_clock.set_session_end(self.machine.session_end()) {
+            self.neighbours.wake_reader.do_send(WakeReader);
+        }
         let idle = self.pool.close_idle(now, self.max_idle);
         let spare_idle = self.spare_pool.close_idle(now, Some(SPARE_IDLE));
         let due = [self.machine.poll_timeout(now), idle, spare_idle];

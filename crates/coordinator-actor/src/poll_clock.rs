@@ -1,5 +1,5 @@
-//! Shares the time of the last poll between the reader, which writes it, and the coordinator actor, which reads it from
-//! an atomic instead of receiving a message.
+//! Shares two times between the reader and the coordinator actor, in atomics instead of messages. The reader writes that of
+//! the last poll, and the actor writes the end of the member's session.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -19,6 +19,8 @@ struct Inner {
     /// Nanoseconds since `start`, shifted left by one. The lowest bit is set during a poll, and the time is then that
     /// poll's deadline.
     word: AtomicU64,
+    /// Nanoseconds from `start` until the session ends, unless the coordinator renews it.
+    session_end: AtomicU64,
 }
 
 impl PollClock {
@@ -27,6 +29,7 @@ impl PollClock {
         Self(Arc::new(Inner {
             start: now,
             word: AtomicU64::new(0),
+            session_end: AtomicU64::new(u64::MAX),
         }))
     }
 
@@ -61,12 +64,32 @@ impl PollClock {
         }
     }
 
+    /// Whether the group may have removed the member by `now`, because no response has shown a renewal of its session.
+    #[doc(hidden)]
+    #[inline]
+    pub fn has_session_ended(&self, now: Instant) -> bool {
+        let end = self.0.session_end.load(Ordering::SeqCst);
+        end < u64::MAX && end <= self.nanos(now)
+    }
+
+    /// `None` stands for a consumer without a session. Returns whether a poll may be waiting for this change.
+    pub(crate) fn set_session_end(&self, end: Option<Instant>) -> bool {
+        let new = end.map_or(u64::MAX, |end| self.nanos(end));
+        let old = self.0.session_end.swap(new, Ordering::SeqCst);
+        // The clock is read after the swap, so it is not behind that of a poll which has seen the old value.
+        old < new && old <= self.nanos(actor_kit::now())
+    }
+
     fn set(&self, at: Instant, is_polling: bool) {
-        let since = at.saturating_duration_since(self.0.start).as_nanos();
-        // The time is capped to fit into 63 bits, which hold 292 years in nanoseconds.
-        let nanos = u64::try_from(since).unwrap_or(u64::MAX).min(u64::MAX >> 1);
-        let word = (nanos << 1) | u64::from(is_polling);
+        let word = (self.nanos(at) << 1) | u64::from(is_polling);
         self.0.word.store(word, Ordering::Release);
+    }
+
+    /// The time is capped to fit into 63 bits, which hold 292 years in nanoseconds.
+    #[inline]
+    fn nanos(&self, at: Instant) -> u64 {
+        let since = at.saturating_duration_since(self.0.start).as_nanos();
+        u64::try_from(since).unwrap_or(u64::MAX).min(u64::MAX >> 1)
     }
 }
 

@@ -64,6 +64,41 @@ fn b154_the_membership_survives_a_moving_or_loading_coordinator() {
     });
 }
 
+#[test]
+fn no_record_is_delivered_from_the_end_of_the_session_until_its_renewal() {
+    each(|protocol| async move {
+        let broker = broker(1);
+        let mut consumer = joined(manual(&broker, protocol), 1).await;
+        produce(&broker, 0, 100);
+        broker.set_coordinator_loading("g", true);
+        let (began, mut last) = (tokio::time::Instant::now(), Duration::ZERO);
+        while began.elapsed() < Duration::from_secs(58) {
+            if !consumer.poll(STEP).await.unwrap().is_empty() {
+                last = began.elapsed();
+            }
+            tokio::time::sleep(10 * STEP).await;
+        }
+        assert!((38..45).contains(&last.as_secs()), "{last:?}");
+
+        broker.set_coordinator_loading("g", false);
+        let records = consumer.poll(Duration::from_secs(600)).await.unwrap();
+        assert!(!records.is_empty());
+        assert!(began.elapsed() < Duration::from_secs(70));
+    });
+}
+
+#[test]
+fn a_manual_assignment_outlasts_the_session_of_an_earlier_subscription() {
+    each(|protocol| async move {
+        let broker = broker(1);
+        let mut consumer = joined(manual(&broker, protocol), 1).await;
+        consumer.unsubscribe().await.unwrap();
+        consumer.assign([tp(0)]).await.unwrap();
+        consumer.poll(Duration::from_secs(60)).await.unwrap();
+        assert_reads_and_commits(&mut consumer, &broker).await;
+    });
+}
+
 /// Each group API returns a retriable error twice, and the member still joins.
 #[test]
 fn b142_b154_a_member_joins_despite_retriable_errors() {

@@ -21,6 +21,12 @@ impl CoordinatorMachine {
         }
     }
 
+    /// When the session ends, unless the coordinator renews it. A manual assignment needs no session.
+    pub(crate) fn session_end(&self) -> Option<Instant> {
+        let renewed = self.health.session_renewed.filter(|_| self.is_subscribed());
+        renewed?.checked_add(self.member.session_timeout())
+    }
+
     fn rebalance_wait(&self) -> Option<RebalanceWait> {
         let ownership = self.member.ownership();
         if !self.member.is_subscribed() {

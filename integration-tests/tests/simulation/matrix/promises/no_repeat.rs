@@ -12,8 +12,6 @@ use crate::matrix::limits::Limit;
 use crate::matrix::world::{LOCK_DURATION, REQUEST_TIMEOUT, SECOND};
 
 const AUTO_COMMIT_INTERVAL: Duration = Duration::from_secs(5);
-/// `retry.backoff.max.ms`.
-const RETRY_BACKOFF: Duration = SECOND;
 
 pub(super) fn check(history: &History, findings: &mut Findings) {
     let scenario = history.scenario;
@@ -204,10 +202,8 @@ fn has_lost_its_commit(history: &History, record: &Record) -> bool {
     let (Some(first), Some(last)) = (first, calls().next_back()) else {
         return false;
     };
-    // After the timeout, the member backs off, finds its coordinator, and learns of its removal.
-    let unaware = REQUEST_TIMEOUT + RETRY_BACKOFF + 2 * scenario.request_time();
     let lost = |during: Range<Duration>| {
-        history.has_lost_progress_in(during.start.saturating_sub(unaware)..during.end)
+        history.has_lost_progress_in(during.start.saturating_sub(REQUEST_TIMEOUT)..during.end)
     };
     let cut_off = calls()
         .filter_map(|call| history.processes[call.process].cut_off())
