@@ -136,6 +136,36 @@ fn a_batch_is_split_if_it_exceeds_a_segment_or_grows_by_recompression() {
     }
 }
 
+#[test]
+fn oversized_records_that_wait_together_cost_no_request_each() {
+    run(async {
+        let broker = broker_with(TestBroker::builder(), &[("max.message.bytes", "5000")]);
+        let (producer, is_valid) = (start(&broker, &[]), |number: &i32| number % 2 == 0);
+        let size = |number| {
+            if is_valid(&number) {
+                10
+            } else {
+                6_000 + number as usize
+            }
+        };
+        let outputs = (0..200).map(|number| sized(number, size(number)));
+        let Tally {
+            written, failed, ..
+        } = Tally::of(&producer, outputs).await;
+        let (count, error) = failed.unwrap();
+        assert_eq!((written, count), (100, 100));
+        assert!(error.contains("MESSAGE_TOO_LARGE"), "{error}");
+        assert!(numbers(&broker).into_iter().eq((0..200).filter(is_valid)));
+        let requests = broker.requests_of(ApiKey::Produce).len();
+        assert!(requests <= 150, "{requests} requests");
+
+        // The limit may be raised at any time, so a later record reaches the broker.
+        broker.clear_requests();
+        assert!(producer.send(sized(-1, 7_000)).await.is_err());
+        assert_eq!(broker.requests_of(ApiKey::Produce).len(), 1);
+    });
+}
+
 /// KAFKA-12548.
 #[test]
 fn each_rejected_record_of_a_batch_reports_its_own_reason() {

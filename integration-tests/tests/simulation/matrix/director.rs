@@ -259,15 +259,14 @@ impl Stage {
             }) && (history.processes.iter())
                 .all(|process| process.signalled.is_none() || process.end.is_some())
         };
-        // So is an input whose outputs the broker cannot take, however late the backlog lets the product write them.
+        // So is an input that no transaction can commit, however late the backlog lets the product reach it.
         let is_past_uncommittable = || {
             let history = world.history();
             let is_open = |record: &Record| record.finish.is_none() && record.deleted.is_none();
-            let is_unwritable = |record: &Record| {
-                world.scenario.cannot_commit(record.outputs) || record.is_oversized
-            };
+
             self.members.are_gone()
-                || !(history.records.iter()).any(|record| is_open(record) && is_unwritable(record))
+                || !(history.records.iter())
+                    .any(|record| is_open(record) && world.scenario.cannot_commit(record.outputs))
         };
         world
             .until(4 * TROUBLE, SECOND, is_past_uncommittable)

@@ -276,7 +276,6 @@ impl Running {
         {
             trouble.strike(world.now());
             (bytes, record.outputs, record.is_bad) = (MAX_OUTPUT_BYTES + 1, 1, true);
-            record.is_oversized = true;
             record.failures += 1;
         }
         if world.scenario.cannot_commit(record.outputs) {

@@ -92,8 +92,6 @@ pub(super) struct Record {
     pub(super) outputs: usize,
     /// Its own fault makes it fail, so the last resort may apply.
     pub(super) is_bad: bool,
-    /// A transform has returned an output for it that exceeds `max.message.bytes`.
-    pub(super) is_oversized: bool,
     pub(super) calls: u32,
     /// The calls that have failed in a way that can use an attempt.
     pub(super) failures: u32,

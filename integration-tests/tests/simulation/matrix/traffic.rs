@@ -224,7 +224,6 @@ impl World {
                 deleted: None,
                 outputs: shape.outputs,
                 is_bad: false,
-                is_oversized: false,
                 calls: 0,
                 failures: 0,
                 effects: Vec::new(),

@@ -189,6 +189,10 @@ impl Writer {
                     _ => {}
                 }
             }
+            _ if matches!(error, ProduceError::TooLarge { .. }) && !batch.is_compressed() => {
+                self.give_up(id, &error);
+                self.fail_larger_records(id, size, &error);
+            }
             // The later records of the partition keep the other half of their time.
             _ if is_oversized && at_most_once.is_some_and(is_old) => self.give_up(id, &error),
             Some(Code::OUT_OF_ORDER_SEQUENCE_NUMBER | Code::UNKNOWN_PRODUCER_ID)
@@ -236,6 +240,23 @@ impl Writer {
         let error =
             ProduceError::from_code(&to.topic, code, Some("a later batch was written first"));
         (self.results).failed(to, &queue.batches()[index], runs, |_| (&error).into());
+    }
+
+    /// Fails the partition's unsent records that take at least the `size` of one that the broker has just rejected. Each would cost
+    /// a round of requests, in which the records after it are rejected too.
+    fn fail_larger_records(&mut self, id: QueueId, size: usize, error: &ProduceError) {
+        let is_large = |batch: &Batch| batch.fate == Fate::Unsent && batch.size() >= size;
+        let queue = &mut self.queues[id];
+        for index in (0..queue.batches().len()).rev() {
+            let batch = &queue.batches()[index];
+            if is_large(batch) && batch.len() > 1 {
+                queue.rebuild(&mut self.pool, index, size - 1, usize::MAX);
+            }
+        }
+        self.fail(id, &error.into(), |batch| match is_large(batch) {
+            true => batch.take_all(),
+            false => Vec::new(),
+        });
     }
 
     /// Keeps the partition's first batch for a retry. One in doubt must stay the same, so that the broker recognizes it.
