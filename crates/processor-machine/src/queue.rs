@@ -189,6 +189,9 @@ pub(crate) struct Queue<T> {
     held_keys: Keys,
     dispatch: Dispatch,
     unclaimed: Unclaimed,
+    /// The number of the latest job that [`examine`](Self::examine) has made fresh.
+    examined: Option<u64>,
+    is_arrivals_turn: bool,
 }
 
 type Keys = HashSet<OrderKey, BuildHasherDefault<Identity>>;
@@ -206,6 +209,8 @@ impl<T> Queue<T> {
             held_keys: Keys::default(),
             dispatch,
             unclaimed: Unclaimed::default(),
+            examined: None,
+            is_arrivals_turn: false,
         }
     }
 
@@ -236,6 +241,7 @@ impl<T> Queue<T> {
         while self.fresh.len() < wanted
             && let Some(job) = self.next_arrived()
         {
+            self.examined = Some(job.receipt.number);
             self.make_ready(job);
         }
     }
@@ -244,10 +250,13 @@ impl<T> Queue<T> {
     fn next_arrived(&mut self) -> Option<PendingRecord<T>> {
         shrink(&mut self.arrived);
         loop {
-            let job = self.arrived.pop_front()?;
+            let mut job = self.arrived.pop_front()?;
             match job.key {
                 Some(key) if !self.held_keys.insert(key) => self.block(key, job),
-                _ => return Some(job),
+                _ => {
+                    job.holds_key = true;
+                    return Some(job);
+                }
             }
         }
     }
@@ -255,12 +264,23 @@ impl<T> Queue<T> {
     /// Takes the oldest job that can start.
     #[inline]
     pub(crate) fn pop_single(&mut self) -> Option<Batch<T>> {
-        let mut job = match self.fresh.len() {
-            0 => self.next_arrived()?,
-            _ => self.fresh.remove_nth(0)?,
+        match self.fresh.len() {
+            0 => self.next_arrived().map(Batch::single),
+            _ => self.fresh.remove_nth(0).map(Batch::single),
+        }
+    }
+
+    /// Like [`pop_single`](Self::pop_single), but every second job is the next one whose key was free, if there is any. Under a rate
+    /// limit, one key's backlog would otherwise get all calls.
+    pub(crate) fn pop_alternating(&mut self) -> Option<Batch<T>> {
+        self.is_arrivals_turn = !self.is_arrivals_turn;
+        let newest = self.fresh.values().next_back();
+        let arrival = match newest.map(|job| job.receipt.number) == self.examined {
+            _ if !self.is_arrivals_turn => None,
+            true => self.fresh.remove_nth(self.fresh.len().saturating_sub(1)),
+            false => self.next_arrived(),
         };
-        job.holds_key = true;
-        Some(Batch::single(job))
+        arrival.map(Batch::single).or_else(|| self.pop_single())
     }
 
     /// Adds a job that does not hold its key.

@@ -44,7 +44,7 @@ impl<V> SortedMap<V> {
         }
     }
 
-    pub(crate) fn values(&self) -> impl Iterator<Item = &V> {
+    pub(crate) fn values(&self) -> impl DoubleEndedIterator<Item = &V> {
         (self.head.values()).chain(self.tail.iter().map(|(_, value)| value))
     }
 }

@@ -15,7 +15,9 @@ impl<T> Scheduler<T> {
     pub(super) fn start_call(&mut self, id: usize, now: Instant) -> Option<Work<T>> {
         let partition = &mut self.partitions[id];
         let (route, waiting) = (partition.route, partition.queue.len());
-        let (batch, purpose) = partition.pop(self.routes[route.0].batch_size)?;
+        let own = &self.routes[route.0];
+        let has_rate = own.limiter.is_some() || self.limiter.is_some();
+        let (batch, purpose) = partition.pop(own.batch_size, has_rate)?;
         if batch.first.retries == 0 && !partition.permits.is_failing() {
             partition.advanced_at = Some(now);
         }

@@ -232,7 +232,7 @@ impl<T> Partition<T> {
 
     /// Takes the records of the next call. A retry goes first, because the retry budget has already made it wait for its turn.
     #[inline]
-    pub(super) fn pop(&mut self, batch_size: usize) -> Option<(Batch<T>, Purpose)> {
+    pub(super) fn pop(&mut self, batch_size: usize, has_rate: bool) -> Option<(Batch<T>, Purpose)> {
         // A probe takes the newest record that can start.
         if self.permits.is_probing() {
             self.queue.examine(usize::MAX);
@@ -251,6 +251,7 @@ impl<T> Partition<T> {
         let newest = self.startable_fresh().checked_sub(1)?;
         let batch = match batch_size {
             1 if self.permits.is_probing() => self.queue.pop_nth(newest),
+            1 if has_rate => self.queue.pop_alternating(),
             1 => self.queue.pop_single(),
             _ => self.queue.pop_fresh(batch_size),
         };

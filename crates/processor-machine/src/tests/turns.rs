@@ -138,3 +138,35 @@ fn every_reason_to_wait_applies_to_the_next_call_of_a_turn() {
     worker.scheduler.control(None, Control::Rate(Some(rate)));
     assert!(worker.call(SHORT).is_some() && worker.call(SHORT).is_none());
 }
+
+#[test]
+fn backlogs_of_keys_leave_half_of_a_rate_limit_to_later_records() {
+    for keys in 1..=3 {
+        let mut limits = Limits::new(1 << 30, 500);
+        limits.rate = Some(Rate::new(1_000, Duration::from_secs(1)));
+        let (base, max, now) = (SHORT, SHORT, actor_kit::now());
+        let routes = [RouteLimits::new(4, Backoff { base, max })];
+        let mut scheduler = Scheduler::new(limits, routes, Jitter::new(1));
+        let name = TopicPartition::new("t", 0);
+        scheduler.assign([(name.clone(), ROUTE, Tracker::default())]);
+        let key = |offset| OrderKey::new(if offset < 300 { offset % keys } else { offset } as u64);
+        let arrivals =
+            (0..310).map(|offset| Arrival::new(offset, offset, None, Some(key(offset)), 1));
+        scheduler.admit(&name, arrivals, now);
+
+        // The first calls overlap, so the other records of those keys wait for them.
+        let first = Vec::from_iter((0..4).map(|_| scheduler.start(ROUTE, now).unwrap()));
+        for work in first {
+            scheduler.settle(work, Outcome::Succeeded, now);
+        }
+        let offsets = Vec::from_iter((0..12).map(|_| {
+            let work = scheduler.start(ROUTE, now).unwrap();
+            let offset = work.first.record;
+            scheduler.settle(work, Outcome::Succeeded, now);
+            offset
+        }));
+        let (backlog, later): (Vec<i64>, Vec<i64>) = offsets.iter().partition(|it| **it < 300);
+        assert_eq!((backlog.len(), later.len()), (6, 6), "{offsets:?}");
+        assert!(backlog.is_sorted() && later.is_sorted(), "{offsets:?}");
+    }
+}

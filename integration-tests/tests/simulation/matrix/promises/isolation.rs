@@ -9,14 +9,14 @@ use consumer_app::health::{PartitionStatus, ProblemKind};
 
 use super::{Breach, Findings, STALL};
 use crate::matrix::axes::{
-    Api, Broker, Cluster, Controls, Group, Handler, Identity, Keys, Load, Member, Metadata, Order,
-    Scenario, Topic,
+    Api, Broker, Cluster, Group, Handler, Identity, Keys, Load, Member, Metadata, Order, Scenario,
+    Topic,
 };
 use crate::matrix::history::{Call, Finish, History, Input, Record, Sample, Trouble};
 use crate::matrix::limits::Limit;
 use crate::matrix::traffic::INTERVAL;
 use crate::matrix::twin::jitter;
-use crate::matrix::world::{DRAIN_TIMEOUT, MAX_BACKOFF, RATE, SECOND, SESSION_TIMEOUT};
+use crate::matrix::world::{DRAIN_TIMEOUT, MAX_BACKOFF, SECOND, SESSION_TIMEOUT};
 
 /// The time over which a rate is measured. A broker fills each ShareFetch response from the next partition in turn, and a sink that
 /// takes whole batches from a slow one needs 15 s to visit all partitions.
@@ -162,9 +162,6 @@ fn keeps_half_its_rate(
             .count();
         if finished < offered.clone().count().min(undisturbed / 2)
             && !needs_the_same_thing(history, input, &window)
-            && !offered
-                .clone()
-                .all(|record| awaits_the_rate_limit(history, record, &window))
         {
             let health = (history.samples_in(window.clone()).last()).and_then(|last| {
                 Some(
@@ -185,14 +182,6 @@ fn keeps_half_its_rate(
             );
         }
     }
-}
-
-/// A rate limit serves a partition's records in offset order. Returns whether the earlier ones have succeeded at half of its rate.
-fn awaits_the_rate_limit(history: &History, record: &Record, window: &Range<Duration>) -> bool {
-    let earlier = (history.records_of(record.input)).filter(|other| other.offset < record.offset);
-    let served = earlier.filter(|other| other.handled.is_some_and(|at| window.contains(&at)));
-    history.scenario.controls == Controls::RateLimit
-        && 2 * served.count() as u64 >= u64::from(RATE) * (window.end - window.start).as_secs()
 }
 
 fn overlaps(trouble: Trouble, window: &Range<Duration>, aftermath: Duration) -> bool {
