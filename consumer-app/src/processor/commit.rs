@@ -10,11 +10,12 @@ use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
+use actor_kit::Backoff;
 use futures_util::future::LocalBoxFuture;
 use tokio::time::{Instant, sleep};
 
 use self::transactions::rebalances;
-pub(crate) use self::transactions::rebalances::revoke;
+pub(crate) use self::transactions::rebalances::{restored, revoke};
 use crate::processor::model::{CLOSE_TIMEOUT, ProcessorError};
 use crate::processor::shared::{Shared, State};
 use crate::{ErrorCode, OffsetAndMetadata, Result, TopicPartition};
@@ -26,15 +27,22 @@ pub(crate) type Restored = std::result::Result<Stored, ProcessorError>;
 
 /// Reads the group's commits, however long that takes. Without their metadata, finished records would be repeated, and the
 /// consumer needs the same response for its positions.
-async fn read_stored(shared: &Shared, partitions: &[TopicPartition]) -> Stored {
-    const BACKOFF: Duration = Duration::from_millis(200);
-    loop {
-        match shared.consumer.committed(partitions).await {
+async fn read_stored(shared: &Shared, partitions: impl Fn() -> Vec<TopicPartition>) -> Stored {
+    const BACKOFF: Backoff = Backoff {
+        base: Duration::from_millis(20),
+        max: Duration::from_millis(500),
+    };
+    let mut attempt = 0_u32;
+    while let names @ [_, ..] = &partitions()[..] {
+        match shared.consumer.committed(names).await {
             Ok(stored) => return stored,
+            Err(error) if shared.stopping.initialized() => shared.tolerate(error),
             Err(error) => shared.report(error),
         }
-        sleep(BACKOFF).await;
+        sleep(BACKOFF.delay(attempt, fastrand::u64(..))).await;
+        attempt = attempt.saturating_add(1);
     }
+    Stored::new()
 }
 
 const fn is_metadata_too_large(code: ErrorCode) -> bool {
@@ -61,15 +69,8 @@ pub(crate) async fn run(shared: &Arc<Shared>) -> Infallible {
 /// Reads the commits from which newly assigned partitions continue.
 pub(crate) async fn restore(shared: &Shared, partitions: &[TopicPartition]) -> Restored {
     match shared.settings.is_transactional() {
-        false => Ok(read_stored(shared, partitions).await),
+        false => Ok(read_stored(shared, || partitions.to_vec()).await),
         true => rebalances::restore(shared, partitions).await,
-    }
-}
-
-/// The scheduler has taken those partitions over.
-pub(crate) fn restored(shared: &Shared, state: &mut State, stored: Stored) {
-    if shared.settings.is_transactional() {
-        rebalances::restored(state, stored);
     }
 }
 

@@ -17,23 +17,21 @@ use crate::{ErrorCode, GroupError, TopicPartition};
 /// Reads the commits once the producer has started, and has settled any transaction that may hold offsets of an earlier assignment.
 pub(crate) async fn restore(shared: &Shared, partitions: &[TopicPartition]) -> Restored {
     drop(shared.transactions.turn.lock().await);
-    let stored = read_stored(shared, partitions).await;
-    unreadable(&stored).map_or(Ok(stored), Err)
-}
-
-fn unreadable(committed: &Stored) -> Option<ProcessorError> {
-    committed.iter().find_map(|(partition, next)| {
+    let stored = read_stored(shared, || partitions.to_vec()).await;
+    let unreadable = stored.iter().find_map(|(partition, next)| {
         let (offset, text) = next.as_ref().map(|next| (next.offset, &next.metadata))?;
         (Finished::is_ours(text) && Finished::decode(text, partition, offset).is_err())
             .then_some(())?;
         let partition = partition.clone();
         Some(ProcessorError::UnreadableCommit { partition, offset })
-    })
+    });
+    unreadable.map_or(Ok(stored), Err)
 }
 
-pub(crate) fn restored(state: &mut State, stored: Stored) {
+/// The scheduler has taken those partitions over.
+pub(crate) fn restored(shared: &Shared, state: &mut State, stored: Stored) {
     for (partition, next) in stored {
-        if let Some(next) = next {
+        if let Some(next) = next.filter(|_| shared.settings.is_transactional()) {
             state.scheduler.resume_commits(&partition);
             (state.commits.stored).insert(partition, BoundOffset::new(None, next));
         }

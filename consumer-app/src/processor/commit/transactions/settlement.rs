@@ -1,29 +1,21 @@
 //! Applies the outcome of a transaction to the scheduler, the metrics and the log.
 
 use std::sync::Arc;
-use std::time::Duration;
-
-use actor_kit::Backoff;
 
 use processor_machine::{Finish, Rejection, RejectionCause, RouteId, TransactionPlanner};
 use producer_actor::{
     AbortCause, FatalError, Message, PackedMessages, TransactionError, TransientCause, WriteReport,
 };
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 use tracing::{debug, warn};
 use uuid::Uuid;
 
 use super::{Part, cannot_write, denied_input, is_same};
 use crate::TopicPartition;
 use crate::processor::attempt::Attempt;
-use crate::processor::commit::is_metadata_too_large;
+use crate::processor::commit::{is_metadata_too_large, read_stored};
 use crate::processor::model::{Failure, Permanent, ProcessorError};
 use crate::processor::shared::{Shared, State};
-
-const LOOKUP_BACKOFF: Backoff = Backoff {
-    base: Duration::from_millis(20),
-    max: Duration::from_secs(1),
-};
 
 /// Finishes the records of a transaction or stages them again, and gives up the rejected ones.
 pub(super) fn settle(
@@ -96,34 +88,17 @@ pub(super) fn report(
 /// Decides a transaction whose outcome is unknown. It may have committed although this returns false, but only if its partitions have
 /// since moved on under another owner. The retry then has a stale generation, and is rejected.
 pub(super) async fn has_committed(shared: &Shared, parts: &[Part]) -> bool {
-    let mut attempt = 0_u32;
-    loop {
-        // A part with records always changes the commit. One match suffices, since a deleted topic loses its offsets.
-        let owned = |part: &&Part| {
-            !part.selection.taken.is_empty()
-                && shared.with(|state| state.scheduler.is_owned(&part.selection))
-        };
-        let parts: Vec<_> = parts.iter().filter(owned).collect();
-        if parts.is_empty() {
-            return false;
-        }
-        let names = parts.iter().map(|part| &part.partition);
-        match shared.consumer.committed(names).await {
-            Ok(stored) => {
-                let is_stored = |part: &&Part| {
-                    let stored = stored.get(&part.partition).and_then(Option::as_ref);
-                    stored.is_some_and(|stored| is_same(stored, &part.offset.next))
-                };
-                return parts.iter().any(is_stored);
-            }
-            Err(error) if error.needs_operator() && !shared.stopping.initialized() => {
-                shared.fail(error.into())
-            }
-            Err(error) => shared.tolerate(error),
-        }
-        sleep(LOOKUP_BACKOFF.delay(attempt, fastrand::u64(..))).await;
-        attempt = attempt.saturating_add(1);
-    }
+    // A part with records always changes the commit. One match suffices, since a deleted topic loses its offsets.
+    let is_owned = |part: &&Part| {
+        !part.selection.taken.is_empty()
+            && shared.with(|state| state.scheduler.is_owned(&part.selection))
+    };
+    let owned = || Vec::from_iter(parts.iter().filter(is_owned).map(|it| it.partition.clone()));
+    let stored = read_stored(shared, owned).await;
+    parts.iter().any(|part| {
+        let stored = stored.get(&part.partition).and_then(Option::as_ref);
+        stored.is_some_and(|stored| is_same(stored, &part.offset.next))
+    })
 }
 
 /// Applies a transaction's outcome.
