@@ -3,15 +3,14 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use ::metrics::{Gauge, Key, Label, Level, Metadata, with_recorder};
+use ::metrics::{Gauge, Label, counter, describe_counter, describe_gauge, gauge};
 
 use crate::MetricKind;
 use crate::metrics::processor::{self, GROUP, HANDLER_TIME, HANDLER_TIME_MEANING};
 use crate::processor::driver::handle::ProcessorHandle;
 use crate::reports::ProcessorMetrics;
 
-const METADATA: Metadata<'static> =
-    Metadata::new(module_path!(), Level::INFO, Some(module_path!()));
+type Key = (String, Vec<Label>);
 
 impl ProcessorHandle {
     /// Exports the processor's metrics as `kafka.processor-metrics.*`, and [the consumer's](crate::ConsumerHandle::export_metrics), at
@@ -57,12 +56,10 @@ struct Exporter<'a> {
 impl Exporter<'_> {
     fn record(&mut self, metrics: &ProcessorMetrics) {
         for series in processor::series(metrics) {
-            let route = series
-                .route
-                .map(|route| Label::new("route", route.to_owned()));
+            let route = series.route.map(|it| Label::new("route", it.to_owned()));
             let key = self.key(series.name, route);
             match series.kind {
-                MetricKind::Gauge => gauge(&key, series.meaning).set(series.value),
+                MetricKind::Gauge => gauge(key, series.meaning).set(series.value),
                 MetricKind::Counter => self.count(key, series.meaning, series.value as u64),
             }
         }
@@ -76,29 +73,24 @@ impl Exporter<'_> {
         let key = self.key(&name("count"), None);
         self.count(key, HANDLER_TIME_MEANING, time.count());
         let previous = std::mem::replace(&mut self.handler_time, time.sum());
-        gauge(&self.key(&name("sum"), None), HANDLER_TIME_MEANING)
+        gauge(self.key(&name("sum"), None), HANDLER_TIME_MEANING)
             .increment(time.sum().saturating_sub(previous));
     }
 
     fn key(&self, name: &str, label: Option<Label>) -> Key {
         let client = Label::new("client-id", self.client_id.to_owned());
         let labels = Vec::from_iter([client].into_iter().chain(label));
-        Key::from_parts(format!("kafka.{GROUP}.{name}"), labels)
+        (format!("kafka.{GROUP}.{name}"), labels)
     }
 
     fn count(&mut self, key: Key, meaning: &'static str, total: u64) {
-        let counter = with_recorder(|recorder| {
-            recorder.describe_counter(key.name().to_owned().into(), None, meaning.into());
-            recorder.register_counter(&key, &METADATA)
-        });
-        let previous = self.counted.insert(key, total).unwrap_or(0);
-        counter.increment(total.saturating_sub(previous));
+        let previous = self.counted.insert(key.clone(), total).unwrap_or(0);
+        describe_counter!(key.0.clone(), meaning);
+        counter!(key.0, key.1).increment(total.saturating_sub(previous));
     }
 }
 
-fn gauge(key: &Key, meaning: &'static str) -> Gauge {
-    with_recorder(|recorder| {
-        recorder.describe_gauge(key.name().to_owned().into(), None, meaning.into());
-        recorder.register_gauge(key, &METADATA)
-    })
+fn gauge((name, labels): Key, meaning: &'static str) -> Gauge {
+    describe_gauge!(name.clone(), meaning);
+    gauge!(name, labels)
 }
