@@ -48,8 +48,7 @@ pub(crate) async fn run(shared: &Arc<Shared>, consumer: &mut ShareConsumer) -> R
         receipts: BTreeMap::new(),
         record_bytes: RECORD_OVERHEAD,
         excluded: BTreeSet::new(),
-        turn: Turn::Fast,
-
+        short_polls: 0,
         latest: Vec::new(),
         full_poll_end: None,
         // The feed begins with one record. Batch handlers forgo that, for a full first batch.
@@ -79,14 +78,6 @@ pub(crate) async fn run(shared: &Arc<Shared>, consumer: &mut ShareConsumer) -> R
     consumer.close(CLOSE_TIMEOUT).await
 }
 
-/// Who gets the free slots while slow partitions have half of all. A poll with too few records passes the turn on.
-#[derive(Clone, Copy)]
-enum Turn {
-    Fast,
-    AllButSlowest,
-    All,
-}
-
 struct Feed<'a> {
     shared: &'a Shared,
     consumer: &'a mut ShareConsumer,
@@ -98,8 +89,8 @@ struct Feed<'a> {
     last_deliveries: LastDeliveries,
     /// The partitions from which the consumer acquires nothing.
     excluded: BTreeSet<TopicPartition>,
-    turn: Turn,
-
+    /// The latest polls that have left out slow partitions, and returned too few records.
+    short_polls: usize,
     /// The records of the latest poll that may be unfinished.
     latest: Vec<RecordId>,
     /// When the latest poll for records ended, if it was full, which shows that the broker has a backlog.
@@ -134,14 +125,13 @@ impl Feed<'_> {
                 self.admit(&late);
                 continue;
             }
-            let (count, next_turn) = self.choose_partitions(count.min(allowed.records()), allowed);
+            let (count, is_selective) =
+                self.choose_partitions(count.min(allowed.records()), allowed);
             let timeout = match count {
                 0 if self.is_woken_by(polled_at + BUSY_POLL).await => continue,
                 0 => Duration::ZERO,
                 _ if self.last_deliveries.is_prolonged(allowed) => BUSY_POLL,
-                _ if next_turn.is_some() || self.last_deliveries.is_hurried(allowed) => {
-                    Duration::ZERO
-                }
+                _ if is_selective || self.last_deliveries.is_hurried(allowed) => Duration::ZERO,
                 _ if self.receipts.is_empty() => IDLE_POLL,
                 _ => BUSY_POLL,
             };
@@ -152,9 +142,8 @@ impl Feed<'_> {
                         self.full_poll_end = (records.len() >= count).then(Instant::now);
                     }
                     if allowed != Allowed::OneOfSuspects {
-                        self.turn = next_turn
-                            .filter(|_| records.len() < count)
-                            .unwrap_or(Turn::Fast);
+                        let is_short = is_selective && records.len() < count;
+                        self.short_polls = if is_short { self.short_polls + 1 } else { 0 };
                     }
                     self.admit(&records);
                     let has_records = !records.is_empty();
@@ -239,10 +228,10 @@ impl Feed<'_> {
         }
     }
 
-    /// Excludes partitions from the next poll. Returns its count, and the next turn if it leaves out slow partitions.
-    fn choose_partitions(&mut self, count: usize, allowed: Allowed) -> (usize, Option<Turn>) {
+    /// Excludes partitions from the next poll. Returns its count, and whether it leaves out slow partitions.
+    fn choose_partitions(&mut self, count: usize, allowed: Allowed) -> (usize, bool) {
         if count == 0 {
-            return (0, None);
+            return (0, false);
         }
         let (mut excluded, slow) = self.shared.with(|State { scheduler, .. }| {
             let held_back = BTreeSet::from_iter(scheduler.held_back().cloned());
@@ -250,21 +239,17 @@ impl Feed<'_> {
         });
         let assignment = || self.shared.consumer.assignment();
         excluded.extend(self.last_deliveries.excluded(allowed, assignment));
-        let choice = match (
-            slow.filter(|_| allowed != Allowed::OneOfSuspects),
-            self.turn,
-        ) {
-            (Some(slow), Turn::Fast) if slow.room > 0 => (count.min(slow.room), None),
-            (Some(slow), Turn::Fast) => {
-                excluded.extend(slow.names);
-                (count, Some(Turn::AllButSlowest))
+        let mut choice = (count, false);
+        match slow.filter(|_| allowed != Allowed::OneOfSuspects) {
+            Some(slow) if slow.room > 0 && self.short_polls == 0 => choice.0 = count.min(slow.room),
+            Some(slow) => {
+                // A poll leaves out all slow partitions. If that finds too few records, it leaves out the slower half, and then none.
+                let left_out = [slow.names.len(), slow.names.len() / 2, 0][self.short_polls];
+                excluded.extend(slow.names.into_iter().rev().take(left_out));
+                choice.1 = left_out > 0;
             }
-            (Some(slow), Turn::AllButSlowest) if slow.slowest > 0 => {
-                excluded.extend(slow.names.into_iter().rev().take(slow.slowest));
-                (count, Some(Turn::All))
-            }
-            _ => (count, None),
-        };
+            None => {}
+        }
         if excluded != self.excluded {
             self.excluded = excluded.clone();
             self.consumer.exclude(excluded);

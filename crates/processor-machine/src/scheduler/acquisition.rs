@@ -105,9 +105,6 @@ impl<T> Partition<T> {
 pub struct SlowPartitions {
     /// Their names, the slowest last.
     pub names: Vec<TopicPartition>,
-    /// How many of the slowest have half of the slots by themselves, while another of them has calls too; otherwise 0.
-    #[doc(hidden)]
-    pub slowest: usize,
     /// The records that they may add before they have half of the slots.
     pub room: usize,
 }
@@ -261,22 +258,10 @@ impl<T> Scheduler<T> {
                 .map(|(_, id)| &self.partitions[*id])
         };
         let names = Vec::from_iter(slow().map(|found| found.name.clone()));
-        let (half, running) = (half(route.concurrency()), slow().map(|it| it.running).sum());
-        let totals = slow().rev().scan(0, |total, it| {
-            *total += it.running;
-            Some(*total)
-        });
-        let slowest = (1..)
-            .zip(totals)
-            .find(|(_, total)| (half..running).contains(total));
-        let slots = half.saturating_sub(running);
+        let slots = half(route.concurrency()).saturating_sub(slow().map(|it| it.running).sum());
         let room = (slots.saturating_mul(route.batch_size))
             .saturating_sub(slow().map(Partition::untried).sum());
-        (!names.is_empty()).then_some(SlowPartitions {
-            names,
-            slowest: slowest.map_or(0, |(count, _)| count),
-            room,
-        })
+        (!names.is_empty()).then_some(SlowPartitions { names, room })
     }
 
     /// Whether every unfinished record of a share group's partition has been in a call that failed.
