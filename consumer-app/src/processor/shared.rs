@@ -23,7 +23,6 @@ use tokio::sync::{Notify, OnceCell, Semaphore, SetOnce, oneshot};
 use tracing::error;
 
 use self::commit_state::CommitState;
-
 use self::outage_log::OutageLog;
 use self::time_slice::Signal;
 use self::transaction_state::Transactions;
@@ -65,7 +64,6 @@ pub(crate) struct Shared {
     changed: Notify,
     /// For each route.
     pub(crate) work_ready: Vec<Notify>,
-
     state: Mutex<State>,
 }
 

@@ -157,7 +157,6 @@ pub struct Scheduler<T> {
     jitter: Jitter,
     budget: Budget,
     staging: Staging,
-
     written: Vec<Written<T>>,
     /// Makes the `T` of a packed record.
     blank: Option<fn() -> T>,
@@ -205,7 +204,6 @@ impl<T> Scheduler<T> {
             jitter,
             budget: Budget::new(limits.bytes),
             staging: Staging::default(),
-
             written: Vec::new(),
             blank: None,
             overdraft: None,

@@ -8,7 +8,6 @@ use processor_machine::{Finish, Mark, RecordResult};
 
 use super::Attempt;
 use super::failure::UNTIL_OUTAGE_ENDS;
-
 use crate::processor::model::{Failure, LastResort, Named};
 
 /// A record that needs no further write, with its error unless the sink has written it.

@@ -8,13 +8,10 @@ use buffer_actor::WaitingTopics;
 use buffer_actor::messages::DivideBudget;
 use processor_machine::{Source, Stop};
 use tokio::runtime::{Builder, Handle};
-
 use tokio::sync::{oneshot, watch};
 
 use super::control::{self, EarlyControls};
-
 use super::handover::Listener;
-
 use super::workers::Worker;
 use super::{Member, drive};
 use crate::ConsumerBuilder;

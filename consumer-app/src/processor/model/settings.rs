@@ -280,7 +280,6 @@ pub(crate) struct Settings {
     pub(crate) entry_point: EntryPoint,
     pub(crate) guarantee: Guarantee,
     pub(crate) source: Source,
-
     pub(crate) batch_bytes: Option<u64>,
     pub(crate) commit_interval: Option<Duration>,
     pub(crate) max_metadata: usize,

@@ -7,7 +7,6 @@ use regex::Regex;
 
 use super::settings::{NAMES_SHOWN, RouteSettings};
 use crate::error::abridged;
-
 use crate::{ConsumerHandle, Result};
 
 #[derive(Debug, Clone)]

@@ -9,7 +9,6 @@ use tracing::{debug, error, info, warn};
 use super::Shared;
 use crate::error::abridged;
 use crate::processor::model::{NAMES_SHOWN, ProcessorError};
-
 use crate::share::ShareError;
 use crate::{Error, GroupError};
 

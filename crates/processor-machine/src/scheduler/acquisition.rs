@@ -21,7 +21,6 @@ use super::rate::Limiter;
 use super::route::Route;
 use super::turns::{UNSEEN, half};
 use super::{Outcome, RouteId, Scheduler, Wait};
-
 use crate::queue::{Batch, PendingRecord};
 
 /// The shortest run of failing records that holds a partition back while others succeed.
@@ -58,7 +57,6 @@ pub(super) struct Acquired {
     failing: Failing,
     /// The running records that are not failing.
     on_trial: usize,
-
     /// The partition's own.
     id: usize,
 }

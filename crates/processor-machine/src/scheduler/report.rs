@@ -180,7 +180,6 @@ impl<T> Scheduler<T> {
         }
         let routes = self.routes.iter().enumerate().map(|(index, route)| {
             // A breaker and a lowered limit outlast the revocation of their route's records, but then they hold nothing back.
-
             let floor = route.adaptive.as_ref().and_then(|limit| limit.floor(now));
             RouteReport {
                 concurrency: route.concurrency(),

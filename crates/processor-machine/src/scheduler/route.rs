@@ -6,7 +6,6 @@ use actor_kit::{Backoff, earlier};
 
 use super::adaptive::{Adaptive, OverloadSignal};
 use super::dependency::{Dependency, Slots};
-
 use super::rate::{Limiter, Rate};
 use super::retry_backoff::RetryBackoff;
 use super::sink::{Collector, WriteLimits};

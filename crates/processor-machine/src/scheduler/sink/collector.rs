@@ -146,7 +146,6 @@ pub(in crate::scheduler) struct Collector {
     pub(super) searches: Index<u64>,
     pub(super) retries: Index<()>,
     clock: Option<Instant>,
-
     /// All tracks but [`Track::Shared`], the one that has waited longest first.
     rotation: [Track; 3],
     shared_streak: u8,
@@ -169,7 +168,6 @@ impl Collector {
             searches: Index::default(),
             retries: Index::default(),
             clock: None,
-
             rotation: [Track::Trial, Track::Search, Track::Retry],
             shared_streak: 0,
             has_found_partition: false,

@@ -16,7 +16,6 @@
 
 use crate::scheduler::changes::List;
 use crate::scheduler::partition::Partition;
-
 use crate::scheduler::{RouteId, Scheduler};
 use crate::segments::Receipt;
 
