@@ -24,6 +24,7 @@ mod history;
 mod limits;
 mod members;
 mod mutations;
+mod network;
 mod observer;
 mod producer;
 mod promises;
@@ -110,13 +111,17 @@ fn scenarios_that_have_found_a_fault_keep_the_promises(sweep: &Sweep) {
     check_all(&sweep.one_in(32, lines.map(|line| line.parse().unwrap())));
 }
 
-#[test]
-fn a_scenario_runs_the_same_way_twice() {
+sweep!(a_scenario_runs_the_same_way_twice);
+fn a_scenario_runs_the_same_way_twice(sweep: &Sweep) {
     let line =
         "api=ExactlyOnce,group=Cooperative,handler=Flaky,broker=FailingRequests,member=Churn";
-    let [first, second] = [(); 2].map(|()| director::run(line.parse().unwrap()));
-    assert_eq!(first.notes, second.notes);
-    assert_eq!(format!("{:?}", first.calls), format!("{:?}", second.calls));
+    let others = generator::random(0..sweep.size(0, 20));
+    for scenario in others.into_iter().chain([line.parse().unwrap()]) {
+        let [first, second] = [(); 2].map(|()| director::run(scenario));
+        assert_eq!(first.notes, second.notes, "{scenario}");
+        let [first, second] = [first, second].map(|run| format!("{:?}", run.calls));
+        assert!(first == second, "the calls differ in {scenario}");
+    }
 }
 
 fn findings(scenario: Scenario) -> Vec<Finding> {

@@ -1,66 +1,11 @@
-//! Runs a simulation for many seeds in parallel, and reports the seeds that fail.
+//! Selects seeds, runs scenarios on all cores, and notices their panics.
 
 use std::any::Any;
 use std::cell::Cell;
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Once;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, Once};
-
-/// One in this many seeds runs twice, to check that the simulation is deterministic.
-const REPEATED: u64 = 25;
-
-/// The result of one seed.
-#[derive(Default)]
-pub(crate) struct Outcome {
-    /// All events, in order.
-    pub(crate) trace: Vec<String>,
-    /// The rules that the run broke.
-    pub(crate) violations: Vec<String>,
-}
-
-/// Runs a simulation for the first `usual` seeds. `SEEDS=n` changes that number, and `SEEDS=m..n` selects a range.
-/// `SEED=n` runs only that seed, twice, and prints its trace.
-pub(crate) fn each(name: &str, usual: u64, simulate: fn(u64) -> Outcome) {
-    if let Ok(seed) = std::env::var("SEED") {
-        let seed = number(&seed);
-        log_to_stderr();
-        let first = run(seed, simulate);
-        for line in &first.trace {
-            println!("{line}");
-        }
-        let failure = failure(seed, &first).or_else(|| difference(&first, &run(seed, simulate)));
-        if let Some(failure) = failure {
-            panic!("{name}, seed {seed}: {failure}");
-        }
-        return;
-    }
-    let seeds = from_environment(usual);
-    let count = seeds.end.saturating_sub(seeds.start);
-    let failures = Mutex::new(Vec::new());
-    in_parallel(count, |index| {
-        let seed = seeds.start + index;
-        let first = run(seed, simulate);
-        let failed = failure(seed, &first).or_else(|| {
-            let again = seed.is_multiple_of(REPEATED);
-            again
-                .then(|| run(seed, simulate))
-                .and_then(|second| difference(&first, &second))
-        });
-        if let Some(failed) = failed {
-            println!("{name}, seed {seed}: {failed}");
-            failures.lock().unwrap().push(seed);
-        }
-    });
-    let mut failures = failures.into_inner().unwrap();
-    failures.sort_unstable();
-    assert!(
-        failures.is_empty(),
-        "{} of {count} seeds failed: {failures:?}; repeat one with\n  SEED={} cargo test --workspace --test simulation {name} -- --nocapture",
-        failures.len(),
-        failures[0],
-    );
-}
 
 /// Calls `work` with each index below `count`, on all cores.
 pub(crate) fn in_parallel(count: u64, work: impl Fn(u64) + Sync) {
@@ -88,7 +33,7 @@ fn range(text: &str) -> Range<u64> {
 
 fn number(text: &str) -> u64 {
     text.parse()
-        .unwrap_or_else(|_| panic!("{text:?} in SEED or SEEDS is not a number"))
+        .unwrap_or_else(|_| panic!("{text:?} in SEEDS is not a number"))
 }
 
 /// Prints the actors' log, filtered by `RUST_LOG`.
@@ -130,44 +75,8 @@ pub(crate) fn catching_panics<T>(work: impl FnOnce() -> T) -> (Option<T>, Option
     }
 }
 
-fn run(seed: u64, simulate: fn(u64) -> Outcome) -> Outcome {
-    // The crates under test draw their jitter and ids from this generator.
-    fastrand::seed(seed);
-    let (outcome, panic) = catching_panics(|| simulate(seed));
-    let mut outcome = outcome.unwrap_or_default();
-    outcome.violations.extend(panic);
-    outcome
-}
-
 fn message(panic: &(dyn Any + Send)) -> &str {
     let text = panic.downcast_ref::<String>().map(String::as_str);
     text.or_else(|| panic.downcast_ref::<&str>().copied())
         .unwrap_or("a panic")
-}
-
-fn failure(seed: u64, outcome: &Outcome) -> Option<String> {
-    let first = outcome.violations.first()?;
-    let more = outcome.violations.len() - 1;
-    Some(format!(
-        "{first} (and {more} more; {} events, SEED={seed} shows them)",
-        outcome.trace.len()
-    ))
-}
-
-fn difference(first: &Outcome, second: &Outcome) -> Option<String> {
-    let pairs = first.trace.iter().zip(&second.trace);
-    let differs = pairs.clone().position(|(one, other)| one != other);
-    let at = differs.or_else(|| (first.trace.len() != second.trace.len()).then(|| pairs.len()))?;
-    let line = |outcome: &Outcome| {
-        outcome
-            .trace
-            .get(at)
-            .cloned()
-            .unwrap_or_else(|| "nothing".to_owned())
-    };
-    Some(format!(
-        "two runs differ from event {at} on:\n  {}\n  {}",
-        line(first),
-        line(second)
-    ))
 }

@@ -1,6 +1,7 @@
 //! The application, written against the public API as the guide shows it.
 
 mod loops;
+mod ownership;
 mod processor;
 
 use std::sync::Arc;
@@ -10,11 +11,14 @@ use consumer_app::processor::ProcessorError;
 use consumer_app::{Consumer, ConsumerBuilder, ConsumerConfig, OffsetReset};
 
 pub(super) use self::processor::route_name;
-use super::axes::{Api, Broker, Client, Cluster, Group, Identity, Life, Load, Start, Topic};
+use super::axes::{
+    Api, Broker, Client, Cluster, Fetches, Group, Identity, Life, Load, Start, Topic,
+};
 use super::history::{EXTRA, LATE, MAIN, SIDE};
-use super::members::{Network, Process};
+use super::members::Process;
+use super::network::Network;
 use super::world::{
-    GROUP, HEARTBEAT_INTERVAL, MAX_REQUEST_BYTES, PASSWORD, REQUEST_TIMEOUT, SECOND,
+    GROUP, HEARTBEAT_INTERVAL, MAX_REQUEST_BYTES, PASSWORD, RACKS, REQUEST_TIMEOUT, SECOND,
     SESSION_TIMEOUT, USER, one_of,
 };
 
@@ -63,6 +67,16 @@ fn builder(process: &Arc<Process>) -> ConsumerBuilder {
         Client::ClusterCheck => builder.set("metadata.cluster.check.enable", "true"),
         Client::Librdkafka => builder.config(&ConsumerConfig::librdkafka()),
         Client::Partitioner => builder.set("partitioner", "consistent"),
+    };
+    builder = match scenario.fetches {
+        Fetches::Default => builder,
+        Fetches::Limited => (scenario.fetch_limits().iter())
+            .fold(builder, |builder, (key, value)| {
+                builder.set(key, &value.to_string())
+            }),
+        Fetches::FromFollowers => {
+            builder.set("client.rack", RACKS[(process.slot + 1) % RACKS.len()])
+        }
     };
     if scenario.life == Life::Ready {
         builder = builder.ready_when_caught_up(true);

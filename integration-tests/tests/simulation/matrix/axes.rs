@@ -263,6 +263,34 @@ axes! {
         /// The handler fails on the poison records with a bare `NotDecodable`.
         Undecodable,
     }
+    assignment: Assignment {
+        ByGroup,
+        /// One process assigns all partitions to itself, and commits them under the group's id.
+        Manual,
+    }
+    /// When a poll loop commits, besides at a revocation.
+    commits: Commits {
+        EachPoll,
+        /// `enable.auto.commit`.
+        Automatic,
+        /// After one poll in five.
+        Seldom,
+    }
+    fetches: Fetches {
+        Default,
+        /// Random limits for the bytes and the wait of a fetch, and for the records of a poll.
+        Limited,
+        /// Three brokers in three racks replicate each partition, and the members read from their own racks.
+        FromFollowers,
+    }
+    /// What `DamagedConnections` does to the connections.
+    damage: Damage {
+        Responses,
+        /// A member's traffic to one broker or to all is lost, or arrives seconds later, for up to about a session timeout.
+        Cuts,
+        /// Fetches and lookups return errors or corrupt batches, and partitions lose their leaders or change their epochs.
+        Reads,
+    }
 }
 
 pub(super) const TROUBLES: [&str; 4] = ["handler", "topic", "broker", "member"];
@@ -315,6 +343,20 @@ pub(super) fn rules() -> Vec<Rule> {
         Rule::meaningless(plain, of([Remedy::Skip, Remedy::DeadLetter])),
         // Only a poll loop makes its own commits.
         Rule::meaningless(not([Poll, Recv]), of([Caller::CommitsEachRecord])),
+        Rule::meaningless(not([Poll]), not([Commits::EachPoll])),
+        Rule::meaningless(of([Caller::CommitsEachRecord]), not([Commits::EachPoll])),
+        // A manual assignment names its partitions, and has no other member.
+        Rule::meaningless(not([Poll, Recv, Streams, StoringStreams]), of([Assignment::Manual])),
+        Rule::meaningless(not([Subscription::Names]), of([Assignment::Manual])),
+        Rule::meaningless(not([Member::None]), of([Assignment::Manual])),
+        Rule::meaningless(not([Group::Range]), of([Assignment::Manual])),
+        Rule::meaningless(of([Identity::Static]), of([Assignment::Manual])),
+        Rule::meaningless(of([Broker::SlowAssignment]), of([Assignment::Manual])),
+        Rule::meaningless(not([Broker::DamagedConnections]), not([Damage::Responses])),
+        // The others cannot fetch a corrupt batch again. A share group has its own kind of fetch, which only leaders serve.
+        Rule::meaningless(not([Poll]), of([Damage::Reads])),
+        Rule::meaningless(share, not([Fetches::Default])),
+        Rule::meaningless(of([Broker::SlowNode, Broker::FrozenNode]), of([Fetches::FromFollowers])),
         // A share group has one protocol, and neither offsets nor static members.
         Rule::meaningless(of([SharePoll]), of([Subscription::Pattern])),
         Rule::meaningless(share, not([Group::Range])),

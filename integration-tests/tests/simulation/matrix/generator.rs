@@ -7,7 +7,7 @@ use super::axes::{
     AXES, Api, LastResort, Load, Scenario, Subscription, TROUBLES, Topic, expensive, rules,
 };
 use super::scenario::{Values, not, of};
-use super::space::{API, Choice, Pairs, Space, all_pairs, is_between, pairs_of};
+use super::space::{API, Choice, Pairs, Seeded, Space, all_pairs, is_between, pairs_of};
 
 fn has_expensive(one: Choice, other: Choice) -> bool {
     static EXPENSIVE: LazyLock<[Values; 2]> = LazyLock::new(expensive);
@@ -35,17 +35,27 @@ fn has_route_kind(one: Choice, other: Choice) -> bool {
     api && (routes || retries)
 }
 
-/// The axes after these get scenarios of their own, so that adding one changes no other scenario.
+/// The number of axes before each later group of them. A group gets scenarios of its own, so that adding one changes no other scenario.
 const MAIN_AXES: usize = 23;
+const EARLIER_AXES: usize = 26;
 
-fn has_added_axis(one: Choice, other: Choice) -> bool {
-    [one, other]
-        .iter()
-        .any(|(axis, value)| *axis >= MAIN_AXES && *value > 0)
+fn has_axis_from(first: usize) -> impl Fn(Choice, Choice) -> bool + Copy {
+    move |one, other| {
+        [one, other]
+            .iter()
+            .any(|(axis, value)| *axis >= first && *value > 0)
+    }
 }
 
 fn space(is_excluded: fn(Choice, Choice) -> bool) -> Space {
     space_of(AXES.len(), is_excluded)
+}
+
+/// Gives the rows the defaults of the axes that they lack.
+fn padded(mut rows: Vec<Seeded>) -> Vec<Seeded> {
+    rows.iter_mut()
+        .for_each(|(row, _)| row.resize(AXES.len(), 0));
+    rows
 }
 
 fn space_of(axes: usize, is_excluded: fn(Choice, Choice) -> bool) -> Space {
@@ -61,24 +71,34 @@ pub(super) fn pairs() -> Vec<Scenario> {
     })
     .pairs(|_, _| true);
     rows.extend(space_of(MAIN_AXES, has_expensive).pairs(has_route_kind));
-    rows.extend(space(has_expensive).pairs(has_added_axis));
-    rows.iter_mut()
-        .for_each(|(row, _)| row.resize(AXES.len(), 0));
+    rows.extend(space_of(EARLIER_AXES, has_expensive).pairs(has_axis_from(MAIN_AXES)));
+    let mut rows = padded(rows);
     // Some pairs need a kind of route as their third value, such as a pattern route with an output topic that is missing.
-    let rest = space(has_expensive).pairs(|one, other| {
-        !rows
-            .iter()
-            .any(|(row, _)| (row[one.0], row[other.0]) == (one.1, other.1))
-    });
-    Scenario::all(rows.into_iter().chain(rest))
+    for axes in [EARLIER_AXES, AXES.len()] {
+        let rest = space_of(axes, has_expensive).pairs(|one, other| {
+            !rows
+                .iter()
+                .any(|(row, _)| (row[one.0], row[other.0]) == (one.1, other.1))
+        });
+        rows.extend(padded(rest));
+    }
+    Scenario::all(rows)
 }
 
 pub(super) fn expensive_pairs() -> Vec<Scenario> {
-    Scenario::all(space(|_, _| false).pairs(has_expensive))
+    let mut rows = padded(space_of(EARLIER_AXES, |_, _| false).pairs(has_expensive));
+    rows.extend(
+        space(|_, _| false).pairs(|one, other| {
+            has_expensive(one, other) && has_axis_from(EARLIER_AXES)(one, other)
+        }),
+    );
+    Scenario::all(rows)
 }
 
 pub(super) fn triples() -> Vec<Scenario> {
-    Scenario::all(space(has_expensive).triples(API..API + 1))
+    let mut rows = padded(space_of(EARLIER_AXES, has_expensive).triples(API..API + 1, |_, _| true));
+    rows.extend(space(has_expensive).triples(API..API + 1, has_axis_from(EARLIER_AXES)));
+    Scenario::all(rows)
 }
 
 /// A scenario for each seed.

@@ -2,9 +2,11 @@
 //!
 //! Times are on the paused clock, from the start of the run.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::{Duration, SystemTime};
 
+use consumer_app::TopicPartition;
 use consumer_app::health::Snapshot;
 use consumer_app::processor::{ControlError, ProcessorError};
 use test_broker::ApiKey;
@@ -179,6 +181,8 @@ pub(super) struct Process {
     pub(super) frozen: Option<Range<Duration>>,
     pub(super) expelled: Option<Duration>,
     pub(super) end: Option<(Duration, End)>,
+    /// The partitions that a loop's listener has reported, each with its next offset once that is known.
+    pub(super) owned: BTreeMap<TopicPartition, Option<i64>>,
 }
 
 impl Process {
@@ -367,7 +371,7 @@ pub(super) struct History {
     /// When the traffic had stopped, and the members had been given time to finish and commit.
     pub(super) settled: Duration,
     pub(super) totals: Totals,
-    /// What the handlers have received although the settings rule it out.
+    /// What the application has received although its settings or its assignment rule it out.
     pub(super) wrong_deliveries: Vec<String>,
     /// The actions of the run, for a person to read.
     pub(super) notes: Vec<(Duration, String)>,

@@ -1,8 +1,8 @@
 //! The application's processes, and a supervisor that restarts them as a container platform would.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::future::poll_fn;
-use std::io;
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -11,7 +11,6 @@ use std::task::ready;
 use std::time::Duration;
 
 use consumer_app::ConsumerHandle;
-use consumer_app::connect::{Connect, ConnectFuture, Stream};
 use consumer_app::processor::{ProcessorError, ProcessorHandle};
 use tokio::sync::SetOnce;
 use tokio::task::{LocalSet, spawn_local};
@@ -20,6 +19,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::application;
 use super::handler::Victims;
 use super::history::{self, End, ProcessId};
+use super::network::Interruptions;
 use super::world::{SECOND, World};
 
 pub(super) const SLOTS: usize = 5;
@@ -34,6 +34,7 @@ pub(super) struct Process {
     pub(super) victims: Arc<Mutex<Victims>>,
     pub(super) consumer: OnceLock<ConsumerHandle>,
     pub(super) processor: OnceLock<ProcessorHandle>,
+    pub(super) interruptions: Interruptions,
     effects: Arc<AtomicUsize>,
     signal: SetOnce<()>,
     exit: SetOnce<()>,
@@ -63,6 +64,10 @@ impl Process {
 
     pub(super) fn is_working(&self) -> bool {
         self.world.history().processes[self.id].is_working_at(self.world.now())
+    }
+
+    pub(super) fn has_ended(&self) -> bool {
+        self.exit.initialized()
     }
 
     /// Sends SIGTERM.
@@ -115,21 +120,6 @@ impl Process {
             }
             Err(error) => End::Failed(error),
         }
-    }
-}
-
-/// Connects a process to the broker in memory, until it has ended.
-pub(super) struct Network(pub(super) std::sync::Weak<Process>);
-
-impl Connect for Network {
-    fn connect<'a>(&'a self, host: &'a str, port: u16) -> ConnectFuture<'a> {
-        Box::pin(async move {
-            let refused = io::ErrorKind::ConnectionRefused;
-            let process = (self.0.upgrade()).filter(|process| !process.exit.initialized());
-            let broker = &process.ok_or(refused)?.world.broker;
-            let node = broker.node_at(host, port).ok_or(refused)?;
-            Ok(Box::new(broker.connect(node).map_err(|_| refused)?) as Stream)
-        })
     }
 }
 
@@ -253,6 +243,7 @@ impl Members {
             signalled: None,
             frozen: None,
             expelled: None,
+            owned: BTreeMap::new(),
             end: None,
         });
         world.note(format_args!("process {id} starts in slot {slot}"));
@@ -264,6 +255,7 @@ impl Members {
             victims: Arc::clone(&self.victims),
             consumer: OnceLock::new(),
             processor: OnceLock::new(),
+            interruptions: Interruptions::default(),
             effects: Arc::clone(&self.effects),
             signal: SetOnce::new(),
             exit: SetOnce::new(),

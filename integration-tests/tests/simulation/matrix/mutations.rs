@@ -3,8 +3,9 @@
 //! All faults share one build, in which the variable `MUTATION` turns one of them on.
 
 use std::fs;
+use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use self::Target::{Guarantee, Promise};
 
@@ -222,42 +223,70 @@ fn each_promise_has_a_mutation_that_still_applies() {
     }
 }
 
+/// Returns the path of the test program. Optimized code outweighs its build, as in `.ci/full`.
+fn build(directory: &Path) -> PathBuf {
+    copy(workspace(), &directory.join("source"));
+    let output = Command::new(env!("CARGO"))
+        .args(["test", "--locked", "--no-run", "--message-format=json"])
+        .args([
+            "-pintegration-tests",
+            "--features=consumer-app/test-util",
+            "--test=simulation",
+        ])
+        .args([
+            "--config=profile.dev.opt-level=1",
+            r#"--config=profile.dev.lto="off""#,
+        ])
+        .current_dir(directory.join("source"))
+        .env("CARGO_TARGET_DIR", directory.join("target"))
+        .stderr(Stdio::inherit())
+        .output()
+        .unwrap();
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stdout)
+    );
+    let messages =
+        serde_json::Deserializer::from_slice(&output.stdout).into_iter::<serde_json::Value>();
+    let program = messages.map(Result::unwrap).find_map(|message| {
+        let path = message["executable"].as_str()?;
+        (message["target"]["name"] == "simulation").then(|| path.into())
+    });
+    program.unwrap()
+}
+
 #[test]
 #[ignore = "builds a copy of the workspace; .ci/full matrix runs it"]
 fn each_mutation_is_caught() {
-    let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("mutations");
-    copy(workspace(), &directory.join("source"));
+    let program = build(&Path::new(env!("CARGO_TARGET_TMPDIR")).join("mutations"));
     for mutation in &MUTATIONS {
         let (test, within) = match mutation.breaks {
             Promise(_, within) => ("every_pair_of", within),
             Guarantee(_) => ("all_pairs", ""),
         };
-        let output = Command::new(env!("CARGO"))
-            .args([
-                "test",
-                "--workspace",
-                "--locked",
-                "--test=simulation",
-                test,
-                "--",
-                "--ignored",
+        let label = mutation.breaks.label();
+        let mut run = Command::new(&program)
+            .args([test, "--ignored", "--nocapture"])
+            .envs([
+                ("MUTATION", &*label),
+                ("WITHIN", within),
+                ("NO_SHRINK", "1"),
             ])
-            .current_dir(directory.join("source"))
-            .env("CARGO_TARGET_DIR", directory.join("target"))
-            .env("MUTATION", mutation.breaks.label())
-            .env("WITHIN", within)
-            .output()
+            .stdout(Stdio::piped())
+            .stderr(Stdio::null())
+            .spawn()
             .unwrap();
-        let (report, start) = (
-            String::from_utf8_lossy(&output.stdout),
-            mutation.breaks.label(),
+        let mut lines = BufReader::new(run.stdout.take().unwrap())
+            .lines()
+            .map(Result::unwrap);
+        // The first finding suffices.
+        let finding = lines.find(|line| line.starts_with(&label));
+        run.kill().unwrap();
+        run.wait().unwrap();
+        println!(
+            "{}",
+            finding.unwrap_or_else(|| panic!("the mutation for {label}is not caught"))
         );
-        let Some(finding) = report.lines().find(|line| line.starts_with(&start)) else {
-            panic!(
-                "the mutation for {start}is not caught:\n{report}{}",
-                String::from_utf8_lossy(&output.stderr)
-            );
-        };
-        println!("{finding}");
     }
 }

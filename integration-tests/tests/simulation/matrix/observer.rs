@@ -7,7 +7,7 @@ use consumer_app::health::ProblemKind;
 use test_broker::{GroupState, ShareRecordState};
 use tokio::time::timeout;
 
-use super::axes::LastResort;
+use super::axes::{Assignment, LastResort};
 use super::history::{
     Effect, Finish, History, Input, PartitionSample, Passing, RecordId, Sample, View,
 };
@@ -76,6 +76,7 @@ impl Observer {
             let frozen = process.and_then(|id| history.processes[id].frozen.as_ref());
             frozen.is_some_and(|frozen| frozen.contains(&at))
         };
+        let is_manual = world.scenario.assignment == Assignment::Manual;
         let partitions = Input::ALL.map(|input| {
             let (topic, index) = (input.topic(), input.partition());
             let members = group.iter().flat_map(|group| &group.members);
@@ -83,7 +84,14 @@ impl Observer {
                 (member.assignment.iter())
                     .any(|own| own.partition() == index && own.topic() == topic)
             });
-            let mut owners = owners.filter_map(|member| member.client_id.parse::<usize>().ok());
+            let manual = history
+                .processes
+                .len()
+                .checked_sub(1)
+                .filter(|_| is_manual && input != Input::Late);
+            let mut owners = owners
+                .filter_map(|member| member.client_id.parse::<usize>().ok())
+                .chain(manual);
             let outputs = match input {
                 Input::Troubled => (TROUBLED_OUTPUTS, 0),
                 _ => (OUTPUTS, input as i32),
@@ -126,8 +134,8 @@ impl Observer {
             .any(|group| group.is_rebalancing);
         history.samples.push(Sample {
             at,
-            is_group_stable: group.is_some_and(|group| group.state == GroupState::Stable)
-                && !is_handing_over,
+            is_group_stable: is_manual
+                || group.is_some_and(|group| group.state == GroupState::Stable) && !is_handing_over,
             partitions: partitions.into(),
             views,
         });

@@ -99,7 +99,7 @@ fn the_health_names_a_problem_while_all_sends_are_denied() {
 #[test]
 #[ignore = "long; .ci/full producer runs it"]
 fn all_triples_keep_the_guarantees() {
-    check_all(&Scenario::all(space().triples(0..AXES.len())));
+    check_all(&Scenario::all(space().triples(0..AXES.len(), |_, _| true)));
 }
 
 #[test]

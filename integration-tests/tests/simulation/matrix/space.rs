@@ -104,13 +104,17 @@ impl Space {
         self.cover(&self.empty(), is_wanted)
     }
 
-    /// Every triple that includes one of these axes.
-    pub(super) fn triples(&self, axes: Range<usize>) -> Vec<Seeded> {
+    /// Every triple of a wanted pair and one of these axes.
+    pub(super) fn triples(
+        &self,
+        axes: Range<usize>,
+        is_wanted: impl Fn(Choice, Choice) -> bool,
+    ) -> Vec<Seeded> {
         let bases = axes
             .flat_map(|axis| choices(self.axes, axis))
             .filter_map(|choice| self.with(&self.empty(), &[choice]));
         bases
-            .flat_map(|base| self.cover(&base, |_, _| true))
+            .flat_map(|base| self.cover(&base, &is_wanted))
             .collect()
     }
 

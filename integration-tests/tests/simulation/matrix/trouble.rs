@@ -3,6 +3,7 @@
 //! Each function makes its trouble begin, notes when the product has met it, and returns when it has ended.
 
 pub(super) mod broker;
+mod damage;
 pub(super) mod member;
 pub(super) mod operator;
 pub(super) mod topic;

@@ -6,8 +6,8 @@ use std::ops::Range;
 use std::time::Duration;
 
 use super::axes::{
-    Api, Broker, Controls, Handler, Life, Load, Member, Metadata, Order, Records, Scenario, Start,
-    Timing, Topic,
+    Api, Broker, Controls, Damage, Handler, Life, Load, Member, Metadata, Order, Records, Scenario,
+    Start, Timing, Topic,
 };
 use super::director::Stage;
 use super::handler::FAN_OUT_BYTES;
@@ -38,6 +38,7 @@ pub(super) fn of(scenario: Scenario) -> Option<Scenario> {
         },
         handler: Handler::None,
         records: Records::Decodable,
+        damage: Damage::Responses,
         topic: Topic::None,
         broker: if is_lasting {
             scenario.broker
@@ -93,7 +94,10 @@ pub(super) fn jitter(scenario: Scenario) -> Duration {
         Api::Recv => scenario.call_time(true) * Input::ALL.len() as u32,
         _ => Duration::ZERO,
     };
-    window + pause + 2 * (scenario.call_time(true) + scenario.request_time())
+    window
+        + pause
+        + scenario.fetch_delay()
+        + 2 * (scenario.call_time(true) + scenario.request_time())
 }
 
 /// The least time that the slots, the keys, the rate limit, the memory and the link allow for the twin's load.

@@ -8,7 +8,9 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use test_broker::{ApiKey, Clock, Fault, ShareGroupConfig, ShareOffsetReset, TestBroker};
 use tokio::time::{Instant, sleep};
 
-use super::axes::{Api, Broker, Cluster, LastResort, Life, Link, Load, Member, Scenario, Start};
+use super::axes::{
+    Api, Broker, Cluster, Damage, Fetches, LastResort, Life, Link, Load, Member, Scenario, Start,
+};
 use super::handler::FAN_OUT_BYTES;
 use super::history::{EXTRA, History, Input, LATE, MAIN, SIDE};
 
@@ -50,6 +52,8 @@ pub(super) const MAX_REQUEST_BYTES: usize = 65_536;
 const REQUEST_LIMIT: usize = 150_000;
 /// Of three brokers, the one that is slow or frozen.
 pub(super) const TROUBLED_NODE: i32 = 3;
+/// Those of the brokers, if members read from followers.
+pub(super) const RACKS: [&str; 3] = ["a", "b", "c"];
 /// How long a slow broker takes for each write.
 pub(super) const SLOW_WRITE: Duration = Duration::from_millis(500);
 
@@ -74,7 +78,9 @@ impl World {
         let mut builder = TestBroker::builder()
             .nodes(match scenario.broker {
                 Broker::SlowNode | Broker::FrozenNode => TROUBLED_NODE,
+                _ if scenario.fetches == Fetches::FromFollowers => RACKS.len() as i32,
                 Broker::Failovers => 2,
+                _ if scenario.damage != Damage::Responses => 2,
                 _ => 1,
             })
             .auto_create_topics(false)
@@ -87,6 +93,13 @@ impl World {
             })
             .group_consumer_session_timeout(SESSION_TIMEOUT)
             .group_consumer_heartbeat_interval(HEARTBEAT_INTERVAL);
+        if scenario.fetches == Fetches::FromFollowers {
+            builder =
+                (builder.replication_factor(RACKS.len() as i16)).rack_aware_replica_selector(true);
+            builder = (1..)
+                .zip(RACKS)
+                .fold(builder, |builder, (node, rack)| builder.rack(node, rack));
+        }
         if scenario.broker == Broker::ShortRetention {
             builder = builder.offsets_retention(RETENTION);
         }
@@ -235,6 +248,25 @@ impl Scenario {
         self.link.round_trip()
             + self.link.storage_time()
             + SLOW_WRITE * u32::from(self.broker == Broker::Slow)
+    }
+
+    /// The settings of [`Fetches::Limited`]. They depend only on the seed, so that the twin has the same.
+    pub(super) fn fetch_limits(&self) -> [(&'static str, u32); 5] {
+        let mut random = fastrand::Rng::with_seed(self.seed);
+        [
+            ("fetch.max.wait.ms", 10_u32.pow(random.u32(1..=3))),
+            ("fetch.min.bytes", [1, 1, 5_000][random.usize(..3)]),
+            ("fetch.max.bytes", 1 << random.u32(12..20)),
+            ("max.partition.fetch.bytes", 1 << random.u32(10..20)),
+            ("max.poll.records", random.u32(20..200)),
+        ]
+    }
+
+    /// How long a broker may hold back a record, in order to reach `fetch.min.bytes`.
+    pub(super) fn fetch_delay(&self) -> Duration {
+        let [(_, wait), (_, min_bytes), ..] = self.fetch_limits();
+        Duration::from_millis(wait.into())
+            * u32::from(self.fetches == Fetches::Limited && min_bytes > 1)
     }
 
     /// How many messages a `recv` loop processes at once. For the readiness, a message is processed when the next `recv` begins.

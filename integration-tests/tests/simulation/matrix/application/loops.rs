@@ -6,16 +6,16 @@ use std::time::Duration;
 
 use consumer_app::share::AcknowledgeType;
 use consumer_app::{
-    Consumer, ConsumerBuilder, Error, Message, PartitionStream, RebalanceContext,
-    RebalanceListener, Result, TopicPartition,
+    Consumer, ConsumerBuilder, Error, Message, PartitionStream, Result, TopicPartition,
 };
 use futures_util::{FutureExt, StreamExt};
 use tokio::task::spawn_local;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::ownership::Listener;
 use super::{pattern, topics};
-use crate::matrix::axes::{Api, Caller, Subscription};
-use crate::matrix::history::RecordId;
+use crate::matrix::axes::{Api, Assignment, Caller, Commits, Damage, Subscription};
+use crate::matrix::history::{Input, RecordId};
 use crate::matrix::members::Process;
 use crate::matrix::traffic::id_of;
 use crate::matrix::world::{DRAIN_TIMEOUT, POLL_TIMEOUT, RETRY_DELAY, SECOND};
@@ -26,6 +26,13 @@ async fn subscribed(process: &Process, builder: ConsumerBuilder) -> Result<Consu
     let consumer = builder.spawn_local()?;
     process.consumer.get_or_init(|| consumer.handle());
     match process.world.scenario.subscription {
+        _ if process.world.scenario.assignment == Assignment::Manual => {
+            let inputs = Input::ALL.into_iter().filter(|it| *it != Input::Late);
+            let all =
+                Vec::from_iter(inputs.map(|it| TopicPartition::new(it.topic(), it.partition())));
+            process.assigned(&all);
+            consumer.assign(all).await?;
+        }
         Subscription::Pattern => consumer.subscribe_pattern(&pattern(process)).await?,
         _ => consumer.subscribe(topics(process)).await?,
     }
@@ -50,30 +57,46 @@ async fn unless_signalled<T>(process: &Arc<Process>, poll: impl Future<Output = 
     }
 }
 
-struct CommitOnRevocation;
-
-impl RebalanceListener for CommitOnRevocation {
-    async fn revoked(&self, context: &RebalanceContext, _: &[TopicPartition]) {
-        drop(context.commit().await);
-    }
-}
-
 pub(super) async fn poll(process: &Arc<Process>, builder: ConsumerBuilder) -> Result<()> {
+    let (caller, commits) = (
+        process.world.scenario.caller,
+        process.world.scenario.commits,
+    );
     let builder = builder
-        .set("enable.auto.commit", "false")
-        .rebalance_listener(CommitOnRevocation);
+        .set(
+            "enable.auto.commit",
+            &(commits == Commits::Automatic).to_string(),
+        )
+        .set("auto.commit.interval.ms", "1000")
+        .rebalance_listener(Listener::of(process));
     let mut consumer = subscribed(process, builder).await?;
-    let caller = process.world.scenario.caller;
-    let mut result = Ok(());
+    let (mut result, mut polls) = (Ok(()), 0_u32);
     while let Some(polled) = unless_signalled(process, consumer.poll(POLL_TIMEOUT)).await {
         let records = match polled {
             Ok(records) => records,
+            // This application waits for the broker's log and ACLs to be repaired.
+            Err(Error::Partition(_)) if process.world.scenario.damage == Damage::Reads => continue,
+            // The batch was damaged only in transit, so another fetch succeeds.
+            Err(Error::CorruptBatch {
+                partition,
+                position,
+                ..
+            }) => {
+                drop(consumer.seek(&partition, position).await);
+                continue;
+            }
             Err(error) if error.needs_operator() => {
                 result = Err(error);
                 break;
             }
-            Err(_) => continue,
+            Err(error) => {
+                process.failed(&error);
+                continue;
+            }
         };
+        (records.iter()).for_each(|it| process.delivered(it.topic_partition(), it.offset()));
+        polls += 1;
+        let is_due = records.is_empty() || polls % 5 == 0;
         let mut failed = Vec::new();
         for part in records.by_partition() {
             let Some(first) = part.iter().next().map(|record| record.offset()) else {
@@ -88,6 +111,7 @@ pub(super) async fn poll(process: &Arc<Process>, builder: ConsumerBuilder) -> Re
                 // Each fails only for a partition that the member has lost, and can no longer commit.
                 drop(consumer.pause([part.topic_partition()]).await);
                 drop(consumer.seek(part.topic_partition(), first).await);
+                process.moves_to(part.topic_partition(), first);
                 failed.push(part.topic_partition().clone());
             } else if caller == Caller::CommitsEachRecord {
                 part.iter()
@@ -96,6 +120,8 @@ pub(super) async fn poll(process: &Arc<Process>, builder: ConsumerBuilder) -> Re
         }
         // The next commit makes up for one that fails or is abandoned.
         match caller {
+            _ if commits == Commits::Automatic => {}
+            _ if commits == Commits::Seldom && !is_due => {}
             Caller::Awaits => drop(unless_signalled(process, consumer.commit()).await),
             Caller::CommitsEachRecord => drop(consumer.commit()),
         }
@@ -106,8 +132,19 @@ pub(super) async fn poll(process: &Arc<Process>, builder: ConsumerBuilder) -> Re
             drop(consumer.resume([&partition]).await);
         }
     }
-    let closed = consumer.close(8 * SECOND).await;
-    result.and(closed)
+    result.and(close(process, consumer).await)
+}
+
+/// A manual assignment has no revocation, at which the listener would commit.
+async fn close(process: &Process, mut consumer: Consumer) -> Result<()> {
+    if process.world.scenario.assignment == Assignment::Manual {
+        drop(timeout(4 * SECOND, consumer.commit()).await);
+        return consumer.close(4 * SECOND).await;
+    }
+    consumer
+        .close(8 * SECOND)
+        .await
+        .inspect(|()| process.closed())
 }
 
 /// Waits for one message, and adds those that are ready. The actors share this thread, so no rebalance can begin after the first.
@@ -137,7 +174,7 @@ pub(super) async fn recv(process: &Arc<Process>, builder: ConsumerBuilder) -> Re
     let builder = builder
         .enable_auto_offset_store(false)
         .set("enable.auto.commit", "false")
-        .rebalance_listener(CommitOnRevocation);
+        .rebalance_listener(Listener::of(process));
     let mut consumer = subscribed(process, builder).await?;
     let (caller, most) = (
         process.world.scenario.caller,
@@ -184,8 +221,7 @@ pub(super) async fn recv(process: &Arc<Process>, builder: ConsumerBuilder) -> Re
             drop(consumer.resume([&partition]).await);
         }
     }
-    let closed = consumer.close(8 * SECOND).await;
-    result.and(closed)
+    result.and(close(process, consumer).await)
 }
 
 pub(super) async fn streams(process: &Arc<Process>, builder: ConsumerBuilder) -> Result<()> {

@@ -6,7 +6,7 @@ use consumer_app::health::RebalanceKind;
 
 use super::recovery::stops_at;
 use super::{Breach, Findings};
-use crate::matrix::axes::{Broker, Handler, Identity, Load, Member};
+use crate::matrix::axes::{Broker, Fetches, Handler, Identity, Load, Member};
 use crate::matrix::handler::FAN_OUT_BYTES;
 use crate::matrix::history::{History, Input};
 use crate::matrix::limits::Limit;
@@ -16,7 +16,11 @@ use crate::matrix::world::{CONCURRENCY, MAX_OUTPUT_BYTES};
 
 pub(super) fn check(history: &History, findings: &mut Findings) {
     let (scenario, totals) = (history.scenario, &history.totals);
-    if let Some(twin) = &history.twin
+    // The application has chosen fetches that are small, or that wait for more records.
+    if let Some(twin) = history
+        .twin
+        .as_ref()
+        .filter(|_| scenario.fetches != Fetches::Limited)
         && let Some(time) = twin.time_for(&twin.backlogs.load)
         && time.end - time.start > 2 * least_time(twin) + jitter(scenario)
     {

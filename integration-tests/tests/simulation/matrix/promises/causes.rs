@@ -5,7 +5,7 @@ use std::time::Duration;
 use consumer_app::health::{PartitionStatus, ProblemKind};
 
 use super::{Breach, Findings, STALL};
-use crate::matrix::axes::{Broker, Cluster, Group, Handler, Identity, Member, Topic};
+use crate::matrix::axes::{Broker, Cluster, Damage, Group, Handler, Identity, Member, Topic};
 use crate::matrix::history::{Finish, History, Sample, Trouble, View};
 use crate::matrix::world::{DRAIN_TIMEOUT, SECOND};
 
@@ -128,6 +128,9 @@ fn is_true(history: &History, sample: &Sample, cause: Cause) -> bool {
         || is_recent(history.handler_trouble, now) && is_of_handler(scenario.handler, cause)
         || is_recent(history.topic_trouble, now) && is_of_topic(scenario.topic, cause)
         || is_recent(history.broker_trouble, now) && is_of_broker(scenario.broker, cause)
+        || is_recent(history.broker_trouble, now)
+            && scenario.damage == Damage::Reads
+            && is_of_reads(cause)
         || is_recent(history.member_trouble, now) && is_of_member(scenario.member, cause)
 }
 
@@ -216,6 +219,14 @@ pub(super) fn is_of_broker(broker: Broker, cause: Cause) -> bool {
         }
         _ => false,
     }
+}
+
+const fn is_of_reads(cause: Cause) -> bool {
+    use PartitionStatus::{NoLeader, Unauthorized, UnknownPartition};
+    matches!(
+        cause,
+        Cause::Partition(NoLeader | UnknownPartition | Unauthorized)
+    )
 }
 
 pub(super) fn is_of_member(member: Member, cause: Cause) -> bool {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::explained::has_held;
 use super::{Breach, Findings, is_owed, may_be_passed_over};
-use crate::matrix::axes::{Api, Client, LastResort, Life, Load};
+use crate::matrix::axes::{Api, Client, Damage, LastResort, Life, Load};
 use crate::matrix::history::{EXTRA, History, Input, Process, Record, View};
 use crate::matrix::limits::Limit;
 use crate::matrix::world::{MAX_BACKOFF, SECOND};
@@ -132,9 +132,9 @@ fn lag_covers_the_unprocessed(history: &History, findings: &mut Findings) {
                     .find_map(|record| may_be_passed_over(history, record));
                 let is_replaced = input == Input::Extra
                     && records.iter().any(|record| {
-                        record
-                            .deleted
-                            .is_some_and(|at| sample.at < at + MAX_BACKOFF)
+                        record.deleted.is_some_and(|at| {
+                            sample.at < at + MAX_BACKOFF || is_cut_off(history, sample.at)
+                        })
                     });
                 if !is_replaced {
                     findings.add(
@@ -254,4 +254,10 @@ fn age_matches_the_timestamps(history: &History, findings: &mut Findings) {
             findings.add(Breach::WrongAge, None, detail);
         }
     }
+}
+
+/// Whether a member's traffic was interrupted lately, so that no response may have shown it a change.
+fn is_cut_off(history: &History, now: Duration) -> bool {
+    history.scenario.damage == Damage::Cuts
+        && history.requests_lost_in(now.saturating_sub(SECOND)..now) > 0
 }

@@ -25,6 +25,7 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
             format_args!("{record} is delivered, although it precedes the start"),
         );
     }
+    commits_do_not_go_back(history, findings);
     for record in &history.records {
         let is_atomic = scenario.api.is_exactly_once()
             && (record.letters.is_empty()
@@ -68,6 +69,27 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
                 false => is_beyond_metadata(history, record).then_some(Limit::MetadataFull),
             };
             findings.add(Breach::Repeated, limit, detail);
+        }
+    }
+}
+
+fn commits_do_not_go_back(history: &History, findings: &mut Findings) {
+    for pair in (history.samples.windows(2)).filter(|_| !history.scenario.replaces_log()) {
+        for input in Input::ALL {
+            let (before, after, at) = (
+                pair[0].of(input).committed,
+                pair[1].of(input).committed,
+                pair[1].at,
+            );
+            if after.is_some() && after < before {
+                findings.add(
+                    Breach::Repeated,
+                    history.has_late_commit_at(at).then_some(Limit::LostCommit),
+                    format_args!(
+                        "the commit of {input:?} goes from {before:?} to {after:?} at {at:?}"
+                    ),
+                );
+            }
         }
     }
 }

@@ -6,9 +6,11 @@ use std::time::Duration;
 use test_broker::{ApiKey, Fault, FaultId, Link, ResponseError};
 use tokio::time::sleep;
 
-use crate::matrix::axes::{Broker, Cluster, Scenario};
+use super::damage;
+use crate::matrix::axes::{Broker, Cluster, Damage, Scenario};
 use crate::matrix::director::Stage;
 use crate::matrix::history::{History, Input, Trouble};
+use crate::matrix::network::KEEPALIVE;
 use crate::matrix::world::{
     GROUP, OUTPUTS, PASSWORD, POLL_TIMEOUT, REQUEST_TIMEOUT, SECOND, SLOW_WRITE, TROUBLED_NODE,
     USER, World, millis, one_of,
@@ -78,7 +80,7 @@ pub(in crate::matrix) async fn run(stage: &Stage) {
         Broker::SlowAssignment => [ApiKey::SyncGroup, ApiKey::ConsumerGroupHeartbeat]
             .map(|api| inject(Fault::delay(SLOW_ASSIGNMENT).on(api).times(5)))
             .into(),
-        Broker::DamagedConnections => vec![inject(damage())],
+        Broker::DamagedConnections => vec![inject(damage::of_response())],
         Broker::FailingRequests => vec![fail(reads(scenario)[0])],
         Broker::AmbiguousCodes => AMBIGUOUS
             .iter()
@@ -144,7 +146,7 @@ pub(in crate::matrix) async fn run(stage: &Stage) {
                 world.broker.set_user(USER, PASSWORD);
                 sleep(4 * SECOND).await;
             }
-            Broker::DamagedConnections => faults.push(inject(damage())),
+            Broker::DamagedConnections => faults.extend(damage::once(stage).await.map(inject)),
             Broker::FailingRequests => faults.push(fail(api(scenario))),
             Broker::Failovers => {
                 if !stage.members.are_gone() {
@@ -185,6 +187,8 @@ pub(in crate::matrix) async fn run(stage: &Stage) {
             Broker::FailingRequests | Broker::SlowAssignment => {
                 sleep(REQUEST_TIMEOUT + 4 * SECOND).await
             }
+            _ if scenario.damage == Damage::Cuts => sleep(KEEPALIVE).await,
+            _ if scenario.damage == Damage::Reads => sleep(REQUEST_TIMEOUT + 4 * SECOND).await,
             // The damage to a waiting ShareFetch occurs only with its response.
             Broker::DamagedConnections if scenario.api.is_share() => sleep(POLL_TIMEOUT).await,
             _ => {}
@@ -226,17 +230,6 @@ fn reads(scenario: Scenario) -> [ApiKey; 1] {
     } else {
         ApiKey::Fetch
     }]
-}
-
-/// A response is cut short, has another correlation id, or never comes because the connection closes.
-fn damage() -> Fault {
-    match fastrand::u8(..4) {
-        0 => Fault::truncate(fastrand::usize(1..12)),
-        1 => Fault::flip(6, 0x40),
-        2 => Fault::close(),
-        _ => Fault::close().after_applying(),
-    }
-    .times(fastrand::u32(1..3))
 }
 
 /// An API that the scenario uses.
