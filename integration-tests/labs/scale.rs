@@ -14,7 +14,6 @@ use clap::{Args, Subcommand};
 use integration_tests::lab::{Target, print_targets};
 
 mod assignment;
-mod callgrind;
 mod case;
 mod client;
 mod clock;

@@ -8,7 +8,12 @@ use self::imports::{Import, Root};
 
 /// Lowest first.
 const LAYERS: [&[&str]; 8] = [
-    &["kafka-types", "actor-kit", "manual-macro"],
+    &[
+        "kafka-types",
+        "actor-kit",
+        "manual-macro",
+        "callgrind-profile",
+    ],
     &["kafka-wire", "record-batch", "schema-registry"],
     &["buffer-actor", "test-broker", "kafka-auth"],
     &["metadata-actor", "consumer-config"],

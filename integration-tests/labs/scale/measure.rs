@@ -4,11 +4,11 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use callgrind_profile::{Profile, Span};
 use integration_tests::Program;
 use integration_tests::lab::Embedded;
 use test_broker::{BatchBuilder, ProducerRecord, ShareGroupConfig, ShareOffsetReset, TestBroker};
 
-use super::callgrind::Profile;
 use super::client::PATIENCE;
 use super::meter::Meter;
 use super::subject::{Measured, Message, Task};
@@ -28,9 +28,14 @@ pub(crate) fn measure(task: Task, name: &str, limit: u64) -> Result<Measured> {
     let servers = broker.as_ref().map(|broker| broker.bootstrap_servers());
     let mut command = Child::ScaleSubject(task, servers.unwrap_or_default()).command()?;
     let is_profiled = task.meter == Meter::Instructions;
-    let profile = is_profiled.then(|| Profile::create(name)).transpose()?;
+    let profiles = std::env::current_exe()?.with_file_name("scale-profiles");
+    let profile = is_profiled
+        .then(|| Profile::create(&profiles, name))
+        .transpose()?;
     if let Some(profile) = &profile {
-        command = profile.command(&command);
+        let mut profiled = profile.command(Span::FromStart, command.get_program());
+        profiled.args(command.get_args());
+        command = profiled;
     }
     let mut subject = Program::start(&command, name)?;
     let (started, mut profile_read) = (Instant::now(), Instant::now());
@@ -47,7 +52,7 @@ pub(crate) fn measure(task: Task, name: &str, limit: u64) -> Result<Measured> {
                 Message::Done(mut measured) => {
                     subject.close(PATIENCE)?;
                     if let Some(profile) = &profile {
-                        measured.amount = profile.instructions()?;
+                        measured.amount = profile.cost()?.instructions;
                     }
                     return Ok(measured);
                 }
@@ -58,7 +63,7 @@ pub(crate) fn measure(task: Task, name: &str, limit: u64) -> Result<Measured> {
         if let Some(profile) = &profile
             && profile_read.elapsed() >= PROFILE_INTERVAL
         {
-            let amount = profile.instructions()?;
+            let amount = profile.cost()?.instructions;
             if amount > limit {
                 return Ok(Measured { amount, records: 0 });
             }

@@ -7,7 +7,7 @@ use consumer_app::ConsumerHandle;
 use integration_tests::lab::{cpu_time, rss};
 use serde::{Deserialize, Serialize};
 
-use super::{callgrind, steps};
+use super::steps;
 
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Meter {
@@ -27,7 +27,7 @@ impl Meter {
     /// Begins the measurement, and returns the amount to subtract from the final [`read`](Self::read).
     pub(crate) async fn start(self, consumer: Option<&ConsumerHandle>) -> Result<u64> {
         match self {
-            Self::Instructions => callgrind::start_counting().map(|()| 0),
+            Self::Instructions => callgrind_profile::start_counting().map(|()| 0),
             Self::LongestStep => steps::watch().map(|()| 0),
             Self::Fetches | Self::PeakMemory => Ok(0),
             Self::BytesSent | Self::CpuTime => self.read(consumer).await,

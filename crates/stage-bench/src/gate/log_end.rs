@@ -8,10 +8,9 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use callgrind_profile::{Cost, Profile, Span};
 use test_broker::{RequestRecord, TestBroker};
 use tokio::time::{sleep, timeout};
-
-use crate::callgrind::{Callgrind, Cost};
 
 pub(crate) const NAME: &str = "log-end/fetch";
 
@@ -24,9 +23,9 @@ const FETCHES: u64 = 1_200;
 const PATIENCE: Duration = Duration::from_secs(60);
 
 #[tokio::main(flavor = "current_thread")]
-pub(crate) async fn count(callgrind: &Callgrind, program: &Path) -> Result<Cost> {
-    let short = run(callgrind, program, "log-end/warm-up", WARM_UP).await?;
-    let long = run(callgrind, program, NAME, WARM_UP + FETCHES).await?;
+pub(crate) async fn count(profiles: &Path, program: &Path) -> Result<Cost> {
+    let short = run(profiles, program, "log-end/warm-up", WARM_UP).await?;
+    let long = run(profiles, program, NAME, WARM_UP + FETCHES).await?;
     let each = |long: u64, short| (long - short + FETCHES / 2) / FETCHES;
     Ok(Cost {
         instructions: each(long.instructions, short.instructions),
@@ -34,14 +33,15 @@ pub(crate) async fn count(callgrind: &Callgrind, program: &Path) -> Result<Cost>
     })
 }
 
-async fn run(callgrind: &Callgrind, program: &Path, name: &str, records: u64) -> Result<Cost> {
+async fn run(profiles: &Path, program: &Path, name: &str, records: u64) -> Result<Cost> {
     let broker = TestBroker::builder()
         .topic(TOPIC, PARTITIONS as i32)
         .start()
         .await?;
-    let mut command = callgrind.command(name);
-    command.arg("--quiet").arg(program).arg("perf");
+    let profile = Profile::create(profiles, name)?;
+    let mut command = profile.command(Span::Whole, program);
     command.args([
+        "perf",
         "-b",
         &broker.bootstrap_servers(),
         "-t",
@@ -58,7 +58,12 @@ async fn run(callgrind: &Callgrind, program: &Path, name: &str, records: u64) ->
     let status = tokio::task::spawn_blocking(move || child.wait()).await??;
     produced?;
     ensure!(status.success(), "{command:?}: {status}");
-    callgrind.cost(name)
+    let cost = profile.cost()?;
+    ensure!(
+        cost.allocations > 0,
+        "the profile of {name} has no allocations"
+    );
+    Ok(cost)
 }
 
 async fn produce(broker: &TestBroker, records: u64) -> Result<()> {

@@ -7,13 +7,11 @@ use std::process::ExitCode;
 
 use anyhow::{Context, Result};
 
-mod callgrind;
 mod log_end;
 mod programs;
 mod record;
 mod verdict;
 
-use callgrind::Callgrind;
 use record::{Record, Tools};
 
 const UPDATE: &str = "UPDATE_COUNTS";
@@ -24,12 +22,12 @@ fn main() -> Result<ExitCode> {
     let path = package.join("counts.toml");
     let tools = Tools {
         rustc: programs::rustc_version()?,
-        valgrind: callgrind::version()?,
+        valgrind: callgrind_profile::version()?,
         target: format!("{}-{}", std::env::consts::ARCH, std::env::consts::OS),
     };
-    let callgrind = Callgrind::new(&workspace.join("target/instruction-counts"))?;
+    let profiles = workspace.join("target/instruction-counts");
     let mut counted = Record::new(tools);
-    let fetch = log_end::count(&callgrind, &programs::build_command_line(package)?)?;
+    let fetch = log_end::count(&profiles, &programs::build_command_line(package)?)?;
     for (suffix, count) in [
         ("", fetch.instructions),
         (", allocations", fetch.allocations),
@@ -40,7 +38,7 @@ fn main() -> Result<ExitCode> {
     }
     for program in programs::build(package)? {
         for stage in programs::stages(&program)? {
-            let count = callgrind.count(&program, &stage.name)?;
+            let count = programs::count(&profiles, &program, &stage.name)?;
             let each = count as f64 / stage.count as f64;
             println!(
                 "{:<44} {count:>12}  {each:>9.2} per {}",

@@ -1,9 +1,10 @@
-//! Builds the benchmark programs as users build the library, and lists their stages.
+//! Builds the benchmark programs as users build the library, and lists and counts their stages.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
+use callgrind_profile::{Profile, Span};
 use serde::Deserialize;
 
 /// A stage, as a benchmark program lists it.
@@ -72,6 +73,16 @@ pub(crate) fn stages(program: &Path) -> Result<Vec<Stage>> {
     let stages: Vec<Stage> = listed.lines().map(stage).collect::<Result<_>>()?;
     ensure!(!stages.is_empty(), "{} has no stage", program.display());
     Ok(stages)
+}
+
+/// Counts the instructions of one stage.
+pub(crate) fn count(profiles: &Path, program: &Path, stage: &str) -> Result<u64> {
+    let profile = Profile::create(profiles, stage)?;
+    let mut command = profile.command(Span::Function(stage_bench::WATCHED), program);
+    output(command.args([stage_bench::COUNT, stage]))?;
+    let count = profile.cost()?.instructions;
+    ensure!(count > 0, "{command:?} did not see the stage begin");
+    Ok(count)
 }
 
 fn stage(line: &str) -> Result<Stage> {
