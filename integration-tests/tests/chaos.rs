@@ -13,14 +13,14 @@ mod chaos {
     pub(crate) mod exactly_once;
     pub(crate) mod faults;
     pub(crate) mod member;
-    #[cfg(target_os = "linux")]
-    pub(crate) mod namespace;
+
     pub(crate) mod pipeline;
     pub(crate) mod pipeline_faults;
     pub(crate) mod producer;
     pub(crate) mod reader;
     pub(crate) mod run;
     pub(crate) mod setup;
+    pub(crate) mod share;
     #[cfg(target_os = "linux")]
     pub(crate) mod silent_join;
 }

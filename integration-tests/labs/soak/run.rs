@@ -9,6 +9,7 @@ use std::{fs, panic, thread};
 
 use anyhow::{Result, ensure};
 use integration_tests::Program;
+use integration_tests::faults::World;
 use integration_tests::kafka::{Cluster, Key, ProduceSpec, Production, Value};
 use integration_tests::lab::Target;
 use integration_tests::pipeline::check_outputs;
@@ -60,19 +61,18 @@ pub(crate) fn run(plan: &Plan) -> Result<Results> {
     let folder = std::env::temp_dir().join(format!("soak-{}", std::process::id()));
     fs::create_dir(&folder)?;
     println!("The members' logs are in {}.", folder.display());
-    let (kafka, relays) = brokers::start(&folder)?;
-    let kafka = Arc::new(kafka);
-    let start_service =
-        |service| Service::start(service, &kafka, &relays.servers(), plan.protocol, &folder);
+    let world = brokers::start(&folder)?;
+    let kafka = &world.kafka;
+    let start_service = |service| Service::start(service, &world, plan.protocol, &folder);
     let mut service = plan.service.as_ref().map(start_service).transpose()?;
-    let groups = plan.has_groups.then(|| start_groups(&kafka, plan, &folder));
+    let groups = plan.has_groups.then(|| start_groups(&world, plan, &folder));
     let mut groups = groups.transpose()?;
     let clock = Clock {
         begin: Instant::now(),
         is_over: &AtomicBool::new(false),
     };
     let faults = thread::scope(|scope| {
-        let faults = scope.spawn(|| clock.end_on_error(brokers::disturb(&kafka, plan, clock)));
+        let faults = scope.spawn(|| clock.end_on_error(brokers::disturb(&world, plan, clock)));
         let service = service
             .as_mut()
             .map(|service| scope.spawn(|| service.run(plan.interval, plan.restart, clock)));
@@ -88,10 +88,10 @@ pub(crate) fn run(plan: &Plan) -> Result<Results> {
     })?;
     let mut results = vec![("brokers", vec![faults.target()])];
     if let Some((production, members)) = groups {
-        results.extend(judge_groups(&kafka, plan, production, members)?);
+        results.extend(judge_groups(kafka, plan, production, members)?);
     }
     if let Some(service) = service {
-        results.extend(service.finish(&kafka)?);
+        results.extend(service.finish(kafka)?);
     }
     Ok(results)
 }
@@ -103,8 +103,9 @@ pub(crate) fn join<T>(thread: thread::ScopedJoinHandle<T>) -> T {
         .unwrap_or_else(|panic| panic::resume_unwind(panic))
 }
 
-fn start_groups(kafka: &Arc<Cluster>, plan: &Plan, folder: &Path) -> Result<(Production, Members)> {
-    brokers::prepare_groups(kafka)?;
+fn start_groups(world: &World, plan: &Plan, folder: &Path) -> Result<(Production, Members)> {
+    let kafka = &world.kafka;
+    brokers::prepare_groups(world)?;
     let production = Production::start(Arc::clone(kafka), records(), Duration::from_millis(700));
     let members = Members::start(Task {
         servers: brokers::tls_servers(kafka)?,

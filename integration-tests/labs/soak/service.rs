@@ -18,13 +18,13 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use integration_tests::faults::World;
 use integration_tests::kafka::Cluster;
 use integration_tests::lab::Target;
 
 use self::clients::{Balancer, Requests};
 use self::database::Database;
 use self::instance::{Instance, Launcher, Usage};
-use super::brokers;
 use super::clock::Clock;
 use super::member::Protocol;
 use super::run::{Results, await_commits, join};
@@ -72,15 +72,14 @@ pub(crate) struct Service<'a> {
 impl<'a> Service<'a> {
     pub(crate) fn start(
         plan: &'a Plan,
-        kafka: &Cluster,
-        servers: &str,
+        world: &World,
         protocol: Protocol,
         folder: &Path,
     ) -> Result<Self> {
         for (topic, partitions) in [(ORDERS, 6), (INVOICES, 3), (DEAD_LETTERS, 1)] {
-            brokers::create_topic(kafka, topic, partitions)?;
+            world.create_topic(topic, partitions)?;
         }
-        let launcher = Launcher::new(&plan.program, servers, protocol, folder)?;
+        let launcher = Launcher::new(&plan.program, &world.bootstrap_servers(), protocol, folder)?;
         Ok(Self {
             plan,
             lasting: launcher.start("service")?,

@@ -6,10 +6,9 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::Result;
+use integration_tests::faults::NODES;
 use integration_tests::kafka::Cluster;
 use integration_tests::lab::Target;
-
-use super::brokers::NODES;
 
 const INTERVAL: Duration = Duration::from_secs(10);
 /// The intervals after the last fault within which each client must push again.

@@ -6,13 +6,14 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
+use integration_tests::faults::World;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::exactly_once::ExactlyOnce;
 use super::member::{self, Group};
 use super::reader;
-use super::setup::{Seed, World};
+use super::setup::Seed;
 
 /// The phase of the run, which controls the consumers' behaviour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -14,11 +14,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use consumer_app::{Consumer, TopicPartition};
+use integration_tests::faults::Logs;
 use integration_tests::kafka::{Cluster, Key, Partitioning, ProduceSpec, Value};
 use integration_tests::pipeline::check_outputs;
 
 use super::pipeline::{INPUT_PARTITIONS, Members, ORDERS, PROMPT_ABORTS, Pipeline};
-use super::setup::Logs;
 
 const BROKER: [(&str, &str); 9] = [
     PROMPT_ABORTS,

@@ -12,11 +12,11 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
 use fastrand::Rng;
+use integration_tests::faults::{Fault, Logs, NODES, Network, Target, World, offsets_partition_of};
 use integration_tests::pipeline::OUTPUTS;
 
-use super::faults::{Fault, Target};
 use super::pipeline::{FREEZE, Members, ORDERS, Pipeline};
-use super::setup::{Logs, NODES, Network, Seed, World, offsets_partition_of};
+use super::setup::{self, Seed};
 
 const INPUTS: u64 = 200_000;
 const KILLS: u32 = 30;
@@ -43,7 +43,7 @@ fn run(protocol: &str) -> Result<()> {
         logs.folder().display()
     );
     println!("{about}");
-    let world = World::start(Network::Lines)?;
+    let world = setup::start(Network::LOCAL)?;
     let pipeline = Pipeline {
         kafka: &world.kafka,
         bootstrap_servers: &world.bootstrap_servers(),
@@ -63,11 +63,7 @@ fn run(protocol: &str) -> Result<()> {
             outcome.and(brokers.map_err(|_| anyhow!("the thread of the faults panicked"))?)
         })
     });
-    match outcome {
-        Ok(()) => logs.remove(),
-        Err(_) => logs.keep(&world.kafka)?,
-    }
-    outcome.context(about)
+    logs.end(&world.kafka, outcome).context(about)
 }
 
 /// Each fault hits a member that has just committed, so none is spent on a group that is still recovering.
@@ -116,12 +112,12 @@ fn disturb_brokers(world: &World, mut random: Rng, is_over: &AtomicBool) -> Resu
         for node in (1..=NODES).chain(1..=NODES) {
             sleep(Duration::from_millis(random.u64(2_000..5_000)));
             let length = Duration::from_millis(random.u64(200..1_000));
-            world.inject_one(Fault::LoseResponses, Target::Node(node), length)?;
+            world.inject(Fault::LoseResponses, Target::Node(node), length)?;
         }
         if round >= targets.len() && is_over.load(Ordering::Relaxed) {
             break;
         }
-        world.inject_one(Fault::Kill, target, Duration::from_secs(4))?;
+        world.inject(Fault::Kill, target, Duration::from_secs(4))?;
     }
     Ok(())
 }

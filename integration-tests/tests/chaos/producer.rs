@@ -7,9 +7,9 @@ use std::time::Duration;
 use anyhow::{Result, anyhow, ensure};
 use consumer_app::producer::{NewTopic, Outcome, Output, Producer, SendError, Written};
 use futures_util::future::join_all;
+use integration_tests::faults::{Fault, Network, Target, World};
 
-use super::faults::{Fault, Target};
-use super::setup::{Network, World};
+use super::setup::{self};
 
 const TOPIC: &str = "published";
 const SECOND: Duration = Duration::from_secs(1);
@@ -17,7 +17,7 @@ const SECOND: Duration = Duration::from_secs(1);
 #[test]
 fn each_result_of_a_producer_is_true() -> Result<()> {
     let (world, runtime) = (
-        World::start(Network::Lines)?,
+        setup::start(Network::LOCAL)?,
         tokio::runtime::Runtime::new()?,
     );
     // The deadline is shorter than a failover, so that all three results occur.
@@ -48,7 +48,7 @@ fn each_result_of_a_producer_is_true() -> Result<()> {
             (0..).zip(faults).try_for_each(|(partition, fault)| {
                 thread::sleep(3 * SECOND);
                 (1..=2).try_for_each(|node| world.kafka.move_leader(TOPIC, 5, node))?;
-                world.inject_one(fault, Target::LeaderOf(TOPIC, partition), 8 * SECOND)
+                world.inject(fault, Target::LeaderOf(TOPIC, partition), 8 * SECOND)
             })
         });
         while !faults.is_finished() {

@@ -9,13 +9,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use integration_tests::faults::{Logs, Network, World};
 use integration_tests::kafka::{
     Acknowledged, Codec, Key, Partitioning, ProduceSpec, Production, Value,
 };
 
 use super::clients::Clients;
 use super::faults::inject_faults;
-use super::setup::{Logs, Network, PARTITIONS, Seed, TOPIC, World};
+use super::setup::{self, PARTITIONS, Seed, TOPIC};
 
 /// The time within which all records must be delivered once the faults and the producers have ended.
 const LIMIT: Duration = Duration::from_secs(60);
@@ -24,40 +25,30 @@ const PRODUCE_INTERVAL: Duration = Duration::from_millis(150);
 
 #[test]
 fn random_broker_and_network_faults_lose_no_record() -> Result<()> {
-    run(Network::Lines)
+    run(Network::LOCAL)
 }
 
 #[cfg(target_os = "linux")]
 #[test]
 #[ignore = "creates a network namespace, which needs root; see the README"]
 fn random_faults_with_silent_packet_loss_lose_no_record() -> Result<()> {
-    run(Network::Namespace(super::namespace::Namespace::make()?))
+    run(Network::Namespace(
+        integration_tests::faults::Namespace::make()?,
+    ))
 }
 
 fn run(network: Network) -> Result<()> {
     let seed = Seed::from_environment()?;
     let logs = Logs::begin()?;
-    println!(
-        "CHAOS_SEED={} CHAOS_SECONDS={}; logs, if it fails, in {}",
+    let about = format!(
+        "CHAOS_SEED={} CHAOS_SECONDS={}",
         seed.seed,
-        seed.length.as_secs(),
-        logs.folder().display()
+        seed.length.as_secs()
     );
-    let world = Arc::new(World::start(network)?);
-    let outcome = run_scenario(&world, seed);
-    if outcome.is_err() {
-        logs.keep(&world.kafka)?;
-        return outcome.with_context(|| {
-            format!(
-                "CHAOS_SEED={} CHAOS_SECONDS={}; the logs are in {}",
-                seed.seed,
-                seed.length.as_secs(),
-                logs.folder().display()
-            )
-        });
-    }
-    logs.remove();
-    Ok(())
+    println!("{about}; logs, if it fails, in {}", logs.folder().display());
+    let world = Arc::new(setup::start(network)?);
+    logs.end(&world.kafka, run_scenario(&world, seed))
+        .context(about)
 }
 
 fn run_scenario(world: &Arc<World>, seed: Seed) -> Result<()> {

@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use consumer_app::{Consumer, OffsetReset};
+use integration_tests::faults::{Namespace, Network, OFFSETS, World, offsets_partition_of};
 use integration_tests::kafka::Error;
 
-use super::namespace::Namespace;
-use super::setup::{Network, OFFSETS, PARTITIONS, TOPIC, World, offsets_partition_of};
+use super::setup::{self, PARTITIONS, TOPIC};
 
 const GROUP: &str = "silent-join";
 /// The rebalance timeout: the coordinator may hold a JoinGroup request this long while it waits for other members.
@@ -22,7 +22,7 @@ const COORDINATOR: i32 = 2;
 #[test]
 #[ignore = "creates a network namespace, which needs root; see the README"]
 fn a_pending_join_recovers_when_the_coordinator_host_disappears() -> Result<()> {
-    let world = Arc::new(World::start(Network::Namespace(Namespace::make()?))?);
+    let world = Arc::new(setup::start(Network::Namespace(Namespace::make()?))?);
     let (waits, is_waiting) = mpsc::channel();
     let in_namespace = Arc::clone(&world);
     let members = thread::spawn(move || {

@@ -7,16 +7,18 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use nix::sched::{CloneFlags, setns};
 
-use super::setup::NODES;
+use super::NODES;
 
 /// The namespace. Dropping it deletes it and its links.
-pub(crate) struct Namespace {
+#[derive(Debug)]
+pub struct Namespace {
     /// Distinguishes this namespace from those of other processes.
     number: u32,
 }
 
 impl Namespace {
-    pub(crate) fn make() -> Result<Self> {
+    /// Creates it, which needs root and iproute2.
+    pub fn make() -> Result<Self> {
         let namespace = Self {
             number: std::process::id() % 10_000,
         };
@@ -58,18 +60,18 @@ impl Namespace {
     }
 
     /// Returns the address of the broker's end of a link.
-    pub(crate) fn address(&self, node: i32) -> Ipv4Addr {
+    pub(super) fn address(&self, node: i32) -> Ipv4Addr {
         let networks = self.number * 4 + u32::try_from(node).unwrap_or_default();
         Ipv4Addr::from_bits(Ipv4Addr::new(10, 200, 0, 1).to_bits() + 4 * networks)
     }
 
     /// Brings a link up or down. A link that is down drops packets silently.
-    pub(crate) fn set_plugged(&self, node: i32, plugged: bool) -> Result<()> {
+    pub(super) fn set_plugged(&self, node: i32, plugged: bool) -> Result<()> {
         let state = if plugged { "up" } else { "down" };
         ip(&format!("link set {} {state}", self.link(node)))
     }
 
-    pub(crate) fn enter(&self) -> Result<()> {
+    pub(super) fn enter(&self) -> Result<()> {
         let file = File::open(format!("/run/netns/{}", self.name()))?;
         Ok(setns(file, CloneFlags::CLONE_NEWNET)?)
     }

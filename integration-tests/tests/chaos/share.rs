@@ -1,19 +1,17 @@
 //! Our share consumers and Java's read a compacted, transactional topic on three brokers, while leaders move and processes die.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
 use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
+use integration_tests::faults::{Fault, Logs, NODES, Network, OFFSETS, World};
 use integration_tests::kafka::Outcome::{self, Abort, Commit};
 use integration_tests::kafka::{
     Cluster, Codec, ConsumeSpec, Isolation, Jars, Key, Partitioning, ProduceSpec, Transactions,
 };
 use integration_tests::{Client, Lines, Member};
-
-use super::member::LIMIT;
 
 /// The topic and the group.
 const NAME: &str = "jobs";
@@ -22,41 +20,38 @@ const PARTITIONS: i32 = 3;
 const RECORDS: usize = 200_000;
 /// The records accepted between two faults. At least as many again are waiting when a fault starts.
 const STRIDE: usize = 10_000;
+/// The longest wait for progress.
+const LIMIT: Duration = Duration::from_secs(60);
 const DELIVERY_LIMIT: u16 = 10;
 
 #[derive(Debug, Clone, Copy)]
-enum Fault {
+enum Step {
     MoveLeaders(&'static str),
     KillMembers,
-    Stop(i32),
-    Kill(i32),
-    Start(i32),
+    /// It lasts for a stride.
+    Broker(Fault, i32),
 }
 
-const FAULTS: [Fault; 9] = [
-    Fault::MoveLeaders(NAME),
-    Fault::KillMembers,
-    Fault::Kill(3),
-    Fault::Start(3),
-    Fault::MoveLeaders("__consumer_offsets"),
-    Fault::MoveLeaders(NAME),
-    Fault::Stop(2),
-    Fault::Start(2),
-    Fault::MoveLeaders(NAME),
+const STEPS: [Step; 7] = [
+    Step::MoveLeaders(NAME),
+    Step::KillMembers,
+    Step::Broker(Fault::Kill, 3),
+    Step::MoveLeaders(OFFSETS),
+    Step::MoveLeaders(NAME),
+    Step::Broker(Fault::Restart, 2),
+    Step::MoveLeaders(NAME),
 ];
 
 #[test]
 fn committed_records_are_accepted_and_never_delivered_after_the_confirmation() -> Result<()> {
-    let kafka = Cluster::builder()
-        .nodes(3)
+    let brokers = World::brokers()
         .short_share_timeouts()
         .property("broker.session.timeout.ms", "6000")
-        .property("broker.heartbeat.interval.ms", "300")
         .property("log.cleaner.backoff.ms", "500")
         .property("min.insync.replicas", "2")
-        .property("share.coordinator.state.topic.min.isr", "2")
-        .start()?;
-    kafka.alter_group_configs(
+        .property("share.coordinator.state.topic.min.isr", "2");
+    let world = World::start(brokers, "PLAINTEXT", Network::LOCAL)?;
+    world.kafka.alter_group_configs(
         NAME,
         &[
             ("share.auto.offset.reset", Some("earliest")),
@@ -68,38 +63,40 @@ fn committed_records_are_accepted_and_never_delivered_after_the_confirmation() -
             ("share.session.timeout.ms", Some("6000")),
         ],
     )?;
-    let folder = tempfile::tempdir()?.keep();
-    println!("events and logs: {}", folder.display());
-    let result = run(&kafka, &folder);
-    for node in 1..=3 {
-        fs::copy(kafka.log(node)?, folder.join(format!("broker-{node}.log")))?;
-    }
-    result?;
-    Ok(fs::remove_dir_all(folder)?)
+    let logs = Logs::begin()?;
+    let result = run(&world, logs.folder());
+    logs.end(&world.kafka, result)
 }
 
-fn run(kafka: &Cluster, folder: &Path) -> Result<()> {
+/// Waits until the group has accepted a further stride, and has as many records left.
+fn advance(group: &mut Group<'_>, written: &mut usize) -> Result<()> {
+    group.history.read()?;
+    let target = group.history.accepted.len() + STRIDE;
+    if *written < target + STRIDE {
+        *written += add_backlog(group.kafka, Codec::None)?;
+    }
+    group.wait(|history| Ok(history.accepted.len() >= target))
+}
+
+fn run(world: &World, folder: &Path) -> Result<()> {
+    let kafka = &*world.kafka;
     let mut written = write_compacted(kafka)?;
     let mut group = Group::start(kafka, folder)?;
-    for fault in FAULTS {
-        let target = group.history.accepted.len() + STRIDE;
-        if written < target + STRIDE {
-            written += add_backlog(kafka, Codec::None)?;
-        }
-        group.wait(|history| Ok(history.accepted.len() >= target))?;
-        println!(
-            "{fault:?} at {} of {written} records",
+    for step in STEPS {
+        advance(&mut group, &mut written)?;
+        world.log(&format!(
+            "{step:?} at {} of {written} records",
             group.history.accepted.len()
-        );
-        match fault {
-            Fault::MoveLeaders(topic) => move_leaders(kafka, topic)?,
-            Fault::KillMembers => group.replace_ours()?,
-            Fault::Stop(node) => kafka.stop(node)?,
-            Fault::Kill(node) => kafka.kill(node)?,
-            Fault::Start(node) => kafka.start_node(node)?,
+        ));
+        match step {
+            Step::MoveLeaders(topic) => move_leaders(kafka, topic)?,
+            Step::KillMembers => group.replace_ours()?,
+            Step::Broker(fault, node) => {
+                world.during(fault, node, 1, || advance(&mut group, &mut written))?
+            }
         }
-        group.history.read()?;
     }
+    group.history.read()?;
     // Every member must recover; the others would hide one that has stalled.
     group.history.active.clear();
     let total = RECORDS.max(written + STRIDE);
@@ -209,7 +206,7 @@ fn move_leaders(kafka: &Cluster, topic: &str) -> Result<()> {
     let partitions = kafka.describe_topic(topic)?.partitions;
     let first = partitions[&0].leader.context("no leader")?;
     for partition in partitions.into_keys() {
-        kafka.move_leader(topic, partition, (first + partition) % 3 + 1)?;
+        kafka.move_leader(topic, partition, (first + partition) % NODES + 1)?;
     }
     Ok(())
 }
