@@ -3,7 +3,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false
 
-# The client comparison is a separate workspace, whose default member is the runner.
+# The other clients are in a separate workspace.
 peers=integration-tests/peers/Cargo.toml
 
 # The example service is another. With our profile, it shares many compiled dependencies in our target directory.

@@ -9,8 +9,8 @@
 mod liveness;
 #[cfg(feature = "real-kafka")]
 mod memory;
-#[cfg(feature = "real-kafka")]
-mod overlap;
+#[cfg(feature = "peers-lab")]
+mod peers;
 #[cfg(feature = "real-kafka")]
 mod processor;
 #[cfg(feature = "scale-lab")]
@@ -28,13 +28,13 @@ use anyhow::Result;
 use clap::Parser;
 use serde::{Deserialize, Serialize};
 
-/// Measures this client, mostly beside the Java client. The features `real-kafka` and `scale-lab` select the labs.
+/// Measures this client, mostly beside other clients. The features `real-kafka`, `peers-lab` and `scale-lab` select the labs.
 #[derive(Debug, Parser)]
 enum Lab {
     #[cfg(feature = "scale-lab")]
     Scale(scale::Arguments),
-    #[cfg(feature = "real-kafka")]
-    Overlap(overlap::Arguments),
+    #[cfg(feature = "peers-lab")]
+    Peers(peers::Arguments),
     #[cfg(feature = "real-kafka")]
     Memory(memory::Arguments),
     #[cfg(feature = "real-kafka")]
@@ -103,8 +103,8 @@ fn main() -> Result<ExitCode> {
     let all_met = match Lab::parse() {
         #[cfg(feature = "scale-lab")]
         Lab::Scale(arguments) => scale::run(arguments)?,
-        #[cfg(feature = "real-kafka")]
-        Lab::Overlap(arguments) => overlap::run(arguments)?,
+        #[cfg(feature = "peers-lab")]
+        Lab::Peers(arguments) => peers::run(&arguments)?,
         #[cfg(feature = "real-kafka")]
         Lab::Memory(arguments) => memory::run(arguments)?,
         #[cfg(feature = "real-kafka")]

@@ -3,7 +3,6 @@
 
 #[cfg(feature = "avro-lab")]
 mod avro;
-mod pipeline;
 mod stuck;
 mod throughput;
 pub(crate) mod timed;
@@ -23,7 +22,7 @@ use serde_json::json;
 
 use crate::Child;
 
-/// Measures the processor's throughput, CPU time and memory, beside parallel-consumer 0.5.3.3 and Kafka Streams 4.4.0.
+/// Measures the processor's throughput, CPU time and memory, beside parallel-consumer 0.5.3.3.
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
     /// The parts to run.
@@ -32,7 +31,7 @@ pub(crate) struct Arguments {
     /// The records in each topic with uniform keys.
     #[arg(long, default_value_t = 3_000_000)]
     records: u64,
-    /// The unmeasured start of a run; at most a fifth of the records, or half of them for Avro orders and copies.
+    /// The unmeasured start of a run; at most a fifth of the records, or half of them for Avro orders.
     #[arg(long, default_value_t = 8_000)]
     warmup_ms: u64,
     /// The measured part of a run, unless the records end earlier.
@@ -61,8 +60,7 @@ enum Part {
     Keys,
     /// Resident memory with one stuck key.
     Stuck,
-    /// Exactly-once pipelines: throughput, CPU time, latency and memory.
-    Pipeline,
+
     /// Avro orders, beside the Java consumer with Java Avro.
     #[cfg(feature = "avro-lab")]
     Avro,
@@ -170,7 +168,7 @@ pub(crate) fn run(arguments: Arguments) -> Result<bool> {
             Part::Skewed => throughput::skewed(&mut lab)?,
             Part::Keys => throughput::keys(&mut lab)?,
             Part::Stuck => stuck::report(&mut lab)?,
-            Part::Pipeline => pipeline::report(&mut lab)?,
+
             #[cfg(feature = "avro-lab")]
             Part::Avro => avro::report(&mut lab)?,
         }

@@ -12,17 +12,12 @@ final class Timed {
     private static final long HANDLER_MILLIS = Long.getLong("handler_ms");
     private static final OperatingSystemMXBean system = ManagementFactory.getPlatformMXBean(OperatingSystemMXBean.class);
 
-    /** With the default of 16 KiB, a producer to one partition would be limited by round trips. */
-    static final int BATCH_SIZE = 256 * 1024;
-    static final Duration COMMIT_INTERVAL = Duration.ofMillis(100);
-
     /** Prints the samples at the start and at the end of the measurement. */
     static void measure() throws InterruptedException {
         sampleAt(1, Duration.ofMinutes(1).toMillis());
         String start = sampleAt(Long.getLong("start_record"), Long.getLong("warmup_ms"));
         String end = sampleAt(Long.getLong("end_record"), Long.getLong("window_ms"));
         System.out.println("[" + start + "," + end + "]");
-        Thread.sleep(Long.getLong("linger_ms"));
     }
 
     static void handle() {

@@ -1,16 +1,15 @@
 //! One timed run of any client. `java/timed/Timed.java` and `java/avro/AvroLab.java` measure in the same way.
 
-use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use consumer_app::Consumer;
-use consumer_app::processor::{Delivery, Order, Output, Processor, ProcessorError};
+use consumer_app::processor::{Delivery, Order, Processor, ProcessorError};
 use integration_tests::Program;
 use integration_tests::kafka::Jars;
-use integration_tests::lab::{FULL_JIT, cpu_time, rss};
+use integration_tests::lab::{FULL_JIT, cpu_time};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use tokio::time::{Instant, sleep};
@@ -32,13 +31,6 @@ pub(crate) struct Task {
     pub(crate) warmup_ms: u64,
     pub(crate) end_record: u64,
     pub(crate) window_ms: u64,
-    /// For how long the client keeps running after the measurement, so that it can commit.
-    pub(crate) linger_ms: u64,
-    /// The topic to which each record is copied exactly once.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) output: Option<String>,
-    /// The outputs of each record. The other clients always write one.
-    pub(crate) copies: usize,
     /// The share group that our processor joins instead of a new consumer group.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) share_group: Option<String>,
@@ -51,14 +43,9 @@ pub(crate) struct Sample {
     handler: f64,
     wall: f64,
     cpu: f64,
-    /// The peak resident memory, which only our client reports.
-    #[serde(default)]
-    pub(crate) peak_bytes: u64,
 }
 
 pub(crate) struct Measured {
-    /// The records until the end of the measurement, including those before its start.
-    pub(crate) handled: u64,
     /// Records per second.
     pub(crate) rate: f64,
     /// The mean seconds in a handler.
@@ -75,7 +62,6 @@ impl Measured {
         );
         let records = (end.records - start.records) as f64;
         Ok(Self {
-            handled: end.records,
             rate: records / (end.wall - start.wall),
             handler: (end.handler - start.handler) / records,
             cpu: (end.cpu - start.cpu) / records,
@@ -95,9 +81,7 @@ impl Task {
             warmup_ms: 0,
             end_record: records,
             window_ms: 120_000,
-            linger_ms: 0,
-            output: None,
-            copies: 1,
+
             share_group: None,
         }
     }
@@ -130,30 +114,14 @@ impl Task {
     }
 
     pub(crate) async fn run(self) -> Result<[Sample; 2]> {
-        let (millis, copies) = (self.handler_ms, self.copies);
-        let work = move || async move {
+        let millis = self.handler_ms;
+        self.run_with(move |_| async move {
             if millis > 0 {
                 wait(millis).await;
             }
             Ok(())
-        };
-        let Some(topic) = self.output.as_deref().map(Arc::<str>::from) else {
-            return self.run_with(move |_| work()).await;
-        };
-        let copy = move |record: Delivery| {
-            let topic = Arc::clone(&topic);
-            async move {
-                work().await?;
-                HANDLED.fetch_add(1, Relaxed);
-                anyhow::Ok(std::iter::repeat_n(topic, copies).map(move |topic| {
-                    let [key, value] = [record.key(), record.value()]
-                        .map(|field| field.unwrap_or_default().to_vec());
-                    Output::to(topic).key(key).value(value)
-                }))
-            }
-        };
-        self.measure(self.processor().exactly_once().run_transform(copy))
-            .await
+        })
+        .await
     }
 
     pub(crate) async fn run_with<F: Future<Output = Result<()>> + Send + 'static>(
@@ -190,9 +158,7 @@ impl Task {
         let measurement = async {
             sample_at(origin, 1, 60_000).await?;
             let start = sample_at(origin, self.start_record, self.warmup_ms).await?;
-            let mut end = sample_at(origin, self.end_record, self.window_ms).await?;
-            sleep(Duration::from_millis(self.linger_ms)).await;
-            end.peak_bytes = rss("VmHWM")?;
+            let end = sample_at(origin, self.end_record, self.window_ms).await?;
             Ok([start, end])
         };
         observe(processor, measurement).await
@@ -225,6 +191,5 @@ async fn sample_at(origin: Instant, records: u64, limit_ms: u64) -> Result<Sampl
         handler: HANDLER_NANOS.load(Relaxed) as f64 / 1e9,
         wall: origin.elapsed().as_secs_f64(),
         cpu: cpu_time()?.as_secs_f64(),
-        peak_bytes: rss("VmHWM")?,
     })
 }

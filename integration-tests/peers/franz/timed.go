@@ -20,6 +20,7 @@ type timing struct {
 	task, output string
 	seconds      float64
 	pollRecords  int
+	workNanos    int64
 	exactlyOnce  bool
 	options      []kgo.Opt
 }
@@ -29,6 +30,7 @@ func (t *timing) register() {
 	flag.StringVar(&t.output, "output", "", "the topic that a timed pass writes, and the group of a copy")
 	flag.Float64Var(&t.seconds, "seconds", 4, "the duration of a timed pass")
 	flag.IntVar(&t.pollRecords, "poll-records", 0, "the most records of a poll in a timed pass")
+	flag.Int64Var(&t.workNanos, "work-ns", 0, "the application's work on each record")
 	flag.BoolVar(&t.exactlyOnce, "exactly-once", false, "a copy uses transactions")
 	flag.Func("set", "an option of a timed pass, as NAME=NUMBER", t.set)
 	flag.Func("set-producer", "the same, because one client reads and writes", t.set)
@@ -59,6 +61,7 @@ type timedPass struct {
 	session                      *kgo.GroupTransactSession
 	first                        time.Time
 	elapsed                      float64
+	overslept                    time.Duration
 	count, offsets, keys, values int64
 }
 
@@ -192,6 +195,11 @@ func (p *timedPass) add(record *kgo.Record) {
 	if p.count%sampleRecords == 0 {
 		p.elapsed = time.Since(p.first).Seconds()
 		p.Samples = append(p.Samples, [2]any{p.elapsed, p.count})
+		if work := time.Duration(p.workNanos * sampleRecords); work > 0 {
+			began := time.Now()
+			time.Sleep(work - p.overslept)
+			p.overslept += time.Since(began) - work
+		}
 	}
 	p.count++
 	p.offsets += record.Offset

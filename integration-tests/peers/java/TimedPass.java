@@ -4,6 +4,7 @@ import java.util.Arrays;
 import java.util.List;
 import java.util.Map;
 import java.util.Properties;
+import java.util.concurrent.locks.LockSupport;
 import java.util.stream.IntStream;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
@@ -21,6 +22,8 @@ final class TimedPass {
     private final double seconds;
     private final long[] counts;
     private final List<List<Number>> samples = new ArrayList<>();
+    private final long work;
+    private long overslept;
     private long first;
     private double elapsed;
     private long count;
@@ -32,6 +35,7 @@ final class TimedPass {
         this.arguments = arguments;
         most = Long.parseLong(arguments.get("--records"));
         seconds = Double.parseDouble(arguments.get("--seconds"));
+        work = Long.parseLong(arguments.getOrDefault("--work-ns", "0")) * SAMPLE_RECORDS;
         counts = new long[Integer.parseInt(arguments.get("--partitions"))];
     }
 
@@ -106,6 +110,11 @@ final class TimedPass {
         if (count % SAMPLE_RECORDS == 0) {
             elapsed = (System.nanoTime() - first) / 1e9;
             samples.add(List.of(elapsed, count));
+            if (work > 0) {
+                long began = System.nanoTime();
+                LockSupport.parkNanos(work - overslept);
+                overslept += System.nanoTime() - began - work;
+            }
         }
         count++;
         keys += key.length;

@@ -59,20 +59,6 @@ impl Jars {
         )
     }
 
-    /// Kafka Streams 4.4.0, and the classes `StreamsLab` and `Visibility`.
-    ///
-    /// # Errors
-    ///
-    /// As [`fetch`](Self::fetch).
-    pub fn fetch_streams() -> Result<Self> {
-        let sources = [
-            "timed/Timed.java",
-            "streams/StreamsLab.java",
-            "streams/Visibility.java",
-        ];
-        Self::with_lab(dependencies("streams/pom.xml", &[])?, &sources)
-    }
-
     /// The Java client 4.4.0 with Java Avro 1.12.0, and the class `AvroLab`.
     ///
     /// # Errors

@@ -31,6 +31,9 @@ pub struct Timing {
     /// The most records that a copy takes before it flushes and commits. franz-go has no limit by default.
     #[arg(long, default_value_t = POLL_RECORDS)]
     pub poll_records: u64,
+    /// The application's work on each record, in nanoseconds. It sleeps, so that it takes no CPU time from the broker.
+    #[arg(long, default_value_t = 0)]
+    pub work_ns: u64,
     /// A copy uses transactions. Only this client and franz-go support it.
     #[arg(long)]
     pub exactly_once: bool,
@@ -75,6 +78,9 @@ pub struct TimedPass {
     elapsed: Duration,
     duration: Duration,
     most: u64,
+    /// The work on [`SAMPLE_RECORDS`], and for how long earlier sleeps have exceeded theirs.
+    work: Duration,
+    overslept: Duration,
 }
 
 impl TimedPass {
@@ -92,6 +98,8 @@ impl TimedPass {
             elapsed: Duration::ZERO,
             duration: Duration::from_secs(arguments.timing.seconds),
             most: arguments.records,
+            work: Duration::from_nanos(arguments.timing.work_ns * SAMPLE_RECORDS),
+            overslept: Duration::ZERO,
         })
     }
 
@@ -118,6 +126,11 @@ impl TimedPass {
             self.elapsed = self.first.get_or_insert_with(Instant::now).elapsed();
             let sample = (self.elapsed.as_secs_f64(), self.tally.records);
             self.tally.progress.samples.push(sample);
+            if !self.work.is_zero() {
+                let began = Instant::now();
+                std::thread::sleep(self.work.saturating_sub(self.overslept));
+                self.overslept = (self.overslept + began.elapsed()).saturating_sub(self.work);
+            }
         }
         self.tally.add(offset, key.len(), value.len());
     }

@@ -2,9 +2,9 @@
 
 use std::fmt;
 
-use crate::peer::{PEERS, Peer};
-use crate::run::Run;
-use crate::topic::{TOPICS, Topic};
+use crate::peers::peer::{PEERS, Peer};
+use crate::peers::run::Run;
+use crate::peers::topic::{TOPICS, Topic};
 
 const MIB: f64 = 1024.0 * 1024.0;
 

@@ -2,11 +2,11 @@
 
 use std::fmt::Write as _;
 
-use crate::figures::{Figures, Results, rounded};
-use crate::peer::{PEERS, Program};
-use crate::setup::Setup;
-use crate::topic::Topic;
-use crate::verdict::Verdict;
+use crate::peers::figures::{Figures, Results, rounded};
+use crate::peers::peer::{PEERS, Program};
+use crate::peers::setup::Setup;
+use crate::peers::topic::Topic;
+use crate::peers::verdict::Verdict;
 
 /// How much a report contains.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -143,7 +143,7 @@ fn row(first: &str, others: impl IntoIterator<Item = String>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sample;
+    use crate::peers::sample;
 
     #[test]
     fn rows_show_the_median_and_range_of_the_runs() {

@@ -7,11 +7,11 @@ use serde::{Deserialize, Serialize};
 
 use super::entrant::{Column, Settings};
 use super::row::{Row, Target};
-use crate::chart::{self, Entry, Panel, Role};
-use crate::figures::{median, rounded};
-use crate::peer::Program;
-use crate::setup::Setup;
-use crate::writes::MOST_MEMORY;
+use crate::peers::chart::{self, Entry, Panel, Role};
+use crate::peers::figures::{median, rounded};
+use crate::peers::peer::Program;
+use crate::peers::setup::Setup;
+use crate::peers::writes::MOST_MEMORY;
 
 pub(super) const CHART: &str = "rates.svg";
 pub(super) const TITLE: &str = "Rate and peak memory at a distance, by workload and client";
@@ -88,6 +88,7 @@ impl<'a> Report<'a> {
             .filter(|program| *program != Program::Ours);
         let least = match target {
             Target::TimesBest(times) => times * others.filter_map(rate).reduce(f64::max)?,
+            Target::TimesJava(times) => times * rate(Program::Java)?,
             Target::Franz(times) => times * rate(Program::Franz)?,
         };
         let ours = cell(Program::Ours)?;
@@ -105,6 +106,7 @@ impl<'a> Report<'a> {
         let outcome = if is_met { "met" } else { "**missed**" };
         Some(match target {
             Target::TimesBest(times) => format!("{times} × best: {outcome}"),
+            Target::TimesJava(times) => format!("{times} × Java: {outcome}"),
             Target::Franz(times) => {
                 format!("{times} × franz-go, {MOST_MEMORY:.0} MB: {outcome}")
             }

@@ -7,15 +7,15 @@ use anyhow::{Context, Result, ensure};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::figures::Results;
-use crate::run::Run;
-use crate::setup::Setup;
-use crate::table::Detail;
-use crate::verdict::{Verdict, verdicts};
-use crate::{chart, programs, table};
+use crate::peers::figures::Results;
+use crate::peers::run::Run;
+use crate::peers::setup::Setup;
+use crate::peers::table::Detail;
+use crate::peers::verdict::{Verdict, verdicts};
+use crate::peers::{chart, table};
 
 /// The root of the peers workspace.
-const PEERS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
+const PEERS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/peers");
 /// The page that shows the summary, relative to [`PEERS`].
 const PAGE: &str = "../../docs/benchmarks.md";
 /// The chart of both suites, relative to [`PEERS`].
@@ -27,8 +27,8 @@ pub(crate) fn published() -> PathBuf {
 }
 
 /// The folder for the results of partial runs.
-pub(crate) fn unpublished() -> Result<PathBuf> {
-    Ok(programs::target()?.join("peers/results"))
+pub(crate) fn unpublished() -> PathBuf {
+    Path::new(PEERS).join("target/peers/results")
 }
 
 /// Topics that are measured and published together.

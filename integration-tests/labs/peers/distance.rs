@@ -12,10 +12,10 @@ use std::path::Path;
 
 use anyhow::{Result, ensure};
 
-use crate::Arguments;
-use crate::output::{self, Measured};
-use crate::programs::Programs;
-use crate::setup::Setup;
+use crate::peers::Arguments;
+use crate::peers::output::{self, Measured};
+use crate::peers::programs::Programs;
+use crate::peers::setup::Setup;
 use bench::Bench;
 use entrant::Entrant;
 pub(crate) use entrant::Settings;
@@ -30,7 +30,7 @@ pub(crate) fn compare(arguments: &Arguments, only: &[Row]) -> Result<bool> {
     let folder = match &arguments.out {
         Some(folder) => folder.clone(),
         None if is_whole => output::published().join("distance"),
-        None => output::unpublished()?.join("distance"),
+        None => output::unpublished().join("distance"),
     };
     let measured = if arguments.render {
         Measured::load(&folder)?

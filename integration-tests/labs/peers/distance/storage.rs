@@ -2,11 +2,6 @@
 //!
 //! The delays of a connection's requests overlap, and the requests keep their order.
 
-#![expect(
-    clippy::disallowed_methods,
-    reason = "this delays requests on the real clock, on threads of its own"
-)]
-
 use std::io::{self, BufReader, Read, Write};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::mpsc;

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use super::{Kind, MOST_MEMORY, Measure, ROUND_TRIP, WORKLOADS, Workload};
-use crate::figures::{median, rounded};
-use crate::peer::Program;
-use crate::setup::Setup;
+use crate::peers::figures::{median, rounded};
+use crate::peers::peer::Program;
+use crate::peers::setup::Setup;
 
 type Row = (&'static Workload, Measure);
 
@@ -142,7 +142,7 @@ mod tests {
                 &[Some((120.0, false)), Some((MOST_MEMORY, true))],
             ),
         ] {
-            let (workload, mut report) = (crate::writes::workload(name)?, Report::default());
+            let (workload, mut report) = (crate::peers::writes::workload(name)?, Report::default());
             for (program, figures) in [
                 (Program::Ours, [80.0, 90.0]),
                 (Program::Java, [10.0, 20.0]),

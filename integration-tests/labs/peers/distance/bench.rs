@@ -1,10 +1,5 @@
 //! Runs one client in one row, and verifies what it read, wrote and committed.
 
-#![expect(
-    clippy::disallowed_methods,
-    reason = "this drives processes on the real clock, and no actor calls it"
-)]
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::process::Command;
@@ -19,9 +14,9 @@ use super::entrant::Entrant;
 use super::report::Run;
 use super::row::{KEY_BYTES, Link, Row, Workload};
 use super::{rate, storage};
-use crate::programs::Programs;
-use crate::run::{self, Pass};
-use crate::{broker, writes};
+use crate::peers::programs::Programs;
+use crate::peers::run::{self, Pass};
+use crate::peers::{broker, writes};
 
 /// The interval at which the size of a written log is sampled.
 const SAMPLING: Duration = Duration::from_millis(20);
@@ -135,6 +130,7 @@ impl Bench {
         command.args(["--records", &shortened(workload.records())]);
         command.args(["--seconds", &shortened(workload.seconds())]);
         command.args(["--size", &workload.value_bytes().to_string()]);
+        command.args(["--work-ns", &workload.work().as_nanos().to_string()]);
         command.arg("--input").arg(&self.input);
         command.args(entrant.arguments(workload));
         Ok(command)
@@ -231,7 +227,7 @@ fn verify_reading(pass: &Pass, workload: Workload) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sample;
+    use crate::peers::sample;
 
     #[test]
     fn a_gap_or_a_repeat_fails_the_run() {

@@ -9,12 +9,12 @@ use std::process::Command;
 use anyhow::{Context, Result, bail};
 use integration_tests::kafka::{Cluster, Jars};
 
-use crate::broker;
-use crate::peer::{Peer, Program};
-use crate::topic::{Topic, Workload};
+use crate::peers::broker;
+use crate::peers::peer::{Peer, Program};
+use crate::peers::topic::{Topic, Workload};
 
 /// The root of the peers workspace.
-const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
+const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/peers");
 
 /// The built programs.
 pub(crate) struct Programs {
@@ -27,7 +27,7 @@ impl Programs {
     /// dependencies' features.
     pub(crate) fn build(peers: &[&Peer]) -> Result<Self> {
         let programs = Self {
-            target: target()?,
+            target: Path::new(SOURCES).join("target"),
             jars: Jars::fetch()?,
         };
         fs::create_dir_all(programs.folder())?;
@@ -169,15 +169,4 @@ fn run(mut command: Command, needed: &str) -> Result<()> {
         }
         Err(error) => Err(error).context(tool),
     }
-}
-
-/// The Cargo target folder that contains this program.
-pub(crate) fn target() -> Result<PathBuf> {
-    let program = std::env::current_exe()?;
-    let target = program
-        .ancestors()
-        .find(|folder| folder.join("CACHEDIR.TAG").exists());
-    Ok(target
-        .context("this program is not in a target folder of cargo's: start it with `cargo run`")?
-        .to_owned())
 }

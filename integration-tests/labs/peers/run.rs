@@ -1,10 +1,5 @@
 //! Runs one peer process, and collects its output and the broker's counters.
 
-#![expect(
-    clippy::disallowed_methods,
-    reason = "blocking and the real clock are the point here: this drives processes, and no actor calls it"
-)]
-
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -17,17 +12,17 @@ use nix::time::ClockId;
 use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
 
-use crate::broker::Counters;
-use crate::peer::{Peer, Program};
-use crate::programs::{LIMIT, Programs};
-use crate::topic::{Filled, Workload};
+use crate::peers::broker::Counters;
+use crate::peers::peer::{Peer, Program};
+use crate::peers::programs::{LIMIT, Programs};
+use crate::peers::topic::{Filled, Workload};
 
 /// The wait for the broker's counters, which lag slightly behind its work.
 const SETTLE: Duration = Duration::from_millis(300);
 /// The interval between records in the log-end workload.
 const INTERVAL: Duration = Duration::from_millis(1);
 
-/// A line of a peer's output. Its fields are documented in contract/src/lib.rs.
+/// A line of a peer's output. Its fields are documented in peers/contract/src/lib.rs.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub(crate) struct Pass {
     pub(crate) client: String,
@@ -44,7 +39,7 @@ pub(crate) struct Pass {
     pub(crate) progress: Progress,
 }
 
-/// What a timed pass adds. Its fields are documented in contract/src/timed.rs.
+/// What a timed pass adds. Its fields are documented in peers/contract/src/timed.rs.
 #[derive(Clone, Debug, Default, Deserialize)]
 pub(crate) struct Progress {
     pub(crate) counts: Vec<i64>,
@@ -282,7 +277,7 @@ impl Run {
 
     /// The median of a metric over the measured passes.
     fn median(&self, figure: impl Fn(&Pass) -> f64) -> f64 {
-        crate::figures::median(self.counted().iter().map(figure))
+        crate::peers::figures::median(self.counted().iter().map(figure))
     }
 
     /// The process's CPU time per record, in nanoseconds.

@@ -5,7 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::row::Workload;
-use crate::peer::{FRANZ, JAVA, LIBRDKAFKA, OURS, Peer, Program};
+use crate::peers::peer::{FRANZ, JAVA, LIBRDKAFKA, OURS, Peer, Program};
 
 pub(super) const NAMES: [&str; 4] = [OURS, JAVA, LIBRDKAFKA, FRANZ];
 /// A tuned pipeline flushes and commits after this many records. Its producer has room for all of them.
@@ -131,7 +131,7 @@ impl Tuning {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::peer::PEERS;
+    use crate::peers::peer::PEERS;
 
     #[test]
     fn only_the_other_clients_are_tuned() {

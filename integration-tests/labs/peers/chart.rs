@@ -2,10 +2,10 @@
 
 use std::fmt::Write as _;
 
-use crate::figures::{Results, rounded};
-use crate::peer::{FLOOR, OURS};
-use crate::topic::{Topic, Workload};
-use crate::verdict::Standing;
+use crate::peers::figures::{Results, rounded};
+use crate::peers::peer::{FLOOR, OURS};
+use crate::peers::topic::{Topic, Workload};
+use crate::peers::verdict::Standing;
 
 const PANEL: f64 = 440.0;
 /// The width reserved for the names, left of a panel's bars.
@@ -224,7 +224,7 @@ fn text(svg: &mut String, (x, y): (f64, f64), anchor: &str, words: &str, bold: b
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sample;
+    use crate::peers::sample;
 
     fn widths(svg: &str) -> Vec<f64> {
         let width = |line: &str| {

@@ -57,6 +57,8 @@ pub(super) enum Backlog {
     OneOfTwelve,
     Twelve,
     TwoHundred,
+    /// Twelve, and the application works on a default fetch for about as long as that takes at 100 ms.
+    WithWork,
 }
 
 impl Workload {
@@ -66,6 +68,7 @@ impl Workload {
             Self::Read(Backlog::OneOfTwelve) => "busy",
             Self::Read(Backlog::Twelve) => "12",
             Self::Read(Backlog::TwoHundred) => "200",
+            Self::Read(Backlog::WithWork) => "work",
             Self::Produce => "produce",
             Self::Pipeline => "pipeline",
             Self::ExactlyOnce => "exactly-once",
@@ -77,6 +80,7 @@ impl Workload {
             Self::Read(Backlog::OneOfTwelve) => "one busy partition",
             Self::Read(Backlog::Twelve) => "12 partitions",
             Self::Read(Backlog::TwoHundred) => "200 partitions",
+            Self::Read(Backlog::WithWork) => "12 partitions and 10 µs of work per record",
             Self::Produce => "producing",
             Self::Pipeline => "pipeline",
             Self::ExactlyOnce => "exactly-once",
@@ -90,6 +94,13 @@ impl Workload {
             Self::Produce => "write",
             Self::Pipeline | Self::ExactlyOnce => "copy",
         }
+    }
+
+    pub(super) const fn work(self) -> Duration {
+        Duration::from_micros(match self {
+            Self::Read(Backlog::WithWork) => 10,
+            _ => 0,
+        })
     }
 
     pub(super) const fn partitions(self) -> i32 {
@@ -155,6 +166,7 @@ pub(super) const KEY_BYTES: u32 = 10;
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Target {
     TimesBest(f64),
+    TimesJava(f64),
     /// A multiple of franz-go's rate, within the target for this client's memory.
     Franz(f64),
 }
@@ -166,12 +178,13 @@ pub(crate) struct Row {
 }
 
 /// Many partitions are read only at 100 ms: the CPU limits them at 2 ms, and storage ranks the clients by the same bytes per Fetch.
-pub(super) const ROWS: [Row; 13] = [
+pub(super) const ROWS: [Row; 14] = [
     Row::new(Workload::Read(Backlog::OneOfTwelve), Link::Zone),
     Row::new(Workload::Read(Backlog::OneOfTwelve), Link::Region),
     Row::new(Workload::Read(Backlog::OneOfTwelve), Link::Storage),
     Row::new(Workload::Read(Backlog::Twelve), Link::Region),
     Row::new(Workload::Read(Backlog::TwoHundred), Link::Region),
+    Row::new(Workload::Read(Backlog::WithWork), Link::Region),
     Row::new(Workload::Produce, Link::Zone),
     Row::new(Workload::Produce, Link::Region),
     Row::new(Workload::Produce, Link::Storage),
@@ -193,6 +206,7 @@ impl Row {
             (Workload::Read(Backlog::OneOfTwelve), _) => Some(Target::TimesBest(8.0)),
             (Workload::Read(Backlog::Twelve), _) => Some(Target::TimesBest(2.0)),
             (Workload::Read(Backlog::TwoHundred), _) => Some(Target::TimesBest(0.9)),
+            (Workload::Read(Backlog::WithWork), _) => Some(Target::TimesJava(1.5)),
             (Workload::Produce, Link::Zone) => Some(Target::Franz(1.0)),
             (Workload::Produce, Link::Region | Link::Storage) => Some(Target::Franz(1.2)),
             (Workload::Pipeline, Link::Zone) => Some(Target::Franz(1.1)),
@@ -225,7 +239,7 @@ impl FromStr for Row {
 
     fn from_str(name: &str) -> anyhow::Result<Self> {
         let found = ROWS.into_iter().find(|row| row.to_string() == name);
-        found.ok_or_else(|| crate::unknown("row", name, ROWS.iter()))
+        found.ok_or_else(|| crate::peers::unknown("row", name, ROWS.iter()))
     }
 }
 

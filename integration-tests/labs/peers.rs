@@ -5,10 +5,9 @@
 //! records.
 
 use std::path::PathBuf;
-use std::process::ExitCode;
 
 use anyhow::{Result, anyhow};
-use clap::Parser;
+use clap::Args;
 
 mod broker;
 mod chart;
@@ -34,8 +33,8 @@ use setup::Setup;
 use topic::{TOPICS, Topic};
 
 /// Compares consumers on Apache Kafka. It takes about 20 minutes and needs an otherwise idle machine.
-#[derive(Debug, Parser)]
-struct Arguments {
+#[derive(Debug, Args)]
+pub(crate) struct Arguments {
     /// Runs a smoke test of a few minutes, with small topics, one round and fewer passes. Its numbers are not
     /// meaningful.
     #[arg(long)]
@@ -132,24 +131,18 @@ impl Arguments {
         match &self.out {
             Some(folder) => Ok(folder.clone()),
             None if self.is_whole() => Ok(self.suite().folder()),
-            None => output::unpublished(),
+            None => Ok(output::unpublished()),
         }
     }
 }
 
-fn main() -> Result<ExitCode> {
-    let arguments = Arguments::parse();
-    let passed = match (&arguments.distance, &arguments.write, &arguments.against) {
-        (Some(rows), ..) => distance::compare(&arguments, rows)?,
-        (None, Some(workloads), _) => writes::compare(&arguments, workloads)?,
-        (None, None, Some(checkout)) => regression::check(&arguments, checkout)?,
-        (None, None, None) => compare_clients(&arguments)?,
-    };
-    Ok(if passed {
-        ExitCode::SUCCESS
-    } else {
-        ExitCode::FAILURE
-    })
+pub(crate) fn run(arguments: &Arguments) -> Result<bool> {
+    match (&arguments.distance, &arguments.write, &arguments.against) {
+        (Some(rows), ..) => distance::compare(arguments, rows),
+        (None, Some(workloads), _) => writes::compare(arguments, workloads),
+        (None, None, Some(checkout)) => regression::check(arguments, checkout),
+        (None, None, None) => compare_clients(arguments),
+    }
 }
 
 fn compare_clients(arguments: &Arguments) -> Result<bool> {

@@ -1,11 +1,11 @@
 //! Checks our consumer's targets, which are relative to the other clients in the same run.
 
-use crate::figures::{Figures, Results, rounded};
-use crate::peer::{
+use crate::peers::figures::{Figures, Results, rounded};
+use crate::peers::peer::{
     self, BACKLOG, FLOOR, JAVA, LIBRDKAFKA, LIBRDKAFKA_RECV, LOCAL, OURS, OURS_8_MIB, PROCESSOR,
     Program, RECV,
 };
-use crate::topic::{LOG_END, SINGLE, TLS, Topic, Workload};
+use crate::peers::topic::{LOG_END, SINGLE, TLS, Topic, Workload};
 
 /// Per topic, the maximum CPU time per record, relative to the baseline and to the best other client.
 const CPU: [(&str, f64, Option<f64>); 6] = [
@@ -245,8 +245,8 @@ fn small_fetches(results: &Results<'_>, verdicts: &mut Vec<Verdict>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::run::Run;
-    use crate::sample;
+    use crate::peers::run::Run;
+    use crate::peers::sample;
 
     fn verdict_lines(runs: &[Run]) -> Vec<String> {
         let verdicts = verdicts(&Results::of(runs));

@@ -1,6 +1,6 @@
 //! Synthetic runs for tests.
 
-use crate::run::{Pass, Progress, Run};
+use crate::peers::run::{Pass, Progress, Run};
 
 /// A run with one pass of a million records with 100-byte values and 10-byte keys. Its log of 100 MiB is fetched once,
 /// in 100 requests.

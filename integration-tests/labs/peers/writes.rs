@@ -1,10 +1,5 @@
 //! Compares the clients' producers. Each run writes a topic of its own, whose end offsets must then match the records.
 
-#![expect(
-    clippy::disallowed_methods,
-    reason = "this drives processes on the real clock, and no actor calls it"
-)]
-
 mod report;
 
 use std::time::Duration;
@@ -15,12 +10,12 @@ use integration_tests::Line;
 use integration_tests::kafka::{Cluster, Key, ProduceSpec, Value};
 use integration_tests::lab::percentile;
 
-use crate::figures::median;
-use crate::peer::{Passes, Peer, Program};
-use crate::programs::Programs;
-use crate::run::{self, Pass};
-use crate::setup::Setup;
-use crate::{Arguments, broker, output};
+use crate::peers::figures::median;
+use crate::peers::peer::{Passes, Peer, Program};
+use crate::peers::programs::Programs;
+use crate::peers::run::{self, Pass};
+use crate::peers::setup::Setup;
+use crate::peers::{Arguments, broker, output};
 
 /// This client's target for its peak memory, in MB: the default `buffer.memory`, plus 30 MB.
 pub(crate) const MOST_MEMORY: f64 = (64 << 20) as f64 / 1e6 + 30.0;
@@ -99,7 +94,7 @@ static WORKLOADS: [Workload; 9] = [
 pub(crate) fn workload(name: &str) -> Result<&'static Workload> {
     let found = WORKLOADS.iter().find(|workload| workload.name == name);
     found.ok_or_else(|| {
-        crate::unknown(
+        crate::peers::unknown(
             "workload",
             name,
             WORKLOADS.iter().map(|workload| workload.name),

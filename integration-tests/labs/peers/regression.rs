@@ -6,10 +6,10 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::figures::{Spread, median};
-use crate::peer::Program;
-use crate::programs::Programs;
-use crate::{Arguments, broker, run};
+use crate::peers::figures::{Spread, median};
+use crate::peers::peer::Program;
+use crate::peers::programs::Programs;
+use crate::peers::{Arguments, broker, run};
 
 /// The maximum CPU time per record, relative to the other build.
 const LIMIT: f64 = 1.05;
