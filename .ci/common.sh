@@ -48,11 +48,11 @@ need_postgres() {
 
 # The tests against Apache Kafka that .ci/run selects, one line per suite. `.ci/full kafka` runs all others.
 quick=(
-    codecs::b018_b076_a_million_records_zstd records::b0 transactions::b0 gaps:: offsets::b103 quota::
-    leaders::b030 elections::b113 elections::b025 recreated::
-    commit_loop:: processor::java_reads mixed::our_member overload:: resume:: safe_reset:: share:: static_members:: pattern::b153 join_errors::
+    codecs::a_million_records_zstd records:: transactions::interleaved gaps:: offsets::list_offsets_matches quota::
+    leaders::reading_continues elections::an_unclean_election elections::a_consumer_reads_from_the_follower recreated::
+    commit_loop:: processor::java_reads mixed::our_member overload:: resume:: safe_reset:: share:: static_members:: pattern::a_pattern_follows join_errors::
     each_sasl_mechanism wrong_password_or_ca mtls_requires repeated_reauthentication
-    oracle::b150
+    oracle::{range,roundrobin}_assigns
 )
 quick_suites=(--test={data_path,failures,groups,security,assignors})
 

@@ -514,8 +514,7 @@ mod tests {
 
     /// The unused capacity of recycled buffers stays within a sixteenth of the budget.
     #[test]
-    fn f013_pool_shrinks_reused_buffers_once_their_unused_capacity_exceeds_a_sixteenth_of_the_budget()
-     {
+    fn pool_shrinks_reused_buffers_once_their_unused_capacity_exceeds_a_sixteenth_of_the_budget() {
         let memory = Memory::new(16 << 20);
         let large: Vec<_> = (0..10).map(|_| memory.buffer(1_000_000)).collect();
         for buffer in large {

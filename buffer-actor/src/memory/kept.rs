@@ -147,7 +147,7 @@ mod tests {
     use crate::shared::SharedState;
 
     #[test]
-    fn f014_application_that_keeps_one_record_is_counted_as_holding_the_whole_fetch_response() {
+    fn application_that_keeps_one_record_is_counted_as_holding_the_whole_fetch_response() {
         let memory = Memory::new(1000);
         let reply = memory.seal_reply(vec![0; 600]);
         let claim = memory.claim(600);

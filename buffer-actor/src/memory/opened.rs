@@ -117,7 +117,7 @@ mod tests {
     /// A buffer is sized by an estimate of the batch's decompressed size. If the estimate was far too high, the buffer
     /// is shrunk, so that a batch held by the application does not keep the unused memory.
     #[test]
-    fn f014_allocation_much_larger_than_the_batch_in_it_is_shrunk() {
+    fn allocation_much_larger_than_the_batch_in_it_is_shrunk() {
         let memory = Memory::new(64 << 20);
         let state = Arc::new(SharedState::default().partition(TopicPartition::new("t", 0)));
         let mut buffers = BatchBuffers::new(&memory, &state);
@@ -156,7 +156,7 @@ mod tests {
 
     /// A decoder may grow a buffer, and the pool must count its final capacity.
     #[test]
-    fn f013_pool_counts_the_final_capacity_of_a_buffer_that_grew_while_it_was_filled() {
+    fn pool_counts_the_final_capacity_of_a_buffer_that_grew_while_it_was_filled() {
         let memory = Memory::new(1 << 20);
         let state = Arc::new(SharedState::default().partition(TopicPartition::new("t", 0)));
         let seal = |buffers: &mut BatchBuffers<'_>, grown| drop(buffers.seal(grown));
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn f014_copied_batch_is_charged_at_its_exact_size() {
+    fn copied_batch_is_charged_at_its_exact_size() {
         let memory = Memory::new(1 << 20);
         let state = Arc::new(SharedState::default().partition(TopicPartition::new("t", 0)));
         let copy = BatchBuffers::new(&memory, &state).copy(&[7; 100]);

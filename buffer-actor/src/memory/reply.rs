@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn f013_response_buffer_returns_to_the_pool_even_if_it_is_dropped_before_the_read_completes() {
+    fn response_buffer_returns_to_the_pool_even_if_it_is_dropped_before_the_read_completes() {
         let memory = Memory::new(1 << 20);
         for length in [10, 100_000, 500_000] {
             let mut buffer = memory.reply(100_000);

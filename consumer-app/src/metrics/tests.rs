@@ -48,7 +48,7 @@ fn defined(definition: &MetricDefinition) -> Name {
 }
 
 #[test]
-fn b208_every_java_metric_is_defined_or_omitted_with_a_reason() {
+fn every_java_metric_is_defined_or_omitted_with_a_reason() {
     let ours: BTreeSet<Name> = all_definitions().map(defined).collect();
     let left_out = left_out();
     for metric in java() {
@@ -68,7 +68,7 @@ fn b208_every_java_metric_is_defined_or_omitted_with_a_reason() {
 }
 
 #[test]
-fn b208_is_java_matches_the_java_client_and_names_are_unique() {
+fn is_java_matches_the_java_client_and_names_are_unique() {
     let java = java();
     let mut seen = BTreeSet::new();
     for definition in all_definitions() {
@@ -81,7 +81,7 @@ fn b208_is_java_matches_the_java_client_and_names_are_unique() {
 
 /// OpenMetrics requires this of metric names, and the Java client follows it.
 #[test]
-fn b208_totals_are_counters_and_nothing_else_is() {
+fn totals_are_counters_and_nothing_else_is() {
     for definition in all_definitions() {
         let is_total = definition.name().ends_with("-total");
         let is_counter = definition.kind() == super::MetricKind::Counter;

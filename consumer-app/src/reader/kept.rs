@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn f014_holding_over_half_the_budget_for_a_second_warns_once_a_minute() {
+    fn holding_over_half_the_budget_for_a_second_warns_once_a_minute() {
         // Each row has the time in ms, the bytes held, and whether a warning is due.
         let table = [
             (0, 50, false),
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn f014_holding_the_whole_budget_fails_after_five_seconds_without_records() {
+    fn holding_the_whole_budget_fails_after_five_seconds_without_records() {
         // Each row has the time in ms, the bytes held, and whether the error is due.
         let table = [
             (0, 100, false),

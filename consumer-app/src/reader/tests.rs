@@ -116,7 +116,7 @@ fn gather(reader: &mut Reader) -> Option<Result<Records>> {
 }
 
 #[test]
-fn b151_a_concurrent_seek_or_unassignment_withdraws_leased_records() {
+fn a_concurrent_seek_or_unassignment_withdraws_leased_records() {
     for race in [Race::Unassignment, Race::Seek] {
         run(async {
             let mut test = Fixture::new().await;
@@ -145,7 +145,7 @@ fn b151_a_concurrent_seek_or_unassignment_withdraws_leased_records() {
 }
 
 #[test]
-fn b151_a_concurrent_seek_or_unassignment_withdraws_leased_batches() {
+fn a_concurrent_seek_or_unassignment_withdraws_leased_batches() {
     for race in [Race::Unassignment, Race::Seek] {
         run(async {
             let mut test = Fixture::new().await;
@@ -168,7 +168,7 @@ fn b151_a_concurrent_seek_or_unassignment_withdraws_leased_batches() {
 /// The reader receives the rebalance event before the buffer has handled the coordinator's message, so the change
 /// counter has not moved yet.
 #[test]
-fn b151_a_poll_waits_for_the_buffer_before_confirming_a_revocation() {
+fn a_poll_waits_for_the_buffer_before_confirming_a_revocation() {
     run(async {
         let mut test = Fixture::new().await;
         let mut consumer = builder(&broker("t", 2)).spawn_local().unwrap();

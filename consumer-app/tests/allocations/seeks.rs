@@ -42,8 +42,8 @@ async fn seek(consumer: &mut Consumer, broker: &TestBroker, times: i64) {
     broker.clear_requests();
 }
 
-sweep!(f068_many_seeks_leave_no_more_allocated_than_a_hundred);
-fn f068_many_seeks_leave_no_more_allocated_than_a_hundred(sweep: &Sweep) {
+sweep!(many_seeks_leave_no_more_allocated_than_a_hundred);
+fn many_seeks_leave_no_more_allocated_than_a_hundred(sweep: &Sweep) {
     let runtime = testing::paused_runtime();
     let local = LocalSet::new();
     let (broker, mut consumer) = local.block_on(&runtime, async {

@@ -45,7 +45,7 @@ fn by_partition(ended: &Ended) -> BTreeMap<i64, Vec<i64>> {
 }
 
 #[test]
-fn f073_prints_all_existing_records_and_exits_while_a_producer_runs() {
+fn prints_all_existing_records_and_exits_while_a_producer_runs() {
     let broker = Broker::start(TestBroker::builder().nodes(2).topic("t", 4));
     broker.fill("t", 0, 1000);
     broker.fill("t", 1, 2000);
@@ -75,7 +75,7 @@ fn f073_prints_all_existing_records_and_exits_while_a_producer_runs() {
 }
 
 #[test]
-fn f073_records_produced_after_the_start_are_not_printed() {
+fn records_produced_after_the_start_are_not_printed() {
     let broker = Broker::with_records("t", 1, 10);
     broker.inject(Fault::delay(Duration::from_secs(2)).on(ApiKey::Fetch));
     let words = ["consume", "-b", &broker.address, "-t", "t", "-e"];
@@ -103,7 +103,7 @@ fn f073_records_produced_after_the_start_are_not_printed() {
 }
 
 #[test]
-fn f073_exits_when_the_partitions_are_empty() {
+fn exits_when_the_partitions_are_empty() {
     let broker = Broker::with_topic("t", 3);
     assert_eq!(offsets(&broker, &[]), BTreeMap::new());
     broker.fill("t", 1, 10);
@@ -114,7 +114,7 @@ fn f073_exits_when_the_partitions_are_empty() {
 }
 
 #[test]
-fn f073_exits_when_the_last_offsets_have_no_records() {
+fn exits_when_the_last_offsets_have_no_records() {
     let broker = Broker::with_topic("t", 5);
     for partition in 0..5 {
         broker
@@ -158,7 +158,7 @@ fn f073_exits_when_the_last_offsets_have_no_records() {
 }
 
 #[test]
-fn f073_exits_at_the_last_stable_offset() {
+fn exits_at_the_last_stable_offset() {
     let broker = Broker::with_topic("t", 1);
     let of = |producer| BatchBuilder::new().producer(producer, 0, 0).transactional();
     for entry in [
@@ -180,7 +180,7 @@ fn f073_exits_at_the_last_stable_offset() {
 }
 
 #[test]
-fn f073_from_and_auto_offset_reset_select_the_start_offset() {
+fn from_and_auto_offset_reset_select_the_start_offset() {
     let broker = Broker::with_topic("t", 2);
     broker.fill("t", 0, 10);
     broker.fill("t", 1, 5);
@@ -218,7 +218,7 @@ fn f073_from_and_auto_offset_reset_select_the_start_offset() {
 }
 
 #[test]
-fn f073_a_partition_is_no_longer_fetched_after_its_end() {
+fn a_partition_is_no_longer_fetched_after_its_end() {
     let broker = Broker::start(TestBroker::builder().nodes(2).topic("t", 2));
     broker.fill("t", 0, 10);
     broker.fill("t", 1, 10);

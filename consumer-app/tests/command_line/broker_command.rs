@@ -47,7 +47,7 @@ fn a_port_in_use_fails_with_an_error_that_names_it() {
 }
 
 #[test]
-fn f076_invalid_broker_options_exit_with_code_2() {
+fn invalid_broker_options_exit_with_code_2() {
     for words in [
         ["broker", "--topic", "no/name:1"],
         ["broker", "--nodes", "0"],

@@ -7,7 +7,7 @@ use crate::broker::Broker;
 use crate::process::{Program, run};
 
 #[test]
-fn f078_bootstrap_servers_accept_common_spellings() {
+fn bootstrap_servers_accept_common_spellings() {
     let broker = Broker::with_records("t", 1, 1);
     let (_, port) = broker.address.rsplit_once(':').unwrap();
     for servers in [
@@ -102,7 +102,7 @@ fn the_librdkafka_flag_selects_that_dialect_for_files_and_options() {
 }
 
 #[test]
-fn f076_usage_errors_are_explained_and_exit_with_code_2() {
+fn usage_errors_are_explained_and_exit_with_code_2() {
     for (words, part) in [
         (vec!["consume", "-t", "t"], "bootstrap.servers: missing"),
         (vec!["consume", "-b", "a:1"], "--topic"),

@@ -40,7 +40,7 @@ fn bytes_of(value: &Value) -> Option<Vec<u8>> {
 }
 
 #[test]
-fn f074_each_record_is_printed_without_waiting_for_the_next() {
+fn each_record_is_printed_without_waiting_for_the_next() {
     let broker = Broker::with_topic("t", 1);
     let program = Program::start(&consume(&broker, &[]));
     for record in 0..5 {
@@ -53,7 +53,7 @@ fn f074_each_record_is_printed_without_waiting_for_the_next() {
 }
 
 #[test]
-fn f074_exits_quietly_when_stdout_is_closed() {
+fn exits_quietly_when_stdout_is_closed() {
     let broker = Broker::with_records("t", 1, 1);
     // In the first round the program has nothing more to print, and in the second it has a backlog.
     for more in [0, 200_000] {
@@ -76,7 +76,7 @@ fn f074_exits_quietly_when_stdout_is_closed() {
 }
 
 #[test]
-fn f074_exits_successfully_when_piped_into_head() {
+fn exits_successfully_when_piped_into_head() {
     let broker = Broker::with_records("t", 1, 3);
     let program = env!("CARGO_BIN_EXE_consumer-app");
     let words = consume(&broker, &[]).join(" ");
@@ -87,7 +87,7 @@ fn f074_exits_successfully_when_piped_into_head() {
 }
 
 #[test]
-fn f074_an_interrupt_leaves_complete_lines_without_gaps() {
+fn an_interrupt_leaves_complete_lines_without_gaps() {
     let broker = Broker::with_topic("t", 1);
     let program = Program::start(&consume(&broker, &[]));
     for batch in 0..20 {
@@ -109,7 +109,7 @@ fn f074_an_interrupt_leaves_complete_lines_without_gaps() {
 }
 
 #[test]
-fn f075_json_output_round_trips_arbitrary_bytes() {
+fn json_output_round_trips_arbitrary_bytes() {
     let broker = Broker::start(TestBroker::builder());
     let large = vec![b'x'; 1 << 20];
     broker
@@ -154,7 +154,7 @@ fn f075_json_output_round_trips_arbitrary_bytes() {
 }
 
 #[test]
-fn f053_repeated_null_and_empty_headers_are_printed_in_order() {
+fn repeated_null_and_empty_headers_are_printed_in_order() {
     let broker = Broker::with_topic("t", 1);
     let record = ProducerRecord::new("")
         .null_header("h")
@@ -171,7 +171,7 @@ fn f053_repeated_null_and_empty_headers_are_printed_in_order() {
 }
 
 #[test]
-fn f071_a_missing_timestamp_is_printed_as_null() {
+fn a_missing_timestamp_is_printed_as_null() {
     let broker = Broker::with_topic("t", 1);
     for (offset, time) in [(0, -1), (1, 0), (2, i64::MAX)] {
         let batch = BatchBuilder::new()
@@ -190,7 +190,7 @@ fn f071_a_missing_timestamp_is_printed_as_null() {
 }
 
 #[test]
-fn f075_text_output_uses_the_configured_separators() {
+fn text_output_uses_the_configured_separators() {
     let broker = Broker::with_topic("t", 1);
     broker.produce("t", 0, [("k", "a\nb")]).unwrap();
     broker
@@ -202,7 +202,7 @@ fn f075_text_output_uses_the_configured_separators() {
 }
 
 #[test]
-fn f076_stdout_has_only_records_at_any_log_level() {
+fn stdout_has_only_records_at_any_log_level() {
     let broker = Broker::with_topic("t", 1);
     let values: [&[u8]; 4] = [b"one", b"\xff\x00", b"", b"two\nlines"];
     for value in values {
@@ -224,7 +224,7 @@ fn f076_stdout_has_only_records_at_any_log_level() {
 }
 
 #[test]
-fn f076_count_prints_a_number_and_max_records_is_exact() {
+fn count_prints_a_number_and_max_records_is_exact() {
     let broker = Broker::with_topic("t", 3);
     for partition in 0..3 {
         broker.fill("t", partition, 1000);
@@ -243,7 +243,7 @@ fn f076_count_prints_a_number_and_max_records_is_exact() {
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs /dev/full")]
-fn f076_an_output_that_cannot_be_written_is_a_failure() {
+fn an_output_that_cannot_be_written_is_a_failure() {
     let broker = Broker::with_records("t", 1, 10);
     for more in [
         ["-e"].as_slice(),

@@ -34,7 +34,7 @@ fn reads_back_its_records_and_suggests_next_commands() {
 }
 
 #[test]
-fn f074_a_closed_stdout_is_not_an_error() {
+fn a_closed_stdout_is_not_an_error() {
     let (program, stdout) = Program::start_unread(&["quickstart", "--records", "1000"], &[]);
     drop(stdout);
     let ended = program.ended();

@@ -42,7 +42,7 @@ fn closed_port() -> String {
 }
 
 #[test]
-fn f077_each_cause_of_waiting_has_a_distinct_message() {
+fn each_cause_of_waiting_has_a_distinct_message() {
     let broker = Broker::start(
         TestBroker::builder()
             .nodes(2)
@@ -96,7 +96,7 @@ fn f077_each_cause_of_waiting_has_a_distinct_message() {
 }
 
 #[test]
-fn f077_a_permanent_error_exits_with_its_cause() {
+fn a_permanent_error_exits_with_its_cause() {
     let broker = Broker::start(
         TestBroker::builder()
             .topic("secret", 1)
@@ -147,7 +147,7 @@ fn f077_a_permanent_error_exits_with_its_cause() {
 }
 
 #[test]
-fn f076_an_unreachable_cluster_fails_after_the_api_timeout() {
+fn an_unreachable_cluster_fails_after_the_api_timeout() {
     let ended = run(&[
         "consume",
         "-b",
@@ -167,7 +167,7 @@ fn f076_an_unreachable_cluster_fails_after_the_api_timeout() {
 }
 
 #[test]
-fn f077_each_unreachable_server_is_reported_once() {
+fn each_unreachable_server_is_reported_once() {
     let servers = [closed_port(), closed_port(), closed_port()].join(",");
     let words = [
         "consume",

@@ -20,7 +20,7 @@ fn consume(broker: &Broker) -> Vec<&str> {
 }
 
 #[test]
-fn f064_a_signal_closes_the_fetch_sessions_and_a_restart_reads_again() {
+fn a_signal_closes_the_fetch_sessions_and_a_restart_reads_again() {
     let broker = Broker::start(TestBroker::builder().nodes(2).topic("t", 4));
     for partition in 0..4 {
         broker.fill("t", partition, 10);
@@ -39,7 +39,7 @@ fn f064_a_signal_closes_the_fetch_sessions_and_a_restart_reads_again() {
 }
 
 #[test]
-fn f064_a_signal_exits_cleanly_in_every_startup_phase() {
+fn a_signal_exits_cleanly_in_every_startup_phase() {
     type Predicate = fn(&RequestRecord) -> bool;
     let moments: [Predicate; 4] = [
         |_| true,
@@ -63,7 +63,7 @@ fn f064_a_signal_exits_cleanly_in_every_startup_phase() {
 }
 
 #[test]
-fn f064_a_signal_exits_cleanly_while_no_broker_is_reachable() {
+fn a_signal_exits_cleanly_while_no_broker_is_reachable() {
     let program = Program::start(&["consume", "-b", "127.0.0.1:1", "-t", "t"]);
     program.wait_for_stderr("cannot connect");
     program.signal(Signal::SIGTERM);
@@ -71,7 +71,7 @@ fn f064_a_signal_exits_cleanly_while_no_broker_is_reachable() {
 }
 
 #[test]
-fn f064_a_frozen_broker_does_not_block_the_exit() {
+fn a_frozen_broker_does_not_block_the_exit() {
     let broker = Broker::with_records("t", 1, 1);
     let program = Program::start(&consume(&broker));
     program.wait_for_lines(1);
@@ -83,7 +83,7 @@ fn f064_a_frozen_broker_does_not_block_the_exit() {
 }
 
 #[test]
-fn f064_a_second_signal_exits_while_stdout_is_blocked() {
+fn a_second_signal_exits_while_stdout_is_blocked() {
     let broker = Broker::with_topic("t", 1);
     // The topic holds more bytes than any pipe buffer.
     for _ in 0..100 {
@@ -102,7 +102,7 @@ fn f064_a_second_signal_exits_while_stdout_is_blocked() {
 }
 
 #[test]
-fn f076_an_interrupt_before_max_records_is_a_failure() {
+fn an_interrupt_before_max_records_is_a_failure() {
     let broker = Broker::with_records("t", 1, 5);
     let words = [consume(&broker).as_slice(), &["--max-records", "6"]].concat();
     let program = Program::start(&words);

@@ -74,7 +74,7 @@ async fn round(
 }
 
 #[test]
-fn b121_a_broker_that_restarts_at_a_new_address_is_reached_there() {
+fn a_broker_that_restarts_at_a_new_address_is_reached_there() {
     run(async {
         let broker = broker_of(2, 4);
         let counting = CountingConnector::of(&broker);
@@ -106,7 +106,7 @@ fn b121_a_broker_that_restarts_at_a_new_address_is_reached_there() {
 /// The broker keeps running while its `advertised.listeners` changes. The old connections are used until metadata
 /// returns the new address, and are then closed.
 #[test]
-fn b121_open_connections_are_replaced_when_the_advertised_address_changes() {
+fn open_connections_are_replaced_when_the_advertised_address_changes() {
     run(async {
         let broker = broker_of(2, 4);
         let counting = CountingConnector::of(&broker);
@@ -148,7 +148,7 @@ fn b121_open_connections_are_replaced_when_the_advertised_address_changes() {
 /// Only one of two brokers with the same address is reachable there. Its partitions keep flowing, while the other
 /// broker's partitions wait without a busy loop. No record is missing once the addresses differ again.
 #[test]
-fn b121_a_shared_address_stalls_only_the_unreachable_broker() {
+fn a_shared_address_stalls_only_the_unreachable_broker() {
     run(async {
         let broker = broker_of(2, 2);
         let counting = CountingConnector::of(&broker);
@@ -187,7 +187,7 @@ fn b121_a_shared_address_stalls_only_the_unreachable_broker() {
 /// A broker is decommissioned: its partitions move, and its address is not tried again. Later a new broker takes over
 /// that address.
 #[test]
-fn b121_a_removed_broker_is_forgotten_and_its_address_can_be_reused() {
+fn a_removed_broker_is_forgotten_and_its_address_can_be_reused() {
     run(async {
         let broker = TestBroker::builder()
             .nodes(3)

@@ -62,8 +62,8 @@ fn random_bytes(random: &mut fastrand::Rng) -> Bytes {
     (0..length).map(|_| random.u8(..)).collect()
 }
 
-sweep!(f017_the_consumer_recovers_from_a_garbage_response_to_any_api);
-fn f017_the_consumer_recovers_from_a_garbage_response_to_any_api(sweep: &Sweep) {
+sweep!(the_consumer_recovers_from_a_garbage_response_to_any_api);
+fn the_consumer_recovers_from_a_garbage_response_to_any_api(sweep: &Sweep) {
     for api in APIS {
         for seed in sweep.one_in(6, 0..60) {
             run(async {
@@ -85,7 +85,7 @@ fn f017_the_consumer_recovers_from_a_garbage_response_to_any_api(sweep: &Sweep) 
 }
 
 #[test]
-fn f017_lasting_garbage_is_reported_and_retried_until_it_stops() {
+fn lasting_garbage_is_reported_and_retried_until_it_stops() {
     for api in APIS {
         run(async {
             let (broker, mut consumer) = begin();
@@ -118,7 +118,7 @@ fn f017_lasting_garbage_is_reported_and_retried_until_it_stops() {
 
 /// The first array of each response, or the frame header, declares an impossible size such as two billion.
 #[test]
-fn f017_false_counts_and_lengths_cause_no_large_allocation() {
+fn false_counts_and_lengths_cause_no_large_allocation() {
     let compact = [0xff, 0xff, 0xff, 0xff, 0x07];
     let classic = [0x7f, 0xff, 0xff, 0xff];
     let bodies = |head: &[u8]| {
@@ -149,7 +149,7 @@ fn f017_false_counts_and_lengths_cause_no_large_allocation() {
 
 /// Discarding a malformed response must not reduce the memory count below the bytes really buffered.
 #[test]
-fn f013_discarded_garbage_keeps_the_memory_count_correct() {
+fn discarded_garbage_keeps_the_memory_count_correct() {
     run(async {
         let broker = broker_of(1, 1);
         let consumer = consumer(&broker);
@@ -169,7 +169,7 @@ fn f013_discarded_garbage_keeps_the_memory_count_correct() {
 
 /// One node declares a huge frame and never sends it. This delays the other nodes by one request timeout at most.
 #[test]
-fn f039_an_incomplete_frame_delays_other_nodes_only_until_its_timeout() {
+fn an_incomplete_frame_delays_other_nodes_only_until_its_timeout() {
     run(async {
         let broker = broker_of(2, 2);
         let mut consumer = reader_of(&broker, 2, &[("request.timeout.ms", "5000")]).await;
@@ -204,9 +204,9 @@ fn f039_an_incomplete_frame_delays_other_nodes_only_until_its_timeout() {
     });
 }
 
-sweep!(f017_no_flipped_response_byte_causes_a_panic_or_a_hang);
+sweep!(no_flipped_response_byte_causes_a_panic_or_a_hang);
 /// Corruption of a single response byte may go undetected, but it must cause neither a panic nor a hang.
-fn f017_no_flipped_response_byte_causes_a_panic_or_a_hang(sweep: &Sweep) {
+fn no_flipped_response_byte_causes_a_panic_or_a_hang(sweep: &Sweep) {
     for api in APIS {
         for mask in [0x01, 0x80, 0xff] {
             for at in sweep.one_in(36, 0..250) {
@@ -235,7 +235,7 @@ fn f017_no_flipped_response_byte_causes_a_panic_or_a_hang(sweep: &Sweep) {
 /// A faulty broker's Fetch response (KIP-227) repeats partitions, and includes partitions and topics that were not
 /// requested.
 #[test]
-fn b087_duplicate_and_unrequested_partitions_deliver_no_extra_records() {
+fn duplicate_and_unrequested_partitions_deliver_no_extra_records() {
     for unrequested in [false, true] {
         run(async {
             let broker = older_broker(2, ApiKey::Fetch, 4..=FETCH_BY_NAME);
@@ -273,7 +273,7 @@ fn b087_duplicate_and_unrequested_partitions_deliver_no_extra_records() {
 
 /// The broker returns random bytes as the records of partition 0.
 #[test]
-fn f050_garbage_records_fail_only_their_partition() {
+fn garbage_records_fail_only_their_partition() {
     for seed in 0..60 {
         run(async {
             let mut random = fastrand::Rng::with_seed(seed);

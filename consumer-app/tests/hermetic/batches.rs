@@ -93,7 +93,7 @@ fn poll_batches_continues_in_a_batch_that_poll_started() {
 }
 
 #[test]
-fn f050_a_failed_decode_rewinds_the_position_and_fails_the_next_poll() {
+fn a_failed_decode_rewinds_the_position_and_fails_the_next_poll() {
     run(async {
         let broker = broker(2);
         produce_one_corrupt(&broker);
@@ -144,7 +144,7 @@ fn f050_a_failed_decode_rewinds_the_position_and_fails_the_next_poll() {
 
 /// Neither the next poll, which marks delivered records as processed, nor a close commits past the corrupt batch.
 #[test]
-fn f050_auto_commit_does_not_pass_a_failed_decode() {
+fn auto_commit_does_not_pass_a_failed_decode() {
     for polls_again in [false, true] {
         each(|protocol| async move {
             let broker = broker(1);
@@ -190,7 +190,7 @@ fn a_close_that_races_a_failure_to_decode_does_not_commit_past_it() {
 
 /// After the partition is unassigned, only the result of `decode` can show that records are missing.
 #[test]
-fn f050_decode_reports_a_corrupt_batch_of_an_unassigned_partition() {
+fn decode_reports_a_corrupt_batch_of_an_unassigned_partition() {
     run(async {
         let broker = broker(1);
         produce_one_corrupt(&broker);
@@ -206,7 +206,7 @@ fn f050_decode_reports_a_corrupt_batch_of_an_unassigned_partition() {
 
 /// The position moves to the lower offset, whichever batch is decoded first.
 #[test]
-fn f050_two_failed_decodes_rewind_to_the_lower_offset() {
+fn two_failed_decodes_rewind_to_the_lower_offset() {
     for later_first in [false, true] {
         run(async {
             let broker = broker(1);

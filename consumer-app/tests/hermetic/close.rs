@@ -41,7 +41,7 @@ fn assert_shut_down(broker: &TestBroker, connector: &Arc<dyn Connect>) {
 }
 
 #[test]
-fn b051_b201_b202_close_ends_sessions_connections_and_actors() {
+fn close_ends_sessions_connections_and_actors() {
     run(async {
         let broker = broker_of(2, 2);
         let (mut consumer, connector) = reading(&broker).await;
@@ -89,7 +89,7 @@ fn b051_b201_b202_close_ends_sessions_connections_and_actors() {
 /// A member leaves its group first, which removes its partitions. The close must still wait for the fetch sessions to
 /// end.
 #[test]
-fn b202_a_member_that_closes_ends_its_sessions() {
+fn a_member_that_closes_ends_its_sessions() {
     run(async {
         for protocol in ["classic", "consumer"] {
             let broker = broker_of(2, 2);
@@ -109,7 +109,7 @@ fn b202_a_member_that_closes_ends_its_sessions() {
 }
 
 #[test]
-fn b024_every_call_after_close_is_an_error() {
+fn every_call_after_close_is_an_error() {
     run(async {
         let broker = broker_of(2, 2);
         let (mut consumer, _) = reading(&broker).await;
@@ -134,7 +134,7 @@ fn b024_every_call_after_close_is_an_error() {
 }
 
 #[test]
-fn f063_b201_a_consumer_that_is_dropped_closes_by_itself() {
+fn a_consumer_that_is_dropped_closes_by_itself() {
     run(async {
         let broker = broker_of(2, 2);
         let (consumer, connector) = reading(&broker).await;
@@ -149,7 +149,7 @@ fn f063_b201_a_consumer_that_is_dropped_closes_by_itself() {
 }
 
 #[test]
-fn f064_b200_close_keeps_its_timeout_in_any_state() {
+fn close_keeps_its_timeout_in_any_state() {
     // The waits put the close before any request, during a connect, a ListOffsets, a Fetch and a long poll, and much
     // later.
     for wait in [0, 1, 5, 30, 120, 700, 5000] {
@@ -181,7 +181,7 @@ fn f064_b200_close_keeps_its_timeout_in_any_state() {
 }
 
 #[test]
-fn f061_b200_close_does_not_wait_for_brokers_that_are_frozen_or_gone() {
+fn close_does_not_wait_for_brokers_that_are_frozen_or_gone() {
     for dead in [false, true] {
         run(async {
             let broker = broker_of(2, 2);
@@ -224,7 +224,7 @@ fn a_poll_in_progress_ends_when_another_task_closes() {
 }
 
 #[test]
-fn f063_records_outlive_their_consumer() {
+fn records_outlive_their_consumer() {
     run(async {
         let broker = broker_of(1, 1);
         produce(&broker, 0, 100);
@@ -243,7 +243,7 @@ fn f063_records_outlive_their_consumer() {
 
 /// Dropping the future of `close` does not cancel the close.
 #[test]
-fn b199_close_completes_after_its_future_is_dropped() {
+fn close_completes_after_its_future_is_dropped() {
     run(async {
         let broker = broker_of(2, 2);
         let (consumer, connector) = reading(&broker).await;

@@ -75,7 +75,7 @@ fn consumer_via(broker: &TestBroker, connector: Arc<dyn Connect>) -> Consumer {
 
 /// KIP-899: all brokers have moved to new addresses, which the consumer can find only through the bootstrap servers.
 #[test]
-fn f037_the_consumer_rebootstraps_when_every_known_address_fails() {
+fn the_consumer_rebootstraps_when_every_known_address_fails() {
     run(async {
         const VERSION: i16 = 9;
         let broker = older_broker(1, ApiKey::Metadata, 0..=VERSION);
@@ -126,7 +126,7 @@ fn f037_the_consumer_rebootstraps_when_every_known_address_fails() {
 }
 
 #[test]
-fn f039_a_slow_node_does_not_delay_other_nodes() {
+fn a_slow_node_does_not_delay_other_nodes() {
     run(async {
         let broker = broker_of(2, 4);
         let mut consumer = reader_of(&broker, 4, &[]).await;
@@ -156,7 +156,7 @@ fn f039_a_slow_node_does_not_delay_other_nodes() {
 }
 
 #[test]
-fn f040_connections_do_not_grow_with_restarts() {
+fn connections_do_not_grow_with_restarts() {
     run(async {
         let broker = broker_of(2, 2);
         let directory = Directory::new(&broker, &[("boot", 1), ("node-1", 1), ("node-2", 2)]);
@@ -207,7 +207,7 @@ fn an_outage_that_has_ended_is_not_reported() {
 }
 
 #[test]
-fn f041_b197_brokers_that_are_down_are_retried_with_backoff() {
+fn brokers_that_are_down_are_retried_with_backoff() {
     run(async {
         let broker = broker_of(2, 2);
         let directory = Directory::new(&broker, &[("node-1", 1), ("node-2", 2)]);
@@ -255,7 +255,7 @@ fn f041_b197_brokers_that_are_down_are_retried_with_backoff() {
 }
 
 #[test]
-fn f042_an_idle_connection_closed_by_the_broker_is_reopened_without_delay() {
+fn an_idle_connection_closed_by_the_broker_is_reopened_without_delay() {
     run(async {
         let broker = TestBroker::builder()
             .topic("t", 1)
@@ -282,7 +282,7 @@ fn f042_an_idle_connection_closed_by_the_broker_is_reopened_without_delay() {
 }
 
 #[test]
-fn b038_connection_resets_every_second_lose_no_record() {
+fn connection_resets_every_second_lose_no_record() {
     run(async {
         let broker = broker_of(2, 4);
         let pipe = MortalPipe {
@@ -312,9 +312,9 @@ fn b038_connection_resets_every_second_lose_no_record() {
     });
 }
 
-sweep!(b195_a_response_truncated_at_any_byte_is_retried);
+sweep!(a_response_truncated_at_any_byte_is_retried);
 /// The connection closes in the middle of a response, at every possible byte.
-fn b195_a_response_truncated_at_any_byte_is_retried(sweep: &Sweep) {
+fn a_response_truncated_at_any_byte_is_retried(sweep: &Sweep) {
     for api in [
         ApiKey::ApiVersions,
         ApiKey::Metadata,
@@ -348,7 +348,7 @@ fn b195_a_response_truncated_at_any_byte_is_retried(sweep: &Sweep) {
 
 /// The broker receives a request and keeps the connection open, but never responds.
 #[test]
-fn f038_a_request_without_a_response_is_retried_after_its_timeout() {
+fn a_request_without_a_response_is_retried_after_its_timeout() {
     for api in [
         ApiKey::ApiVersions,
         ApiKey::Metadata,
@@ -377,7 +377,7 @@ fn f038_a_request_without_a_response_is_retried_after_its_timeout() {
 
 /// Whatever the application calls, each node has at most one control connection and two fetch connections.
 #[test]
-fn b195_a_node_has_three_connections_at_most() {
+fn a_node_has_three_connections_at_most() {
     run(async {
         let broker = broker_of(2, 8);
         let mut consumer = reader_of(&broker, 8, &[]).await;
@@ -404,7 +404,7 @@ fn b195_a_node_has_three_connections_at_most() {
 }
 
 #[test]
-fn f039_a_paused_partition_with_buffered_records_does_not_delay_others() {
+fn a_paused_partition_with_buffered_records_does_not_delay_others() {
     run(async {
         let broker = broker_with(&[1000, 0]);
         let mut consumer = reader_of(&broker, 2, &[]).await;
@@ -428,7 +428,7 @@ fn f039_a_paused_partition_with_buffered_records_does_not_delay_others() {
 
 /// If the port belongs to an HTTP or TLS server, the error names that protocol.
 #[test]
-fn b193_f017_other_protocols_are_recognized_by_their_first_bytes() {
+fn other_protocols_are_recognized_by_their_first_bytes() {
     let cases: [(&[u8], &str); 3] = [
         (b"HTTP/1.1 400 Bad Request\r\n\r\n", "HTTP"),
         (&[0x15, 3, 3, 0, 2, 2, 70], "TLS"),
@@ -455,7 +455,7 @@ fn b193_f017_other_protocols_are_recognized_by_their_first_bytes() {
 
 /// The broker repeatedly closes connections, before or after it handles a request of a random API.
 #[test]
-fn b044_a_disconnect_during_any_api_loses_no_record() {
+fn a_disconnect_during_any_api_loses_no_record() {
     run(async {
         let broker = broker_of(2, 2);
         let mut consumer = reader_of(&broker, 2, &[]).await;

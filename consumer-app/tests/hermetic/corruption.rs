@@ -18,7 +18,7 @@ use crate::support::{
 
 /// A batch in the middle of partition 0 is corrupted in transit. Partition 1 is intact.
 #[test]
-fn f050_b079_b080_b085_b190_a_corrupt_batch_is_an_error_until_the_application_seeks() {
+fn a_corrupt_batch_is_an_error_until_the_application_seeks() {
     run(async {
         let broker = broker(2);
         produce_many(&broker, 0, 3, 3);
@@ -71,7 +71,7 @@ async fn broker_bytes(broker: &TestBroker) -> u64 {
 }
 
 #[test]
-fn b079_a_bad_crc_is_ignored_when_check_crcs_is_false() {
+fn a_bad_crc_is_ignored_when_check_crcs_is_false() {
     run(async {
         let broker = serving(&vectors::named("BADCRC").bytes, 3);
         let mut consumer = configured(&broker, &[("check.crcs", "false")]);
@@ -82,7 +82,7 @@ fn b079_a_bad_crc_is_ignored_when_check_crcs_is_false() {
 
 /// Each message of the old formats has a CRC of its own.
 #[test]
-fn b081_reading_stops_at_a_corrupt_legacy_message() {
+fn reading_stops_at_a_corrupt_legacy_message() {
     run(async {
         // The fields are the length, the CRC-32, magic 0, attributes 0, key "k" and value "v".
         let content = *b"\0\0\0\x10\x1f\xec\xd7\x0a\0\0\0\0\0\x01k\0\0\0\x01v";
@@ -106,7 +106,7 @@ fn b081_reading_stops_at_a_corrupt_legacy_message() {
 }
 
 #[test]
-fn b082_the_error_names_an_unknown_magic_or_codec() {
+fn the_error_names_an_unknown_magic_or_codec() {
     let valid = BatchBuilder::new().record("r").build();
     let mut magic = BytesMut::from(&valid[..]);
     magic[16] = 9;
@@ -128,7 +128,7 @@ fn b082_the_error_names_an_unknown_magic_or_codec() {
 }
 
 #[test]
-fn f052_b086_a_decompression_bomb_is_bounded_and_can_be_skipped() {
+fn a_decompression_bomb_is_bounded_and_can_be_skipped() {
     for codec in CODECS {
         if codec == Compression::None {
             continue;
@@ -158,7 +158,7 @@ fn f052_b086_a_decompression_bomb_is_bounded_and_can_be_skipped() {
 
 /// With a small `buffer.memory`, a corrupt batch must not keep other partitions' large batches from being fetched.
 #[test]
-fn f015_a_corrupt_batch_does_not_block_the_memory_of_other_partitions() {
+fn a_corrupt_batch_does_not_block_the_memory_of_other_partitions() {
     run(async {
         let broker = broker(2);
         let large = [("max.message.bytes", "100000000")];
@@ -200,7 +200,7 @@ fn f015_a_corrupt_batch_does_not_block_the_memory_of_other_partitions() {
 /// A response whose bytes do not advance the position causes an error and slow retries. The other partition is not
 /// delayed.
 #[test]
-fn b039_b073_responses_without_progress_cause_no_busy_loop() {
+fn responses_without_progress_cause_no_busy_loop() {
     let below = BatchBuilder::new().record("below the position").build();
     for bytes in [Bytes::from_static(&[0; 8]), below] {
         run(async {
@@ -247,7 +247,7 @@ fn b039_b073_responses_without_progress_cause_no_busy_loop() {
 }
 
 #[test]
-fn b184_a_poll_loop_can_seek_past_a_corrupt_batch() {
+fn a_poll_loop_can_seek_past_a_corrupt_batch() {
     run(async {
         let broker = broker(1);
         produce_many(&broker, 0, 10, 10);
@@ -283,7 +283,7 @@ fn b184_a_poll_loop_can_seek_past_a_corrupt_batch() {
 }
 
 #[test]
-fn f050_a_corrupt_batch_is_an_error_after_a_pause_as_well() {
+fn a_corrupt_batch_is_an_error_after_a_pause_as_well() {
     run(async {
         let broker = serving(&vectors::named("BADCRC").bytes, 3);
         let mut consumer = consumer(&broker);

@@ -23,7 +23,7 @@ fn place(error: &NotDecodable) -> (i64, Field) {
 
 /// Unlike in Java, a record that cannot be decoded is delivered like any other, and the position moves past it.
 #[test]
-fn b083_b084_a_decode_error_names_the_record_and_keeps_its_bytes() {
+fn a_decode_error_names_the_record_and_keeps_its_bytes() {
     run(async {
         let broker = broker(1);
         produce(&broker);

@@ -69,7 +69,7 @@ async fn assert_retries_are_bounded(broker: &TestBroker, consumer: &mut Consumer
 }
 
 #[test]
-fn b109_out_of_range_without_a_reset_policy_backs_off_until_a_seek() {
+fn out_of_range_without_a_reset_policy_backs_off_until_a_seek() {
     run(async {
         let broker = broker_with(&[10, 0, 0, 0]);
         let mut consumer = configured(&broker, &[("auto.offset.reset", "none")]);
@@ -99,7 +99,7 @@ fn b109_out_of_range_without_a_reset_policy_backs_off_until_a_seek() {
 }
 
 #[test]
-fn b120_a_deleted_topic_is_reported_and_retried_with_backoff() {
+fn a_deleted_topic_is_reported_and_retried_with_backoff() {
     run(async {
         let broker = TestBroker::builder()
             .topic("gone", 1)
@@ -154,7 +154,7 @@ fn b120_a_deleted_topic_is_reported_and_retried_with_backoff() {
 }
 
 #[test]
-fn f058_b187_a_missing_acl_is_reported_and_reading_resumes_once_granted() {
+fn a_missing_acl_is_reported_and_reading_resumes_once_granted() {
     run(async {
         let broker = broker_with(&[3, 0, 0, 0]);
         let denied = broker.inject(
@@ -184,9 +184,9 @@ fn f058_b187_a_missing_acl_is_reported_and_reading_resumes_once_granted() {
     });
 }
 
-sweep!(b185_b186_b188_every_fetch_partition_error_is_reported_or_retried);
+sweep!(every_fetch_partition_error_is_reported_or_retried);
 /// Each partition error code is either returned by `poll` or retried silently, and no record is lost once it clears.
-fn b185_b186_b188_every_fetch_partition_error_is_reported_or_retried(sweep: &Sweep) {
+fn every_fetch_partition_error_is_reported_or_retried(sweep: &Sweep) {
     // Java also retries these codes silently, because they clear by themselves or after a metadata refresh.
     let quiet = [-1, 1, 3, 6, 9, 56, 74, 75, 78, 100, 103];
     // These are reported only if they last: the codes of hosted services, UNRELEASED_INSTANCE_ID and the undefined ones.
@@ -269,9 +269,9 @@ fn a_lasting_top_level_fetch_error_causes_no_busy_loop(sweep: &Sweep) {
     }
 }
 
-sweep!(b100_every_list_offsets_error_is_retried_with_backoff);
+sweep!(every_list_offsets_error_is_retried_with_backoff);
 /// A failing ListOffsets is retried until it succeeds, and does not delay the other partition.
-fn b100_every_list_offsets_error_is_retried_with_backoff(sweep: &Sweep) {
+fn every_list_offsets_error_is_retried_with_backoff(sweep: &Sweep) {
     let reported = [29, 43, 35];
     for code in sweep.one_in(6, all_codes()) {
         run(async {
@@ -374,7 +374,7 @@ fn every_api_versions_error_is_reported_and_retried(sweep: &Sweep) {
 }
 
 #[test]
-fn b189_b191_records_before_the_error_of_another_partition_come_first() {
+fn records_before_the_error_of_another_partition_come_first() {
     run(async {
         let broker = broker_with(&[3, 0]);
         let mut consumer = configured(&broker, &[("auto.offset.reset", "none")]);
@@ -398,7 +398,7 @@ fn b189_b191_records_before_the_error_of_another_partition_come_first() {
 
 /// `OFFSET_OUT_OF_RANGE` is ignored if the application has sought elsewhere since the request was sent.
 #[test]
-fn b110_an_error_for_a_fetch_from_before_a_seek_is_ignored() {
+fn an_error_for_a_fetch_from_before_a_seek_is_ignored() {
     run(async {
         let broker = broker_with(&[10]);
         delay_next_fetch(&broker, Duration::from_millis(100));
@@ -414,7 +414,7 @@ fn b110_an_error_for_a_fetch_from_before_a_seek_is_ignored() {
 
 /// A poll defers the error because it has records to return first. A seek then discards that error.
 #[test]
-fn b110_a_seek_discards_a_deferred_error() {
+fn a_seek_discards_a_deferred_error() {
     run(async {
         let broker = broker_with(&[3, 3]);
         let mut consumer = configured(&broker, &[("auto.offset.reset", "none")]);

@@ -19,7 +19,7 @@ fn count(records: &Records, counts: &mut BTreeMap<i32, usize>) {
 }
 
 #[test]
-fn b012_small_responses_rotate_through_all_partitions() {
+fn small_responses_rotate_through_all_partitions() {
     run(async {
         let broker = broker(8);
         fill_each(&broker, 0..8, 50, 1000);
@@ -61,7 +61,7 @@ fn polls_rotate_through_the_partitions_that_have_records() {
 /// The session connection is idle while the hot partition is at its prefetch limit, so the second fetch connection
 /// polls for the other partitions.
 #[test]
-fn b033_a_hot_partition_at_its_prefetch_limit_does_not_delay_a_quiet_one() {
+fn a_hot_partition_at_its_prefetch_limit_does_not_delay_a_quiet_one() {
     run(async {
         let broker = broker(3);
         produce_batches(&broker, 0, 200, 50_000);
@@ -102,7 +102,7 @@ fn b033_a_hot_partition_at_its_prefetch_limit_does_not_delay_a_quiet_one() {
 
 /// Partition 0 alone could fill every response, but the other partitions' records must still arrive promptly.
 #[test]
-fn b033_a_partition_with_a_large_backlog_does_not_starve_the_others() {
+fn a_partition_with_a_large_backlog_does_not_starve_the_others() {
     run(async {
         let broker = broker(8);
         let settings = [

@@ -23,7 +23,7 @@ fn append_a(broker: &TestBroker) {
 }
 
 #[test]
-fn b001_a_poll_after_a_seek_delivers_records_and_advances_the_position() {
+fn a_poll_after_a_seek_delivers_records_and_advances_the_position() {
     run(async {
         let broker = broker(1);
         append_a(&broker);
@@ -35,7 +35,7 @@ fn b001_a_poll_after_a_seek_delivers_records_and_advances_the_position() {
 }
 
 #[test]
-fn b003_the_next_offset_is_fetched_as_soon_as_data_is_buffered() {
+fn the_next_offset_is_fetched_as_soon_as_data_is_buffered() {
     run(async {
         let broker = broker(1);
         append_a(&broker);
@@ -55,7 +55,7 @@ fn b003_the_next_offset_is_fetched_as_soon_as_data_is_buffered() {
 }
 
 #[test]
-fn b004_each_node_keeps_one_fetch_in_flight_across_polls() {
+fn each_node_keeps_one_fetch_in_flight_across_polls() {
     run(async {
         let broker = broker_of(2, 2);
         produce(&broker, 0, 3);
@@ -73,7 +73,7 @@ fn b004_each_node_keeps_one_fetch_in_flight_across_polls() {
 }
 
 #[test]
-fn b005_a_poll_returns_max_poll_records_with_the_next_fetch_already_sent() {
+fn a_poll_returns_max_poll_records_with_the_next_fetch_already_sent() {
     run(async {
         let broker = broker_with(&[500]);
         let mut consumer = reader_of(&broker, 1, &[]).await;
@@ -83,7 +83,7 @@ fn b005_a_poll_returns_max_poll_records_with_the_next_fetch_already_sent() {
 }
 
 #[test]
-fn b006_unfetchable_or_buffered_partitions_do_not_block_their_node() {
+fn unfetchable_or_buffered_partitions_do_not_block_their_node() {
     run(async {
         let broker = broker(4);
         // Partition 0 stays buffered, 1 waits for its offset reset, 2 has no leader, and 3 keeps receiving records.
@@ -111,7 +111,7 @@ fn b006_unfetchable_or_buffered_partitions_do_not_block_their_node() {
 }
 
 #[test]
-fn b007_b008_unassigning_drops_buffered_records_and_frees_their_memory() {
+fn unassigning_drops_buffered_records_and_frees_their_memory() {
     run(async {
         let broker = broker_with(&[3, 3]);
         let mut consumer = reader_of(&broker, 2, &[("max.poll.records", "2")]).await;
@@ -139,7 +139,7 @@ fn b007_b008_unassigning_drops_buffered_records_and_frees_their_memory() {
 }
 
 #[test]
-fn b009_a_partition_unassigned_during_a_fetch_delivers_nothing() {
+fn a_partition_unassigned_during_a_fetch_delivers_nothing() {
     run(async {
         let broker = broker_with(&[3, 0]);
         delay_next_fetch(&broker, Duration::from_millis(200));
@@ -157,7 +157,7 @@ fn b009_a_partition_unassigned_during_a_fetch_delivers_nothing() {
 }
 
 #[test]
-fn b010_a_response_survives_a_reassignment_only_if_its_partition_was_kept() {
+fn a_response_survives_a_reassignment_only_if_its_partition_was_kept() {
     for (kept, expected) in [(true, vec![0, 3]), (false, vec![0, 0, 3])] {
         run(async {
             let broker = broker_with(&[3, 0]);
@@ -176,7 +176,7 @@ fn b010_a_response_survives_a_reassignment_only_if_its_partition_was_kept() {
 }
 
 #[test]
-fn b011_a_partition_without_a_position_does_not_hold_up_the_others() {
+fn a_partition_without_a_position_does_not_hold_up_the_others() {
     run(async {
         let broker = broker_with(&[5, 0]);
         broker.inject(
@@ -193,7 +193,7 @@ fn b011_a_partition_without_a_position_does_not_hold_up_the_others() {
 
 /// In a fetch session the broker rotates the partitions (KAFKA-12330). Without a session, the client must do so.
 #[test]
-fn b012_without_a_session_a_partition_that_returned_data_is_listed_last() {
+fn without_a_session_a_partition_that_returned_data_is_listed_last() {
     run(async {
         let mut cache = SessionCacheConfig::default();
         cache.slots = 0;
@@ -228,7 +228,7 @@ fn b012_without_a_session_a_partition_that_returned_data_is_listed_last() {
 }
 
 #[test]
-fn b015_a_batch_larger_than_every_limit_is_delivered() {
+fn a_batch_larger_than_every_limit_is_delivered() {
     for limit in ["0", "1"] {
         run(async {
             let broker = broker_with(&[1]);
@@ -245,7 +245,7 @@ fn b015_a_batch_larger_than_every_limit_is_delivered() {
 }
 
 #[test]
-fn b016_an_oversized_batch_that_is_not_first_arrives_in_a_later_response() {
+fn an_oversized_batch_that_is_not_first_arrives_in_a_later_response() {
     run(async {
         let broker = broker(2);
         produce_batches(&broker, 0, 1, 10_000);
@@ -264,7 +264,7 @@ fn b016_an_oversized_batch_that_is_not_first_arrives_in_a_later_response() {
 }
 
 #[test]
-fn b017_f041_an_empty_topic_costs_one_request_per_max_wait() {
+fn an_empty_topic_costs_one_request_per_max_wait() {
     run(async {
         let broker = broker(1);
         let mut consumer = reader_of(&broker, 1, &[]).await;
@@ -280,7 +280,7 @@ fn b017_f041_an_empty_topic_costs_one_request_per_max_wait() {
 }
 
 #[test]
-fn b018_records_are_consumed_in_the_order_produced() {
+fn records_are_consumed_in_the_order_produced() {
     run(async {
         let broker = broker(1);
         for batch in 0..10 {
@@ -302,7 +302,7 @@ fn b018_records_are_consumed_in_the_order_produced() {
 }
 
 #[test]
-fn b019_one_poll_can_return_100_000_records() {
+fn one_poll_can_return_100_000_records() {
     run(async {
         let broker = broker(1);
         produce_many(&broker, 0, 100, 1000);
@@ -317,7 +317,7 @@ fn b019_one_poll_can_return_100_000_records() {
 }
 
 #[test]
-fn b020_hundreds_of_topics_with_249_character_names_are_read() {
+fn hundreds_of_topics_with_249_character_names_are_read() {
     run(async {
         let broker = broker_of(2, 1);
         let names: Vec<String> = (0..300).map(|n| format!("{n:0>249}")).collect();
@@ -351,7 +351,7 @@ fn next(records: &Records) -> Vec<(TopicPartition, i64)> {
 }
 
 #[test]
-fn b022_a_poll_returns_the_next_offset_of_each_partition_that_it_advanced() {
+fn a_poll_returns_the_next_offset_of_each_partition_that_it_advanced() {
     run(async {
         let broker = broker_with(&[3, 0, 0]);
         let mut consumer = consumer(&broker);
@@ -371,7 +371,7 @@ fn b022_a_poll_returns_the_next_offset_of_each_partition_that_it_advanced() {
 }
 
 #[test]
-fn b024_invalid_assignments_and_polls_without_an_assignment_are_errors() {
+fn invalid_assignments_and_polls_without_an_assignment_are_errors() {
     run(async {
         let broker = broker(1);
         let mut consumer = consumer(&broker);

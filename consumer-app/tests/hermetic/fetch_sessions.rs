@@ -19,7 +19,7 @@ use crate::support::{
 /// Reproduces the pattern of KAFKA-17182: polls are small, the application is busy between them, and responses arrive
 /// at any moment.
 #[test]
-fn f011_b052_b056_a_slow_application_keeps_one_stable_session_per_node() {
+fn a_slow_application_keeps_one_stable_session_per_node() {
     run(async {
         let broker = broker_of(2, 10);
         let mut random = fastrand::Rng::with_seed(17182);
@@ -74,7 +74,7 @@ fn f011_b052_b056_a_slow_application_keeps_one_stable_session_per_node() {
 
 /// Whatever the application does to some partitions, the others never leave their session.
 #[test]
-fn f011_undisturbed_partitions_never_leave_their_session() {
+fn undisturbed_partitions_never_leave_their_session() {
     run(async {
         let broker = broker_of(2, 10);
         let mut random = fastrand::Rng::with_seed(227);
@@ -118,7 +118,7 @@ fn f011_undisturbed_partitions_never_leave_their_session() {
 }
 
 #[test]
-fn f008_b045_b054_an_unassigned_partition_leaves_the_session_until_reassigned() {
+fn an_unassigned_partition_leaves_the_session_until_reassigned() {
     run(async {
         let broker = broker(3);
         let mut consumer = reader_of(&broker, 3, &[]).await;
@@ -147,7 +147,7 @@ fn f008_b045_b054_an_unassigned_partition_leaves_the_session_until_reassigned() 
 
 /// Records of a partition that was forgotten or never requested are not delivered.
 #[test]
-fn f008_b049_records_of_an_unrequested_partition_are_not_delivered() {
+fn records_of_an_unrequested_partition_are_not_delivered() {
     run(async {
         let broker = older_broker(2, ApiKey::Fetch, 4..=FETCH_BY_NAME);
         let mut consumer = reader_of(&broker, 1, &[]).await;
@@ -178,7 +178,7 @@ fn f008_b049_records_of_an_unrequested_partition_are_not_delivered() {
 }
 
 #[test]
-fn b049_a_full_response_must_list_exactly_the_requested_partitions() {
+fn a_full_response_must_list_exactly_the_requested_partitions() {
     // The first response lacks partition 1, and the second adds the unrequested partition 2.
     for wrong in [vec![0], vec![0, 1, 2]] {
         run(async {
@@ -216,7 +216,7 @@ fn b049_a_full_response_must_list_exactly_the_requested_partitions() {
 }
 
 #[test]
-fn b040_session_creation_backs_off_while_the_broker_has_no_slot() {
+fn session_creation_backs_off_while_the_broker_has_no_slot() {
     run(async {
         let mut cache = SessionCacheConfig::default();
         cache.slots = 0;
@@ -243,7 +243,7 @@ fn b040_session_creation_backs_off_while_the_broker_has_no_slot() {
 }
 
 #[test]
-fn b041_b042_b053_an_incremental_fetch_lists_only_changed_partitions() {
+fn an_incremental_fetch_lists_only_changed_partitions() {
     run(async {
         let broker = broker(2);
         let mut consumer = reader_of(&broker, 2, &[]).await;
@@ -278,7 +278,7 @@ fn b041_b042_b053_an_incremental_fetch_lists_only_changed_partitions() {
 /// After each error the next request is a full one. It closes the old session, unless the error was
 /// `FETCH_SESSION_ID_NOT_FOUND`.
 #[test]
-fn b043_each_session_error_starts_a_new_session() {
+fn each_session_error_starts_a_new_session() {
     let closes_old = true;
     for (error, closes, refreshes) in [
         (ResponseError::InvalidFetchSessionEpoch, closes_old, false),
@@ -319,7 +319,7 @@ fn b043_each_session_error_starts_a_new_session() {
 }
 
 #[test]
-fn f010_faults_of_a_session_cost_one_request_each_and_no_record() {
+fn faults_of_a_session_cost_one_request_each_and_no_record() {
     run(async {
         let broker = broker(1);
         let mut consumer = reader_of(&broker, 1, &[]).await;
@@ -345,7 +345,7 @@ fn f010_faults_of_a_session_cost_one_request_each_and_no_record() {
 }
 
 #[test]
-fn b044_a_lost_response_is_fetched_again_in_a_new_session() {
+fn a_lost_response_is_fetched_again_in_a_new_session() {
     run(async {
         let broker = broker_with(&[1]);
         let mut consumer = reader_of(&broker, 1, &[]).await;
@@ -366,7 +366,7 @@ fn b044_a_lost_response_is_fetched_again_in_a_new_session() {
 }
 
 #[test]
-fn b046_the_session_of_a_node_without_assigned_partitions_is_closed() {
+fn the_session_of_a_node_without_assigned_partitions_is_closed() {
     run(async {
         let broker = broker_of(2, 2);
         let mut consumer = reader_of(&broker, 2, &[]).await;
@@ -385,7 +385,7 @@ fn b046_the_session_of_a_node_without_assigned_partitions_is_closed() {
 
 /// KIP-219: a throttling broker returns an empty response, and the client must send nothing for the throttle time.
 #[test]
-fn b050_b196_no_fetch_is_sent_during_the_throttle_time() {
+fn no_fetch_is_sent_during_the_throttle_time() {
     run(async {
         let broker = broker_with(&[3]);
         broker.inject(
@@ -416,7 +416,7 @@ fn b050_b196_no_fetch_is_sent_during_the_throttle_time() {
 
 /// A second consumer's larger session evicts the smaller, older one from the only cache slot.
 #[test]
-fn b055_an_evicted_session_loses_no_record() {
+fn an_evicted_session_loses_no_record() {
     run(async {
         let mut cache = SessionCacheConfig::default();
         cache.slots = 1;
@@ -449,7 +449,7 @@ fn b055_an_evicted_session_loses_no_record() {
 }
 
 #[test]
-fn f009_a_moved_partition_is_forgotten_by_its_topic_id() {
+fn a_moved_partition_is_forgotten_by_its_topic_id() {
     run(async {
         let broker = TestBroker::builder()
             .nodes(2)

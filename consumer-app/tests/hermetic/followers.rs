@@ -50,7 +50,7 @@ fn served(broker: &TestBroker) -> Vec<i32> {
 }
 
 #[test]
-fn b025_b028_a_consumer_reads_from_the_follower_in_its_rack() {
+fn a_consumer_reads_from_the_follower_in_its_rack() {
     run(async {
         let broker = racks();
         let mut consumer = consumer_in(&broker, "c", "300000");
@@ -68,7 +68,7 @@ fn b025_b028_a_consumer_reads_from_the_follower_in_its_rack() {
 }
 
 #[test]
-fn b028_a_consumer_without_a_follower_in_its_rack_reads_from_the_leader() {
+fn a_consumer_without_a_follower_in_its_rack_reads_from_the_leader() {
     for rack in ["", "a", "nowhere"] {
         run(async {
             let broker = racks();
@@ -92,7 +92,7 @@ fn preferred_read_replicas(metrics: &Metrics) -> Vec<(Option<i32>, f64)> {
 
 /// The consumer starts at the leader, is redirected to a follower, and returns to the leader after an error.
 #[test]
-fn b025_b027_b208_the_metrics_show_the_preferred_read_replica() {
+fn the_metrics_show_the_preferred_read_replica() {
     run(async {
         let broker = racks();
         let mut consumer = consumer_in(&broker, "b", "300000");
@@ -133,7 +133,7 @@ fn b025_b027_b208_the_metrics_show_the_preferred_read_replica() {
 
 /// When the preferred replica expires, the consumer fetches from the leader, which redirects it again.
 #[test]
-fn b026_the_preferred_replica_expires_after_metadata_max_age() {
+fn the_preferred_replica_expires_after_metadata_max_age() {
     run(async {
         let broker = racks();
         let mut consumer = consumer_in(&broker, "b", "10000");
@@ -152,7 +152,7 @@ fn b026_the_preferred_replica_expires_after_metadata_max_age() {
 /// The leader has offsets 0 to 99, and the follower falls back to offset 50. The leader serves the records that the
 /// follower lacks.
 #[test]
-fn f033_b027_b028_a_follower_that_lags_behind_does_not_reset_the_position() {
+fn a_follower_that_lags_behind_does_not_reset_the_position() {
     run(async {
         let broker = racks();
         produce_many(&broker, 0, 10, 10);
@@ -182,7 +182,7 @@ fn f033_b027_b028_a_follower_that_lags_behind_does_not_reset_the_position() {
 }
 
 #[test]
-fn b027_errors_of_a_follower_lead_back_to_the_leader() {
+fn errors_of_a_follower_lead_back_to_the_leader() {
     for error in [
         ResponseError::OffsetNotAvailable,
         ResponseError::NotLeaderOrFollower,
@@ -215,7 +215,7 @@ fn b027_errors_of_a_follower_lead_back_to_the_leader() {
 
 /// When the follower dies, its request in flight is lost and the leader serves the records.
 #[test]
-fn b028_the_leader_serves_records_until_a_dead_follower_restarts() {
+fn the_leader_serves_records_until_a_dead_follower_restarts() {
     run(async {
         let broker = racks();
         let mut consumer = consumer_in(&broker, "b", "300000");
@@ -245,7 +245,7 @@ fn b028_the_leader_serves_records_until_a_dead_follower_restarts() {
 
 /// A leader keeps redirecting to an unresponsive follower until that follower leaves the ISR.
 #[test]
-fn b028_reading_resumes_when_a_frozen_follower_leaves_the_isr() {
+fn reading_resumes_when_a_frozen_follower_leaves_the_isr() {
     run(async {
         let broker = racks();
         let settings = [("client.rack", "b"), ("request.timeout.ms", "5000")];
@@ -273,7 +273,7 @@ fn b028_reading_resumes_when_a_frozen_follower_leaves_the_isr() {
 
 /// After a leader change, the consumer lets the new leader choose the read replica.
 #[test]
-fn b028_the_consumer_keeps_reading_from_its_rack_across_leader_changes() {
+fn the_consumer_keeps_reading_from_its_rack_across_leader_changes() {
     run(async {
         let broker = racks();
         let mut consumer = consumer_in(&broker, "c", "300000");
@@ -295,7 +295,7 @@ fn b028_the_consumer_keeps_reading_from_its_rack_across_leader_changes() {
 /// From Fetch v16 on, the error response contains the new leader and its address, so the consumer does not wait for
 /// metadata.
 #[test]
-fn b029_a_leader_hint_is_used_without_waiting_for_metadata() {
+fn a_leader_hint_is_used_without_waiting_for_metadata() {
     for version in [15, 17] {
         run(async {
             let broker = TestBroker::builder()
@@ -338,7 +338,7 @@ fn b029_a_leader_hint_is_used_without_waiting_for_metadata() {
 
 /// A re-elected leader returns its new epoch together with `FENCED_LEADER_EPOCH`.
 #[test]
-fn b029_a_leader_epoch_hint_is_used_without_waiting_for_metadata() {
+fn a_leader_epoch_hint_is_used_without_waiting_for_metadata() {
     run(async {
         let broker = crate::support::broker(1);
         let mut consumer = reader_of(&broker, 1, &[]).await;

@@ -34,7 +34,7 @@ impl Connect for Middlebox {
 }
 
 #[test]
-fn f042_idle_connections_are_closed_before_a_middlebox_drops_them() {
+fn idle_connections_are_closed_before_a_middlebox_drops_them() {
     run(async {
         let broker = broker(1);
         let mut consumer = builder(&broker)
@@ -66,7 +66,7 @@ fn f042_idle_connections_are_closed_before_a_middlebox_drops_them() {
 
 /// If `connections.max.idle.ms` exceeds the middlebox's limit, only the first request after an idle period is lost.
 #[test]
-fn f042_a_silently_dropped_connection_costs_one_request_timeout() {
+fn a_silently_dropped_connection_costs_one_request_timeout() {
     run(async {
         let broker = broker(1);
         let mut consumer = builder(&broker)

@@ -27,7 +27,7 @@ async fn read_to(consumer: &mut consumer_app::Consumer, delivered: &mut Delivere
 }
 
 #[test]
-fn b030_b185_records_keep_arriving_when_a_leader_moves() {
+fn records_keep_arriving_when_a_leader_moves() {
     run(async {
         let broker = broker_of(3, 6);
         let mut consumer = reader_of(&broker, 6, &[]).await;
@@ -83,7 +83,7 @@ fn records_buffered_from_the_old_leader_are_delivered() {
 }
 
 #[test]
-fn b031_requests_carry_the_leader_epoch_of_metadata() {
+fn requests_carry_the_leader_epoch_of_metadata() {
     run(async {
         let broker = broker(1);
         for _ in 0..99 {
@@ -109,7 +109,7 @@ fn b031_requests_carry_the_leader_epoch_of_metadata() {
 
 /// A lagging broker returns an older leader, and fewer partitions than the topic has.
 #[test]
-fn b031_b032_stale_metadata_does_not_restore_an_old_leader() {
+fn stale_metadata_does_not_restore_an_old_leader() {
     run(async {
         const VERSION: i16 = 9;
         let broker = TestBroker::builder()
@@ -168,7 +168,7 @@ fn b031_b032_stale_metadata_does_not_restore_an_old_leader() {
 
 /// These old API versions have no leader epochs, but the consumer still follows a leader that moves.
 #[test]
-fn f035_leader_changes_are_followed_without_leader_epochs() {
+fn leader_changes_are_followed_without_leader_epochs() {
     run(async {
         let broker = TestBroker::builder()
             .nodes(2)
@@ -201,7 +201,7 @@ fn f035_leader_changes_are_followed_without_leader_epochs() {
 }
 
 #[test]
-fn b032_partitions_that_are_added_can_be_assigned() {
+fn partitions_that_are_added_can_be_assigned() {
     run(async {
         let broker = broker(1);
         let mut consumer = reader_of(&broker, 2, &[]).await;
@@ -231,7 +231,7 @@ fn b032_partitions_that_are_added_can_be_assigned() {
 
 /// Each of these errors is retried silently, and costs neither a record nor the fetch session.
 #[test]
-fn b185_b186_leadership_errors_are_retried_silently() {
+fn leadership_errors_are_retried_silently() {
     for error in [
         ResponseError::NotLeaderOrFollower,
         ResponseError::ReplicaNotAvailable,
@@ -271,7 +271,7 @@ fn b185_b186_leadership_errors_are_retried_silently() {
 
 /// A partition without a leader does not stop the rest, and is read as soon as it has one.
 #[test]
-fn f043_a_leaderless_partition_does_not_block_the_others() {
+fn a_leaderless_partition_does_not_block_the_others() {
     run(async {
         let broker = broker_of(2, 2);
         let mut consumer = reader_of(&broker, 2, &[]).await;
@@ -305,7 +305,7 @@ fn f043_a_leaderless_partition_does_not_block_the_others() {
 /// The leader freezes with a Fetch pending, and the partition moves. The metadata refresh may go to the frozen node
 /// too.
 #[test]
-fn f038_f043_reading_resumes_after_a_leader_freezes_during_a_fetch() {
+fn reading_resumes_after_a_leader_freezes_during_a_fetch() {
     run(async {
         let broker = broker_of(2, 2);
         let mut consumer = reader_of(&broker, 2, &[("request.timeout.ms", "10000")]).await;
@@ -356,7 +356,7 @@ fn a_temporarily_frozen_node_causes_no_error_or_lost_record() {
 
 /// With a second replica, a partition continues on another node. Without one, it waits for its node to restart.
 #[test]
-fn b037_no_record_is_lost_when_nodes_are_killed_and_restarted() {
+fn no_record_is_lost_when_nodes_are_killed_and_restarted() {
     for replicas in [1, 2] {
         run(async {
             let broker = TestBroker::builder()

@@ -90,7 +90,7 @@ fn batches_as_large_as_the_budget_and_larger_reach_an_application_that_slept() {
 
 /// With small batches and a slow application, all records are delivered and the budget is never exceeded.
 #[test]
-fn f013_small_batches_never_exceed_the_budget() {
+fn small_batches_never_exceed_the_budget() {
     run(async {
         let broker = broker_of_large_batches(3, 30);
         fill_each(&broker, 0..30, 20, 10_000);
@@ -109,7 +109,7 @@ fn f013_small_batches_never_exceed_the_budget() {
 }
 
 #[test]
-fn b036_a_drained_buffer_is_filled_again_at_once() {
+fn a_drained_buffer_is_filled_again_at_once() {
     run(async {
         let broker = broker_of_large_batches(1, 4);
         fill_each(&broker, 0..4, 100, 30_000);
@@ -135,7 +135,7 @@ fn b036_a_drained_buffer_is_filled_again_at_once() {
 }
 
 #[test]
-fn f039_a_buffer_full_of_paused_partitions_does_not_block_an_active_one() {
+fn a_buffer_full_of_paused_partitions_does_not_block_an_active_one() {
     run(async {
         let broker = broker_of_large_batches(1, 8);
         fill_each(&broker, 0..8, 50, 50_000);
@@ -174,7 +174,7 @@ fn f039_a_buffer_full_of_paused_partitions_does_not_block_an_active_one() {
 /// One response holds the records of many partitions. Evicting some of them frees no memory while the others still
 /// reference the response.
 #[test]
-fn f013_evicted_records_count_until_their_response_is_freed() {
+fn evicted_records_count_until_their_response_is_freed() {
     run(async {
         let broker = broker_of_large_batches(1, 16);
         fill_each(&broker, 0..16, 60, 10_000);
@@ -205,7 +205,7 @@ fn f013_evicted_records_count_until_their_response_is_freed() {
 
 /// Decompressed bytes count too, and exceed the budget by at most one batch.
 #[test]
-fn b035_decompression_exceeds_the_budget_by_one_batch_at_most() {
+fn decompression_exceeds_the_budget_by_one_batch_at_most() {
     for codec in [Compression::Lz4, Compression::Zstd] {
         run(async {
             let broker = broker_of_large_batches(1, 4);
@@ -238,7 +238,7 @@ fn b035_decompression_exceeds_the_budget_by_one_batch_at_most() {
 /// Records that the application keeps count against the budget until they are dropped, but each node can still have one
 /// Fetch in flight.
 #[test]
-fn f014_kept_records_count_against_the_budget_without_stopping_fetches() {
+fn kept_records_count_against_the_budget_without_stopping_fetches() {
     run(async {
         let broker = broker_of_large_batches(1, 2);
         fill_each(&broker, 0..2, 100, 50_000);
@@ -268,7 +268,7 @@ fn f014_kept_records_count_against_the_budget_without_stopping_fetches() {
 
 /// An owned copy of a record does not keep its Fetch response in memory.
 #[test]
-fn f014_an_owned_record_holds_its_own_bytes_only() {
+fn an_owned_record_holds_its_own_bytes_only() {
     run(async {
         let broker = broker_of_large_batches(1, 1);
         for _ in 0..20 {
@@ -296,7 +296,7 @@ fn f014_an_owned_record_holds_its_own_bytes_only() {
 
 /// After many seeks and an empty assignment, no memory remains in use.
 #[test]
-fn f068_memory_use_returns_to_zero_after_seeks_and_unassignment() {
+fn memory_use_returns_to_zero_after_seeks_and_unassignment() {
     run(async {
         let broker = broker_of_large_batches(2, 4);
         fill_each(&broker, 0..4, 50, 20_000);
@@ -325,7 +325,7 @@ fn f068_memory_use_returns_to_zero_after_seeks_and_unassignment() {
 
 /// Empty Fetch responses do not accumulate memory.
 #[test]
-fn f016_the_memory_of_an_idle_consumer_does_not_grow() {
+fn the_memory_of_an_idle_consumer_does_not_grow() {
     run(async {
         let broker = broker(4);
         let mut consumer = reader_of(&broker, 4, &[]).await;

@@ -45,7 +45,7 @@ async fn hoard(consumer: &mut Consumer, count: usize) -> Vec<Records> {
 }
 
 #[test]
-fn f014_an_empty_poll_reports_the_partition_whose_records_are_kept() {
+fn an_empty_poll_reports_the_partition_whose_records_are_kept() {
     run(async {
         let broker = broker_of_large_batches(1, 2);
         produce_batches(&broker, 0, 2, 100_000);
@@ -84,7 +84,7 @@ fn f014_an_empty_poll_reports_the_partition_whose_records_are_kept() {
 
 /// With short polls, `MemoryHeld` is returned once every 5 s, not by every poll.
 #[test]
-fn f014_memory_held_is_reported_every_5_seconds_at_most() {
+fn memory_held_is_reported_every_5_seconds_at_most() {
     run(async {
         let broker = broker_of_large_batches(1, 1);
         produce_batches(&broker, 0, 30, 50_000);
@@ -103,7 +103,7 @@ fn f014_memory_held_is_reported_every_5_seconds_at_most() {
 
 /// The application keeps the first value of each poll and never drops it.
 #[test]
-fn f014_keeping_records_logs_one_warning_that_names_the_partition() {
+fn keeping_records_logs_one_warning_that_names_the_partition() {
     let (log, ()) = logged(|| {
         run(async {
             let broker = broker_of_large_batches(1, 2);
@@ -141,7 +141,7 @@ fn f014_keeping_records_logs_one_warning_that_names_the_partition() {
 
 /// Once the application keeps much of the budget, batches are copied, so a kept record pins only its own batch.
 #[test]
-fn f014_a_record_that_is_kept_does_not_pin_its_response_when_memory_is_short() {
+fn a_record_that_is_kept_does_not_pin_its_response_when_memory_is_short() {
     run(async {
         let broker = broker_of_large_batches(1, 1);
         produce_batches(&broker, 0, 4000, 1000);
@@ -177,7 +177,7 @@ fn f014_a_record_that_is_kept_does_not_pin_its_response_when_memory_is_short() {
 
 /// One poll may return the whole budget. The application has not kept those records yet, so they are not copied.
 #[test]
-fn f014_a_poll_that_returns_the_whole_budget_copies_nothing() {
+fn a_poll_that_returns_the_whole_budget_copies_nothing() {
     run(async {
         // Six nodes put six responses into the buffer.
         let broker = TestBroker::builder().nodes(6).start_in_memory().unwrap();
@@ -208,7 +208,7 @@ fn f014_a_poll_that_returns_the_whole_budget_copies_nothing() {
 
 /// Copies made with `to_owned` do not count against the budget, whether or not the batch was compressed.
 #[test]
-fn f014_owned_copies_do_not_count_as_kept_memory() {
+fn owned_copies_do_not_count_as_kept_memory() {
     for codec in [Compression::None, Compression::Lz4] {
         run(async {
             let broker = broker_of_large_batches(1, 1);
@@ -239,7 +239,7 @@ fn f014_owned_copies_do_not_count_as_kept_memory() {
 
 /// A large decompressed batch that takes many polls to deliver does not count as kept by the application.
 #[test]
-fn f014_a_partly_delivered_batch_does_not_count_as_kept_memory() {
+fn a_partly_delivered_batch_does_not_count_as_kept_memory() {
     run(async {
         let broker = broker_of_large_batches(1, 1);
         let records = (0..400).map(|n| vec![n as u8; 20_000]);

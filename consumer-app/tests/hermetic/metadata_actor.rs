@@ -48,7 +48,7 @@ fn a_snapshot_has_racks_replicas_and_the_missing_topics() {
 }
 
 #[test]
-fn b158_a_topic_id_is_resolved_even_if_metadata_lacks_lookup_by_id() {
+fn a_topic_id_is_resolved_even_if_metadata_lacks_lookup_by_id() {
     run(async {
         // Metadata supports topic ids from version 12 on (KIP-516).
         for newest in [12, 11] {
@@ -68,7 +68,7 @@ fn b158_a_topic_id_is_resolved_even_if_metadata_lacks_lookup_by_id() {
 }
 
 #[test]
-fn b153_all_topics_are_listed() {
+fn all_topics_are_listed() {
     run(async {
         let broker = broker().start_in_memory().unwrap();
         let watch = WatchTopics {

@@ -119,7 +119,7 @@ fn fetches_are_counted_as_the_broker_counts_them() {
 /// The size is recorded once per response, however many partitions it has. Java records it when the partitions are
 /// drained, and this client when the response arrives.
 #[test]
-fn b207_the_size_of_a_response_is_recorded_once() {
+fn the_size_of_a_response_is_recorded_once() {
     run(async {
         let broker = broker(4);
         produce_each(&broker, 0..4, 10);
@@ -138,7 +138,7 @@ fn b207_the_size_of_a_response_is_recorded_once() {
 }
 
 #[test]
-fn b203_lag_is_unknown_until_a_fetch_and_then_counts_unread_records() {
+fn lag_is_unknown_until_a_fetch_and_then_counts_unread_records() {
     run(async {
         let broker = broker(1);
         let mut consumer = reader_of(&broker, 1, &[("max.poll.records", "3")]).await;
@@ -162,7 +162,7 @@ fn b203_lag_is_unknown_until_a_fetch_and_then_counts_unread_records() {
 
 /// An open transaction does not count as lag under `read_committed`.
 #[test]
-fn b204_f066_lag_with_read_committed_ends_at_the_last_stable_offset() {
+fn lag_with_read_committed_ends_at_the_last_stable_offset() {
     run(async {
         let broker = broker_with(&[5]);
         let open = BatchBuilder::new()
@@ -186,7 +186,7 @@ fn b204_f066_lag_with_read_committed_ends_at_the_last_stable_offset() {
 }
 
 #[test]
-fn b205_lead_is_counted_from_the_log_start_and_its_minimum_stays() {
+fn lead_is_counted_from_the_log_start_and_its_minimum_stays() {
     run(async {
         let broker = broker(1);
         let mut consumer = reader_of(&broker, 1, &[("max.poll.records", "3")]).await;
@@ -203,7 +203,7 @@ fn b205_lead_is_counted_from_the_log_start_and_its_minimum_stays() {
 }
 
 #[test]
-fn b206_throttle_times_are_averaged() {
+fn throttle_times_are_averaged() {
     run(async {
         let broker = broker(1);
         let mut consumer = reader_of(&broker, 1, &[]).await;
@@ -226,7 +226,7 @@ fn b206_throttle_times_are_averaged() {
 
 /// The position is beyond the last known end offset, as it can be after a truncation.
 #[test]
-fn f067_lag_is_never_below_zero() {
+fn lag_is_never_below_zero() {
     run(async {
         let broker = broker_with(&[100]);
         let mut consumer = reader_of(&broker, 1, &[]).await;
@@ -238,7 +238,7 @@ fn f067_lag_is_never_below_zero() {
 }
 
 #[test]
-fn f066_deleted_records_do_not_count_as_lag() {
+fn deleted_records_do_not_count_as_lag() {
     run(async {
         let broker = broker_with(&[1000]);
         broker.delete_records("t", 0, 1000).unwrap();
@@ -254,7 +254,7 @@ fn f066_deleted_records_do_not_count_as_lag() {
 
 /// A partition without a position or an end offset has no lag metric, and does not affect the maximum.
 #[test]
-fn f065_an_unknown_lag_is_left_out() {
+fn an_unknown_lag_is_left_out() {
     run(async {
         let broker = broker_with(&[29, 0]);
         let mut consumer = reader_of(&broker, 1, &[("max.poll.records", "1")]).await;
@@ -269,7 +269,7 @@ fn f065_an_unknown_lag_is_left_out() {
 /// The metrics stay in range before the first connection, and after pauses, seeks and unassignments have dropped
 /// buffered records.
 #[test]
-fn f068_no_value_is_huge_and_memory_returns_to_zero() {
+fn no_value_is_huge_and_memory_returns_to_zero() {
     run(async {
         let broker = broker(3);
         let mut consumer = configured(&broker, &[("max.poll.records", "5")]);
@@ -398,7 +398,7 @@ fn polls_are_timed() {
 /// After records have been read, each entry of `metric_definitions` has one value per client, topic or partition,
 /// according to its scope.
 #[test]
-fn b208_every_defined_metric_has_its_values() {
+fn every_defined_metric_has_its_values() {
     run(async {
         let broker = broker_with(&[10, 0]);
         let mut consumer = reader_of(&broker, 2, &[("client.id", "billing")]).await;

@@ -25,7 +25,7 @@ fn timed(broker: &TestBroker) {
 }
 
 #[test]
-fn f072_b103_offsets_for_times_finds_the_first_record_at_or_after_the_time() {
+fn offsets_for_times_finds_the_first_record_at_or_after_the_time() {
     run(async {
         let broker = broker(2);
         timed(&broker);
@@ -109,7 +109,7 @@ fn beginning_and_end_offsets_span_nodes_and_follow_the_isolation_level() {
 }
 
 #[test]
-fn b101_an_empty_lookup_sends_no_request() {
+fn an_empty_lookup_sends_no_request() {
     run(async {
         let broker = broker(1);
         let consumer = consumer(&broker);
@@ -125,7 +125,7 @@ fn b101_an_empty_lookup_sends_no_request() {
 }
 
 #[test]
-fn b102_a_failed_lookup_names_the_partition_and_the_cause() {
+fn a_failed_lookup_names_the_partition_and_the_cause() {
     run(async {
         let broker = broker(1);
         let settings = [
@@ -203,7 +203,7 @@ fn a_lookup_follows_a_leader_that_moved() {
 
 /// KIP-1106: the reset compares the records' timestamps with the current time.
 #[test]
-fn b097_a_reset_by_duration_begins_at_the_first_record_that_is_not_older() {
+fn a_reset_by_duration_begins_at_the_first_record_that_is_not_older() {
     let now = SystemTime::now()
         .duration_since(SystemTime::UNIX_EPOCH)
         .unwrap();

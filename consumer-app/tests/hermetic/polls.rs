@@ -74,7 +74,7 @@ fn polls_with_a_zero_timeout_read_a_whole_topic() {
 }
 
 #[test]
-fn f060_b023_a_dropped_poll_has_consumed_nothing() {
+fn a_dropped_poll_has_consumed_nothing() {
     run(async {
         let broker = broker(1);
         let mut consumer = reader_of(&broker, 1, &[]).await;
@@ -91,7 +91,7 @@ fn f060_b023_a_dropped_poll_has_consumed_nothing() {
 }
 
 #[test]
-fn f060_polls_cancelled_faster_than_a_fetch_still_make_progress() {
+fn polls_cancelled_faster_than_a_fetch_still_make_progress() {
     run(async {
         let broker = broker(3);
         let mut consumer = far_consumer(&broker);
@@ -117,7 +117,7 @@ fn f060_polls_cancelled_faster_than_a_fetch_still_make_progress() {
 }
 
 #[test]
-fn f060_polls_cancelled_at_random_times_lose_no_record() {
+fn polls_cancelled_at_random_times_lose_no_record() {
     for seed in 0..10 {
         run(async {
             let broker = broker(2);

@@ -80,7 +80,7 @@ async fn broken_vector_is_an_error(vector: &Vector) {
 }
 
 #[test]
-fn f045_f046_f047_f048_f049_f051_f053_b067_b068_b069_every_test_vector_has_its_result() {
+fn every_test_vector_has_its_result() {
     let vectors = vectors::all();
     assert_eq!(vectors.len(), 28);
     for vector in vectors {
@@ -95,7 +95,7 @@ fn f045_f046_f047_f048_f049_f051_f053_b067_b068_b069_every_test_vector_has_its_r
 }
 
 #[test]
-fn f001_b069_emptied_batches_are_skipped_without_extra_fetches() {
+fn emptied_batches_are_skipped_without_extra_fetches() {
     run(async {
         let broker = broker(1);
         let mut emptied = BytesMut::new();
@@ -115,7 +115,7 @@ fn f001_b069_emptied_batches_are_skipped_without_extra_fetches() {
 }
 
 #[test]
-fn f001_a_response_of_emptied_batches_alone_moves_the_position() {
+fn a_response_of_emptied_batches_alone_moves_the_position() {
     run(async {
         let vector = vectors::named("EMPTY");
         let broker = serving(&vector.bytes, 300);
@@ -130,7 +130,7 @@ fn f001_a_response_of_emptied_batches_alone_moves_the_position() {
 
 /// The position never decreases, even if the broker returns the same batch again.
 #[test]
-fn f002_a_batch_with_a_compacted_tail_is_delivered_once() {
+fn a_batch_with_a_compacted_tail_is_delivered_once() {
     run(async {
         let vector = vectors::named("GAP");
         let broker = broker(1);
@@ -148,7 +148,7 @@ fn f002_a_batch_with_a_compacted_tail_is_delivered_once() {
 }
 
 #[test]
-fn b070_b071_a_compacted_log_delivers_its_remaining_records() {
+fn a_compacted_log_delivers_its_remaining_records() {
     run(async {
         let broker = broker(1);
         for key in 0..200_i32 {
@@ -178,7 +178,7 @@ fn b070_b071_a_compacted_log_delivers_its_remaining_records() {
 }
 
 #[test]
-fn b072_records_show_the_epoch_of_their_batch() {
+fn records_show_the_epoch_of_their_batch() {
     run(async {
         let broker = broker(1);
         for (offset, epoch) in [(0, 1), (1, 8), (2, 13)] {
@@ -198,7 +198,7 @@ fn b072_records_show_the_epoch_of_their_batch() {
 }
 
 #[test]
-fn f053_b074_b075_headers_and_nulls_arrive_as_they_were_sent() {
+fn headers_and_nulls_arrive_as_they_were_sent() {
     run(async {
         let broker = broker(1);
         let record = ProducerRecord::new("")
@@ -245,7 +245,7 @@ fn f053_b074_b075_headers_and_nulls_arrive_as_they_were_sent() {
 }
 
 #[test]
-fn b076_b077_every_codec_works_with_both_timestamp_types() {
+fn every_codec_works_with_both_timestamp_types() {
     run(async {
         let broker = broker(1);
         broker
@@ -283,7 +283,7 @@ fn b076_b077_every_codec_works_with_both_timestamp_types() {
 }
 
 #[test]
-fn b076_a_log_with_mixed_message_formats_is_read() {
+fn a_log_with_mixed_message_formats_is_read() {
     run(async {
         let broker = broker(1);
         broker
@@ -301,7 +301,7 @@ fn b076_a_log_with_mixed_message_formats_is_read() {
 
 /// The wrapper message has only the offset of its last record, so earlier records must be skipped after decompression.
 #[test]
-fn f048_a_position_within_a_compressed_message_of_the_old_format_is_kept() {
+fn a_position_within_a_compressed_message_of_the_old_format_is_kept() {
     run(async {
         let broker = broker(1);
         broker
@@ -314,7 +314,7 @@ fn f048_a_position_within_a_compressed_message_of_the_old_format_is_kept() {
 
 /// The broker cuts the last batch of a response at the limit.
 #[test]
-fn f049_b078_a_partial_batch_is_fetched_again_without_backoff() {
+fn a_partial_batch_is_fetched_again_without_backoff() {
     run(async {
         let broker = broker(2);
         fill_each(&broker, 0..2, 20, 1000);
@@ -330,7 +330,7 @@ fn f049_b078_a_partial_batch_is_fetched_again_without_backoff() {
 
 /// The position stays at an open transaction, although the high watermark is beyond it.
 #[test]
-fn f003_empty_responses_do_not_move_the_position() {
+fn empty_responses_do_not_move_the_position() {
     run(async {
         let broker = broker_with(&[5]);
         let open = BatchBuilder::new()

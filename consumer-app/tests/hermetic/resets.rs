@@ -15,7 +15,7 @@ use crate::support::{
 };
 
 #[test]
-fn b104_each_reset_policy_selects_its_start_offset() {
+fn each_reset_policy_selects_its_start_offset() {
     run(async {
         let broker = broker_with(&[10]);
         broker.delete_records("t", 0, 4).unwrap();
@@ -49,7 +49,7 @@ fn b104_each_reset_policy_selects_its_start_offset() {
 
 /// The position is below the log start offset or above the log end offset.
 #[test]
-fn b104_b109_f032_out_of_range_resets_by_the_policy() {
+fn out_of_range_resets_by_the_policy() {
     for (policy, position, begins) in [
         ("earliest", 2, 4),
         ("earliest", 50, 4),
@@ -82,7 +82,7 @@ fn b104_b109_f032_out_of_range_resets_by_the_policy() {
 
 /// The broker wrongly returns `OFFSET_OUT_OF_RANGE` once, for an offset that exists.
 #[test]
-fn f032_a_spurious_out_of_range_error_skips_nothing_under_earliest() {
+fn a_spurious_out_of_range_error_skips_nothing_under_earliest() {
     run(async {
         let broker = broker_with(&[100]);
         broker.inject(
@@ -100,7 +100,7 @@ fn f032_a_spurious_out_of_range_error_skips_nothing_under_earliest() {
 
 /// Only an error code from the broker resets a position. A broken connection does not.
 #[test]
-fn f031_connections_that_break_in_a_lookup_do_not_move_a_position() {
+fn connections_that_break_in_a_lookup_do_not_move_a_position() {
     run(async {
         let broker = broker_with(&[20]);
         broker.inject(Fault::close().on(ApiKey::ListOffsets).times(5));
@@ -121,7 +121,7 @@ fn f031_connections_that_break_in_a_lookup_do_not_move_a_position() {
 }
 
 #[test]
-fn b098_a_seek_overrides_an_offset_reset_in_flight() {
+fn a_seek_overrides_an_offset_reset_in_flight() {
     run(async {
         let broker = broker_with(&[300]);
         broker.inject(
@@ -145,7 +145,7 @@ fn b098_a_seek_overrides_an_offset_reset_in_flight() {
 }
 
 #[test]
-fn f030_b111_valid_seeks_take_effect_and_invalid_ones_fail() {
+fn valid_seeks_take_effect_and_invalid_ones_fail() {
     run(async {
         let broker = broker_with(&[10, 10]);
         let mut consumer = reader_of(&broker, 2, &[]).await;
@@ -174,7 +174,7 @@ fn f030_b111_valid_seeks_take_effect_and_invalid_ones_fail() {
 
 /// Each leader receives one ListOffsets request, however many partitions it has.
 #[test]
-fn b097_lookups_are_grouped_by_leader_and_wait_for_no_long_poll() {
+fn lookups_are_grouped_by_leader_and_wait_for_no_long_poll() {
     run(async {
         let broker = broker_of(3, 30);
         let mut consumer = reader_of(&broker, 30, &[]).await;
@@ -193,7 +193,7 @@ fn b097_lookups_are_grouped_by_leader_and_wait_for_no_long_poll() {
 
 /// A call that waits for a position fails after `default.api.timeout.ms`.
 #[test]
-fn b101_a_lookup_ends_at_its_deadline() {
+fn a_lookup_ends_at_its_deadline() {
     run(async {
         let broker = broker(1);
         broker.inject(Fault::error(ResponseError::OffsetNotAvailable).on(ApiKey::ListOffsets));
@@ -221,7 +221,7 @@ fn b101_a_lookup_ends_at_its_deadline() {
 
 /// The cached topic id belongs to the deleted topic, and must not cause a reset of the new assignment.
 #[test]
-fn f012_an_offset_assigned_after_a_topic_was_recreated_is_kept() {
+fn an_offset_assigned_after_a_topic_was_recreated_is_kept() {
     run(async {
         let broker = broker_with(&[3]);
         let mut consumer = configured(&broker, &[("auto.offset.reset", "latest")]);

@@ -145,7 +145,7 @@ impl Connect for Resolving {
 }
 
 #[test]
-fn b200_close_does_not_wait_for_a_name_server() {
+fn close_does_not_wait_for_a_name_server() {
     let dns = Arc::new(Mutex::new(()));
     let not_yet = dns.lock().unwrap();
     let connector = Arc::new(Resolving(Arc::clone(&dns)));

@@ -141,7 +141,7 @@ fn every_mechanism_works_on_encrypted_and_on_plain_connections_for_fetching_and_
 }
 
 #[test]
-fn b194_a_wrong_password_or_token_is_reported_without_revealing_it() {
+fn a_wrong_password_or_token_is_reported_without_revealing_it() {
     for mechanism in MECHANISMS {
         run(async {
             let broker = sasl_broker(true, |settings| settings);

@@ -45,8 +45,8 @@ async fn at_rest(consumer: &mut Consumer, broker: &TestBroker) -> Held {
     }
 }
 
-sweep!(f068_many_seeks_inside_and_outside_the_buffer_leak_nothing);
-fn f068_many_seeks_inside_and_outside_the_buffer_leak_nothing(sweep: &Sweep) {
+sweep!(many_seeks_inside_and_outside_the_buffer_leak_nothing);
+fn many_seeks_inside_and_outside_the_buffer_leak_nothing(sweep: &Sweep) {
     let seeks: u64 = sweep.size(1_000, 10_000);
     run(async {
         let broker = broker_of(2, 4);

@@ -17,7 +17,7 @@ use crate::support::{
 };
 
 #[test]
-fn f026_b182_a_seek_applies_to_the_next_poll_despite_prefetched_records() {
+fn a_seek_applies_to_the_next_poll_despite_prefetched_records() {
     run(async {
         let broker = broker_with(&[5000, 5000]);
         let mut consumer = reader_of(&broker, 2, &[("max.poll.records", "7")]).await;
@@ -39,7 +39,7 @@ fn f026_b182_a_seek_applies_to_the_next_poll_despite_prefetched_records() {
 }
 
 #[test]
-fn f026_a_seek_discards_the_response_to_a_fetch_in_flight() {
+fn a_seek_discards_the_response_to_a_fetch_in_flight() {
     run(async {
         let broker = broker_with(&[100]);
         delay_next_fetch(&broker, Duration::from_millis(100));
@@ -54,7 +54,7 @@ fn f026_a_seek_discards_the_response_to_a_fetch_in_flight() {
 /// The sought partition does not wait for the other partitions' long poll, because the second fetch connection serves
 /// it.
 #[test]
-fn b183_a_seek_in_the_middle_of_a_long_poll_is_served_at_once() {
+fn a_seek_in_the_middle_of_a_long_poll_is_served_at_once() {
     run(async {
         let broker = broker_with(&[10, 0, 0]);
         let mut consumer = reader_of(&broker, 3, &[]).await;
@@ -80,7 +80,7 @@ fn b183_a_seek_in_the_middle_of_a_long_poll_is_served_at_once() {
 }
 
 #[test]
-fn b178_a_paused_partition_keeps_its_buffered_records_until_resumed() {
+fn a_paused_partition_keeps_its_buffered_records_until_resumed() {
     run(async {
         let broker = broker_with(&[1000, 0]);
         let mut consumer = reader_of(&broker, 2, &[("max.poll.records", "10")]).await;
@@ -112,7 +112,7 @@ fn b178_a_paused_partition_keeps_its_buffered_records_until_resumed() {
 }
 
 #[test]
-fn b178_b179_a_partition_paused_from_the_start_gets_a_position_and_resumes() {
+fn a_partition_paused_from_the_start_gets_a_position_and_resumes() {
     run(async {
         let broker = broker_with(&[3]);
         let mut consumer = reader_of(&broker, 1, &[]).await;
@@ -131,7 +131,7 @@ fn b178_b179_a_partition_paused_from_the_start_gets_a_position_and_resumes() {
 
 /// Resuming a partition that is not paused changes nothing, and a seek in one partition does not affect another.
 #[test]
-fn f027_f028_b181_seeks_and_redundant_resumes_do_not_affect_other_partitions() {
+fn seeks_and_redundant_resumes_do_not_affect_other_partitions() {
     run(async {
         let broker = broker_with(&[300, 300]);
         let mut consumer = reader_of(&broker, 2, &[("max.poll.records", "10")]).await;
@@ -210,8 +210,8 @@ impl Model {
     }
 }
 
-sweep!(f029_f060_f068_1000_random_calls_match_a_simple_model);
-fn f029_f060_f068_1000_random_calls_match_a_simple_model(sweep: &Sweep) {
+sweep!(a_thousand_random_calls_match_a_simple_model);
+fn a_thousand_random_calls_match_a_simple_model(sweep: &Sweep) {
     for seed in sweep.one_in(6, 0..12) {
         run(async {
             let mut random = fastrand::Rng::with_seed(seed);

@@ -264,9 +264,9 @@ fn an_idle_consumer_costs_one_request_and_its_messages_per_max_wait() {
     });
 }
 
-sweep!(b033_b034_requests_stay_small_with_2000_idle_partitions_and_a_hot_one);
+sweep!(requests_stay_small_with_2000_idle_partitions_and_a_hot_one);
 /// The size of a Fetch request does not grow with the number of idle partitions.
-fn b033_b034_requests_stay_small_with_2000_idle_partitions_and_a_hot_one(sweep: &Sweep) {
+fn requests_stay_small_with_2000_idle_partitions_and_a_hot_one(sweep: &Sweep) {
     run(async {
         let broker = broker(2001);
         let mut consumer = reader_of(&broker, 2001, &[]).await;

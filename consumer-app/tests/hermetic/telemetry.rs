@@ -69,7 +69,7 @@ async fn time_to_close(mut consumer: Consumer) -> Duration {
 }
 
 #[test]
-fn b208_without_a_plugin_or_with_the_key_off_no_request_or_connection_is_added() {
+fn without_a_plugin_or_with_the_key_off_no_request_or_connection_is_added() {
     let connections = |has_plugin, push| {
         run(async {
             let broker = if has_plugin {
@@ -89,7 +89,7 @@ fn b208_without_a_plugin_or_with_the_key_off_no_request_or_connection_is_added()
 }
 
 #[test]
-fn b208_nothing_is_pushed_until_metrics_are_requested() {
+fn nothing_is_pushed_until_metrics_are_requested() {
     run(async {
         let broker = receiver(1, 1, &[]);
         let consumer = reader_of(&broker, 1, &[]).await;
@@ -113,7 +113,7 @@ fn b208_nothing_is_pushed_until_metrics_are_requested() {
 }
 
 #[test]
-fn b208_pushes_follow_the_interval_on_a_connection_of_their_own() {
+fn pushes_follow_the_interval_on_a_connection_of_their_own() {
     run(async {
         let broker = receiver(3, 3, &["*"]);
         let _consumer = reader_of(&broker, 3, &[]).await;
@@ -136,7 +136,7 @@ fn b208_pushes_follow_the_interval_on_a_connection_of_their_own() {
 }
 
 #[test]
-fn b208_a_member_pushes_the_standard_metrics_with_its_identity() {
+fn a_member_pushes_the_standard_metrics_with_its_identity() {
     run(async {
         let broker = receiver(
             1,
@@ -200,7 +200,7 @@ fn b208_a_member_pushes_the_standard_metrics_with_its_identity() {
 }
 
 #[test]
-fn b208_a_share_consumer_pushes_its_member_id() {
+fn a_share_consumer_pushes_its_member_id() {
     run(async {
         let broker = receiver(1, 1, &["consumer_app.share."]);
         let mut consumer = testing::share_builder(&broker, "g")
@@ -221,7 +221,7 @@ fn b208_a_share_consumer_pushes_its_member_id() {
 }
 
 #[test]
-fn b208_deltas_add_up_to_the_total_across_a_rejection_a_new_subscription_and_the_close() {
+fn deltas_add_up_to_the_total_across_a_rejection_a_new_subscription_and_the_close() {
     run(async {
         let broker = receiver(1, 1, &[RECORDS]);
         let mut consumer = reader_of(&broker, 1, &[]).await;
@@ -256,7 +256,7 @@ fn b208_deltas_add_up_to_the_total_across_a_rejection_a_new_subscription_and_the
 }
 
 #[test]
-fn b208_a_cumulative_subscription_receives_totals_and_the_empty_prefix_selects_all() {
+fn a_cumulative_subscription_receives_totals_and_the_empty_prefix_selects_all() {
     run(async {
         let broker = receiver(1, 1, &["*"]);
         subscribe_with(&broker, |response| {
@@ -275,7 +275,7 @@ fn b208_a_cumulative_subscription_receives_totals_and_the_empty_prefix_selects_a
 
 /// librdkafka once sent a null payload for this, at which the broker disconnects.
 #[test]
-fn b208_a_subscription_that_matches_nothing_receives_empty_pushes() {
+fn a_subscription_that_matches_nothing_receives_empty_pushes() {
     run(async {
         let broker = receiver(1, 1, &["org.apache.kafka.producer."]);
         let _consumer = reader_of(&broker, 1, &[]).await;
@@ -284,7 +284,7 @@ fn b208_a_subscription_that_matches_nothing_receives_empty_pushes() {
 }
 
 #[test]
-fn b208_metrics_of_partitions_are_the_first_to_be_omitted_for_the_size_limit() {
+fn metrics_of_partitions_are_the_first_to_be_omitted_for_the_size_limit() {
     let (log, ()) = logged(|| {
         run(async {
             let broker = receiver(1, 200, &["*"]);
@@ -316,7 +316,7 @@ fn b208_metrics_of_partitions_are_the_first_to_be_omitted_for_the_size_limit() {
 }
 
 #[test]
-fn b208_an_invalid_interval_or_limit_causes_no_flood() {
+fn an_invalid_interval_or_limit_causes_no_flood() {
     for (interval, limit, most) in [(0, 0, 0), (-1, -1, 0), (1, 1, 600), (i32::MAX, i32::MAX, 0)] {
         run(async {
             let broker = receiver(1, 1, &["*"]);
@@ -335,7 +335,7 @@ fn b208_an_invalid_interval_or_limit_causes_no_flood() {
 }
 
 #[test]
-fn b208_each_error_has_the_reaction_of_the_java_client() {
+fn each_error_has_the_reaction_of_the_java_client() {
     let cases: [(_, _, &[ApiKey]); 7] = [
         (
             PUSH,
@@ -381,7 +381,7 @@ fn b208_each_error_has_the_reaction_of_the_java_client() {
 }
 
 #[test]
-fn b208_pushes_continue_on_another_broker_under_the_same_id() {
+fn pushes_continue_on_another_broker_under_the_same_id() {
     run(async {
         let broker = receiver(2, 2, &["*"]);
         let _consumer = reader_of(&broker, 2, &[]).await;
@@ -394,7 +394,7 @@ fn b208_pushes_continue_on_another_broker_under_the_same_id() {
 }
 
 #[test]
-fn b208_a_broker_that_disconnects_at_telemetry_is_retried_with_backoff() {
+fn a_broker_that_disconnects_at_telemetry_is_retried_with_backoff() {
     run(async {
         let broker = receiver(1, 1, &["*"]);
         broker.inject(Fault::close().on(GET));
@@ -405,7 +405,7 @@ fn b208_a_broker_that_disconnects_at_telemetry_is_retried_with_backoff() {
 }
 
 #[test]
-fn b208_a_silent_receiver_delays_neither_records_nor_the_close() {
+fn a_silent_receiver_delays_neither_records_nor_the_close() {
     let times = |push, silent, silence_after| {
         run(async {
             let broker = receiver(1, 1, &["*"]);
@@ -441,7 +441,7 @@ fn b208_a_silent_receiver_delays_neither_records_nor_the_close() {
 }
 
 #[test]
-fn b208_the_connection_leads_to_a_known_broker_and_honours_the_idle_limit() {
+fn the_connection_leads_to_a_known_broker_and_honours_the_idle_limit() {
     run(async {
         let broker = receiver(2, 2, &["*"]);
         let bootstrap = broker.bootstrap_servers();

@@ -17,7 +17,7 @@ fn on_threads<F: Future>(test: F) -> F::Output {
 
 /// A poll that starts after a seek or a pause has completed returns no stale records, however many the reader holds.
 #[test]
-fn f026_b182_seeks_and_pauses_apply_to_the_next_poll_across_threads() {
+fn seeks_and_pauses_apply_to_the_next_poll_across_threads() {
     on_threads(async {
         let broker = broker_of(2, 3);
         produce_each(&broker, 0..3, 5000);
@@ -54,7 +54,7 @@ fn f026_b182_seeks_and_pauses_apply_to_the_next_poll_across_threads() {
 
 /// Polls are cancelled while the actors' thread is handing records to them.
 #[test]
-fn f060_cancelled_polls_lose_no_record_across_threads() {
+fn cancelled_polls_lose_no_record_across_threads() {
     on_threads(async {
         let broker = broker_of(2, 2);
         let mut consumer = builder(&broker)

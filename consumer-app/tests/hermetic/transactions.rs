@@ -77,7 +77,7 @@ async fn values(consumer: &mut Consumer, end: i64) -> Vec<String> {
 }
 
 #[test]
-fn f004_b093_a_marker_without_its_transactions_data_is_skipped() {
+fn a_marker_without_its_transactions_data_is_skipped() {
     run(async {
         let broker = broker(1);
         broker
@@ -99,7 +99,7 @@ fn f004_b093_a_marker_without_its_transactions_data_is_skipped() {
 }
 
 #[test]
-fn b013_b014_b088_a_response_without_a_record_ends_the_poll_early() {
+fn a_response_without_a_record_ends_the_poll_early() {
     for aborted in [false, true] {
         run(async {
             let broker = broker(1);
@@ -121,7 +121,7 @@ fn b013_b014_b088_a_response_without_a_record_ends_the_poll_early() {
 }
 
 #[test]
-fn b089_b090_b091_interleaved_transactions_deliver_only_committed_records() {
+fn interleaved_transactions_deliver_only_committed_records() {
     run(async {
         let broker = broker(1);
         Log::at(0)
@@ -150,7 +150,7 @@ fn b089_b090_b091_interleaved_transactions_deliver_only_committed_records() {
 }
 
 #[test]
-fn f006_b096_only_read_uncommitted_delivers_aborted_records_in_any_codec() {
+fn only_read_uncommitted_delivers_aborted_records_in_any_codec() {
     for codec in [
         Compression::None,
         Compression::Gzip,
@@ -183,7 +183,7 @@ fn f006_b096_only_read_uncommitted_delivers_aborted_records_in_any_codec() {
 
 /// Redpanda has been seen to return the aborted transactions out of offset order.
 #[test]
-fn f005_b091_the_list_of_aborted_transactions_may_come_in_any_order() {
+fn the_list_of_aborted_transactions_may_come_in_any_order() {
     for list in [[(9, 0), (5, 4)], [(5, 4), (9, 0)]] {
         run(async {
             let broker = older_broker(1, ApiKey::Fetch, 4..=FETCH_BY_NAME);
@@ -208,7 +208,7 @@ fn f005_b091_the_list_of_aborted_transactions_may_come_in_any_order() {
 }
 
 #[test]
-fn f007_a_large_aborted_transaction_is_skipped_without_an_error() {
+fn a_large_aborted_transaction_is_skipped_without_an_error() {
     run(async {
         let broker = broker(1);
         let value = "x".repeat(1000);
@@ -233,7 +233,7 @@ fn f007_a_large_aborted_transaction_is_skipped_without_an_error() {
 }
 
 #[test]
-fn b092_a_second_abort_marker_does_not_hide_a_later_commit() {
+fn a_second_abort_marker_does_not_hide_a_later_commit() {
     run(async {
         let broker = broker(1);
         Log::at(0)
@@ -249,7 +249,7 @@ fn b092_a_second_abort_marker_does_not_hide_a_later_commit() {
 }
 
 #[test]
-fn b094_the_position_passes_aborted_records_and_reading_continues() {
+fn the_position_passes_aborted_records_and_reading_continues() {
     run(async {
         let broker = broker(1);
         let mut log = Log::at(0);
@@ -267,7 +267,7 @@ fn b094_the_position_passes_aborted_records_and_reading_continues() {
 }
 
 #[test]
-fn b095_an_emptied_control_batch_is_skipped() {
+fn an_emptied_control_batch_is_skipped() {
     run(async {
         let broker = broker_with(&[1]);
         // Compaction has left only the batch header of a marker.
@@ -314,7 +314,7 @@ fn every_fetch_carries_the_isolation_level() {
 /// A pause returns the reader's batches to the buffer. They are later read again from their start, including the
 /// markers.
 #[test]
-fn b092_committed_records_are_not_treated_as_aborted_after_a_pause() {
+fn committed_records_are_not_treated_as_aborted_after_a_pause() {
     run(async {
         let broker = broker(1);
         Log::at(0)

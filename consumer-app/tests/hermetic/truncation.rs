@@ -47,7 +47,7 @@ fn partition_error(error: Error) -> PartitionError {
 
 /// The new leader receives OffsetForLeaderEpoch before its first Fetch.
 #[test]
-fn b115_reading_continues_at_a_new_leader_after_one_validation() {
+fn reading_continues_at_a_new_leader_after_one_validation() {
     run(async {
         let broker = broker_of(2, 1);
         produce(&broker, 0, 10);
@@ -71,7 +71,7 @@ fn b115_reading_continues_at_a_new_leader_after_one_validation() {
 
 /// The new leader has different records from offset 7 on, and all of them must be delivered.
 #[test]
-fn b113_with_a_reset_policy_reading_resumes_at_the_divergence_offset() {
+fn with_a_reset_policy_reading_resumes_at_the_divergence_offset() {
     for reset in ["earliest", "latest"] {
         run(async {
             let broker = broker_of(2, 1);
@@ -102,7 +102,7 @@ fn b113_with_a_reset_policy_reading_resumes_at_the_divergence_offset() {
 }
 
 #[test]
-fn b113_without_a_reset_policy_a_truncation_is_reported_with_its_offsets() {
+fn without_a_reset_policy_a_truncation_is_reported_with_its_offsets() {
     run(async {
         let broker = broker_of(2, 1);
         produce_many(&broker, 0, 10, 1);
@@ -131,7 +131,7 @@ fn b113_without_a_reset_policy_a_truncation_is_reported_with_its_offsets() {
 
 /// The leader's log has no such epoch, so it cannot return a divergence offset.
 #[test]
-fn b114_an_unknown_epoch_resets_or_is_reported_without_a_divergence_offset() {
+fn an_unknown_epoch_resets_or_is_reported_without_a_divergence_offset() {
     for reset in ["earliest", "none"] {
         run(async {
             let broker = broker_of(2, 1);
@@ -179,7 +179,7 @@ fn buffered_records_are_delivered_before_a_truncation_is_handled() {
 
 /// The new leader receives no Fetch until the validation has succeeded.
 #[test]
-fn b117_a_partition_whose_validation_fails_is_not_fetched_and_not_reset() {
+fn a_partition_whose_validation_fails_is_not_fetched_and_not_reset() {
     run(async {
         let broker = broker_of(2, 1);
         produce(&broker, 0, 10);
@@ -205,7 +205,7 @@ fn b117_a_partition_whose_validation_fails_is_not_fetched_and_not_reset() {
 }
 
 #[test]
-fn b117_an_unauthorized_validation_is_reported_and_retried() {
+fn an_unauthorized_validation_is_reported_and_retried() {
     run(async {
         let broker = broker_of(2, 1);
         produce(&broker, 0, 10);
@@ -234,7 +234,7 @@ fn b117_an_unauthorized_validation_is_reported_and_retried() {
 }
 
 #[test]
-fn b116_validation_is_skipped_without_offset_for_leader_epoch_v3() {
+fn validation_is_skipped_without_offset_for_leader_epoch_v3() {
     for versions in [None, Some(0..=2)] {
         run(async {
             let broker = TestBroker::builder().nodes(2).topic("t", 1);
@@ -256,7 +256,7 @@ fn b116_validation_is_skipped_without_offset_for_leader_epoch_v3() {
 
 /// One OffsetForLeaderEpoch request covers all partitions that moved to a node.
 #[test]
-fn b118_partitions_that_move_together_are_validated_together() {
+fn partitions_that_move_together_are_validated_together() {
     run(async {
         let broker = broker_of(2, 40);
         let mut consumer = consumer(&broker);
@@ -280,7 +280,7 @@ fn b118_partitions_that_move_together_are_validated_together() {
 }
 
 #[test]
-fn b113_a_seek_with_an_epoch_is_validated_before_the_first_fetch() {
+fn a_seek_with_an_epoch_is_validated_before_the_first_fetch() {
     run(async {
         let broker = broker_of(2, 1);
         produce_many(&broker, 0, 10, 1);
@@ -302,7 +302,7 @@ fn b113_a_seek_with_an_epoch_is_validated_before_the_first_fetch() {
 /// As with Java's `seek(TopicPartition, OffsetAndMetadata)`, the result of `committed` can be passed to a seek,
 /// including its leader epoch.
 #[test]
-fn b106_b113_a_seek_to_a_committed_offset_is_validated() {
+fn a_seek_to_a_committed_offset_is_validated() {
     run(async {
         let broker = broker_of(2, 1);
         produce_many(&broker, 0, 10, 1);
@@ -383,7 +383,7 @@ fn a_seek_overrides_a_validation_in_flight() {
 /// A commit includes the leader epoch of the last record. The next consumer validates that offset before its first
 /// Fetch.
 #[test]
-fn f034_b119_a_committed_position_in_a_truncated_log_is_not_trusted() {
+fn a_committed_position_in_a_truncated_log_is_not_trusted() {
     for reset in ["earliest", "none"] {
         run(async {
             let broker = broker_of(2, 1);

@@ -16,7 +16,7 @@ const NO_VERSION: RangeInclusive<i16> = 1..=0;
 
 /// KIP-511, KIP-896: the consumer uses each API within the version range that the broker supports.
 #[test]
-fn f044_records_are_read_with_old_and_new_api_versions() {
+fn records_are_read_with_old_and_new_api_versions() {
     let cases = [
         (ApiKey::Fetch, 4, 4),
         (ApiKey::Fetch, 4, 6),
@@ -72,7 +72,7 @@ fn f044_records_are_read_with_old_and_new_api_versions() {
 }
 
 #[test]
-fn f044_b192_an_api_without_a_common_version_is_named_in_the_error() {
+fn an_api_without_a_common_version_is_named_in_the_error() {
     run(async {
         let broker = older_broker(1, ApiKey::Metadata, NO_VERSION);
         let mut consumer = reader_of(&broker, 1, &[]).await;

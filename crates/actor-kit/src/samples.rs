@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn b206_average_and_maximum_of_throttle_times() {
+    fn average_and_maximum_of_throttle_times() {
         let now = start();
         let mut samples = Samples::default();
         for time in [100, 200, 300, 400] {
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn f068_empty_samples_have_no_average_and_a_zero_rate() {
+    fn empty_samples_have_no_average_and_a_zero_rate() {
         let sampled = Samples::default().read(start());
         assert_eq!(
             (sampled.avg(), sampled.min, sampled.max),

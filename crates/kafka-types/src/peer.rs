@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn f078_bootstrap_lists_are_parsed_and_deduplicated() {
+    fn bootstrap_lists_are_parsed_and_deduplicated() {
         let table: [(&str, &[&str], usize); 9] = [
             ("a:9092, b:9092", &["a:9092", "b:9092"], 0),
             ("PLAINTEXT://a:9092", &["a:9092"], 0),
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn f078_an_invalid_address_reports_the_entry_and_the_reason() {
+    fn an_invalid_address_reports_the_entry_and_the_reason() {
         for (entry, reason) in [
             ("a", "port is missing"),
             ("a:", "not a number"),

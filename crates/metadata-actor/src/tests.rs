@@ -218,7 +218,7 @@ fn no_metadata_request_is_scheduled_before_partitions_are_assigned() {
 }
 
 #[test]
-fn b031_older_leader_epoch_is_ignored_unless_the_topic_was_recreated() {
+fn older_leader_epoch_is_ignored_unless_the_topic_was_recreated() {
     let mut world = World::assigned(1);
     world.respond(view(&[(1, 5)]));
     world.stale();
@@ -237,7 +237,7 @@ fn b031_older_leader_epoch_is_ignored_unless_the_topic_was_recreated() {
 
 /// The scenario is a broker that was downgraded to an older Kafka version, which returns no leader epochs.
 #[test]
-fn b031_new_leader_without_a_leader_epoch_replaces_the_cached_leader() {
+fn new_leader_without_a_leader_epoch_replaces_the_cached_leader() {
     let mut world = World::assigned(1);
     world.respond(view(&[(1, 5)]));
     world.stale();
@@ -248,7 +248,7 @@ fn b031_new_leader_without_a_leader_epoch_replaces_the_cached_leader() {
 }
 
 #[test]
-fn f025_topic_keeps_its_cached_metadata_when_a_refresh_returns_leader_not_available() {
+fn topic_keeps_its_cached_metadata_when_a_refresh_returns_leader_not_available() {
     let mut world = World::assigned(1);
     world.respond(view(&[(1, 5)]));
     world.stale();
@@ -263,7 +263,7 @@ fn f025_topic_keeps_its_cached_metadata_when_a_refresh_returns_leader_not_availa
 }
 
 #[test]
-fn f012_b120_buffer_is_notified_of_a_recreated_topic_before_the_new_snapshot_is_published() {
+fn buffer_is_notified_of_a_recreated_topic_before_the_new_snapshot_is_published() {
     let mut world = World::assigned(2);
     world.respond(view(&[(1, 5), (1, 5)]));
     let refresh = |world: &mut World, id| {
@@ -290,7 +290,7 @@ fn f012_b120_buffer_is_notified_of_a_recreated_topic_before_the_new_snapshot_is_
 }
 
 #[test]
-fn b120_topic_that_brokers_report_as_unknown_for_four_seconds_is_removed_from_the_snapshot() {
+fn topic_that_brokers_report_as_unknown_for_four_seconds_is_removed_from_the_snapshot() {
     let mut world = World::assigned(1);
     world.respond(view(&[(1, 5)]));
     world.stale();
@@ -354,7 +354,7 @@ fn assigned_topic_that_does_not_exist_is_reported_to_poll_every_four_seconds() {
 }
 
 #[test]
-fn b041_assigned_partition_beyond_the_partition_count_is_logged_as_missing() {
+fn assigned_partition_beyond_the_partition_count_is_logged_as_missing() {
     let mut world = World::assigned(2);
     let effects = world.respond(view(&[(1, 0)]));
     assert!(
@@ -391,7 +391,7 @@ fn unreachable_cluster_is_reported_every_default_api_timeout_ms() {
 }
 
 #[test]
-fn b193_http_server_at_the_bootstrap_addresses_is_reported_only_after_each_address_was_tried() {
+fn http_server_at_the_bootstrap_addresses_is_reported_only_after_each_address_was_tried() {
     let mut world = World::assigned(1);
     let http = |port| WireError::HttpServer {
         peer: Peer {
@@ -479,7 +479,7 @@ fn partitions_for_returns_the_count_of_an_existing_topic_and_fails_for_an_unknow
 }
 
 #[test]
-fn f077_partition_count_call_fails_when_no_broker_is_reachable() {
+fn partition_count_call_fails_when_no_broker_is_reachable() {
     let http = |port| WireError::HttpServer {
         peer: Peer {
             node: None,

@@ -138,7 +138,7 @@ mod tests {
     /// A topic's new id is adopted at once. The client returns to the previous id only if three or more consecutive
     /// Metadata responses carry it, and the first and last of them are at least one second apart.
     #[test]
-    fn f012_briefly_stale_metadata_does_not_bring_back_the_old_id_of_a_recreated_topic() {
+    fn briefly_stale_metadata_does_not_bring_back_the_old_id_of_a_recreated_topic() {
         let (mut ids, start) = (TopicIds::default(), start());
         let changed = TopicId::Changed(IdChange::WhileAssigned);
         for (second, id, expected) in [

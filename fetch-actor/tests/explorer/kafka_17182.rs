@@ -63,7 +63,7 @@ fn run(policy: Policy, leaders: [usize; 2]) -> World {
 }
 
 #[test]
-fn f011_b056_no_partition_leaves_its_fetch_session_while_the_application_polls_slowly() {
+fn no_partition_leaves_its_fetch_session_while_the_application_polls_slowly() {
     for leaders in [[0, 0], [0, 1]] {
         let world = run(Policy::ReadAhead, leaders);
         world.check().unwrap_or_else(|text| panic!("{text}"));

@@ -96,12 +96,12 @@ fn assert_same_as_java(assignor: &dyn Assignor) -> Result<()> {
 }
 
 #[test]
-fn b150_range_assigns_as_java_does() -> Result<()> {
+fn range_assigns_as_java_does() -> Result<()> {
     assert_same_as_java(&Range)
 }
 
 #[test]
-fn b150_roundrobin_assigns_as_java_does() -> Result<()> {
+fn roundrobin_assigns_as_java_does() -> Result<()> {
     assert_same_as_java(&RoundRobin)
 }
 
@@ -161,7 +161,7 @@ impl Tally {
 }
 
 #[test]
-fn f022_b148_sticky_is_no_worse_than_java_in_balance_rack_locality_and_stickiness() -> Result<()> {
+fn sticky_is_no_worse_than_java_in_balance_rack_locality_and_stickiness() -> Result<()> {
     let mut tally = Tally::default();
     for (case, ours, theirs) in both(&Sticky)? {
         quality::check_complete(&case, &ours);
@@ -178,7 +178,7 @@ fn f022_b148_sticky_is_no_worse_than_java_in_balance_rack_locality_and_stickines
 }
 
 #[test]
-fn f022_b148_cooperative_sticky_withholds_partitions_that_another_member_owns() -> Result<()> {
+fn cooperative_sticky_withholds_partitions_that_another_member_owns() -> Result<()> {
     let mut withheld = 0;
     for (case, ours, _) in both(&CooperativeSticky)? {
         let owners = quality::owners(&case);
@@ -212,7 +212,7 @@ fn f022_b148_cooperative_sticky_withholds_partitions_that_another_member_owns() 
 
 /// A cooperative assignment is complete only after the second rebalance, so the test compares the results of that one.
 #[test]
-fn f022_b148_cooperative_sticky_is_no_worse_than_java_after_two_rebalances() -> Result<()> {
+fn cooperative_sticky_is_no_worse_than_java_after_two_rebalances() -> Result<()> {
     let first = both(&CooperativeSticky)?;
     let settle = |case: &Case, assigned: &Assigned| {
         let mut next = case.clone();

@@ -17,27 +17,27 @@ const RECORDS: u64 = 1_000_000;
 const VARIABLE: &str = "REAL_KAFKA_RECORDS";
 
 #[tokio::test]
-async fn b018_b076_a_million_records_plain() -> Result<()> {
+async fn a_million_records_plain() -> Result<()> {
     every_offset_once_and_in_order(Codec::None).await
 }
 
 #[tokio::test]
-async fn b018_b076_a_million_records_gzip() -> Result<()> {
+async fn a_million_records_gzip() -> Result<()> {
     every_offset_once_and_in_order(Codec::Gzip).await
 }
 
 #[tokio::test]
-async fn b018_b076_a_million_records_snappy() -> Result<()> {
+async fn a_million_records_snappy() -> Result<()> {
     every_offset_once_and_in_order(Codec::Snappy).await
 }
 
 #[tokio::test]
-async fn b018_b076_a_million_records_lz4() -> Result<()> {
+async fn a_million_records_lz4() -> Result<()> {
     every_offset_once_and_in_order(Codec::Lz4).await
 }
 
 #[tokio::test]
-async fn b018_b076_a_million_records_zstd() -> Result<()> {
+async fn a_million_records_zstd() -> Result<()> {
     every_offset_once_and_in_order(Codec::Zstd).await
 }
 

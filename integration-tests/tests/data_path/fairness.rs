@@ -25,7 +25,7 @@ const BATCH: i64 = 16;
 const BATCHES: i64 = 50;
 
 #[tokio::test]
-async fn b012_fetches_rotate_among_partitions() -> Result<()> {
+async fn fetches_rotate_among_partitions() -> Result<()> {
     // The broker's request log shows the offsets in each fetch.
     let kafka = Cluster::builder()
         .log_level("kafka.request.logger", "debug")
@@ -177,7 +177,7 @@ async fn polls_rotate_among_partitions() -> Result<()> {
 }
 
 #[tokio::test]
-async fn b033_a_hot_partition_does_not_hold_up_a_quiet_one() -> Result<()> {
+async fn a_hot_partition_does_not_hold_up_a_quiet_one() -> Result<()> {
     let topic = "hot-and-quiet";
     KAFKA.create_topic(topic, 4, 1, &[])?;
     KAFKA.produce(ProduceSpec {

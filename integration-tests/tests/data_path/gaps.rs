@@ -14,7 +14,7 @@ use super::shared::{KAFKA, consumer};
 const KEYS: u64 = 100_000;
 
 #[tokio::test]
-async fn f001_f002_b070_a_compacted_log_is_fetched_with_at_most_5_percent_overhead() -> Result<()> {
+async fn a_compacted_log_is_fetched_with_at_most_5_percent_overhead() -> Result<()> {
     let topic = "compacted";
     let small = [("segment.bytes", "1048576"), ("file.delete.delay.ms", "0")];
     let configs = [&Cluster::COMPACTED[..], &small].concat();
@@ -81,7 +81,7 @@ fn log_bytes(topic: &str) -> Result<u64> {
 
 /// The log ends with a commit marker, or with a whole aborted transaction and its marker.
 #[tokio::test]
-async fn b013_b014_f007_the_position_passes_trailing_markers_and_aborted_records() -> Result<()> {
+async fn the_position_passes_trailing_markers_and_aborted_records() -> Result<()> {
     for outcome in [Outcome::Commit, Outcome::Abort] {
         for isolation in [Isolation::ReadUncommitted, Isolation::ReadCommitted] {
             let topic = format!("tail-{outcome:?}-{isolation:?}").to_lowercase();

@@ -21,7 +21,7 @@ fn record(partition: i32, at: i64) -> ExplicitRecord {
 }
 
 #[tokio::test]
-async fn b103_list_offsets_matches_the_java_admin_client() -> Result<()> {
+async fn list_offsets_matches_the_java_admin_client() -> Result<()> {
     let topic = "places";
     KAFKA.create_topic(topic, 3, 1, &[])?;
     // Partition 2 stays empty.

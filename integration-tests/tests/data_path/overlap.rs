@@ -12,7 +12,7 @@ const DELAY: Duration = Duration::from_millis(20);
 const TICK: Duration = Duration::from_millis(10);
 
 #[tokio::test]
-async fn b023_f060_cancelled_polls_neither_stall_nor_repeat_fetches() -> Result<()> {
+async fn cancelled_polls_neither_stall_nor_repeat_fetches() -> Result<()> {
     let proxy = Line::with_delay(DELAY)?;
     let kafka = Cluster::builder()
         .listener("FAR", "PLAINTEXT")

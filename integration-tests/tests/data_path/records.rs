@@ -14,7 +14,7 @@ use integration_tests::read_to;
 use super::shared::{KAFKA, consumer};
 
 #[tokio::test]
-async fn b074_b075_f053_null_and_empty_keys_values_and_headers() -> Result<()> {
+async fn null_and_empty_keys_values_and_headers() -> Result<()> {
     for codec in Codec::ALL {
         let topic = format!("odd-{codec:?}").to_lowercase();
         KAFKA.create_topic(&topic, 2, 1, &[])?;
@@ -25,7 +25,7 @@ async fn b074_b075_f053_null_and_empty_keys_values_and_headers() -> Result<()> {
 }
 
 #[tokio::test]
-async fn b077_f070_log_append_time() -> Result<()> {
+async fn log_append_time() -> Result<()> {
     for codec in Codec::ALL {
         let topic = format!("appended-{codec:?}").to_lowercase();
         KAFKA.create_topic(&topic, 2, 1, &[("message.timestamp.type", "LogAppendTime")])?;
@@ -74,7 +74,7 @@ fn odd_records() -> Vec<ExplicitRecord> {
 const LEFT_OPEN: u64 = 40;
 
 #[tokio::test]
-async fn b088_b089_b096_transactions_under_both_isolation_levels() -> Result<()> {
+async fn transactions_under_both_isolation_levels() -> Result<()> {
     KAFKA.create_topic("transacted", 3, 1, &[])?;
     let spec = |id: &str, records, leave_open| ProduceSpec {
         topic: "transacted".into(),
@@ -121,7 +121,7 @@ fn await_committed(topic: &str, records: u64) -> Result<()> {
 }
 
 #[tokio::test]
-async fn b015_f015_records_of_900_kb() -> Result<()> {
+async fn records_of_900_kb() -> Result<()> {
     KAFKA.create_topic("large", 2, 1, &[])?;
     for codec in Codec::ALL {
         KAFKA.produce(ProduceSpec {

@@ -24,7 +24,7 @@ const PRODUCERS: [(&str, u64, u64, Codec); 3] = [
 ];
 
 #[tokio::test]
-async fn b090_interleaved_transactions_match_java_under_both_isolation_levels() -> Result<()> {
+async fn interleaved_transactions_match_java_under_both_isolation_levels() -> Result<()> {
     KAFKA.create_topic(TOPIC, PARTITIONS, 1, &[])?;
     let produced = produce_side_by_side()?;
     let stable = await_stable()?;

@@ -15,7 +15,7 @@ const RECORDS: u64 = 400_000;
 const IDLE: f64 = 0.05;
 
 #[test]
-fn b037_b197_f041_reading_resumes_after_the_broker_is_killed_and_restarted() -> Result<()> {
+fn reading_resumes_after_the_broker_is_killed_and_restarted() -> Result<()> {
     let (kafka, mut reader) = in_the_middle_of_a_read()?;
     kafka.kill(1)?;
     let share = idle_share(&reader, Duration::from_secs(12))?;
@@ -25,7 +25,7 @@ fn b037_b197_f041_reading_resumes_after_the_broker_is_killed_and_restarted() -> 
 }
 
 #[test]
-fn f038_f041_reading_resumes_after_the_broker_is_frozen_for_20_s() -> Result<()> {
+fn reading_resumes_after_the_broker_is_frozen_for_20_s() -> Result<()> {
     let (kafka, mut reader) = in_the_middle_of_a_read()?;
     kafka.freeze(1)?;
     let share = idle_share(&reader, Duration::from_secs(20))?;

@@ -32,7 +32,7 @@ fn end(kafka: &Cluster, spec: ProduceSpec) -> Result<i64> {
 /// Each move is a preferred leader election. The new leader has the whole log, so validating the position finds no
 /// truncation.
 #[test]
-fn b115_f034_repeated_leader_elections_lose_and_duplicate_nothing() -> Result<()> {
+fn repeated_leader_elections_lose_and_duplicate_nothing() -> Result<()> {
     const TOPIC: &str = "to-and-fro";
     let kafka = Cluster::builder().nodes(2).start()?;
     kafka.create_topic_on(TOPIC, &[&[1, 2]], &[])?;
@@ -71,7 +71,7 @@ fn b115_f034_repeated_leader_elections_lose_and_duplicate_nothing() -> Result<()
 /// Each move is a reassignment, as by `kafka-reassign-partitions`. The only replica moves to the other broker, which
 /// leads as soon as it has the whole log, without a preferred leader election. The old log is deleted.
 #[test]
-fn b030_b115_repeated_reassignments_lose_and_duplicate_nothing() -> Result<()> {
+fn repeated_reassignments_lose_and_duplicate_nothing() -> Result<()> {
     const TOPIC: &str = "reassigned";
     let kafka = Arc::new(Cluster::builder().nodes(2).start()?);
     kafka.create_topic_on(TOPIC, &[&[1]], &[])?;
@@ -108,8 +108,7 @@ fn b030_b115_repeated_reassignments_lose_and_duplicate_nothing() -> Result<()> {
 
 /// A follower that was down becomes the leader without the records that the consumer read meanwhile (KIP-320).
 #[test]
-fn b113_f034_an_unclean_election_is_logged_and_reading_resumes_at_the_divergence_offset()
--> Result<()> {
+fn an_unclean_election_is_logged_and_reading_resumes_at_the_divergence_offset() -> Result<()> {
     const TOPIC: &str = "unclean";
     let kafka = Cluster::builder()
         .nodes(3)
@@ -164,7 +163,7 @@ fn b113_f034_an_unclean_election_is_logged_and_reading_resumes_at_the_divergence
 /// A consumer with `client.rack` reads from the follower in its rack (KIP-392), according to the brokers' byte
 /// counters.
 #[test]
-fn b025_b028_a_consumer_reads_from_the_follower_in_its_rack() -> Result<()> {
+fn a_consumer_reads_from_the_follower_in_its_rack() -> Result<()> {
     const TOPIC: &str = "racks";
     let selector = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
     let kafka = Cluster::builder()

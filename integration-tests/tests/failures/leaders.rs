@@ -16,7 +16,7 @@ const LIMIT: Duration = Duration::from_secs(1);
 
 /// Node 1 is the controller, so it is never frozen or killed.
 #[test]
-fn b030_f039_f043_reading_continues_when_leaders_freeze_die_and_move() -> Result<()> {
+fn reading_continues_when_leaders_freeze_die_and_move() -> Result<()> {
     let kafka = Cluster::builder()
         .nodes(3)
         .property("broker.session.timeout.ms", "3000")

@@ -30,7 +30,7 @@ struct Case {
 }
 
 #[tokio::test]
-async fn b193_f077_f078_an_address_without_a_usable_broker_is_reported_in_time() -> Result<()> {
+async fn an_address_without_a_usable_broker_is_reported_in_time() -> Result<()> {
     let folder = std::env::temp_dir().join(format!("key-of-{}", std::process::id()));
     std::fs::create_dir_all(&folder)?;
     let tls = broker_with_tls(&folder)?;
@@ -154,7 +154,7 @@ async fn b193_f077_f078_an_address_without_a_usable_broker_is_reported_in_time()
 }
 
 #[tokio::test]
-async fn b104_b108_b112_b120_a_missing_topic_or_offset_is_reported_in_time() -> Result<()> {
+async fn a_missing_topic_or_offset_is_reported_in_time() -> Result<()> {
     let kafka = Cluster::builder().start()?;
     kafka.create_topic("there", 2, 1, &[])?;
     kafka.produce(ProduceSpec::new("there", 10))?;

@@ -8,7 +8,7 @@ use integration_tests::kafka::{Cluster, ProduceSpec};
 
 /// A new topic id means a new topic, so the consumer starts where the reset policy says, and not at its old position.
 #[tokio::test]
-async fn f012_b120_a_recreated_topic_is_read_from_its_beginning() -> Result<()> {
+async fn a_recreated_topic_is_read_from_its_beginning() -> Result<()> {
     let kafka = Cluster::builder().start()?;
     for later in [500, 2_000] {
         let topic = format!("again-{later}");

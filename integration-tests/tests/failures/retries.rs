@@ -12,7 +12,7 @@ const LONG_POLL: u64 = 5;
 const WINDOW: Duration = Duration::from_secs(12);
 
 #[tokio::test]
-async fn b109_an_offset_out_of_range_causes_few_requests() -> Result<()> {
+async fn an_offset_out_of_range_causes_few_requests() -> Result<()> {
     let kafka = with_two_quiet_partitions()?;
     kafka.create_topic("other", 1, 1, &[])?;
     let lost = TopicPartition::new("other", 0);
@@ -39,7 +39,7 @@ async fn b109_an_offset_out_of_range_causes_few_requests() -> Result<()> {
 }
 
 #[tokio::test]
-async fn b120_a_deleted_topic_causes_few_requests() -> Result<()> {
+async fn a_deleted_topic_causes_few_requests() -> Result<()> {
     let kafka = with_two_quiet_partitions()?;
     kafka.create_topic("doomed", 1, 1, &[])?;
     let doomed = TopicPartition::new("doomed", 0);

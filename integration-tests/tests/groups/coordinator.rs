@@ -34,8 +34,7 @@ async fn read(consumer: &mut Consumer, count: usize) -> Result<()> {
 }
 
 #[tokio::test]
-async fn b154_b129_membership_and_commits_survive_coordinator_moves_and_a_30_s_outage() -> Result<()>
-{
+async fn membership_and_commits_survive_coordinator_moves_and_a_30_s_outage() -> Result<()> {
     // Node 1 leads the topic, so it stays readable while the coordinator on node 2 is down.
     let kafka = Cluster::builder()
         .nodes(2)

@@ -23,7 +23,7 @@ async fn owns(consumer: &mut Consumer, count: usize) -> Result<()> {
 }
 
 #[tokio::test]
-async fn b153_a_pattern_follows_created_grown_and_deleted_topics() -> Result<()> {
+async fn a_pattern_follows_created_grown_and_deleted_topics() -> Result<()> {
     let kafka = Cluster::builder()
         .property("group.initial.rebalance.delay.ms", "0")
         .start()?;
@@ -159,7 +159,7 @@ fn metadata_requests(kafka: &Cluster) -> Result<f64> {
 /// Each record is delivered once, including those of partitions that are added during the read. The number of Metadata
 /// requests depends on the elapsed time, and not on the number of topics or partitions.
 #[tokio::test]
-async fn b032_b153_a_pattern_over_300_topics_finds_200_new_partitions_with_few_metadata_requests()
+async fn a_pattern_over_300_topics_finds_200_new_partitions_with_few_metadata_requests()
 -> Result<()> {
     let kafka = Cluster::builder()
         .property("group.initial.rebalance.delay.ms", "0")

@@ -154,7 +154,7 @@ async fn oversleeps(kafka: &Cluster, protocol: &str) -> Result<()> {
 }
 
 #[tokio::test]
-async fn f024_b163_a_member_that_stops_polling_stays_until_max_poll_interval_ms() -> Result<()> {
+async fn a_member_that_stops_polling_stays_until_max_poll_interval_ms() -> Result<()> {
     let kafka = kafka()?;
     let [classic, consumer] = PROTOCOLS;
     tokio::try_join!(

@@ -41,7 +41,7 @@ fn owned(consumer: &Consumer) -> BTreeSet<TopicPartition> {
 }
 
 #[tokio::test]
-async fn b152_restarting_a_static_member_causes_no_rebalance() -> Result<()> {
+async fn restarting_a_static_member_causes_no_rebalance() -> Result<()> {
     let kafka = crate::cluster()
         .property("group.initial.rebalance.delay.ms", "0")
         .start()?;
@@ -75,7 +75,7 @@ async fn b152_restarting_a_static_member_causes_no_rebalance() -> Result<()> {
 }
 
 #[tokio::test]
-async fn f023_b152_a_duplicate_instance_id_is_reported_to_one_of_the_members() -> Result<()> {
+async fn a_duplicate_instance_id_is_reported_to_one_of_the_members() -> Result<()> {
     let kafka = crate::cluster()
         .property("group.initial.rebalance.delay.ms", "0")
         .start()?;

@@ -89,7 +89,7 @@ async fn poll_until(
 }
 
 #[tokio::test]
-async fn b208_the_plugin_receives_our_metrics_in_the_form_of_the_java_client() -> Result<()> {
+async fn the_plugin_receives_our_metrics_in_the_form_of_the_java_client() -> Result<()> {
     let kafka = Cluster::builder()
         .property("metric.reporters", "TelemetryReceiver")
         .start()?;

@@ -310,7 +310,7 @@ fn pipeline_is_exactly_once(protocol: &str) -> Result<()> {
 
 /// kfake selects all metrics with the empty prefix, where Kafka sends `*`.
 #[tokio::test]
-async fn b208_telemetry_registers_and_ends_with_a_terminating_push() -> Result<()> {
+async fn telemetry_registers_and_ends_with_a_terminating_push() -> Result<()> {
     let kafka = Cluster::builder().kfake(&["-log-requests=72"]).start()?;
     kafka.create_topic("t", 1, 1, &[])?;
     let mut consumer = builder(&kafka).build().await?;

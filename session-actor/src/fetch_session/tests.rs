@@ -142,7 +142,7 @@ const fn session(plan: &Plan) -> (i32, i32) {
 }
 
 #[test]
-fn b040_creating_a_fetch_session_is_retried_with_exponential_backoff_after_the_broker_refuses() {
+fn creating_a_fetch_session_is_retried_with_exponential_backoff_after_the_broker_refuses() {
     let mut world = World::new(FetchSession::incremental());
     assert_eq!(session(&world.build(&[ask(0, 0)])), (0, 0));
     assert_eq!(world.respond_in_full(0, 1), Verdict::Accepted);
@@ -164,7 +164,7 @@ fn b040_creating_a_fetch_session_is_retried_with_exponential_backoff_after_the_b
 }
 
 #[test]
-fn b041_b042_b053_incremental_fetch_request_lists_only_new_and_changed_partitions() {
+fn incremental_fetch_request_lists_only_new_and_changed_partitions() {
     let mut world = World::new(FetchSession::incremental());
     let plan = world.build(&[ask(0, 3), ask(1, 10)]);
     assert_eq!(
@@ -183,7 +183,7 @@ fn b041_b042_b053_incremental_fetch_request_lists_only_new_and_changed_partition
 }
 
 #[test]
-fn b045_f008_partitions_missing_from_the_grant_are_removed_from_the_fetch_session() {
+fn partitions_missing_from_the_grant_are_removed_from_the_fetch_session() {
     let mut world = World::live(3);
     let plan = world.build(&[ask(1, 0)]);
     assert_eq!((session(&plan), named(&plan)), ((123, 1), vec![]));
@@ -199,7 +199,7 @@ fn b045_f008_partitions_missing_from_the_grant_are_removed_from_the_fetch_sessio
 }
 
 #[test]
-fn b046_removing_all_partitions_from_a_fetch_session_ends_the_session() {
+fn removing_all_partitions_from_a_fetch_session_ends_the_session() {
     let mut world = World::live(1);
     let plan = world.build(&[]);
     assert_eq!((session(&plan), forgotten(&plan)), ((123, 1), vec![0]));
@@ -208,7 +208,7 @@ fn b046_removing_all_partitions_from_a_fetch_session_ends_the_session() {
 }
 
 #[test]
-fn b047_f009_recreated_topic_joins_the_session_under_its_new_id_and_the_old_id_is_forgotten() {
+fn recreated_topic_joins_the_session_under_its_new_id_and_the_old_id_is_forgotten() {
     let mut world = World::live(1);
     world.locate(id(0), 9, 0);
     let plan = world.build(&[ask(0, 0)]);
@@ -231,7 +231,7 @@ fn b047_f009_recreated_topic_joins_the_session_under_its_new_id_and_the_old_id_i
 }
 
 #[test]
-fn b048_fetch_session_is_recreated_when_requests_switch_between_topic_ids_and_topic_names() {
+fn fetch_session_is_recreated_when_requests_switch_between_topic_ids_and_topic_names() {
     let mut world = World::live(1);
     world.locate(id(1), 0, 1);
     let plan = world.build(&[ask(0, 0), ask(1, 0)]);
@@ -245,7 +245,7 @@ fn b048_fetch_session_is_recreated_when_requests_switch_between_topic_ids_and_to
 }
 
 #[test]
-fn b051_b202_closing_a_fetch_session_twice_sends_only_one_request() {
+fn closing_a_fetch_session_twice_sends_only_one_request() {
     let mut world = World::live(1);
     let plan = world.session.close().unwrap();
     assert_eq!((session(&plan), named(&plan)), ((123, -1), vec![]));
@@ -254,7 +254,7 @@ fn b051_b202_closing_a_fetch_session_twice_sends_only_one_request() {
 }
 
 #[test]
-fn b052_session_epoch_increments_with_each_response_and_wraps_from_i32_max_to_one() {
+fn session_epoch_increments_with_each_response_and_wraps_from_i32_max_to_one() {
     let mut world = World::live(1);
     for epoch in 1..=1000 {
         assert_eq!(session(&world.build(&[ask(0, 0)])), (123, epoch));
@@ -270,7 +270,7 @@ fn b052_session_epoch_increments_with_each_response_and_wraps_from_i32_max_to_on
 }
 
 #[test]
-fn b054_partition_removed_from_the_session_is_added_again_when_it_is_granted_again() {
+fn partition_removed_from_the_session_is_added_again_when_it_is_granted_again() {
     let mut world = World::live(2);
     world.build(&[ask(0, 0)]);
     world.respond(head(123), &[]);
@@ -279,7 +279,7 @@ fn b054_partition_removed_from_the_session_is_added_again_when_it_is_granted_aga
 }
 
 #[test]
-fn f011_b056_no_partition_leaves_the_fetch_session_while_offsets_advance_over_1000_requests() {
+fn no_partition_leaves_the_fetch_session_while_offsets_advance_over_1000_requests() {
     let mut world = World::live(3);
     for request in 1..=1000 {
         let asks: Vec<Ask> = (0..3)

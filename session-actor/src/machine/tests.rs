@@ -189,7 +189,7 @@ fn unchanged_watermarks_reach_the_buffer_again_after_a_seek() {
 }
 
 #[test]
-fn b002_lane_that_cannot_connect_waits_for_an_exponential_backoff_before_its_next_fetch() {
+fn lane_that_cannot_connect_waits_for_an_exponential_backoff_before_its_next_fetch() {
     let mut world = World::new();
     world.start(Job::Fetch(grant(1)));
     for (attempt, backoff) in [(1, 50), (2, 100), (3, 200)] {
@@ -220,7 +220,7 @@ fn b002_lane_that_cannot_connect_waits_for_an_exponential_backoff_before_its_nex
 }
 
 #[test]
-fn f042_connection_lost_while_idle_reopens_without_backoff_and_keeps_the_session() {
+fn connection_lost_while_idle_reopens_without_backoff_and_keeps_the_session() {
     let mut world = World::busy();
     world.respond();
     assert_eq!(world.fail(), [Effect::Disconnect]);
@@ -236,7 +236,7 @@ fn f042_connection_lost_while_idle_reopens_without_backoff_and_keeps_the_session
 }
 
 #[test]
-fn f042_b195_closing_a_connection_after_connections_max_idle_ms_keeps_the_fetch_session() {
+fn closing_a_connection_after_connections_max_idle_ms_keeps_the_fetch_session() {
     let mut world = World::busy();
     world.respond();
     let begin = world.now;
@@ -316,7 +316,7 @@ fn close_during_reauthentication_sends_no_fetch_request() {
 }
 
 #[test]
-fn b044_connection_lost_in_flight_fails_the_request_and_recreates_the_session() {
+fn connection_lost_in_flight_fails_the_request_and_recreates_the_session() {
     let mut world = World::busy();
     world.respond();
     world.start(Job::Fetch(grant(2)));
@@ -336,7 +336,7 @@ fn b044_connection_lost_in_flight_fails_the_request_and_recreates_the_session() 
 }
 
 #[test]
-fn f038_fetch_fails_if_the_response_or_its_body_takes_longer_than_request_timeout_ms() {
+fn fetch_fails_if_the_response_or_its_body_takes_longer_than_request_timeout_ms() {
     let mut world = World::busy();
     let begin = world.now;
     // While the response is overdue, the lane requests a metadata refresh every second, because the leader may change
@@ -421,7 +421,7 @@ fn lane_requests_more_memory_from_the_buffer_before_reading_a_response_larger_th
 }
 
 #[test]
-fn b196_throttled_lane_accepts_its_next_fetch_only_after_the_throttle_time() {
+fn throttled_lane_accepts_its_next_fetch_only_after_the_throttle_time() {
     let mut world = World::busy();
     world.length(100);
     let effects =
@@ -463,8 +463,7 @@ fn touch_sends_no_request_if_the_lane_has_no_fetch_session() {
 }
 
 #[test]
-fn b202_closing_a_lane_ends_its_fetch_session_on_the_broker_unless_it_is_still_reading_a_response()
-{
+fn closing_a_lane_ends_its_fetch_session_on_the_broker_unless_it_is_still_reading_a_response() {
     let mut world = World::busy();
     world.respond();
     let mut effects = Effects::new();

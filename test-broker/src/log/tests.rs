@@ -230,7 +230,7 @@ fn a_produced_batch_is_assigned_offsets_and_the_leader_epoch() {
 }
 
 #[test]
-fn b077_log_append_time_overrides_producer_timestamps() {
+fn log_append_time_overrides_producer_timestamps() {
     let mut log = PartitionLog::default();
     let limits = ProduceLimits {
         log_append_time: Some(5000),
@@ -499,7 +499,7 @@ fn removed_batches_leave_a_gap() {
 }
 
 #[test]
-fn b070_compaction_keeps_the_last_record_of_a_key_and_the_offsets_of_batches() {
+fn compaction_keeps_the_last_record_of_a_key_and_the_offsets_of_batches() {
     let keyed = |base, pairs: &[(&str, &str)]| {
         let batch = BatchBuilder::new()
             .base_offset(base)

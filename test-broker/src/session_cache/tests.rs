@@ -100,7 +100,7 @@ fn incremental(
 }
 
 #[test]
-fn b057_ids_are_positive_and_unique_and_a_full_shard_creates_no_session() {
+fn ids_are_positive_and_unique_and_a_full_shard_creates_no_session() {
     let mut ids = std::collections::HashSet::new();
     let mut large = cache(8000, 8, 1000);
     for _ in 0..8000 {
@@ -118,7 +118,7 @@ fn b057_ids_are_positive_and_unique_and_a_full_shard_creates_no_session() {
 }
 
 #[test]
-fn b058_an_idle_session_is_evicted_for_a_new_one() {
+fn an_idle_session_is_evicted_for_a_new_one() {
     let mut cache = cache(3, 1, 100);
     let id1 = create(&mut cache, 10, false, 0);
     let id2 = create(&mut cache, 20, false, 10);
@@ -134,7 +134,7 @@ fn b058_an_idle_session_is_evicted_for_a_new_one() {
 }
 
 #[test]
-fn b059_larger_sessions_evict_old_ones_and_followers_evict_consumers() {
+fn larger_sessions_evict_old_ones_and_followers_evict_consumers() {
     let mut cache = cache(3, 1, 100);
     let id1 = create(&mut cache, 10, false, 0);
     let id2 = create(&mut cache, 20, false, 10);
@@ -165,7 +165,7 @@ fn b059_larger_sessions_evict_old_ones_and_followers_evict_consumers() {
 }
 
 #[test]
-fn b060_followers_evict_consumers_then_old_followers() {
+fn followers_evict_consumers_then_old_followers() {
     let mut cache = cache(2, 1, 1000);
     let s1 = create(&mut cache, 1, true, 0);
     let s2 = create(&mut cache, 1, false, 500);
@@ -176,7 +176,7 @@ fn b060_followers_evict_consumers_then_old_followers() {
 }
 
 #[test]
-fn b061_the_cached_partition_count_updates_when_a_session_is_used() {
+fn the_cached_partition_count_updates_when_a_session_is_used() {
     let mut cache = cache(2, 1, 100);
     let small = create(&mut cache, 2, false, 0);
     let large = create(&mut cache, 4, false, 0);
@@ -201,7 +201,7 @@ fn b061_the_cached_partition_count_updates_when_a_session_is_used() {
 }
 
 #[test]
-fn b062_forgetting_the_last_partition_ends_the_session() {
+fn forgetting_the_last_partition_ends_the_session() {
     let mut cache = cache(10, 1, 1000);
     let id = create(&mut cache, 2, false, 0);
     let response = incremental(&mut cache, id, 1, vec![], &[key(0), key(1)], &[]);
@@ -212,7 +212,7 @@ fn b062_forgetting_the_last_partition_ends_the_session() {
 }
 
 #[test]
-fn b062_a_final_epoch_removes_the_session() {
+fn a_final_epoch_removes_the_session() {
     let mut cache = cache(10, 1, 1000);
     let id = create(&mut cache, 2, false, 0);
     let response = incremental(&mut cache, id, -1, named([0]), &[], &[idle(0)]);
@@ -222,7 +222,7 @@ fn b062_a_final_epoch_removes_the_session() {
 }
 
 #[test]
-fn b063_an_incremental_response_lists_only_changed_partitions() {
+fn an_incremental_response_lists_only_changed_partitions() {
     let mut cache = cache(10, 1, 1000);
     let id = create(&mut cache, 2, false, 0);
     let mut is_listed = |epoch, outcome: Outcome| {
@@ -267,7 +267,7 @@ fn b063_an_incremental_response_lists_only_changed_partitions() {
 }
 
 #[test]
-fn b063_an_added_partition_is_listed_in_its_first_response() {
+fn an_added_partition_is_listed_in_its_first_response() {
     let mut cache = cache(10, 1, 1000);
     let id = create(&mut cache, 1, false, 0);
     let outcomes = [idle(0), idle(5)];
@@ -278,7 +278,7 @@ fn b063_an_added_partition_is_listed_in_its_first_response() {
 }
 
 #[test]
-fn b064_partitions_that_returned_records_move_to_the_end() {
+fn partitions_that_returned_records_move_to_the_end() {
     let mut cache = cache(10, 1, 1000);
     let id = create(&mut cache, 4, false, 0);
     let outcomes: Vec<_> = (0..4)
@@ -296,7 +296,7 @@ fn b064_partitions_that_returned_records_move_to_the_end() {
 }
 
 #[test]
-fn b065_an_unknown_topic_id_stays_and_resolves_later() {
+fn an_unknown_topic_id_stays_and_resolves_later() {
     let mut cache = cache(10, 1, 1000);
     let unknown = PartitionKey {
         topic: None,
@@ -322,7 +322,7 @@ fn b065_an_unknown_topic_id_stays_and_resolves_later() {
 }
 
 #[test]
-fn b066_sessions_fill_shards_round_robin_and_ids_identify_the_shard() {
+fn sessions_fill_shards_round_robin_and_ids_identify_the_shard() {
     let mut cache = cache(16, 8, 1000);
     let range = i32::MAX / 8;
     let ids: Vec<_> = (0..16).map(|_| create(&mut cache, 1, false, 0)).collect();
@@ -338,7 +338,7 @@ fn b066_sessions_fill_shards_round_robin_and_ids_identify_the_shard() {
 }
 
 #[test]
-fn b066_fewer_slots_than_shards_allow_no_session() {
+fn fewer_slots_than_shards_allow_no_session() {
     assert_eq!(create(&mut cache(7, 8, 1000), 1, false, 0), 0);
     let mut fifteen = cache(15, 8, 1000);
     let granted = (0..16)
@@ -348,7 +348,7 @@ fn b066_fewer_slots_than_shards_allow_no_session() {
 }
 
 #[test]
-fn b055_session_errors_do_not_remove_the_session() {
+fn session_errors_do_not_remove_the_session() {
     let mut cache = cache(10, 1, 1000);
     let id = create(&mut cache, 1, false, 0);
     let response = incremental(&mut cache, id, 5, vec![], &[], &[]);
@@ -378,7 +378,7 @@ fn b055_session_errors_do_not_remove_the_session() {
 }
 
 #[test]
-fn b055_invalid_session_ids_are_not_found() {
+fn invalid_session_ids_are_not_found() {
     let mut cache = cache(10, 8, 1000);
     for id in [0, -1, i32::MIN, i32::MAX] {
         for epoch in [1, -2, i32::MIN, i32::MAX] {

@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn f017_lengths_beyond_the_limit_are_rejected_before_allocation() {
+    async fn lengths_beyond_the_limit_are_rejected_before_allocation() {
         for length in [11, i32::MAX, -1, i32::MIN] {
             let error = read(&length.to_be_bytes(), 10).await.expect_err("rejected");
             assert!(matches!(error, FrameError::Length { length: l, limit: 10 } if l == length));

@@ -226,7 +226,7 @@ fn a_request_truncated_at_any_byte_is_rejected() {
 
 /// The decoder would abort the process if the check let a large count through.
 #[test]
-fn f017_mutated_requests_that_pass_validation_decode_without_huge_allocations() {
+fn mutated_requests_that_pass_validation_decode_without_huge_allocations() {
     let mut rng = Rng::with_seed(1);
     let (mut passed, mut rejected) = (0, 0);
     for sample in samples() {
@@ -256,7 +256,7 @@ fn f017_mutated_requests_that_pass_validation_decode_without_huge_allocations() 
 }
 
 #[test]
-fn f017_invalid_counts_and_lengths_are_rejected() {
+fn invalid_counts_and_lengths_are_rejected() {
     // A Metadata v0 body is one array of topics.
     let count = |count: i32| check(ApiKey::Metadata, 0, &count.to_be_bytes());
     assert!(matches!(
@@ -276,7 +276,7 @@ fn f017_invalid_counts_and_lengths_are_rejected() {
 }
 
 #[test]
-fn f017_too_many_array_elements_are_rejected() {
+fn too_many_array_elements_are_rejected() {
     // This DeleteTopics v4 body has empty topic names, each encoded in one byte but decoded into a string.
     let mut body = vec![0x82, 0x89, 0x7a];
     body.resize(3 + 2_000_001, 1);
@@ -302,7 +302,7 @@ fn a_tagged_field_with_a_wrong_size_is_rejected() {
 }
 
 #[test]
-fn f017_too_many_tagged_fields_are_rejected() {
+fn too_many_tagged_fields_are_rejected() {
     // This ApiVersions v3 body has two empty names, then 2,000,000 empty tagged fields with tag 1.
     let mut body = vec![1, 1, 0x80, 0x89, 0x7a];
     body.resize(5 + 4_000_000, 1);

@@ -76,7 +76,7 @@ async fn every_version_advertises_the_same_apis() {
 
 /// KIP-511 requires the v0 format and the list of supported ApiVersions versions.
 #[tokio::test]
-async fn f044_an_unsupported_version_gets_a_version_0_response() {
+async fn an_unsupported_version_gets_a_version_0_response() {
     let broker = TestBroker::builder().api_versions(ApiKey::ApiVersions, 0..=2);
     let broker = broker.start_in_memory().expect("started");
     let mut client = client(&broker, 1);
@@ -121,7 +121,7 @@ async fn a_future_version_gets_a_version_0_response() {
 }
 
 #[tokio::test]
-async fn f044_versions_can_be_capped_and_apis_left_out() {
+async fn versions_can_be_capped_and_apis_left_out() {
     let old = TestBroker::builder()
         .api_versions(ApiKey::Fetch, 4..=11)
         .api_versions(ApiKey::Produce, 5..=8)

@@ -159,7 +159,7 @@ async fn two_members(broker: &TestBroker, instances: [Option<&str>; 2]) -> [Memb
 }
 
 #[tokio::test(start_paused = true)]
-async fn b140_members_join_sync_and_appear_in_the_group_description() {
+async fn members_join_sync_and_appear_in_the_group_description() {
     let broker = broker();
     let [mut a, mut b] = two_members(&broker, [None, None]).await;
     let group = state(&broker);
@@ -183,7 +183,7 @@ async fn b140_members_join_sync_and_appear_in_the_group_description() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn b146_a_member_without_heartbeats_is_removed_after_the_session_timeout() {
+async fn a_member_without_heartbeats_is_removed_after_the_session_timeout() {
     let broker = broker();
     let [mut a, mut b] = two_members(&broker, [None, None]).await;
     let begin = Instant::now();
@@ -206,7 +206,7 @@ async fn b146_a_member_without_heartbeats_is_removed_after_the_session_timeout()
 }
 
 #[tokio::test(start_paused = true)]
-async fn b141_an_unchanged_follower_rejoins_without_a_rebalance() {
+async fn an_unchanged_follower_rejoins_without_a_rebalance() {
     let broker = broker();
     let [mut a, mut b] = two_members(&broker, [None, None]).await;
     let begin = Instant::now();
@@ -234,7 +234,7 @@ async fn b141_an_unchanged_follower_rejoins_without_a_rebalance() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn b152_a_static_member_rejoins_without_a_rebalance_and_fences_the_old_one() {
+async fn a_static_member_rejoins_without_a_rebalance_and_fences_the_old_one() {
     let broker = broker();
     let [mut a, mut b] = two_members(&broker, [Some("a"), Some("b")]).await;
     let mut again = Member::new(&broker, Some("a"));
@@ -252,7 +252,7 @@ async fn b152_a_static_member_rejoins_without_a_rebalance_and_fences_the_old_one
 }
 
 #[tokio::test(start_paused = true)]
-async fn b154_a_pending_join_fails_when_the_coordinator_moves() {
+async fn a_pending_join_fails_when_the_coordinator_moves() {
     let broker = TestBroker::builder().nodes(2).topic("orders", 4);
     let broker = broker.start_in_memory().expect("a broker");
     let [mut a, mut b] = two_members(&broker, [None, None]).await;
@@ -361,7 +361,7 @@ async fn a_join_at_the_wrong_coordinator_returns_no_member_id() {
 
 /// No session expires while the coordinator is loading, even if the group is inspected meanwhile.
 #[tokio::test(start_paused = true)]
-async fn b154_sessions_do_not_expire_while_the_coordinator_loads() {
+async fn sessions_do_not_expire_while_the_coordinator_loads() {
     let broker = broker();
     let [mut a, _b] = two_members(&broker, [None, None]).await;
     broker.set_coordinator_loading(GROUP, true);

@@ -118,7 +118,7 @@ async fn commit_errors_are_reported_per_partition() {
 }
 
 #[tokio::test]
-async fn b154_commits_follow_a_coordinator_that_moves_loads_or_dies() {
+async fn commits_follow_a_coordinator_that_moves_loads_or_dies() {
     let broker = TestBroker::builder().nodes(3).topic("orders", 1);
     let broker = broker.start_in_memory().expect("a broker");
     let find = FindCoordinatorRequest::default().with_coordinator_keys(vec![text(GROUP)]);
@@ -148,7 +148,7 @@ async fn b154_commits_follow_a_coordinator_that_moves_loads_or_dies() {
 }
 
 #[tokio::test]
-async fn f012_deleting_a_topic_deletes_its_committed_offsets() {
+async fn deleting_a_topic_deletes_its_committed_offsets() {
     let broker = TestBroker::builder().topic("orders", 1).start_in_memory();
     let broker = broker.expect("a broker");
     broker
@@ -159,7 +159,7 @@ async fn f012_deleting_a_topic_deletes_its_committed_offsets() {
 }
 
 #[tokio::test]
-async fn b154_moving_a_coordinator_ends_its_loading_state() {
+async fn moving_a_coordinator_ends_its_loading_state() {
     let broker = TestBroker::builder().nodes(2).topic("orders", 1);
     let broker = broker.start_in_memory().expect("a broker");
     broker.set_coordinator_loading(GROUP, true);

@@ -120,7 +120,7 @@ impl Member {
 }
 
 #[tokio::test(start_paused = true)]
-async fn b169_a_partition_is_reassigned_only_after_its_revocation() {
+async fn a_partition_is_reassigned_only_after_its_revocation() {
     let broker = broker();
     let (mut a, mut b) = (
         Member::new(&broker, "a", None),
@@ -209,7 +209,7 @@ async fn members_are_fenced_by_epoch_session_and_rebalance_timeout() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn b167_a_commit_from_an_older_epoch_is_stale_unless_the_partition_was_owned_then() {
+async fn a_commit_from_an_older_epoch_is_stale_unless_the_partition_was_owned_then() {
     let broker = broker();
     let (mut a, mut b) = (
         Member::new(&broker, "a", None),
@@ -268,7 +268,7 @@ async fn a_static_member_keeps_its_partitions_while_it_is_away() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn b169_new_topics_and_partitions_raise_the_epoch() {
+async fn new_topics_and_partitions_raise_the_epoch() {
     let broker = broker();
     let mut a = Member::new(&broker, "a", None);
     let pattern = a

@@ -11,7 +11,7 @@ fn broker() -> TestBroker {
 }
 
 #[tokio::test]
-async fn b069_an_empty_batch_is_fetched_like_any_other() {
+async fn an_empty_batch_is_fetched_like_any_other() {
     let broker = broker();
     let empty = BatchBuilder::new()
         .base_offset(37)
@@ -27,7 +27,7 @@ async fn b069_an_empty_batch_is_fetched_like_any_other() {
 }
 
 #[tokio::test]
-async fn b070_a_compacted_log_has_gaps() {
+async fn a_compacted_log_has_gaps() {
     let broker = broker();
     for round in 0..3 {
         let value = format!("round {round}");
@@ -67,7 +67,7 @@ async fn removed_batches_and_deleted_records_are_gone() {
 }
 
 #[tokio::test]
-async fn b079_append_raw_accepts_a_batch_with_a_wrong_crc() {
+async fn append_raw_accepts_a_batch_with_a_wrong_crc() {
     let broker = broker();
     let mut corrupt = BatchBuilder::new().record("v").build().to_vec();
     corrupt[64] ^= 0xff;

@@ -291,7 +291,7 @@ async fn bytes_can_be_flipped_in_the_frame_and_in_records() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn b073_a_fault_replaces_records_with_arbitrary_bytes() {
+async fn a_fault_replaces_records_with_arbitrary_bytes() {
     let broker = broker();
     let mut client = client(&broker, 1);
     broker.inject(Fault::records(vec![0; 8]).partition("t", 2).times(1));
@@ -309,7 +309,7 @@ async fn b073_a_fault_replaces_records_with_arbitrary_bytes() {
 }
 
 #[tokio::test]
-async fn f017_a_fault_replaces_a_response_with_arbitrary_bytes() {
+async fn a_fault_replaces_a_response_with_arbitrary_bytes() {
     let broker = broker();
     let mut client = client(&broker, 1);
     broker.inject(Fault::answer_body(vec![1, 2, 3]).on(ApiKey::Fetch).times(1));
@@ -331,7 +331,7 @@ async fn f017_a_fault_replaces_a_response_with_arbitrary_bytes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn b050_a_throttled_fetch_is_empty_and_mutes_its_connection() {
+async fn a_throttled_fetch_is_empty_and_mutes_its_connection() {
     let broker = broker();
     let mut client = client(&broker, 1);
     let throttle = |times| {

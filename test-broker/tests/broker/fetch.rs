@@ -155,7 +155,7 @@ async fn read_errors_are_reported_per_partition() {
 }
 
 #[tokio::test]
-async fn b030_a_leadership_error_reports_the_leader_and_its_address() {
+async fn a_leadership_error_reports_the_leader_and_its_address() {
     let broker = broker();
     let mut client = client(&broker, 1);
     for (version, reported) in [(15, false), (16, true), (17, true)] {
@@ -270,7 +270,7 @@ async fn read_committed_stops_at_an_open_transaction_and_lists_the_aborted_ones(
 }
 
 #[tokio::test]
-async fn b025_a_follower_in_the_clients_rack_is_preferred() {
+async fn a_follower_in_the_clients_rack_is_preferred() {
     let broker = TestBroker::builder()
         .nodes(3)
         .rack(1, "a")
@@ -321,7 +321,7 @@ async fn b025_a_follower_in_the_clients_rack_is_preferred() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn b055_sessions_are_evicted_end_to_end() {
+async fn sessions_are_evicted_end_to_end() {
     let mut cache = test_broker::SessionCacheConfig::default();
     (cache.slots, cache.shards) = (2, 1);
     cache.min_eviction_age = std::time::Duration::ZERO;

@@ -39,7 +39,7 @@ fn request(api: i16, version: i16, flexible: bool, body: &[u8]) -> BytesMut {
 }
 
 #[tokio::test]
-async fn f017_invalid_frame_lengths_close_the_connection() {
+async fn invalid_frame_lengths_close_the_connection() {
     let broker = broker();
     for length in [i32::MAX, -1, i32::MIN, (100 << 20) + 1] {
         let mut client = client(&broker, 1);
@@ -63,7 +63,7 @@ async fn the_frame_size_limit_is_configurable() {
 }
 
 #[tokio::test]
-async fn f017_oversized_array_counts_close_the_connection() {
+async fn oversized_array_counts_close_the_connection() {
     let broker = broker();
     let count = i32::MAX.to_be_bytes();
     let compact = [0xff, 0xff, 0xff, 0xff, 0x0f];
@@ -164,7 +164,7 @@ async fn a_disconnect_within_a_request_releases_the_connection() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn f042_an_idle_connection_is_closed() {
+async fn an_idle_connection_is_closed() {
     let idle = std::time::Duration::from_secs(600);
     let broker = broker();
     let mut silent = client(&broker, 1);

@@ -201,7 +201,7 @@ async fn one_produce_wakes_all_waiting_fetches() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn f041_an_idle_consumer_sends_one_fetch_per_max_wait() {
+async fn an_idle_consumer_sends_one_fetch_per_max_wait() {
     let broker = broker();
     let mut client = client(&broker, 1);
     let start = Instant::now();

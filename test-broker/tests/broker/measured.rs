@@ -258,7 +258,7 @@ async fn the_final_epoch_takes_no_slot_and_keeps_the_order_of_the_request() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn b064_in_a_session_partitions_that_returned_data_move_to_the_end() {
+async fn in_a_session_partitions_that_returned_data_move_to_the_end() {
     let mut session = Session::open(2).await;
     let all = session
         .at(0, 0)

@@ -180,7 +180,7 @@ async fn a_leaderless_partition_reports_leader_not_available() {
 }
 
 #[tokio::test]
-async fn b032_partitions_can_be_added() {
+async fn partitions_can_be_added() {
     let broker = TestBroker::builder().nodes(2).topic("t", 1);
     let broker = broker.start_in_memory().expect("started");
     broker.add_partitions("t", 4).expect("added");

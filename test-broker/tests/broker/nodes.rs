@@ -158,7 +158,7 @@ async fn a_frozen_node_responds_after_it_is_unfrozen() {
 }
 
 #[tokio::test]
-async fn b030_a_former_leader_reports_the_new_leader() {
+async fn a_former_leader_reports_the_new_leader() {
     let broker = broker(1);
     broker.produce("t", 0, ["v"]).expect("produced");
     broker.move_leader("t", 0, 3).expect("moved");

@@ -73,7 +73,7 @@ async fn every_version_returns_the_earliest_and_latest_offsets() {
 }
 
 #[tokio::test]
-async fn b103_timestamps_are_looked_up_within_batches() {
+async fn timestamps_are_looked_up_within_batches() {
     let broker = broker();
     let mut client = client(&broker, 1);
     for (time, expected) in [
@@ -221,7 +221,7 @@ async fn end_of(client: &mut Client, current: i32, epoch: i32, version: i16) -> 
 }
 
 #[tokio::test]
-async fn b113_an_unclean_election_shows_in_the_epochs() {
+async fn an_unclean_election_shows_in_the_epochs() {
     let broker = broker();
     let mut client = client(&broker, 1);
     assert_eq!(broker.bump_leader_epoch("t", 0).expect("bumped"), 1);

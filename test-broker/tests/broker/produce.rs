@@ -48,7 +48,7 @@ async fn every_version_appends() {
 }
 
 #[tokio::test]
-async fn b076_batches_of_every_codec_are_stored_unchanged() {
+async fn batches_of_every_codec_are_stored_unchanged() {
     let broker = broker();
     let mut client = client(&broker, 1);
     for (codec, version, error) in [
@@ -211,7 +211,7 @@ async fn retries_of_an_idempotent_producer_are_deduplicated() {
 }
 
 #[tokio::test]
-async fn b077_log_append_time_comes_from_the_brokers_clock() {
+async fn log_append_time_comes_from_the_brokers_clock() {
     let broker = TestBroker::builder().clock(Clock::new(|| 123_456));
     let broker = broker.start_in_memory().expect("started");
     let configs = [

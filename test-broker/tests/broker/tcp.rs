@@ -60,7 +60,7 @@ async fn large_responses_arrive_complete() {
 }
 
 #[tokio::test]
-async fn b037_a_killed_node_rejects_connections_and_restarts_on_its_port() {
+async fn a_killed_node_rejects_connections_and_restarts_on_its_port() {
     let broker = TestBroker::builder().nodes(2).topic("t", 2).start().await;
     let broker = broker.expect("started");
     broker.produce("t", 0, ["kept"]).expect("produced");

@@ -200,7 +200,7 @@ async fn a_replica_assignment_is_honoured_and_validate_only_creates_nothing() {
 }
 
 #[tokio::test]
-async fn b020_topic_names_may_have_249_characters() {
+async fn topic_names_may_have_249_characters() {
     let name = "x".repeat(249);
     let broker = TestBroker::builder()
         .topic(&name, 1)

@@ -10,7 +10,7 @@ fn small(memory: u64) -> BufferConfig {
 }
 
 #[test]
-fn b036_full_budget_delays_a_fetch_until_enough_memory_for_a_useful_request_is_free() {
+fn full_budget_delays_a_fetch_until_enough_memory_for_a_useful_request_is_free() {
     // A single node may reserve up to 4 MiB, half of the budget. Its two partitions have a limit of 1 MiB each, so it
     // would request 2 MiB if enough memory were free.
     let mut world = World::new(small(8 << 20), 2);
@@ -272,7 +272,7 @@ fn empty_buffer_grants_a_fetch_even_if_records_kept_by_the_application_exceed_th
 }
 
 #[test]
-fn f014_request_shrinks_to_the_free_memory_if_the_application_keeps_over_half_of_the_budget() {
+fn request_shrinks_to_the_free_memory_if_the_application_keeps_over_half_of_the_budget() {
     let mut world = World::new(small(1 << 20), 1);
     let kept = u64::from(MIB / 2) + 1000;
     world.machine.charge(kept);
@@ -360,7 +360,7 @@ fn paused_partitions_records_are_evicted_if_a_response_waiting_for_memory_stalls
 }
 
 #[test]
-fn f013_eviction_frees_no_memory_while_the_application_keeps_a_record_of_the_same_response() {
+fn eviction_frees_no_memory_while_the_application_keeps_a_record_of_the_same_response() {
     let mut world = World::new(small(8 << 20), 3);
     let alone = world.reserve(Lane::Session).unwrap();
     world.done(&alone, vec![data(&alone.asks[0], 10, 1000)]);
@@ -386,7 +386,7 @@ fn f013_eviction_frees_no_memory_while_the_application_keeps_a_record_of_the_sam
 }
 
 #[test]
-fn f013_memory_shortage_evicts_the_records_of_all_paused_partitions_that_share_one_response() {
+fn memory_shortage_evicts_the_records_of_all_paused_partitions_that_share_one_response() {
     let mut world = World::new(small(8 << 20), 3);
     world.run(|machine, _, effects| machine.pause([&tp(2)], true, effects).unwrap());
     let first = world.reserve(Lane::Session).unwrap();
@@ -402,7 +402,7 @@ fn f013_memory_shortage_evicts_the_records_of_all_paused_partitions_that_share_o
 }
 
 #[test]
-fn f015_undeliverable_corrupt_batch_does_not_keep_a_large_response_waiting_for_memory() {
+fn undeliverable_corrupt_batch_does_not_keep_a_large_response_waiting_for_memory() {
     let mut world = World::new(small(1 << 20), 2);
     let first = world.reserve(Lane::Session).unwrap();
     world.done(&first, vec![data(&first.asks[0], 10, 1000)]);

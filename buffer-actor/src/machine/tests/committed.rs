@@ -56,7 +56,7 @@ fn positions(effects: &[Effect<u32>]) -> Vec<(Option<i64>, Option<i32>)> {
 }
 
 #[test]
-fn b106_new_partition_starts_at_the_committed_offset_or_by_the_reset_policy() {
+fn new_partition_starts_at_the_committed_offset_or_by_the_reset_policy() {
     use ResetPolicy::{Earliest, Latest, None as Nowhere};
     let with_epoch = |offset, epoch| {
         Some(CommittedOffset {
@@ -146,8 +146,7 @@ fn b106_new_partition_starts_at_the_committed_offset_or_by_the_reset_policy() {
 }
 
 #[test]
-fn b107_committed_offset_lookup_is_not_repeated_after_a_poll_a_leader_change_or_an_added_partition()
-{
+fn committed_offset_lookup_is_not_repeated_after_a_poll_a_leader_change_or_an_added_partition() {
     let (mut world, lookups) = world(ResetPolicy::Earliest, 3);
     let names: Vec<_> = lookups.iter().map(|lookup| lookup.name.clone()).collect();
     assert_eq!(names, [tp(0), tp(1), tp(2)]);
@@ -170,7 +169,7 @@ fn b107_committed_offset_lookup_is_not_repeated_after_a_poll_a_leader_change_or_
 }
 
 #[test]
-fn b107_seek_overrides_a_pending_committed_offset_lookup() {
+fn seek_overrides_a_pending_committed_offset_lookup() {
     let (mut world, lookups) = world(ResetPolicy::Earliest, 1);
     world.seek_to(0, 237);
     assert_eq!(positions(&find(&mut world, &lookups, at(5))), []);
@@ -192,7 +191,7 @@ fn b107_seek_overrides_a_pending_committed_offset_lookup() {
 }
 
 #[test]
-fn b107_committed_offset_looked_up_before_the_partition_was_unassigned_and_reassigned_is_ignored() {
+fn committed_offset_looked_up_before_the_partition_was_unassigned_and_reassigned_is_ignored() {
     let (mut world, former) = world(ResetPolicy::Earliest, 1);
     world.run(|machine, now, effects| machine.assign(now, [], effects));
     assert_eq!(find(&mut world, &former, at(5)), []);
@@ -205,7 +204,7 @@ fn b107_committed_offset_looked_up_before_the_partition_was_unassigned_and_reass
 }
 
 #[test]
-fn b107_duplicate_committed_offset_response_is_ignored() {
+fn duplicate_committed_offset_response_is_ignored() {
     let (mut world, lookups) = world(ResetPolicy::Earliest, 1);
     find(&mut world, &lookups, at(5));
     let first = world.reserve(Lane::Session).unwrap();
@@ -217,7 +216,7 @@ fn b107_duplicate_committed_offset_response_is_ignored() {
 }
 
 #[test]
-fn b108_waiting_poll_fails_if_nothing_was_committed_and_auto_offset_reset_is_none() {
+fn waiting_poll_fails_if_nothing_was_committed_and_auto_offset_reset_is_none() {
     let (mut world, lookups) = world(ResetPolicy::None, 1);
     assert_eq!(
         answer(world.request(Vec::new(), Vec::new(), Some(Duration::from_secs(9)))),
@@ -232,7 +231,7 @@ fn b108_waiting_poll_fails_if_nothing_was_committed_and_auto_offset_reset_is_non
 }
 
 #[test]
-fn b108_failed_committed_offset_lookup_is_reported_and_fetching_starts_once_the_lookup_succeeds() {
+fn failed_committed_offset_lookup_is_reported_and_fetching_starts_once_the_lookup_succeeds() {
     let (mut world, lookups) = world(ResetPolicy::Earliest, 1);
     let refused = PartitionError::TopicAuthorizationFailed { partition: tp(0) };
     let error = refused.clone();

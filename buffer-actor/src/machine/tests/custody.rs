@@ -19,7 +19,7 @@ fn partition_in_flight_gets_no_second_request_and_is_next_fetched_after_its_buff
 }
 
 #[test]
-fn b007_b008_unassigning_a_partition_discards_its_buffered_records_and_keeps_those_of_others() {
+fn unassigning_a_partition_discards_its_buffered_records_and_keeps_those_of_others() {
     let (mut world, first) = World::fetching(2);
     let replies = vec![data(&first.asks[0], 3, 30), data(&first.asks[1], 3, 30)];
     world.done(&first, replies);
@@ -31,7 +31,7 @@ fn b007_b008_unassigning_a_partition_discards_its_buffered_records_and_keeps_tho
 }
 
 #[test]
-fn f012_b120_recreated_topic_discards_buffered_records_and_restarts_by_auto_offset_reset() {
+fn recreated_topic_discards_buffered_records_and_restarts_by_auto_offset_reset() {
     let (mut world, first) = World::fetching(2);
     let replies = vec![data(&first.asks[0], 10, 100), data(&first.asks[1], 10, 100)];
     world.done(&first, replies);
@@ -60,7 +60,7 @@ fn f012_b120_recreated_topic_discards_buffered_records_and_restarts_by_auto_offs
 }
 
 #[test]
-fn b009_records_that_arrive_after_their_partition_was_unassigned_are_not_delivered() {
+fn records_that_arrive_after_their_partition_was_unassigned_are_not_delivered() {
     let (mut world, first) = World::fetching(1);
     world.assign(0);
     assert_eq!(world.done(&first, vec![data(&first.asks[0], 3, 30)]), []);
@@ -68,8 +68,8 @@ fn b009_records_that_arrive_after_their_partition_was_unassigned_are_not_deliver
 }
 
 #[test]
-fn b010_records_of_a_fetch_in_flight_are_kept_in_a_cooperative_rebalance_and_discarded_in_an_eager_one()
- {
+fn records_of_a_fetch_in_flight_are_kept_in_a_cooperative_rebalance_and_discarded_in_an_eager_one()
+{
     let mut eager = World::new(config(), 1);
     let first = eager.reserve(Lane::Session).unwrap();
     eager.assign(0);
@@ -133,7 +133,7 @@ fn i8_fetch_from_the_new_leader_starts_when_the_request_to_the_old_leader_ends()
 }
 
 #[test]
-fn f026_b182_seek_to_the_same_offset_invalidates_the_request_in_flight() {
+fn seek_to_the_same_offset_invalidates_the_request_in_flight() {
     let mut world = World::new(config(), 1);
     world.reserve(Lane::Quick);
     let first = world.reserve(Lane::Session).unwrap();
@@ -151,7 +151,7 @@ fn f026_b182_seek_to_the_same_offset_invalidates_the_request_in_flight() {
 }
 
 #[test]
-fn f027_seeking_one_partition_keeps_the_buffered_records_of_the_others() {
+fn seeking_one_partition_keeps_the_buffered_records_of_the_others() {
     let (mut world, first) = World::fetching(2);
     let replies = vec![data(&first.asks[0], 10, 10), data(&first.asks[1], 10, 10)];
     world.done(&first, replies);
@@ -195,7 +195,7 @@ fn partition_is_requested_again_at_the_same_offset_after_its_request_fails() {
 }
 
 #[test]
-fn f003_empty_response_does_not_advance_the_fetch_position_even_below_the_high_watermark() {
+fn empty_response_does_not_advance_the_fetch_position_even_below_the_high_watermark() {
     let (mut world, first) = World::fetching(1);
     let mut empty = data(&first.asks[0], 0, 0);
     empty.high_watermark = 1000;
@@ -205,7 +205,7 @@ fn f003_empty_response_does_not_advance_the_fetch_position_even_below_the_high_w
 }
 
 #[test]
-fn b087_duplicate_and_unrequested_partitions_in_a_response_are_ignored() {
+fn duplicate_and_unrequested_partitions_in_a_response_are_ignored() {
     let (mut world, first) = World::fetching(2);
     let mut unknown = data(&first.asks[0], 3, 30);
     unknown.partition = PartitionId::new(77, 1);

@@ -17,7 +17,7 @@ fn unknown_partition_error_from_the_metadata_actor_ends_a_waiting_poll_at_once()
 /// The error code also decides whether metadata is refreshed, as for a leader error, and whether `poll` returns the
 /// error, as for an authorization failure.
 #[test]
-fn b185_b186_b188_partition_with_a_fetch_error_is_retried_after_a_backoff_while_others_continue() {
+fn partition_with_a_fetch_error_is_retried_after_a_backoff_while_others_continue() {
     // Columns: error code, whether metadata is refreshed, whether the application gets the error, longest backoff in
     // ms.
     let table = [
@@ -75,7 +75,7 @@ fn b185_b186_b188_partition_with_a_fetch_error_is_retried_after_a_backoff_while_
 
 /// The position is reset, unless `auto.offset.reset` is `none`. In that case the error is reported repeatedly.
 #[test]
-fn b109_offset_out_of_range_is_handled_according_to_auto_offset_reset() {
+fn offset_out_of_range_is_handled_according_to_auto_offset_reset() {
     let (mut world, first) = World::fetching(1);
     world.done(&first, vec![error(&first.asks[0], 1)]);
     let lookup = world.lookups.pop().unwrap();
@@ -112,7 +112,7 @@ fn b109_offset_out_of_range_is_handled_according_to_auto_offset_reset() {
 
 /// The position is out of range now, but the records fetched earlier are still delivered in order.
 #[test]
-fn b109_after_offset_out_of_range_buffered_records_are_delivered_before_the_position_is_reset() {
+fn after_offset_out_of_range_buffered_records_are_delivered_before_the_position_is_reset() {
     let (mut world, first) = World::fetching(1);
     world.done(&first, vec![data(&first.asks[0], 3, 30)]);
     let second = world.reserve(Lane::Session).unwrap();
@@ -131,7 +131,7 @@ fn b109_after_offset_out_of_range_buffered_records_are_delivered_before_the_posi
 }
 
 #[test]
-fn f041_repeated_offset_resets_after_out_of_range_errors_use_exponential_backoff() {
+fn repeated_offset_resets_after_out_of_range_errors_use_exponential_backoff() {
     let mut world = World::new(config(), 1);
     let mut asked = world.reserve(Lane::Session).unwrap();
     for attempt in 0..5_u32 {
@@ -168,7 +168,7 @@ fn f041_repeated_offset_resets_after_out_of_range_errors_use_exponential_backoff
 }
 
 #[test]
-fn b098_seek_during_an_offset_reset_lookup_wins_over_the_lookup_result() {
+fn seek_during_an_offset_reset_lookup_wins_over_the_lookup_result() {
     let mut world = World::empty(config());
     world.run(|machine, now, effects| machine.assign(now, [(tp(0), Start::Reset)], effects));
     let lookup = world.lookups.pop().unwrap();
@@ -182,7 +182,7 @@ fn b098_seek_during_an_offset_reset_lookup_wins_over_the_lookup_result() {
 }
 
 #[test]
-fn b108_partition_without_a_position_fails_polls_until_a_seek_if_auto_offset_reset_is_none() {
+fn partition_without_a_position_fails_polls_until_a_seek_if_auto_offset_reset_is_none() {
     let mut world = World::empty(BufferConfig {
         reset: ResetPolicy::None,
         ..config()
@@ -203,7 +203,7 @@ fn b108_partition_without_a_position_fails_polls_until_a_seek_if_auto_offset_res
 }
 
 #[test]
-fn b108_no_offset_for_partition_error_keeps_repeating_after_a_leader_change() {
+fn no_offset_for_partition_error_keeps_repeating_after_a_leader_change() {
     let mut world = World::empty(BufferConfig {
         reset: ResetPolicy::None,
         ..config()
@@ -219,7 +219,7 @@ fn b108_no_offset_for_partition_error_keeps_repeating_after_a_leader_change() {
 }
 
 #[test]
-fn b190_records_and_errors_are_delivered_in_arrival_order() {
+fn records_and_errors_are_delivered_in_arrival_order() {
     let (mut world, first) = World::fetching(1);
     world.done(&first, vec![data(&first.asks[0], 3, 30)]);
     let second = world.reserve(Lane::Session).unwrap();
@@ -262,7 +262,7 @@ fn error_after_three_truncated_responses(needed: u64) -> PartitionError {
 }
 
 #[test]
-fn f015_b073_three_responses_with_only_a_truncated_batch_cause_a_record_too_large_error() {
+fn three_responses_with_only_a_truncated_batch_cause_a_record_too_large_error() {
     let expected = PartitionError::RecordTooLarge {
         partition: tp(0),
         offset: 0,
@@ -273,7 +273,7 @@ fn f015_b073_three_responses_with_only_a_truncated_batch_cause_a_record_too_larg
 }
 
 #[test]
-fn b039_b073_three_responses_with_a_truncated_batch_of_unknown_size_cause_a_no_progress_error() {
+fn three_responses_with_a_truncated_batch_of_unknown_size_cause_a_no_progress_error() {
     let expected = PartitionError::NoProgress {
         partition: tp(0),
         offset: 0,
@@ -341,7 +341,7 @@ fn response_in_flight_is_ignored_after_the_reader_reports_an_undecodable_batch()
 /// `retry.backoff.ms` and `retry.backoff.max.ms` may both be 0, but time must still pass between repeats of the
 /// missing-position error.
 #[test]
-fn b108_no_offset_for_partition_error_is_repeated_after_a_delay_even_if_retry_backoff_is_zero() {
+fn no_offset_for_partition_error_is_repeated_after_a_delay_even_if_retry_backoff_is_zero() {
     for max in [Duration::ZERO, Duration::from_secs(1)] {
         let mut world = World::empty(BufferConfig {
             reset: ResetPolicy::None,

@@ -94,7 +94,7 @@ fn pausing_a_partition_at_its_prefetch_limit_lets_the_session_lane_fetch_the_oth
 }
 
 #[test]
-fn b178_paused_partition_is_not_fetched_until_it_is_resumed() {
+fn paused_partition_is_not_fetched_until_it_is_resumed() {
     let mut world = World::new(config(), 1);
     world.run(|machine, _, effects| machine.pause([&tp(0)], true, effects).unwrap());
     assert_eq!(world.reserve(Lane::Session), None);
@@ -105,7 +105,7 @@ fn b178_paused_partition_is_not_fetched_until_it_is_resumed() {
 }
 
 #[test]
-fn f028_b181_resuming_an_unpaused_partition_does_nothing() {
+fn resuming_an_unpaused_partition_does_nothing() {
     let (mut world, first) = World::fetching(1);
     let effects = world.run(|machine, _, effects| {
         machine.pause([&tp(0)], false, effects).unwrap();

@@ -39,7 +39,7 @@ fn following() -> (World, Grant) {
 }
 
 #[test]
-fn b025_redirect_to_a_preferred_replica_fetches_the_same_offset_from_that_replica() {
+fn redirect_to_a_preferred_replica_fetches_the_same_offset_from_that_replica() {
     let (_, grant) = following();
     assert_eq!((grant.node, offsets(&grant)), (FOLLOWER, vec![(10, false)]));
 }
@@ -78,7 +78,7 @@ fn partition_redirected_to_a_follower_is_not_fetched_from_the_leader_again() {
 }
 
 #[test]
-fn b026_preferred_replica_expires_after_metadata_max_age_even_if_a_later_response_names_it_again() {
+fn preferred_replica_expires_after_metadata_max_age_even_if_a_later_response_names_it_again() {
     let max_age = Duration::from_millis(10);
     let mut config = config();
     config.metadata_max_age = max_age;
@@ -110,7 +110,7 @@ fn b026_preferred_replica_expires_after_metadata_max_age_even_if_a_later_respons
 /// Only the leader decides whether an offset is out of range, so a follower's OFFSET_OUT_OF_RANGE does not reset the
 /// position.
 #[test]
-fn b027_f033_out_of_range_at_a_follower_retries_the_offset_at_the_leader() {
+fn out_of_range_at_a_follower_retries_the_offset_at_the_leader() {
     let (mut world, granted) = following();
     let out_of_range = vec![error(&granted.asks[0], OFFSET_OUT_OF_RANGE)];
     let effects = world.done(&granted, out_of_range);
@@ -126,7 +126,7 @@ fn b027_f033_out_of_range_at_a_follower_retries_the_offset_at_the_leader() {
 
 /// The preferred replica expires while its request is in flight. The response still counts as a follower's.
 #[test]
-fn b026_f033_out_of_range_from_a_replica_that_is_no_longer_preferred_does_not_reset_the_position() {
+fn out_of_range_from_a_replica_that_is_no_longer_preferred_does_not_reset_the_position() {
     let (mut world, granted) = following();
     world.now += config().metadata_max_age + Duration::from_millis(1);
     let effects = world.run(|machine, now, effects| machine.timeout(now, effects));
@@ -142,7 +142,7 @@ fn b026_f033_out_of_range_from_a_replica_that_is_no_longer_preferred_does_not_re
 
 /// The leader repeatedly names a follower that lacks the offset. Each time, the next request must go to the leader.
 #[test]
-fn f033_repeated_out_of_range_at_a_follower_always_returns_to_the_leader() {
+fn repeated_out_of_range_at_a_follower_always_returns_to_the_leader() {
     let (mut world, mut granted) = following();
     for round in 0..3 {
         let out_of_range = vec![error(&granted.asks[0], OFFSET_OUT_OF_RANGE)];
@@ -163,7 +163,7 @@ fn f033_repeated_out_of_range_at_a_follower_always_returns_to_the_leader() {
 }
 
 #[test]
-fn b027_partition_returns_to_its_leader_after_an_error_or_a_failed_request_at_the_follower() {
+fn partition_returns_to_its_leader_after_an_error_or_a_failed_request_at_the_follower() {
     const OFFSET_NOT_AVAILABLE: i16 = 78;
     const NOT_LEADER_OR_FOLLOWER: i16 = 6;
     const UNKNOWN_TOPIC_ID: i16 = 100;
@@ -210,7 +210,7 @@ fn leader_change_or_new_leader_epoch_clears_the_preferred_replica() {
 /// A leader keeps naming a preferred read replica whose address is unknown or whose requests fail. The partition must
 /// back off between attempts, instead of looping between the two brokers.
 #[test]
-fn b025_fetching_backs_off_if_the_leader_redirects_to_an_unknown_or_failing_replica() {
+fn fetching_backs_off_if_the_leader_redirects_to_an_unknown_or_failing_replica() {
     // The planner does not know the follower, and offers the leader again.
     let (mut world, first) = World::fetching(1);
     world.done(&first, vec![redirect(&first.asks[0], FOLLOWER)]);

@@ -67,7 +67,7 @@ fn position_is_validated_at_a_new_leader_before_fetching_continues() {
 
 /// The expected results follow the Java client's `SubscriptionState.maybeCompleteValidation`.
 #[test]
-fn b113_b114_b115_leader_epoch_validation_handles_log_truncation_like_the_java_client() {
+fn leader_epoch_validation_handles_log_truncation_like_the_java_client() {
     use ResetPolicy::{Earliest, None as Nowhere};
     let lookup_at_the_beginning = Some(Sought::End(ResetTo::Earliest));
     // Columns: reset policy and leader's response; then the expected fetch offset, lookup and error.
@@ -121,7 +121,7 @@ fn b113_b114_b115_leader_epoch_validation_handles_log_truncation_like_the_java_c
 /// The position that is published, and later committed, is the divergence offset with the epoch from the leader's
 /// response.
 #[test]
-fn b113_truncation_moves_the_position_to_the_divergence_offset_and_epoch() {
+fn truncation_moves_the_position_to_the_divergence_offset_and_epoch() {
     let (mut world, lookup) = moved(ResetPolicy::Latest);
     let effects = answer_with(&mut world, &lookup, ends(3, 7));
     let is_published = effects.iter().any(|effect| {
@@ -172,7 +172,7 @@ fn buffered_records_are_delivered_before_a_log_truncation_rewinds_the_position_o
 /// With `auto.offset.reset=none`, the buffer repeats the validation and reports the truncation each time. Fetching
 /// continues after a seek, or if a later leader has the whole log.
 #[test]
-fn b113_log_truncation_is_reported_repeatedly_and_stops_fetching_if_auto_offset_reset_is_none() {
+fn log_truncation_is_reported_repeatedly_and_stops_fetching_if_auto_offset_reset_is_none() {
     let (mut world, mut lookup) = moved(ResetPolicy::None);
     for _ in 0..3 {
         answer_with(&mut world, &lookup, ends(4, 7));
@@ -203,7 +203,7 @@ fn seek_during_leader_epoch_validation_is_fetched_at_once_and_the_validation_res
 }
 
 #[test]
-fn b113_seek_with_a_leader_epoch_is_validated_against_the_leaders_log_before_any_fetch() {
+fn seek_with_a_leader_epoch_is_validated_against_the_leaders_log_before_any_fetch() {
     let mut world = World::new(config(), 1);
     assert_eq!(
         offsets(&world.reserve(Lane::Session).unwrap()),
@@ -222,7 +222,7 @@ fn b113_seek_with_a_leader_epoch_is_validated_against_the_leaders_log_before_any
 /// A committed offset that carries a leader epoch is validated against the leader's log, whether the leader or the
 /// offset becomes known first.
 #[test]
-fn b119_f034_a_committed_position_is_validated_before_its_first_fetch() {
+fn a_committed_position_is_validated_before_its_first_fetch() {
     for leader_is_known_first in [false, true] {
         let mut world = World::empty(config());
         world.take();
@@ -254,7 +254,7 @@ fn b119_f034_a_committed_position_is_validated_before_its_first_fetch() {
 }
 
 #[test]
-fn b118_position_from_list_offsets_needs_no_leader_epoch_validation() {
+fn position_from_list_offsets_needs_no_leader_epoch_validation() {
     let mut world = World::empty(config());
     world.run(|machine, now, effects| machine.assign(now, [(tp(0), Start::Reset)], effects));
     let lookup = world.lookups.pop().unwrap();

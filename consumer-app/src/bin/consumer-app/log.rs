@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn f076_rust_log_can_silence_everything_except_the_failure() {
+    fn rust_log_can_silence_everything_except_the_failure() {
         let failure = "consumer-app: outer: has inner in it\n";
         for unset in [None, Some(""), Some(" ")] {
             let (text, understood) = written(unset);

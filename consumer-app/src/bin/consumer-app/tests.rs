@@ -36,7 +36,7 @@ fn consume_is_implied_after_the_log_format() {
 }
 
 #[test]
-fn f076_usage_errors_exit_with_code_2() {
+fn usage_errors_exit_with_code_2() {
     for line in [
         "consumer-app consum",
         "consumer-app consume -b a:1",

@@ -99,8 +99,8 @@ async fn churn(seed: u64, protocol: Protocol, kills: bool) -> (usize, usize, usi
     (tally.different(), produced, tally.repeated().len())
 }
 
-sweep!(b144_b148_each_record_is_delivered_once_while_members_join_and_leave);
-fn b144_b148_each_record_is_delivered_once_while_members_join_and_leave(sweep: &Sweep) {
+sweep!(each_record_is_delivered_once_while_members_join_and_leave);
+fn each_record_is_delivered_once_while_members_join_and_leave(sweep: &Sweep) {
     for protocol in Protocol::ALL {
         for seed in sweep.one_of(0..4) {
             let (read, produced, again) = run(churn(seed, protocol, false));
@@ -110,8 +110,8 @@ fn b144_b148_each_record_is_delivered_once_while_members_join_and_leave(sweep: &
     }
 }
 
-sweep!(b144_nothing_is_lost_while_members_are_killed);
-fn b144_nothing_is_lost_while_members_are_killed(sweep: &Sweep) {
+sweep!(nothing_is_lost_while_members_are_killed);
+fn nothing_is_lost_while_members_are_killed(sweep: &Sweep) {
     for protocol in Protocol::ALL {
         for seed in sweep.one_of(0..4) {
             let (read, produced, _) = run(churn(seed, protocol, true));

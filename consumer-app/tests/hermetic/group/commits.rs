@@ -38,7 +38,7 @@ async fn after_first_poll(protocol: Protocol) -> (TestBroker, Consumer) {
 }
 
 #[test]
-fn b134_offset_metadata_and_epoch_are_read_back_as_committed() {
+fn offset_metadata_and_epoch_are_read_back_as_committed() {
     each(|protocol| async move {
         let broker = broker_with(&[5, 0]);
         let mut consumer = joined(manual(&broker, protocol), 2).await;
@@ -65,7 +65,7 @@ fn b134_offset_metadata_and_epoch_are_read_back_as_committed() {
 
 /// Starts 1,000 commits without awaiting any of them.
 #[test]
-fn b130_an_older_commit_never_overwrites_a_newer_one() {
+fn an_older_commit_never_overwrites_a_newer_one() {
     each(|protocol| async move {
         let broker = broker(1);
         let consumer = joined(manual(&broker, protocol), 1).await;
@@ -93,7 +93,7 @@ fn b130_an_older_commit_never_overwrites_a_newer_one() {
 }
 
 #[test]
-fn b129_b130_1000_pending_commits_survive_the_loss_of_the_coordinator() {
+fn a_thousand_pending_commits_survive_the_loss_of_the_coordinator() {
     each(|protocol| async move {
         let broker = broker_of(2, 1);
         let consumer = joined(manual(&broker, protocol), 1).await;
@@ -113,7 +113,7 @@ fn b129_b130_1000_pending_commits_survive_the_loss_of_the_coordinator() {
 }
 
 #[test]
-fn b123_b127_b154_a_commit_is_retried_after_retriable_errors() {
+fn a_commit_is_retried_after_retriable_errors() {
     for error in [
         ResponseError::NotCoordinator,
         ResponseError::CoordinatorNotAvailable,
@@ -138,7 +138,7 @@ fn b123_b127_b154_a_commit_is_retried_after_retriable_errors() {
 }
 
 #[test]
-fn b127_permanent_commit_errors_map_to_their_variants() {
+fn permanent_commit_errors_map_to_their_variants() {
     for (error, is_failed) in [
         (ResponseError::OffsetMetadataTooLarge, false),
         (ResponseError::InvalidCommitOffsetSize, false),
@@ -167,7 +167,7 @@ fn b127_permanent_commit_errors_map_to_their_variants() {
 /// The member discards its old assignment and positions. It keeps its member id after `ILLEGAL_GENERATION`, and always
 /// under KIP-848, where the client generates the id.
 #[test]
-fn f021_b132_a_member_rejoins_when_a_commit_reveals_its_removal() {
+fn a_member_rejoins_when_a_commit_reveals_its_removal() {
     for (error, protocols, keeps_id) in [
         (
             ResponseError::UnknownMemberId,
@@ -212,7 +212,7 @@ fn a_commit_from_outside_an_active_group_says_that_its_members_must_stop() {
 }
 
 #[test]
-fn f021_b146_a_commit_of_a_removed_member_fails_and_stores_nothing() {
+fn a_commit_of_a_removed_member_fails_and_stores_nothing() {
     each(|protocol| async move {
         let (broker, consumer) = after_reading(1, 2, manual, protocol).await;
         assert!(broker.expel_member("g", &member_id(&broker)));
@@ -224,7 +224,7 @@ fn f021_b146_a_commit_of_a_removed_member_fails_and_stores_nothing() {
 }
 
 #[test]
-fn f018_a_commit_with_an_unassigned_partition_is_rejected() {
+fn a_commit_with_an_unassigned_partition_is_rejected() {
     each(|protocol| async move {
         let broker = broker(4);
         broker.set_committed("g", "t", 3, 200).unwrap();
@@ -253,7 +253,7 @@ fn f018_a_commit_with_an_unassigned_partition_is_rejected() {
 }
 
 #[test]
-fn b122_b135_auto_commit_covers_only_processed_records() {
+fn auto_commit_covers_only_processed_records() {
     each(|protocol| async move {
         let (broker, mut consumer) = after_first_poll(protocol).await;
         // The application is still processing the first ten records.
@@ -275,7 +275,7 @@ fn b122_b135_auto_commit_covers_only_processed_records() {
 /// A manual commit can be ahead of the records that auto-commit considers processed. Auto-commit must not move the
 /// offset back.
 #[test]
-fn b122_b130_auto_commit_never_undoes_a_manual_commit() {
+fn auto_commit_never_undoes_a_manual_commit() {
     each(|protocol| async move {
         let (broker, consumer) = after_first_poll(protocol).await;
         consumer.commit().await.unwrap();
@@ -286,7 +286,7 @@ fn b122_b130_auto_commit_never_undoes_a_manual_commit() {
 }
 
 #[test]
-fn b126_without_a_position_nothing_is_committed() {
+fn without_a_position_nothing_is_committed() {
     each(|protocol| async move {
         let broker = broker(1);
         broker.inject(Fault::silence().on(ApiKey::ListOffsets));
@@ -297,7 +297,7 @@ fn b126_without_a_position_nothing_is_committed() {
 }
 
 #[test]
-fn b124_only_one_auto_commit_is_in_flight_at_a_time() {
+fn only_one_auto_commit_is_in_flight_at_a_time() {
     each(|protocol| async move {
         let broker = broker_with(&[2]);
         let builder = automatic(&broker, protocol).set("auto.commit.interval.ms", "100");
@@ -313,7 +313,7 @@ fn b124_only_one_auto_commit_is_in_flight_at_a_time() {
 }
 
 #[test]
-fn b125_a_failed_auto_commit_is_retried_with_the_newest_offset() {
+fn a_failed_auto_commit_is_retried_with_the_newest_offset() {
     each(|protocol| async move {
         let broker = broker_with(&[3]);
         let mut consumer = joined(
@@ -337,7 +337,7 @@ fn b125_a_failed_auto_commit_is_retried_with_the_newest_offset() {
 }
 
 #[test]
-fn b136_close_commits_the_delivered_records() {
+fn close_commits_the_delivered_records() {
     each(|protocol| async move {
         let (broker, mut consumer) = after_reading(7, 10, automatic, protocol).await;
         consumer.close(Duration::from_secs(5)).await.unwrap();
@@ -347,7 +347,7 @@ fn b136_close_commits_the_delivered_records() {
 
 /// Dropping the consumer acts like a crash: the records of the last poll are redelivered.
 #[test]
-fn b139_dropping_the_consumer_does_not_commit_the_last_poll() {
+fn dropping_the_consumer_does_not_commit_the_last_poll() {
     each(|protocol| async move {
         let (broker, consumer) = after_reading(7, 10, automatic, protocol).await;
         drop(consumer);
@@ -359,7 +359,7 @@ fn b139_dropping_the_consumer_does_not_commit_the_last_poll() {
 }
 
 #[test]
-fn f062_the_commit_on_close_rediscovers_the_coordinator() {
+fn the_commit_on_close_rediscovers_the_coordinator() {
     for error in [
         ResponseError::NotCoordinator,
         ResponseError::CoordinatorNotAvailable,
@@ -382,7 +382,7 @@ fn f062_the_commit_on_close_rediscovers_the_coordinator() {
 }
 
 #[test]
-fn b105_b106_b198_a_manual_assignment_starts_at_the_committed_offsets() {
+fn a_manual_assignment_starts_at_the_committed_offsets() {
     each(|protocol| async move {
         let broker = broker_with(&[10, 10]);
         broker.set_committed("g", "t", 0, 4).unwrap();
@@ -414,7 +414,7 @@ fn b105_b106_b198_a_manual_assignment_starts_at_the_committed_offsets() {
 }
 
 #[test]
-fn b108_a_partition_without_a_commit_or_reset_policy_is_reported() {
+fn a_partition_without_a_commit_or_reset_policy_is_reported() {
     each(|protocol| async move {
         let broker = broker(2);
         broker.set_committed("g", "t", 0, 0).unwrap();
@@ -441,7 +441,7 @@ fn b108_a_partition_without_a_commit_or_reset_policy_is_reported() {
 
 /// The member's position is stale, because another member has committed further in the meantime.
 #[test]
-fn f018_a_removed_member_cannot_commit_its_stale_position() {
+fn a_removed_member_cannot_commit_its_stale_position() {
     run(async {
         let broker = broker_with(&[10]);
         let listener = Listener::default();
@@ -522,7 +522,7 @@ fn a_member_with_a_listener_can_commit_during_a_rebalance() {
 /// The check is local because a broker closes the connection on a request that it cannot parse, which fails the other
 /// requests on it.
 #[test]
-fn b134_commit_metadata_too_long_to_encode_is_rejected_at_once() {
+fn commit_metadata_too_long_to_encode_is_rejected_at_once() {
     each(|protocol| async move {
         let broker = broker(1);
         let consumer = joined(manual(&broker, protocol), 1).await;

@@ -23,7 +23,7 @@ async fn assert_reads_and_commits(consumer: &mut Consumer, broker: &TestBroker) 
 }
 
 #[test]
-fn b129_b154_the_membership_survives_a_coordinator_failover() {
+fn the_membership_survives_a_coordinator_failover() {
     each(|protocol| async move {
         let broker = broker_of(3, 1);
         let node = broker.coordinator("g").unwrap();
@@ -43,7 +43,7 @@ fn b129_b154_the_membership_survives_a_coordinator_failover() {
 }
 
 #[test]
-fn b154_the_membership_survives_a_moving_or_loading_coordinator() {
+fn the_membership_survives_a_moving_or_loading_coordinator() {
     each(|protocol| async move {
         let broker = broker_of(2, 1);
         let node = broker.coordinator("g").unwrap();
@@ -101,7 +101,7 @@ fn a_manual_assignment_outlasts_the_session_of_an_earlier_subscription() {
 
 /// Each group API returns a retriable error twice, and the member still joins.
 #[test]
-fn b142_b154_a_member_joins_despite_retriable_errors() {
+fn a_member_joins_despite_retriable_errors() {
     use ResponseError::{
         CoordinatorLoadInProgress, CoordinatorNotAvailable, FencedMemberEpoch, IllegalGeneration,
         NotCoordinator, RebalanceInProgress, StaleMemberEpoch, UnknownMemberId,
@@ -212,7 +212,7 @@ fn each_rejection_is_reported_and_the_member_retries_with_backoff() {
 
 /// No malformed coordinator response causes a panic, a hang or a permanent loss of membership.
 #[test]
-fn f017_a_member_recovers_from_malformed_coordinator_responses() {
+fn a_member_recovers_from_malformed_coordinator_responses() {
     let bodies: [&[u8]; 4] = [
         &[],
         &[0xff; 8],
@@ -269,7 +269,7 @@ fn f017_a_member_recovers_from_malformed_coordinator_responses() {
 }
 
 #[test]
-fn f061_b200_close_ends_in_time_whatever_the_coordinator_does() {
+fn close_ends_in_time_whatever_the_coordinator_does() {
     for api in [
         ApiKey::FindCoordinator,
         ApiKey::JoinGroup,
@@ -296,7 +296,7 @@ fn f061_b200_close_ends_in_time_whatever_the_coordinator_does() {
 }
 
 #[test]
-fn f023_b152_a_duplicate_instance_id_fences_the_older_classic_member() {
+fn a_duplicate_instance_id_fences_the_older_classic_member() {
     each_of(&Protocol::CLASSIC, |protocol| async move {
         let broker = broker_with(&[1]);
         let builder = || manual(&broker, protocol).set("group.instance.id", "i");
@@ -328,7 +328,7 @@ fn f023_b152_a_duplicate_instance_id_fences_the_older_classic_member() {
 
 /// Under KIP-848 the coordinator rejects the newer member, until the older one has left or its session has expired.
 #[test]
-fn f023_b152_a_duplicate_instance_id_rejects_the_newer_kip_848_member() {
+fn a_duplicate_instance_id_rejects_the_newer_kip_848_member() {
     run(async {
         let broker = broker(1);
         let builder = || manual(&broker, Protocol::Consumer).set("group.instance.id", "i");
@@ -373,7 +373,7 @@ fn a_new_subscription_clears_a_failure_even_if_it_is_not_awaited() {
 
 /// The errors of a failed subscription do not affect a later manual assignment.
 #[test]
-fn b147_unsubscribe_clears_a_membership_failure() {
+fn unsubscribe_clears_a_membership_failure() {
     run(async {
         let broker = broker_with(&[2]);
         let builder = || manual(&broker, Protocol::Consumer).set("group.instance.id", "i");

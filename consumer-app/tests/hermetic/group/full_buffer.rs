@@ -9,7 +9,7 @@ use super::support::{committed, each, joined, manual, members, request_count};
 use crate::support::{broker_of, fill_each, offsets_of, poll, settle, tp};
 
 #[test]
-fn f013_heartbeats_commits_seeks_and_lookups_work_with_a_full_buffer() {
+fn heartbeats_commits_seeks_and_lookups_work_with_a_full_buffer() {
     each(|protocol| async move {
         let broker = broker_of(3, 6);
         fill_each(&broker, 0..6, 100, 50_000);

@@ -37,7 +37,7 @@ async fn start(
 }
 
 #[test]
-fn b174_b176_each_assignment_change_is_reported_once_and_in_order() {
+fn each_assignment_change_is_reported_once_and_in_order() {
     each_of(&Protocol::INCREMENTAL, |protocol| async move {
         let (broker, listener, mut one) = start(protocol, &[0, 0], |_| {}).await;
         owns(&mut one, 2).await;
@@ -80,7 +80,7 @@ fn b174_b176_each_assignment_change_is_reported_once_and_in_order() {
 }
 
 #[test]
-fn b177_a_seek_in_assigned_comes_before_the_first_record() {
+fn a_seek_in_assigned_comes_before_the_first_record() {
     for drops_futures in [false, true] {
         each(|protocol| async move {
             let (broker, _listener, mut consumer) = start(protocol, &[10, 10], |listener| {
@@ -100,7 +100,7 @@ fn b177_a_seek_in_assigned_comes_before_the_first_record() {
 }
 
 #[test]
-fn b172_b179_a_pause_in_assigned_comes_before_the_first_record() {
+fn a_pause_in_assigned_comes_before_the_first_record() {
     each(|protocol| async move {
         let (_broker, _listener, mut consumer) =
             start(protocol, &[10], |listener| listener.pauses = true).await;
@@ -135,7 +135,7 @@ fn a_commit_in_revoked_is_stored_even_if_it_is_not_awaited() {
 }
 
 #[test]
-fn f020_b151_b171_b177_the_next_owner_starts_at_the_offset_committed_in_revoked() {
+fn the_next_owner_starts_at_the_offset_committed_in_revoked() {
     each_of(&Protocol::INCREMENTAL, |protocol| async move {
         let (broker, listener, mut one) = start(protocol, &[100, 100], |listener| {
             listener.commits_on_revoke = true
@@ -171,7 +171,7 @@ fn f020_b151_b171_b177_the_next_owner_starts_at_the_offset_committed_in_revoked(
 
 /// A member that was removed from the group has lost its partitions, and cannot commit their offsets.
 #[test]
-fn b174_lost_is_called_after_removal_from_the_group() {
+fn lost_is_called_after_removal_from_the_group() {
     each(|protocol| async move {
         let (broker, listener, mut consumer) =
             start(protocol, &[5], |listener| listener.commits_on_revoke = true).await;
@@ -191,7 +191,7 @@ fn b174_lost_is_called_after_removal_from_the_group() {
 }
 
 #[test]
-fn f060_b143_a_callback_continues_across_cancelled_polls() {
+fn a_callback_continues_across_cancelled_polls() {
     each(|protocol| async move {
         let gate = Arc::new(Semaphore::new(0));
         let (_broker, listener, mut consumer) = start(protocol, &[3], |listener| {
@@ -219,7 +219,7 @@ fn f060_b143_a_callback_continues_across_cancelled_polls() {
 }
 
 #[test]
-fn b198_close_calls_revoked_and_stores_its_commit() {
+fn close_calls_revoked_and_stores_its_commit() {
     each(|protocol| async move {
         let (broker, listener, mut consumer) =
             start(protocol, &[5], |listener| listener.commits_on_revoke = true).await;
@@ -235,7 +235,7 @@ fn b198_close_calls_revoked_and_stores_its_commit() {
 
 /// The coordinator does not respond to the final commit, so the listener receives `lost` instead of `revoked`.
 #[test]
-fn b198_close_calls_lost_when_it_times_out() {
+fn close_calls_lost_when_it_times_out() {
     each(|protocol| async move {
         let broker = broker_with(&[5]);
         let listener = Listener::default();
@@ -250,7 +250,7 @@ fn b198_close_calls_lost_when_it_times_out() {
 }
 
 #[test]
-fn b200_close_from_another_task_lets_the_poll_in_progress_call_the_listener() {
+fn close_from_another_task_lets_the_poll_in_progress_call_the_listener() {
     each(|protocol| async move {
         let (broker, listener, mut consumer) = start(protocol, &[0], |_| {}).await;
         owns(&mut consumer, 1).await;
@@ -277,7 +277,7 @@ fn b200_close_from_another_task_lets_the_poll_in_progress_call_the_listener() {
 
 /// The `revoked` callback never returns, but `close` keeps its timeout.
 #[test]
-fn b200_close_keeps_its_timeout_when_the_listener_hangs() {
+fn close_keeps_its_timeout_when_the_listener_hangs() {
     each(|protocol| async move {
         let gate = Arc::new(Semaphore::new(1));
         let (_broker, _listener, mut consumer) =
@@ -300,7 +300,7 @@ fn b200_close_keeps_its_timeout_when_the_listener_hangs() {
 
 /// The listener waits 45 s for its workers, and then commits their progress.
 #[test]
-fn b200_close_waits_for_a_slow_listener_within_its_timeout() {
+fn close_waits_for_a_slow_listener_within_its_timeout() {
     each(|protocol| async move {
         let gate = Arc::new(Semaphore::new(1));
         let (broker, listener, mut consumer) = start(protocol, &[3], |listener| {
@@ -332,7 +332,7 @@ impl RebalanceListener for Panics {
 
 /// An application that catches the panic can keep polling. The callback that panicked is not repeated.
 #[test]
-fn b173_the_consumer_stays_usable_after_a_listener_panics() {
+fn the_consumer_stays_usable_after_a_listener_panics() {
     each(|protocol| async move {
         let broker = broker_with(&[3]);
         let builder = manual(&broker, protocol).rebalance_listener(Panics(false.into()));
@@ -353,7 +353,7 @@ fn b173_the_consumer_stays_usable_after_a_listener_panics() {
 
 /// KIP-429: a blocked `revoked` callback delays the other members by at most `max.poll.interval.ms`.
 #[test]
-fn b175_a_slow_revoked_delays_the_group_only_until_the_rebalance_timeout() {
+fn a_slow_revoked_delays_the_group_only_until_the_rebalance_timeout() {
     each(|protocol| async move {
         let broker = broker_with(&[1000, 1000]);
         let gate = Arc::new(Semaphore::new(1));

@@ -130,7 +130,7 @@ fn a_leaving_members_partitions_are_taken_over_within_two_heartbeats() {
 }
 
 #[test]
-fn b180_a_pause_lasts_as_long_as_the_assignment() {
+fn a_pause_lasts_as_long_as_the_assignment() {
     each_of(&Protocol::INCREMENTAL, |protocol| async move {
         let broker = broker(2);
         produce_each(&broker, 0..2, 5);

@@ -14,7 +14,7 @@ use super::support::{
 use crate::support::{broker, broker_with, offsets_of, produce_batches, tp};
 
 #[test]
-fn f024_b145_a_member_that_exceeds_the_poll_interval_leaves_until_its_next_poll() {
+fn a_member_that_exceeds_the_poll_interval_leaves_until_its_next_poll() {
     each(|protocol| async move {
         let broker = broker_with(&[10]);
         let listener = Listener::default();
@@ -45,7 +45,7 @@ fn f024_b145_a_member_that_exceeds_the_poll_interval_leaves_until_its_next_poll(
 }
 
 #[test]
-fn f024_waiting_inside_a_poll_does_not_exceed_the_poll_interval() {
+fn waiting_inside_a_poll_does_not_exceed_the_poll_interval() {
     each(|protocol| async move {
         let broker = broker(1);
         let builder = manual(&broker, protocol).set("max.poll.interval.ms", "6000");
@@ -65,7 +65,7 @@ fn f024_waiting_inside_a_poll_does_not_exceed_the_poll_interval() {
 }
 
 #[test]
-fn f024_the_poll_interval_starts_when_a_poll_is_cancelled() {
+fn the_poll_interval_starts_when_a_poll_is_cancelled() {
     each(|protocol| async move {
         let broker = broker(1);
         let builder = manual(&broker, protocol).set("max.poll.interval.ms", "6000");
@@ -103,7 +103,7 @@ fn polls_that_are_cancelled_at_their_first_wait_complete_a_rebalance() {
 /// The poll's future is neither dropped nor polled again. The application is stuck, so the member must give up its
 /// partitions.
 #[test]
-fn f024_the_poll_interval_starts_at_the_timeout_of_an_abandoned_poll() {
+fn the_poll_interval_starts_at_the_timeout_of_an_abandoned_poll() {
     each(|protocol| async move {
         let broker = broker(1);
         let builder = manual(&broker, protocol).set("max.poll.interval.ms", "6000");
@@ -147,7 +147,7 @@ fn group_metadata_changes_only_during_a_poll() {
 }
 
 #[test]
-fn f024_the_poll_interval_starts_at_the_subscription() {
+fn the_poll_interval_starts_at_the_subscription() {
     each(|protocol| async move {
         let broker = broker(1);
         let builder = manual(&broker, protocol).set("max.poll.interval.ms", "6000");

@@ -12,7 +12,7 @@ use crate::support::{broker, broker_with, poll, produce_each, settle, tp};
 const STEP: Duration = Duration::from_millis(100);
 
 #[test]
-fn f008_retained_partitions_keep_their_buffer_and_session_in_a_revocation() {
+fn retained_partitions_keep_their_buffer_and_session_in_a_revocation() {
     each_of(&Protocol::INCREMENTAL, |protocol| async move {
         let broker = broker(4);
         produce_each(&broker, 0..4, 200);

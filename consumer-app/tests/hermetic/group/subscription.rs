@@ -16,7 +16,7 @@ use crate::support::{broker, broker_with, consumer, older_broker, produce, run, 
 const STEP: Duration = Duration::from_millis(100);
 
 #[test]
-fn b021_b149_the_assignment_follows_the_latest_subscription() {
+fn the_assignment_follows_the_latest_subscription() {
     each(|protocol| async move {
         let broker = broker(1);
         for topic in ["u", "v"] {
@@ -62,7 +62,7 @@ fn b021_b149_the_assignment_follows_the_latest_subscription() {
 }
 
 #[test]
-fn b147_b170_unsubscribe_leaves_and_subscribe_rejoins() {
+fn unsubscribe_leaves_and_subscribe_rejoins() {
     each(|protocol| async move {
         let broker = broker_with(&[5]);
         let mut consumer = joined(automatic(&broker, protocol), 1).await;
@@ -96,7 +96,7 @@ fn b147_b170_unsubscribe_leaves_and_subscribe_rejoins() {
 
 /// Only a poll can call the listener, and the member leaves without waiting for one.
 #[test]
-fn b147_unsubscribe_leaves_the_group_without_a_further_poll() {
+fn unsubscribe_leaves_the_group_without_a_further_poll() {
     each(|protocol| async move {
         let broker = broker_with(&[5]);
         let listener = Listener::default();
@@ -116,7 +116,7 @@ fn b147_unsubscribe_leaves_the_group_without_a_further_poll() {
 
 /// If a poll follows, the member waits for its listener, however long that takes.
 #[test]
-fn b147_unsubscribe_followed_by_a_poll_leaves_after_the_listener_returns() {
+fn unsubscribe_followed_by_a_poll_leaves_after_the_listener_returns() {
     each(|protocol| async move {
         let broker = broker_with(&[5]);
         let gate = Arc::new(Semaphore::new(1));
@@ -171,7 +171,7 @@ fn unsubscribe_during_a_poll_leaves_after_the_listener_returns() {
 }
 
 #[test]
-fn b024_subscribe_and_assign_do_not_mix() {
+fn subscribe_and_assign_do_not_mix() {
     each(|protocol| async move {
         let broker = broker(1);
         let mut consumer = joined(manual(&broker, protocol), 1).await;
@@ -313,7 +313,7 @@ fn group_calls_fail_without_a_group_id() {
 }
 
 #[test]
-fn b153_an_invalid_pattern_leaves_the_consumer_unsubscribed() {
+fn an_invalid_pattern_leaves_the_consumer_unsubscribed() {
     each_of(&Protocol::CLASSIC, |protocol| async move {
         let broker = broker(1);
         let consumer = manual(&broker, protocol).spawn_local().unwrap();
@@ -324,7 +324,7 @@ fn b153_an_invalid_pattern_leaves_the_consumer_unsubscribed() {
 }
 
 #[test]
-fn b153_a_pattern_matches_topics_created_later() {
+fn a_pattern_matches_topics_created_later() {
     each(|protocol| async move {
         let broker = broker(1);
         broker.create_topic("orders-1", 2).unwrap();
@@ -365,7 +365,7 @@ fn b153_a_pattern_matches_topics_created_later() {
 }
 
 #[test]
-fn f025_unchanged_metadata_causes_no_rejoin() {
+fn unchanged_metadata_causes_no_rejoin() {
     each(|protocol| async move {
         let broker = broker(1);
         broker.create_topic("u", 1).unwrap();
@@ -408,7 +408,7 @@ fn enforce_rebalance_advances_the_generation_in_the_group_metadata() {
 
 /// KIP-345: a static member that restarts within its session timeout regains its partitions in the same generation.
 #[test]
-fn b152_b198_a_static_member_restarts_without_a_rebalance() {
+fn a_static_member_restarts_without_a_rebalance() {
     each(|protocol| async move {
         let broker = broker_with(&[4, 0]);
         let builder = || automatic(&broker, protocol).set("group.instance.id", "i");
@@ -435,7 +435,7 @@ fn b152_b198_a_static_member_restarts_without_a_rebalance() {
 
 /// KIP-1092 lets `close` choose whether the member leaves the group.
 #[test]
-fn b198_close_honours_leave_option() {
+fn close_honours_leave_option() {
     for (instance, option, is_to_leave) in [
         (None, LeaveOption::Default, true),
         (None, LeaveOption::LeaveGroup, true),
@@ -468,7 +468,7 @@ fn b198_close_honours_leave_option() {
 /// A new partition starts at the offset that `auto.offset.reset` selects when the consumer discovers it. `latest` skips
 /// the records produced until then, and `by_duration` (KIP-1106) does not.
 #[test]
-fn f036_a_reset_by_duration_delivers_the_first_records_of_a_new_partition() {
+fn a_reset_by_duration_delivers_the_first_records_of_a_new_partition() {
     each(|protocol| async move {
         for (reset, first) in [("latest", 10), ("by_duration:PT1H", 0)] {
             let broker = broker(1);

@@ -160,7 +160,7 @@ fn a_late_lookup_does_not_replace_the_end_of_a_newer_fetch() {
 }
 
 #[test]
-fn f066_with_read_committed_a_paused_partition_ends_at_an_open_transaction() {
+fn with_read_committed_a_paused_partition_ends_at_an_open_transaction() {
     run(async {
         let broker = broker_with(&[2]);
         let consumer = reader_of(&broker, 1, &[("isolation.level", "read_committed")]).await;

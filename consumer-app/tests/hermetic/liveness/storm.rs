@@ -10,7 +10,7 @@ use crate::support::traffic::fetches;
 use crate::support::{broker_of, produce, reader_of, run};
 
 #[test]
-fn f060_a_poll_dropped_each_millisecond_makes_progress_and_loses_nothing() {
+fn a_poll_dropped_each_millisecond_makes_progress_and_loses_nothing() {
     run(async {
         let broker = broker_of(3, 6);
         let mut consumer = reader_of(&broker, 6, &[]).await;

@@ -13,7 +13,7 @@ use crate::support::{
 };
 
 #[test]
-fn b208_network_totals_equal_those_of_the_broker() {
+fn network_totals_equal_those_of_the_broker() {
     run(async {
         let broker = broker_of(2, 2);
         produce_each(&broker, 0..2, 10);
@@ -65,7 +65,7 @@ fn b208_network_totals_equal_those_of_the_broker() {
 }
 
 #[test]
-fn b208_latency_is_attributed_to_its_node() {
+fn latency_is_attributed_to_its_node() {
     run(async {
         let broker = broker_of(2, 2);
         let consumer = consumer(&broker);

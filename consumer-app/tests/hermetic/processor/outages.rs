@@ -210,8 +210,8 @@ async fn longest_healthy_wait<F: Future<Output = Handled> + Send + 'static>(
     *longest.lock().unwrap()
 }
 
-sweep!(e03_other_keys_continue_while_one_in_a_hundred_times_out);
-fn e03_other_keys_continue_while_one_in_a_hundred_times_out(sweep: &Sweep) {
+sweep!(other_keys_continue_while_one_in_a_hundred_times_out);
+fn other_keys_continue_while_one_in_a_hundred_times_out(sweep: &Sweep) {
     async fn call(key: i64) -> Handled {
         sleep(SECOND / 20).await;
         hang_if(key % 100 == 0).await
@@ -234,8 +234,8 @@ fn e03_other_keys_continue_while_one_in_a_hundred_times_out(sweep: &Sweep) {
     }
 }
 
-sweep!(e04_retries_leave_a_rate_limit_to_the_healthy_records);
-fn e04_retries_leave_a_rate_limit_to_the_healthy_records(sweep: &Sweep) {
+sweep!(retries_leave_a_rate_limit_to_the_healthy_records);
+fn retries_leave_a_rate_limit_to_the_healthy_records(sweep: &Sweep) {
     for is_marked in sweep.one_of([true, false]) {
         run(async {
             let (broker, traffic) = (broker(6), (15, 300));
@@ -258,7 +258,7 @@ fn e04_retries_leave_a_rate_limit_to_the_healthy_records(sweep: &Sweep) {
 }
 
 #[test]
-fn e08_one_partition_of_many_recovers_within_about_a_backoff() {
+fn one_partition_of_many_recovers_within_about_a_backoff() {
     run(async {
         let (broker, end) = (keyed(120, 2, 2), Instant::now() + SECOND * 120);
         let service = Service::start(processor(&broker), move |record| {

@@ -34,8 +34,8 @@ async fn member(broker: &TestBroker, mechanism: &str) -> Consumer {
     consumer
 }
 
-sweep!(f054_b194_reauthentication_keeps_the_connections_and_loses_nothing);
-fn f054_b194_reauthentication_keeps_the_connections_and_loses_nothing(sweep: &Sweep) {
+sweep!(reauthentication_keeps_the_connections_and_loses_nothing);
+fn reauthentication_keeps_the_connections_and_loses_nothing(sweep: &Sweep) {
     for mechanism in sweep.one_of(MECHANISMS) {
         run(async {
             let broker = sasl_broker(true, with_reauthentication);
@@ -73,7 +73,7 @@ fn f054_b194_reauthentication_keeps_the_connections_and_loses_nothing(sweep: &Sw
 /// A broker closes a connection with an expired session only when a request arrives, so the client can re-authenticate
 /// first.
 #[test]
-fn f055_a_connection_whose_sasl_session_expired_while_idle_is_reused() {
+fn a_connection_whose_sasl_session_expired_while_idle_is_reused() {
     run(async {
         let broker = sasl_broker(false, with_reauthentication);
         let mut consumer = alice(&broker, "SASL_PLAINTEXT", "SCRAM-SHA-256")
@@ -100,7 +100,7 @@ fn f055_a_connection_whose_sasl_session_expired_while_idle_is_reused() {
 }
 
 #[test]
-fn b194_a_changed_password_is_reported_and_reading_resumes_once_restored() {
+fn a_changed_password_is_reported_and_reading_resumes_once_restored() {
     run(async {
         let broker = sasl_broker(false, with_reauthentication);
         let mut consumer = alice(&broker, "SASL_PLAINTEXT", "PLAIN")
@@ -135,7 +135,7 @@ fn b194_a_changed_password_is_reported_and_reading_resumes_once_restored() {
 }
 
 #[test]
-fn f056_reauthentication_uses_a_fresh_token_and_outlasts_a_provider_outage() {
+fn reauthentication_uses_a_fresh_token_and_outlasts_a_provider_outage() {
     run(async {
         let broker = sasl_broker(false, with_reauthentication);
         let tokens = Tokens::new("token-1");
@@ -168,7 +168,7 @@ fn f056_reauthentication_uses_a_fresh_token_and_outlasts_a_provider_outage() {
 
 /// Heartbeats continue while the application is busy, so tokens must be obtained without a poll.
 #[test]
-fn f056_a_member_reauthenticates_while_its_application_is_busy() {
+fn a_member_reauthenticates_while_its_application_is_busy() {
     run(async {
         let broker = sasl_broker(true, with_reauthentication);
         let mut consumer = member(&broker, "OAUTHBEARER").await;

@@ -41,7 +41,7 @@ fn implicit_mode_accepts_at_the_next_poll_or_commit_but_not_at_close() {
 }
 
 #[test]
-fn b209_each_type_has_its_effect_and_reaches_the_callback_and_the_metrics() {
+fn each_type_has_its_effect_and_reaches_the_callback_and_the_metrics() {
     run(async {
         let broker = broker_with(&[4]);
         let mut consumer = member(&broker, &[EXPLICIT]).await;

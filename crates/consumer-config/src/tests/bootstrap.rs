@@ -14,7 +14,7 @@ fn read(list: &str) -> (Vec<String>, usize) {
 }
 
 #[test]
-fn f078_blanks_schemes_ipv6_duplicates_and_a_trailing_comma_are_accepted() {
+fn blanks_schemes_ipv6_duplicates_and_a_trailing_comma_are_accepted() {
     let cases: [(&str, &[&str]); 12] = [
         ("a:9092, b:9092", &["a:9092", "b:9092"]),
         ("  a:9092 ,\tb:9093\n", &["a:9092", "b:9093"]),
@@ -56,7 +56,7 @@ impl MapStrings for [&str] {
 }
 
 #[test]
-fn f078_one_bad_name_is_a_warning_and_the_others_are_used() {
+fn one_bad_name_is_a_warning_and_the_others_are_used() {
     let config = with("bootstrap.servers", "broker-1, b:9092, c d:9092").unwrap();
     assert_eq!(config.bootstrap_servers().to_string(), "b:9092");
     let warnings = config.validate().unwrap();
@@ -76,7 +76,7 @@ fn f078_one_bad_name_is_a_warning_and_the_others_are_used() {
 }
 
 #[test]
-fn f078_a_list_without_a_valid_entry_reports_each_problem() {
+fn a_list_without_a_valid_entry_reports_each_problem() {
     let cases = [
         ("a", "the port is missing, write host:port"),
         ("a:", "the port must be a number from 1 to 65535"),
@@ -125,7 +125,7 @@ fn f078_a_list_without_a_valid_entry_reports_each_problem() {
 }
 
 #[test]
-fn f078_hosts_are_returned_without_scheme_or_brackets() {
+fn hosts_are_returned_without_scheme_or_brackets() {
     let servers = BootstrapServers::parse("SSL://[::1]:9093,b.example:9092").unwrap();
     let pairs: Vec<_> = servers
         .iter()

@@ -76,7 +76,7 @@ fn range_splits_each_topic_and_the_first_members_get_the_remainder() {
 }
 
 #[test]
-fn b150_range_splits_a_topic_only_among_its_subscribers() {
+fn range_splits_a_topic_only_among_its_subscribers() {
     let cluster = cluster([("t", 3), ("u", 2)]);
     let group = [
         member("a", &["t"]),
@@ -128,7 +128,7 @@ fn roundrobin_continues_its_rotation_of_members_from_one_topic_to_the_next() {
 }
 
 #[test]
-fn b150_roundrobin_skips_members_that_are_not_subscribed() {
+fn roundrobin_skips_members_that_are_not_subscribed() {
     let cluster = cluster([("t", 1), ("u", 2), ("v", 3)]);
     let group = [
         member("a", &["t"]),
@@ -143,7 +143,7 @@ fn b150_roundrobin_skips_members_that_are_not_subscribed() {
 
 /// A static member that returns under a new member id gets the same partitions (KIP-345).
 #[test]
-fn b152_range_and_roundrobin_give_a_static_member_the_same_partitions_under_a_new_member_id() {
+fn range_and_roundrobin_give_a_static_member_the_same_partitions_under_a_new_member_id() {
     let cluster = cluster([("t", 3)]);
     for ids in [["a", "b"], ["b", "a"]] {
         let [first, second] = ids.map(|id| member(id, &["t"]));
@@ -159,7 +159,7 @@ fn b152_range_and_roundrobin_give_a_static_member_the_same_partitions_under_a_ne
 }
 
 #[test]
-fn f022_assignors_accept_empty_groups_missing_topics_and_duplicate_topics_or_member_ids() {
+fn assignors_accept_empty_groups_missing_topics_and_duplicate_topics_or_member_ids() {
     let cluster = cluster([("t", 2), ("empty", 0)]);
     for assignor in [
         &Range as &dyn Assignor,
@@ -207,7 +207,7 @@ fn sticky_moves_the_fewest_partitions_needed_for_balance() {
 /// Member `c` subscribes only to topic `u`, so it takes over a partition of `u` from member `a`. Member `b` keeps both
 /// partitions of topic `t`, since moving one to `a` would not improve the balance.
 #[test]
-fn b150_sticky_balances_the_partition_counts_of_members_that_subscribe_to_different_topics() {
+fn sticky_balances_the_partition_counts_of_members_that_subscribe_to_different_topics() {
     let cluster = cluster([("t", 2), ("u", 2)]);
     let group = [
         former_owner("a", 1, "u-0 u-1", &["t", "u"]),
@@ -221,8 +221,7 @@ fn b150_sticky_balances_the_partition_counts_of_members_that_subscribe_to_differ
 }
 
 #[test]
-fn f022_sticky_leaves_a_partition_that_two_members_claim_with_the_member_of_the_higher_generation()
-{
+fn sticky_leaves_a_partition_that_two_members_claim_with_the_member_of_the_higher_generation() {
     let cluster = cluster([("t", 4)]);
     let group = [
         former_owner("a", 4, "t-2 t-3", &["t"]),
@@ -241,8 +240,7 @@ fn f022_sticky_leaves_a_partition_that_two_members_claim_with_the_member_of_the_
 }
 
 #[test]
-fn f022_sticky_assignors_ignore_owned_partitions_that_are_nonexistent_unsubscribed_or_undecodable()
-{
+fn sticky_assignors_ignore_owned_partitions_that_are_nonexistent_unsubscribed_or_undecodable() {
     let cluster = cluster([("t", 2), ("u", 2)]);
     let group = [
         former_owner("a", 1, "t-7 gone-0 u-0 u-1", &["t"]),
@@ -262,7 +260,7 @@ fn f022_sticky_assignors_ignore_owned_partitions_that_are_nonexistent_unsubscrib
 
 /// The new member `b` gets its partitions only in the second rebalance, after member `a` has revoked them (KIP-429).
 #[test]
-fn b148_cooperative_sticky_moves_a_partition_in_two_rebalances() {
+fn cooperative_sticky_moves_a_partition_in_two_rebalances() {
     let cluster = cluster([("t", 4)]);
     let group = [
         owner("a", 1, "t-0 t-1 t-2 t-3", &["t"]),
@@ -280,7 +278,7 @@ fn b148_cooperative_sticky_moves_a_partition_in_two_rebalances() {
 }
 
 #[test]
-fn f022_cooperative_sticky_leaves_a_partition_that_two_members_claim_unassigned() {
+fn cooperative_sticky_leaves_a_partition_that_two_members_claim_unassigned() {
     let cluster = cluster([("t", 2)]);
     let group = [
         owner("a", 3, "t-0 t-1", &["t"]),
@@ -301,7 +299,7 @@ fn f022_cooperative_sticky_leaves_a_partition_that_two_members_claim_unassigned(
 /// Clients that use a subscription format older than version 2 send their generation in the user data, because the
 /// subscription has no field for it.
 #[test]
-fn f022_cooperative_sticky_reads_the_generation_from_user_data_if_the_subscription_has_none() {
+fn cooperative_sticky_reads_the_generation_from_user_data_if_the_subscription_has_none() {
     let cluster = cluster([("t", 2)]);
     let old = |id, generation| {
         let mut member = owner(id, generation, "t-0", &["t"]);
@@ -383,7 +381,7 @@ impl Assignor for Mine {
 }
 
 #[test]
-fn b155_the_cooperative_protocol_is_used_only_if_all_assignors_support_it() {
+fn the_cooperative_protocol_is_used_only_if_all_assignors_support_it() {
     let protocol = |assignors: &[Arc<dyn Assignor>]| common_protocol(assignors);
     use RebalanceProtocol::{Cooperative, Eager};
     assert_eq!(

@@ -106,7 +106,7 @@ async fn authentications(lifetimes: &[i64]) -> Vec<u128> {
 
 /// Each response sets a new session lifetime, and one of 0 or less never expires (KIP-368).
 #[tokio::test(start_paused = true)]
-async fn f055_each_session_lifetime_schedules_the_next_reauthentication() {
+async fn each_session_lifetime_schedules_the_next_reauthentication() {
     let run = async {
         let times = authentications(&[10_000, 3_000, 0]).await;
         let [first, second] = times[..] else {
@@ -124,7 +124,7 @@ async fn f055_each_session_lifetime_schedules_the_next_reauthentication() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn f054_no_request_is_in_flight_during_reauthentication() {
+async fn no_request_is_in_flight_during_reauthentication() {
     let run = async {
         let (client, mut broker) = connect(async |broker| {
             let handshake = broker.receive().await;
@@ -160,7 +160,7 @@ async fn f054_no_request_is_in_flight_during_reauthentication() {
 
 /// A failed re-authentication fails the waiting call and all later calls.
 #[tokio::test(start_paused = true)]
-async fn f054_a_wrong_correlation_id_during_reauthentication_ends_the_connection() {
+async fn a_wrong_correlation_id_during_reauthentication_ends_the_connection() {
     let run = async {
         let (client, mut broker) = connect(async |broker| {
             let handshake = broker.receive().await;

@@ -174,7 +174,7 @@ async fn an_unsolicited_response_fails_the_connection() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn f017_a_hostile_response_fails_only_its_connection() {
+async fn a_hostile_response_fails_only_its_connection() {
     with_client(1 << 16, |client, mut broker| async move {
         // The bytes are the header's tags, the throttle time and a count of 2^32 - 2 brokers.
         let body = [0, 0, 0, 0, 0, 0xff, 0xff, 0xff, 0xff, 0x0f];
@@ -217,7 +217,7 @@ async fn a_name_that_is_not_utf8_is_an_error_that_names_the_call() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn f038_a_silent_broker_fails_all_calls_at_the_first_deadline() {
+async fn a_silent_broker_fails_all_calls_at_the_first_deadline() {
     with_client(1 << 16, |client, mut broker| async move {
         let started = Instant::now();
         let (metadata_request, list_offsets) =
@@ -243,7 +243,7 @@ async fn f038_a_silent_broker_fails_all_calls_at_the_first_deadline() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn f038_a_write_that_stalls_counts_against_the_deadline() {
+async fn a_write_that_stalls_counts_against_the_deadline() {
     // The pipe has room for the connection setup only.
     with_client(256, |client, broker| async move {
         let topics = (0..1000).map(|index| {
@@ -271,7 +271,7 @@ async fn f038_a_write_that_stalls_counts_against_the_deadline() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn f059_calls_dropped_at_any_byte_leave_whole_frames() {
+async fn calls_dropped_at_any_byte_leave_whole_frames() {
     with_client(8, |client, mut broker| async move {
         let request = MetadataRequest::default();
         let calls = async {
@@ -303,7 +303,7 @@ async fn f059_calls_dropped_at_any_byte_leave_whole_frames() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn b195_a_disconnect_is_detected_while_idle() {
+async fn a_disconnect_is_detected_while_idle() {
     with_client(1 << 16, |client, broker| async move {
         drop(broker);
         assert!(matches!(client.failed().await, WireError::Closed { .. }));
@@ -314,7 +314,7 @@ async fn b195_a_disconnect_is_detected_while_idle() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn b195_a_truncated_response_reports_the_missing_bytes() {
+async fn a_truncated_response_reports_the_missing_bytes() {
     with_client(1 << 16, |client, mut broker| async move {
         let request = MetadataRequest::default();
         let script = async {

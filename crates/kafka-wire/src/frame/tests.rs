@@ -190,7 +190,7 @@ async fn a_fixed_buffer_must_hold_the_whole_body() {
 }
 
 #[tokio::test]
-async fn b193_other_protocols_are_detected_by_their_first_bytes() {
+async fn other_protocols_are_detected_by_their_first_bytes() {
     for (first, words) in [
         (
             &b"HTTP/1.1 400 Bad Request\r\n\r\n"[..],
@@ -216,7 +216,7 @@ async fn only_the_first_frame_is_checked_for_a_tls_header() {
 }
 
 #[tokio::test]
-async fn f017_a_length_above_the_limit_is_rejected() {
+async fn a_length_above_the_limit_is_rejected() {
     let stream = [0, 0x10, 0, 1];
     let error = reader(&stream[..]).read_len().await.expect_err("too long");
     assert!(error.to_string().contains("1048577 bytes"), "{error}");
@@ -224,7 +224,7 @@ async fn f017_a_length_above_the_limit_is_rejected() {
 }
 
 #[tokio::test]
-async fn f059_dropped_writes_leave_whole_frames() {
+async fn dropped_writes_leave_whole_frames() {
     for step in 1..=20 {
         let (client, mut broker) = duplex(step);
         let mut writer = FrameWriter::new(client, peer());

@@ -49,7 +49,7 @@ async fn the_first_request_uses_the_newest_version_and_names_the_client() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn f044_the_newest_common_version_is_chosen() {
+async fn the_newest_common_version_is_chosen() {
     let versions = negotiated(|mut broker| async move {
         broker.accept_api_versions(&[(1, 4, 17), (11, 2, 9)]).await;
         broker
@@ -91,7 +91,7 @@ async fn f044_the_newest_common_version_is_chosen() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn f044_unsupported_version_retries_with_the_listed_version() {
+async fn unsupported_version_retries_with_the_listed_version() {
     let versions = negotiated(|mut broker| async move {
         let first = broker.receive().await;
         assert_eq!(first.version, 4);
@@ -107,7 +107,7 @@ async fn f044_unsupported_version_retries_with_the_listed_version() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn f044_unsupported_version_without_a_list_retries_with_v0() {
+async fn unsupported_version_without_a_list_retries_with_v0() {
     // The list is empty, missing, truncated, or in the v3 layout.
     for body in [
         &[0, 35, 0, 0, 0, 0][..],
@@ -130,7 +130,7 @@ async fn f044_unsupported_version_without_a_list_retries_with_v0() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn b192_negotiation_fails_when_the_broker_rejects_every_version() {
+async fn negotiation_fails_when_the_broker_rejects_every_version() {
     let error = negotiated(|mut broker| async move {
         for expected in [4, 3, 2, 1, 0] {
             let request = broker.receive().await;
@@ -148,7 +148,7 @@ async fn b192_negotiation_fails_when_the_broker_rejects_every_version() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn b192_negotiation_fails_when_no_listed_version_is_usable() {
+async fn negotiation_fails_when_no_listed_version_is_usable() {
     // The broker lists only newer versions, an empty range, or versions that it then rejects.
     for (listed, attempts) in [((5, 7), 1), ((3, 1), 1), ((0, 4), 5)] {
         let error = negotiated(|mut broker| async move {
@@ -219,7 +219,7 @@ async fn a_wrong_correlation_id_fails_the_negotiation() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn f017_a_response_that_declares_billions_of_apis_is_malformed() {
+async fn a_response_that_declares_billions_of_apis_is_malformed() {
     let error = negotiated(|mut broker| async move {
         let request = broker.receive().await;
         broker
@@ -239,7 +239,7 @@ async fn f017_a_response_that_declares_billions_of_apis_is_malformed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn f077_disconnect_timeout_http_and_tls_have_distinct_errors() {
+async fn disconnect_timeout_http_and_tls_have_distinct_errors() {
     let closed = negotiated(|mut broker| async move {
         broker.receive().await;
         ScriptedBroker::new(1).1
@@ -279,7 +279,7 @@ async fn f077_disconnect_timeout_http_and_tls_have_distinct_errors() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn f077_a_connect_error_names_the_broker() {
+async fn a_connect_error_names_the_broker() {
     let (pipe, broker) = ScriptedBroker::new(16);
     let limit = Duration::from_secs(1);
     drop(Connection::open(&pipe, peer(), "tests", 1 << 20, limit).await);

@@ -196,7 +196,7 @@ proptest! {
     }
 
     #[test]
-    fn f017_mutated_responses_are_rejected_or_decode_as_in_kafka_protocol(seed: u64) {
+    fn mutated_responses_are_rejected_or_decode_as_in_kafka_protocol(seed: u64) {
         let random = &mut Random::new(seed);
         for version in VERSIONS.min..=VERSIONS.max {
             let whole = response(random, version);
@@ -238,7 +238,7 @@ fn fault(version: i16, frame: &[u8]) -> Malformed {
 }
 
 #[test]
-fn f017_a_fetch_response_that_declares_two_billion_entries_is_rejected() {
+fn a_fetch_response_that_declares_two_billion_entries_is_rejected() {
     let error = fault(4, &[0, 0, 0, 0, 0x7f, 0xff, 0xff, 0xff]);
     assert_eq!(
         error.to_string(),

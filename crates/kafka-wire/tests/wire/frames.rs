@@ -26,7 +26,7 @@ fn read(bytes: &[u8]) -> (Result<Vec<u8>, WireError>, usize) {
 }
 
 #[test]
-fn f017_invalid_frame_lengths_fail_without_a_large_allocation() {
+fn invalid_frame_lengths_fail_without_a_large_allocation() {
     for (claimed, words) in [
         (
             0x7fff_ffff,

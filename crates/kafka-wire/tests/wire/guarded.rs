@@ -48,7 +48,7 @@ proptest! {
     }
 
     #[test]
-    fn f017_messages_that_pass_the_guard_are_safe_to_decode(seed: u64) {
+    fn messages_that_pass_the_guard_are_safe_to_decode(seed: u64) {
         let mut random = Random::new(seed);
         for case in cases() {
             for version in case.versions.min..=case.versions.max {
@@ -95,7 +95,7 @@ fn every_guarded_response_has_a_case() {
 }
 
 #[test]
-fn f017_a_few_bytes_that_claim_billions_allocate_nothing() {
+fn a_few_bytes_that_claim_billions_allocate_nothing() {
     // Each message is a few zero bytes that end in a hostile count or length.
     for case in cases() {
         for version in case.versions.min..=case.versions.max {

@@ -57,7 +57,7 @@ const fn ends(leader_epoch: i32, offset: i64) -> EpochAnswer {
 }
 
 #[test]
-fn b118_truncation_checks_share_one_offset_for_leader_epoch_request_per_leader() {
+fn truncation_checks_share_one_offset_for_leader_epoch_request_per_leader() {
     let mut world = World::assigned(4);
     for partition in [0, 1, 2] {
         validate(&mut world, partition, 1, 3);
@@ -84,7 +84,7 @@ fn b118_truncation_checks_share_one_offset_for_leader_epoch_request_per_leader()
 /// After any OffsetForLeaderEpoch error, the fetch position is neither confirmed nor reset, and the request is retried.
 /// An authorization error is also reported to `poll`.
 #[test]
-fn b117_offset_for_leader_epoch_is_retried_after_retriable_and_non_retriable_errors() {
+fn offset_for_leader_epoch_is_retried_after_retriable_and_non_retriable_errors() {
     for (code, is_reported) in [
         (ErrorCode::FENCED_LEADER_EPOCH, false),
         (ErrorCode::UNKNOWN_LEADER_EPOCH, false),
@@ -164,7 +164,7 @@ fn new_leader(partition: i32, node: i32, epoch: i32, port: Option<u16>) -> NewLe
 }
 
 #[test]
-fn b029_leader_from_a_fetch_response_is_used_if_its_epoch_is_newer_and_its_address_is_known() {
+fn leader_from_a_fetch_response_is_used_if_its_epoch_is_newer_and_its_address_is_known() {
     // Each row has the broker id, leader epoch and port of a new leader from a Fetch response, and whether the machine
     // should adopt that leader.
     let table = [

@@ -5,7 +5,7 @@ use super::*;
 use crate::model::OffsetSpec;
 
 #[test]
-fn b097_offset_resets_share_one_list_offsets_request_per_leader_and_retry_after_a_disconnect() {
+fn offset_resets_share_one_list_offsets_request_per_leader_and_retry_after_a_disconnect() {
     let mut world = World::assigned(3);
     world.look_up(0, 1);
     world.look_up(1, 2);
@@ -41,7 +41,7 @@ fn b097_offset_resets_share_one_list_offsets_request_per_leader_and_retry_after_
 }
 
 #[test]
-fn b098_list_offsets_response_is_ignored_if_a_newer_reset_of_the_partition_has_started() {
+fn list_offsets_response_is_ignored_if_a_newer_reset_of_the_partition_has_started() {
     let mut world = World::assigned(1);
     world.respond(view(&[(1, 0)]));
     let effects = world.look_up(0, 1);
@@ -57,7 +57,7 @@ fn b098_list_offsets_response_is_ignored_if_a_newer_reset_of_the_partition_has_s
 
 /// The failed ListOffsets request is not retried once the partition has been unassigned.
 #[test]
-fn b099_b100_offset_reset_on_an_unauthorized_topic_reports_topic_authorization_failed() {
+fn offset_reset_on_an_unauthorized_topic_reports_topic_authorization_failed() {
     let mut world = World::assigned(1);
     world.respond(view(&[(1, 0)]));
     let effects = world.look_up(0, 1);
@@ -90,7 +90,7 @@ fn b099_b100_offset_reset_on_an_unauthorized_topic_reports_topic_authorization_f
 /// This tests `auto.offset.reset=by_duration` (KIP-1106). If no record is recent enough, the Java client stores no
 /// position and retries indefinitely.
 #[test]
-fn b097_reset_by_duration_uses_the_end_offset_if_no_record_is_recent_enough() {
+fn reset_by_duration_uses_the_end_offset_if_no_record_is_recent_enough() {
     let mut world = World::assigned(1);
     world.respond(view(&[(1, 0)]));
     let lookup = Lookup {

@@ -136,7 +136,7 @@ fn list_offsets_is_retried_at_the_new_leader_after_not_leader_or_follower() {
 /// A non-retriable error fails `list_offsets` at once. `UNKNOWN_TOPIC_OR_PARTITION` fails it after four seconds, and
 /// any other retriable error after `default.api.timeout.ms`.
 #[test]
-fn b102_list_offsets_retries_only_retriable_errors_and_fails_with_the_brokers_error_code() {
+fn list_offsets_retries_only_retriable_errors_and_fails_with_the_brokers_error_code() {
     let (at_once, soon, deadline) = (0, REPORT_AFTER.as_secs(), 60);
     for (error, seconds) in [
         (ErrorCode::TOPIC_AUTHORIZATION_FAILED, at_once),
@@ -197,7 +197,7 @@ fn list_offsets_fails_after_four_seconds_if_metadata_lacks_the_topic_or_partitio
 }
 
 #[test]
-fn b102_list_offsets_fails_after_default_api_timeout_ms_when_all_brokers_are_down() {
+fn list_offsets_fails_after_default_api_timeout_ms_when_all_brokers_are_down() {
     let mut world = World::new();
     let effects = world.list(&[0]);
     let (waited, result) = world.until_listed(effects, |world, effect| match effect {

@@ -17,7 +17,7 @@ fn failing_bootstrap_servers_are_tried_in_turn_with_a_backoff_after_all_have_fai
 }
 
 #[test]
-fn f043_failed_metadata_request_is_retried_at_each_known_broker_and_then_at_a_bootstrap_server() {
+fn failed_metadata_request_is_retried_at_each_known_broker_and_then_at_a_bootstrap_server() {
     let mut world = World::assigned(1);
     let effects = world.respond(view(&[(1, 5)]));
     assert_eq!(
@@ -36,7 +36,7 @@ fn f043_failed_metadata_request_is_retried_at_each_known_broker_and_then_at_a_bo
 }
 
 #[test]
-fn f043_metadata_refresh_avoids_a_broker_that_a_fetch_connection_suspects_is_down() {
+fn metadata_refresh_avoids_a_broker_that_a_fetch_connection_suspects_is_down() {
     for suspect in [1, 2] {
         let mut world = World::assigned(1);
         world.respond(view(&[(1, 5)]));

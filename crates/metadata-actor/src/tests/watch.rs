@@ -122,7 +122,7 @@ fn metadata_of_subscribed_topics_is_requested_on_subscription_and_with_every_lat
 }
 
 #[test]
-fn b041_subscribed_topic_with_a_metadata_error_is_requested_again_without_failing_poll() {
+fn subscribed_topic_with_a_metadata_error_is_requested_again_without_failing_poll() {
     // Each row has the topic's error code, and whether the Metadata request is retried without waiting for
     // `metadata.max.age.ms`.
     let table = [
@@ -174,8 +174,7 @@ fn b041_subscribed_topic_with_a_metadata_error_is_requested_again_without_failin
 
 /// A topic counts as deleted after Metadata responses have reported `UNKNOWN_TOPIC_OR_PARTITION` for four seconds.
 #[test]
-fn f025_subscribed_topic_is_removed_from_the_snapshot_if_deleted_but_not_if_it_only_lacks_a_leader()
-{
+fn subscribed_topic_is_removed_from_the_snapshot_if_deleted_but_not_if_it_only_lacks_a_leader() {
     for (error, is_lasting) in [(UNKNOWN, true), (ErrorCode::LEADER_NOT_AVAILABLE, false)] {
         let mut world = World::new();
         world.watch(names(["t"]));
@@ -212,7 +211,7 @@ fn f025_subscribed_topic_is_removed_from_the_snapshot_if_deleted_but_not_if_it_o
 }
 
 #[test]
-fn b158_topic_is_requested_by_id_until_its_name_is_known() {
+fn topic_is_requested_by_id_until_its_name_is_known() {
     let mut world = World::new();
     assert_eq!(requested_topics(&world.watch(ids([7]))), Some(with_id(7)));
     // The brokers do not know the topic id yet, so the response does not reveal the topic's name.
@@ -255,7 +254,7 @@ fn missing_topics_known_by_name_and_those_known_by_id_are_requested_in_alternati
 }
 
 #[test]
-fn f012_snapshot_replaces_the_old_topic_id_when_a_subscribed_topic_is_recreated() {
+fn snapshot_replaces_the_old_topic_id_when_a_subscribed_topic_is_recreated() {
     let mut world = World::new();
     let watch = |id| WatchTopics {
         ids: ids([id]).ids,
@@ -287,7 +286,7 @@ fn f012_snapshot_replaces_the_old_topic_id_when_a_subscribed_topic_is_recreated(
 }
 
 #[test]
-fn b153_pattern_subscription_requests_all_topics_immediately_and_every_metadata_max_age_ms() {
+fn pattern_subscription_requests_all_topics_immediately_and_every_metadata_max_age_ms() {
     let mut world = World::assigned(1);
     world.respond(response([("t", Ok(7))]));
     assert_eq!(
@@ -344,7 +343,7 @@ fn after_a_pattern_subscription_ends_a_late_metadata_response_caches_only_subscr
 }
 
 #[test]
-fn b120_assigned_topic_missing_from_the_list_of_all_topics_stays_cached_and_is_requested_by_name() {
+fn assigned_topic_missing_from_the_list_of_all_topics_stays_cached_and_is_requested_by_name() {
     let mut world = World::assigned(1);
     world.respond(response([("t", Ok(7))]));
     assert_eq!(
@@ -359,7 +358,7 @@ fn b120_assigned_topic_missing_from_the_list_of_all_topics_stays_cached_and_is_r
 /// A topic that was matched by a pattern was not named by the application, so its deletion is not an error, and no
 /// Metadata request may recreate it.
 #[test]
-fn b153_deleted_topic_matched_by_a_pattern_is_removed_from_the_snapshot_without_an_error() {
+fn deleted_topic_matched_by_a_pattern_is_removed_from_the_snapshot_without_an_error() {
     for (watched, may_create, reports) in [
         (everything(), false, 0),
         // In this case the group knows the topic only by id, as when the broker matches the subscription pattern

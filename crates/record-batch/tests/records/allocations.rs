@@ -203,7 +203,7 @@ impl Buffers for Sizes {
 /// The decompressed size is estimated from earlier batches, but one that compressed to almost nothing must not inflate
 /// the estimate.
 #[test]
-fn f013_a_highly_compressed_batch_does_not_inflate_the_next_buffer() {
+fn a_highly_compressed_batch_does_not_inflate_the_next_buffer() {
     let values = |compressible: usize| -> Vec<TestRecord> {
         // This is the generator of Numerical Recipes, whose high bytes no codec can compress.
         let mut random = 7_u32;
@@ -251,7 +251,7 @@ fn f013_a_highly_compressed_batch_does_not_inflate_the_next_buffer() {
 /// The blocks of an lz4 frame bound its output. Garbage blocks can suggest 255 times their size, so the bound is
 /// limited by earlier batches.
 #[test]
-fn f013_the_buffer_for_hostile_lz4_blocks_is_bounded_by_earlier_batches() {
+fn the_buffer_for_hostile_lz4_blocks_is_bounded_by_earlier_batches() {
     let frame = lz4(&[], lz4_flex::frame::FrameInfo::new());
     let (header, _) = frame.split_at(7);
     let garbage_block = [&257_u32.to_le_bytes()[..], &[0xff; 257]].concat();

@@ -27,7 +27,7 @@ fn assert_stops_at_cap(codec: Codec, body: &[u8]) {
 }
 
 #[test]
-fn f052_b086_a_1_gb_gzip_bomb_stops_at_the_cap() {
+fn a_1_gb_gzip_bomb_stops_at_the_cap() {
     let member = gzip(&vec![0; 64 << 20]);
     let bomb = member.repeat(16);
     assert!(bomb.len() < 1_100_000);
@@ -47,7 +47,7 @@ fn zstd_runs(header: &[u8], runs: usize) -> Vec<u8> {
 }
 
 #[test]
-fn f052_b086_a_4_gb_zstd_bomb_stops_at_the_cap() {
+fn a_4_gb_zstd_bomb_stops_at_the_cap() {
     // The header declares no content size and a window of 128 KiB.
     let header = [0, 0x38];
     let bomb = zstd_runs(&header, 32 << 10);
@@ -59,7 +59,7 @@ fn f052_b086_a_4_gb_zstd_bomb_stops_at_the_cap() {
 }
 
 #[test]
-fn f052_b086_a_zstd_bomb_with_a_declared_size_stops_at_the_cap() {
+fn a_zstd_bomb_with_a_declared_size_stops_at_the_cap() {
     let with_size = |size: u64| [&[0xe0][..], &size.to_le_bytes()].concat();
     assert_stops_at_cap(Codec::Zstd, &zstd_runs(&with_size(1 << 30), 8 << 10));
     let small = zstd::bulk::decompress(&zstd_runs(&with_size(128 << 10), 1), 1 << 20);
@@ -67,7 +67,7 @@ fn f052_b086_a_zstd_bomb_with_a_declared_size_stops_at_the_cap() {
 }
 
 #[test]
-fn f052_b086_a_250_mb_lz4_bomb_stops_at_the_cap() {
+fn a_250_mb_lz4_bomb_stops_at_the_cap() {
     // The block expands to 4 MB: one literal, then a match that grows by 255 bytes per input byte.
     let mut block = vec![0x1f, b'a', 1, 0];
     block.extend([255; 16_448 - 2]);
@@ -85,7 +85,7 @@ fn f052_b086_a_250_mb_lz4_bomb_stops_at_the_cap() {
 }
 
 #[test]
-fn f052_b086_a_20_mb_snappy_bomb_stops_at_the_cap() {
+fn a_20_mb_snappy_bomb_stops_at_the_cap() {
     let chunk = vec![0; 1 << 20];
     let bomb = xerial(std::iter::repeat_n(&chunk[..], 20));
     assert!(bomb.len() < 1_100_000);
@@ -110,7 +110,7 @@ fn zstd_claim(size: u64) -> Vec<u8> {
 }
 
 #[test]
-fn f052_a_false_decompressed_size_causes_no_large_allocation() {
+fn a_false_decompressed_size_causes_no_large_allocation() {
     let snappy = vectors::bytes("SNAPPY_BOMB");
     for (codec, body) in [
         (Codec::SnappyRaw, &snappy[61..]),
@@ -145,7 +145,7 @@ impl Buffers for Large {
 }
 
 #[test]
-fn b086_cap_holds_in_a_large_buffer() {
+fn cap_holds_in_a_large_buffer() {
     let batch = TestBatch::run(0, 2000);
     let size = batch.body.len();
     for codec in Codec::ALL.into_iter().filter(|codec| *codec != Codec::None) {
@@ -165,7 +165,7 @@ fn b086_cap_holds_in_a_large_buffer() {
 }
 
 #[test]
-fn f051_an_impossible_record_count_allocates_nothing() {
+fn an_impossible_record_count_allocates_nothing() {
     for name in ["NEGCOUNT", "HUGECOUNT"] {
         let bytes = Bytes::from(vectors::bytes(name));
         let entry = entries(&bytes).next().unwrap().unwrap();

@@ -39,7 +39,7 @@ fn assert_reads(codec: Codec, body: &[u8]) {
 }
 
 #[test]
-fn b076_every_codec_decodes_to_the_same_records() {
+fn every_codec_decodes_to_the_same_records() {
     let plain = consume(&TestBatch::run(7, 500).encode(), 7);
     assert_eq!(plain.records.len(), 500);
     for codec in Codec::ALL {
@@ -51,7 +51,7 @@ fn b076_every_codec_decodes_to_the_same_records() {
 }
 
 #[test]
-fn f045_raw_and_xerial_snappy_are_decoded() {
+fn raw_and_xerial_snappy_are_decoded() {
     for name in ["SNAPPY_RAW", "SNAPPY_XERIAL", "SNAPPY_SPLIT"] {
         let read = consume(&vectors::bytes(name), 0);
         assert_eq!(read.expect_ok(), (vec![0, 1, 2], 3), "{name}");
@@ -79,7 +79,7 @@ fn f045_raw_and_xerial_snappy_are_decoded() {
 }
 
 #[test]
-fn f045_concatenated_xerial_streams_and_unknown_versions_are_decoded() {
+fn concatenated_xerial_streams_and_unknown_versions_are_decoded() {
     let body = three().body;
     let (a, b) = body.split_at(10);
     let row = [xerial([a].into_iter()), xerial([b].into_iter())].concat();
@@ -113,7 +113,7 @@ fn malformed_snappy_is_rejected() {
 }
 
 #[test]
-fn f046_records_straddle_chunks_and_frames() {
+fn records_straddle_chunks_and_frames() {
     for name in ["SNAPPY_SPLIT", "ZSTD_2FRAMES"] {
         let read = consume(&vectors::bytes(name), 0);
         assert_eq!(read.expect_ok(), (vec![0, 1, 2], 3), "{name}");
@@ -133,7 +133,7 @@ fn f046_records_straddle_chunks_and_frames() {
 }
 
 #[test]
-fn f046_zstd_without_a_content_size_is_decoded_at_a_ratio_of_50() {
+fn zstd_without_a_content_size_is_decoded_at_a_ratio_of_50() {
     let records: Vec<_> = (0..200)
         .map(|delta| TestRecord::at(delta, &"abcdefghij".repeat(100)))
         .collect();
@@ -160,7 +160,7 @@ fn empty_frames_members_and_chunks_are_skipped() {
 }
 
 #[test]
-fn f047_a_wrong_lz4_header_checksum_is_accepted_only_for_magic_0() {
+fn a_wrong_lz4_header_checksum_is_accepted_only_for_magic_0() {
     let old = vectors::bytes("V0_LZ4_BROKENHC");
     assert_eq!(consume(&old, 40).expect_ok(), (vec![40, 41, 42], 43));
     let right = vectors::bytes("LZ4_V2");
@@ -261,7 +261,7 @@ fn compressed_data_truncated_at_any_byte_is_an_error() {
 }
 
 #[test]
-fn f050_invalid_compressed_data_is_corrupt_and_can_be_skipped() {
+fn invalid_compressed_data_is_corrupt_and_can_be_skipped() {
     for codec in Codec::ALL {
         let garbage = garbage(codec, &[0xa5; 40]);
         assert!(garbage.is_corrupt(), "{codec:?}: {garbage}");
@@ -292,7 +292,7 @@ fn bytes_after_the_last_frame_are_an_error_where_java_rejects_them() {
 }
 
 #[test]
-fn b082_an_unknown_codec_is_reported_with_its_id() {
+fn an_unknown_codec_is_reported_with_its_id() {
     for codec in 5..=7 {
         let batch = TestBatch {
             flags: codec,
@@ -326,7 +326,7 @@ fn the_decoder_is_reusable_after_an_error() {
 }
 
 #[test]
-fn b086_cap_is_exact_and_names_the_offsets() {
+fn cap_is_exact_and_names_the_offsets() {
     // Incompressible data takes different paths through the codecs.
     let mut state = 1u32;
     let noise = (0..20_000).map(|_| {

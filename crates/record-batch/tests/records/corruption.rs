@@ -39,7 +39,7 @@ fn sized(body: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn b079_f050_a_wrong_crc_is_reported_unless_check_crcs_is_off() {
+fn a_wrong_crc_is_reported_unless_check_crcs_is_off() {
     let bad = vectors::bytes("BADCRC");
     for _ in 0..3 {
         let consumed = consume(&bad, 0);
@@ -67,7 +67,7 @@ fn b079_f050_a_wrong_crc_is_reported_unless_check_crcs_is_off() {
 }
 
 #[test]
-fn b080_f050_the_batch_after_a_corrupt_one_is_readable() {
+fn the_batch_after_a_corrupt_one_is_readable() {
     let log = [
         TestBatch::run(0, 3).encode(),
         vectors::bytes("BADCRC"),
@@ -90,7 +90,7 @@ fn b080_f050_the_batch_after_a_corrupt_one_is_readable() {
 }
 
 #[test]
-fn b085_records_before_a_corrupt_batch_are_delivered() {
+fn records_before_a_corrupt_batch_are_delivered() {
     let log = [TestBatch::run(0, 3).encode(), vectors::bytes("NEGCOUNT")].concat();
     let mut log = log;
     let at = TestBatch::run(0, 3).encode().len();
@@ -103,7 +103,7 @@ fn b085_records_before_a_corrupt_batch_are_delivered() {
 }
 
 #[test]
-fn f051_a_negative_or_huge_record_count_is_rejected() {
+fn a_negative_or_huge_record_count_is_rejected() {
     for (name, count) in [("NEGCOUNT", -1), ("HUGECOUNT", i32::MAX)] {
         let consumed = consume(&vectors::bytes(name), 0);
         let (bytes, most) = (10, 1);
@@ -117,7 +117,7 @@ fn f051_a_negative_or_huge_record_count_is_rejected() {
 }
 
 #[test]
-fn f051_the_record_count_must_match_the_records_present() {
+fn the_record_count_must_match_the_records_present() {
     let with_count = |count| {
         let batch = TestBatch {
             count,
@@ -140,7 +140,7 @@ fn f051_the_record_count_must_match_the_records_present() {
 }
 
 #[test]
-fn f050_one_corrupt_record_fails_its_whole_batch() {
+fn one_corrupt_record_fails_its_whole_batch() {
     second_is(&[0xff; 10]);
     second_is(&[]);
     second_is(&sized(&[0x55; 9]));

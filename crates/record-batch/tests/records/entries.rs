@@ -5,14 +5,14 @@ use crate::support::encoder::{TestBatch, TestMessage};
 use crate::support::vectors;
 
 #[test]
-fn f003_an_empty_records_field_keeps_the_position() {
+fn an_empty_records_field_keeps_the_position() {
     let scan = scan(&[], 5);
     assert_eq!((scan.next_offset, scan.entries, scan.tail), (5, 0, None));
     assert!(!scan.progressed());
 }
 
 #[test]
-fn b073_eight_zero_bytes_are_no_progress() {
+fn eight_zero_bytes_are_no_progress() {
     let scan = scan(&[0; 8], 0);
     assert_eq!(scan.next_offset, 0);
     assert!(!scan.progressed());
@@ -28,7 +28,7 @@ fn b073_eight_zero_bytes_are_no_progress() {
 }
 
 #[test]
-fn f015_a_truncated_batch_reports_its_full_size() {
+fn a_truncated_batch_reports_its_full_size() {
     let batch = TestBatch::run(7, 1000).encode();
     let scan = scan(&batch[..100], 7);
     assert!(!scan.progressed());
@@ -42,14 +42,14 @@ fn f015_a_truncated_batch_reports_its_full_size() {
 }
 
 #[test]
-fn b039_entries_below_the_position_are_no_progress() {
+fn entries_below_the_position_are_no_progress() {
     let scan = scan(&TestBatch::run(0, 3).encode(), 3);
     assert_eq!((scan.entries, scan.next_offset), (1, 3));
     assert!(!scan.progressed());
 }
 
 #[test]
-fn f049_b078_a_truncated_last_batch_is_left_to_the_next_fetch() {
+fn a_truncated_last_batch_is_left_to_the_next_fetch() {
     for name in ["TRUNCATED", "TRUNC_HDR"] {
         let bytes = vectors::bytes(name);
         assert_eq!(consume(&bytes, 0).expect_ok(), (vec![0, 1, 2], 3), "{name}");
@@ -63,7 +63,7 @@ fn f049_b078_a_truncated_last_batch_is_left_to_the_next_fetch() {
 }
 
 #[test]
-fn f049_truncation_at_any_byte_is_not_corruption() {
+fn truncation_at_any_byte_is_not_corruption() {
     let (first, second) = (TestBatch::run(0, 3).encode(), TestBatch::run(3, 3).encode());
     let both = [first.clone(), second.clone()].concat();
     for length in 0..both.len() {
@@ -89,7 +89,7 @@ fn f049_truncation_at_any_byte_is_not_corruption() {
 }
 
 #[test]
-fn b076_mixed_magic_versions_are_read_in_order() {
+fn mixed_magic_versions_are_read_in_order() {
     let log = [
         TestMessage::new(0, 0).encode(),
         TestMessage::new(1, 1).encode(),
@@ -129,7 +129,7 @@ fn scan_reports_offsets_sizes_and_the_last_leader_epoch() {
 }
 
 #[test]
-fn b082_an_unknown_magic_is_reported_with_its_offset() {
+fn an_unknown_magic_is_reported_with_its_offset() {
     let mut bad = TestBatch::run(3, 1).encode();
     bad[16] = 3;
     let log = [TestBatch::run(0, 3).encode(), bad].concat();

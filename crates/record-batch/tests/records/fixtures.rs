@@ -60,7 +60,7 @@ fn vectors_match_their_remarks_on_read_committed_and_check_crcs() {
 /// A truncated vector must not cause a panic, yield a record that the whole vector lacks, or move the position beyond
 /// the vector.
 #[test]
-fn f049_a_truncated_vector_yields_a_prefix_of_its_records() {
+fn a_truncated_vector_yields_a_prefix_of_its_records() {
     for vector in vectors::all() {
         let position = first_offset(vector.name);
         let whole = consume(&vector.bytes, position);

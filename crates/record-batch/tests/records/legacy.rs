@@ -25,7 +25,7 @@ fn problem(inner: &[TestMessage]) -> (usize, RecordProblem) {
 }
 
 #[test]
-fn f048_inner_offsets_become_absolute() {
+fn inner_offsets_become_absolute() {
     let rel = vectors::bytes("V1_SNAPPY_REL");
     assert_eq!(consume(&rel, 40).expect_ok(), (vec![40, 41, 42], 43));
     assert_eq!(consume(&rel, 42).expect_ok(), (vec![42], 43));
@@ -60,7 +60,7 @@ fn f048_inner_offsets_become_absolute() {
 }
 
 #[test]
-fn f048_unordered_or_out_of_range_inner_offsets_are_corrupt() {
+fn unordered_or_out_of_range_inner_offsets_are_corrupt() {
     for (offsets, index) in [
         (&[0, 0][..], 1),
         (&[1, 0], 1),
@@ -84,7 +84,7 @@ fn f048_unordered_or_out_of_range_inner_offsets_are_corrupt() {
 }
 
 #[test]
-fn f071_the_log_append_time_of_a_wrapper_applies_to_its_records() {
+fn the_log_append_time_of_a_wrapper_applies_to_its_records() {
     let read = consume(&vectors::bytes("V1_APPENDTIME"), 40);
     assert_eq!(read.records.len(), 3);
     for record in read.records {
@@ -112,7 +112,7 @@ fn f071_the_log_append_time_of_a_wrapper_applies_to_its_records() {
 }
 
 #[test]
-fn b077_v0_and_v1_wrappers_are_decoded_with_every_codec() {
+fn v0_and_v1_wrappers_are_decoded_with_every_codec() {
     for codec in [
         Codec::Gzip,
         Codec::GzipMembers,
@@ -133,7 +133,7 @@ fn b077_v0_and_v1_wrappers_are_decoded_with_every_codec() {
 }
 
 #[test]
-fn b081_messages_before_a_corrupt_one_are_delivered() {
+fn messages_before_a_corrupt_one_are_delivered() {
     let mut bad = TestMessage::new(1, 1).encode();
     *bad.last_mut().unwrap() ^= 1;
     let log = [
@@ -294,7 +294,7 @@ fn bytes_after_the_value_are_corrupt() {
 }
 
 #[test]
-fn b076_messages_wrappers_and_batches_can_share_a_log() {
+fn messages_wrappers_and_batches_can_share_a_log() {
     let log = [
         TestMessage::new(0, 0).encode(),
         TestMessage::wrapper(1, 3, Codec::Lz4, &relative(&[0, 1, 2])).encode(),

@@ -6,7 +6,7 @@ use crate::support::encoder::{Codec, TestBatch, TestMessage, TestRecord};
 use crate::support::vectors;
 
 #[test]
-fn f001_emptied_batch_moves_the_position() {
+fn emptied_batch_moves_the_position() {
     assert_eq!(
         consume(&vectors::bytes("EMPTY"), 100).expect_ok(),
         (vec![], 110)
@@ -19,7 +19,7 @@ fn f001_emptied_batch_moves_the_position() {
 }
 
 #[test]
-fn f002_the_position_passes_the_compacted_end_of_a_batch() {
+fn the_position_passes_the_compacted_end_of_a_batch() {
     let gap = vectors::bytes("GAP");
     assert_eq!(consume(&gap, 100).expect_ok(), (vec![103], 110));
     assert_eq!(consume(&gap, 104).expect_ok(), (vec![], 110));
@@ -28,7 +28,7 @@ fn f002_the_position_passes_the_compacted_end_of_a_batch() {
 }
 
 #[test]
-fn b067_offset_gaps_within_a_batch_are_preserved() {
+fn offset_gaps_within_a_batch_are_preserved() {
     let records = [0, 5, 15].map(|delta| TestRecord::at(delta, "v"));
     let batch = TestBatch::new(15, &records).encode();
     assert_eq!(consume(&batch, 15).expect_ok(), (vec![15, 20, 30], 31));
@@ -36,7 +36,7 @@ fn b067_offset_gaps_within_a_batch_are_preserved() {
 }
 
 #[test]
-fn b068_the_position_passes_a_compacted_last_record() {
+fn the_position_passes_a_compacted_last_record() {
     let batch = TestBatch {
         last_offset_delta: 2,
         ..TestBatch::run(1, 2)
@@ -45,13 +45,13 @@ fn b068_the_position_passes_a_compacted_last_record() {
 }
 
 #[test]
-fn b069_an_empty_batch_advances_the_position() {
+fn an_empty_batch_advances_the_position() {
     let batch = TestBatch::emptied(37, 54).encode();
     assert_eq!(consume(&batch, 37).expect_ok(), (vec![], 55));
 }
 
 #[test]
-fn b070_a_compacted_log_is_read_across_gaps_and_empty_batches() {
+fn a_compacted_log_is_read_across_gaps_and_empty_batches() {
     let log = [
         TestBatch::emptied(0, 9),
         TestBatch {

@@ -168,7 +168,7 @@ proptest! {
     }
 
     #[test]
-    fn b076_v2_batches_round_trip((batch, records) in batch()) {
+    fn v2_batches_round_trip((batch, records) in batch()) {
         let encoded = batch.encode();
         let read = consume(&encoded, batch.base_offset);
         prop_assert_eq!(&read.error, &None);
@@ -196,7 +196,7 @@ proptest! {
     }
 
     #[test]
-    fn b076_v0_and_v1_messages_round_trip((encoded, messages) in messages()) {
+    fn v0_and_v1_messages_round_trip((encoded, messages) in messages()) {
         let read = consume(&encoded, messages[0].offset);
         prop_assert_eq!(&read.error, &None);
         prop_assert_eq!(read.records.len(), messages.len());

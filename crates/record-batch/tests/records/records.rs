@@ -27,7 +27,7 @@ fn with_headers(headers: &[(&[u8], Option<&[u8]>)]) -> TestRecord {
 }
 
 #[test]
-fn f053_b074_b075_headers_keep_order_repetition_null_and_empty() {
+fn headers_keep_order_repetition_null_and_empty() {
     let batch = decode(&vectors::bytes("HEADERS"));
     let record = batch.records().next().unwrap();
     assert_eq!((record.key(), record.value()), (None, Some(&b""[..])));
@@ -48,7 +48,7 @@ fn f053_b074_b075_headers_keep_order_repetition_null_and_empty() {
 }
 
 #[test]
-fn b074_last_returns_the_last_header_with_that_name() {
+fn last_returns_the_last_header_with_that_name() {
     let record = with_headers(&[(b"a", Some(b"1")), (b"b", Some(b"2")), (b"a", None)]);
     let batch = decode(&TestBatch::new(0, &[record]).encode());
     let headers = batch.records().next().unwrap().headers();
@@ -68,7 +68,7 @@ fn header_names_need_not_be_utf8() {
 }
 
 #[test]
-fn f069_timestamp_deltas_have_64_bits() {
+fn timestamp_deltas_have_64_bits() {
     let read = consume(&vectors::bytes("BIGDELTA"), 0);
     let timestamps: Vec<_> = read
         .records
@@ -104,7 +104,7 @@ fn f069_timestamp_deltas_have_64_bits() {
 }
 
 #[test]
-fn f070_log_append_time_replaces_the_producer_timestamps() {
+fn log_append_time_replaces_the_producer_timestamps() {
     for name in ["APPENDTIME", "APPENDTIME_M1"] {
         for record in consume(&vectors::bytes(name), 0).records {
             assert_eq!(record.timestamp(), 1_700_000_000_000, "{name}");
@@ -114,7 +114,7 @@ fn f070_log_append_time_replaces_the_producer_timestamps() {
 }
 
 #[test]
-fn b077_both_timestamp_types_are_decoded_with_each_codec() {
+fn both_timestamp_types_are_decoded_with_each_codec() {
     for codec in Codec::ALL {
         let create = TestBatch::run(0, 40).codec(codec);
         let append = TestBatch {
@@ -135,7 +135,7 @@ fn b077_both_timestamp_types_are_decoded_with_each_codec() {
 }
 
 #[test]
-fn f071_magic_0_and_minus_one_have_no_timestamp() {
+fn magic_0_and_minus_one_have_no_timestamp() {
     let read = consume(&TestMessage::new(0, 3).encode(), 3);
     assert_eq!(read.records[0].timestamp(), -1);
     assert_eq!(read.records[0].timestamp_type(), TimestampType::NoTimestamp);
@@ -167,7 +167,7 @@ fn the_delete_horizon_is_read_from_the_base_timestamp() {
 }
 
 #[test]
-fn b072_records_show_the_leader_epoch_of_their_batch() {
+fn records_show_the_leader_epoch_of_their_batch() {
     let mut log: Vec<u8> = [(0, 1), (1, 8), (2, 13)]
         .iter()
         .flat_map(|&(base, leader_epoch)| {
@@ -229,7 +229,7 @@ fn batch_header_accessors_return_the_encoded_fields() {
 }
 
 #[test]
-fn f014_owned_record_does_not_hold_the_batch() {
+fn owned_record_does_not_hold_the_batch() {
     let record = TestRecord {
         headers: vec![(b"h".to_vec(), Some(b"x".to_vec())), (b"h".to_vec(), None)],
         ..TestRecord::at(0, "small")

@@ -16,7 +16,7 @@ fn header(batch: &TestBatch) -> BatchHeader {
 }
 
 #[test]
-fn f004_an_abort_marker_without_a_listed_transaction_is_skipped() {
+fn an_abort_marker_without_a_listed_transaction_is_skipped() {
     let marker = vectors::bytes("ABORT");
     assert_eq!(consume_committed(&marker, 7, &[]).expect_ok(), (vec![], 8));
     // Without a list of aborted transactions, as under read_uncommitted, the result is the same.
@@ -24,7 +24,7 @@ fn f004_an_abort_marker_without_a_listed_transaction_is_skipped() {
 }
 
 #[test]
-fn f005_b091_aborted_transactions_may_be_listed_in_any_order() {
+fn aborted_transactions_may_be_listed_in_any_order() {
     let log = log(&[
         TestBatch::run(0, 3).of_producer(9),
         TestBatch::marker(3, 9, ABORT),
@@ -37,7 +37,7 @@ fn f005_b091_aborted_transactions_may_be_listed_in_any_order() {
 }
 
 #[test]
-fn f006_b096_aborted_batches_are_skipped_with_every_codec() {
+fn aborted_batches_are_skipped_with_every_codec() {
     for codec in Codec::ALL {
         let log = log(&[
             TestBatch::run(4, 3).of_producer(5).codec(codec),
@@ -67,7 +67,7 @@ fn aborted_batches_are_not_decoded() {
 }
 
 #[test]
-fn f007_b014_a_response_of_only_aborted_records_advances_the_position() {
+fn a_response_of_only_aborted_records_advances_the_position() {
     let mut batches: Vec<_> = (0..100)
         .map(|i| TestBatch::run(i * 10, 10).of_producer(5))
         .collect();
@@ -86,7 +86,7 @@ fn f007_b014_a_response_of_only_aborted_records_advances_the_position() {
 }
 
 #[test]
-fn b013_control_batch_only_moves_the_position() {
+fn control_batch_only_moves_the_position() {
     for name in ["ABORT", "COMMIT"] {
         assert_eq!(consume(&vectors::bytes(name), 7).expect_ok(), (vec![], 8));
         assert_eq!(
@@ -97,7 +97,7 @@ fn b013_control_batch_only_moves_the_position() {
 }
 
 #[test]
-fn b071_a_compacted_committed_transaction_is_delivered() {
+fn a_compacted_committed_transaction_is_delivered() {
     // Compaction removed offsets 0 to 2 of the transaction, and the records between its marker and offset 30.
     let first = TestBatch::new(0, &[TestRecord::at(3, "a"), TestRecord::at(4, "b")]);
     let last = TestBatch::run(30, 3);
@@ -109,7 +109,7 @@ fn b071_a_compacted_committed_transaction_is_delivered() {
 }
 
 #[test]
-fn b088_aborted_records_and_their_marker_are_skipped() {
+fn aborted_records_and_their_marker_are_skipped() {
     let log = log(&[
         TestBatch::run(0, 2).of_producer(1),
         TestBatch::marker(2, 1, ABORT),
@@ -121,7 +121,7 @@ fn b088_aborted_records_and_their_marker_are_skipped() {
 }
 
 #[test]
-fn b089_committed_records_are_delivered() {
+fn committed_records_are_delivered() {
     let log = log(&[
         TestBatch::run(0, 2).of_producer(1),
         TestBatch::marker(2, 1, COMMIT),
@@ -130,7 +130,7 @@ fn b089_committed_records_are_delivered() {
 }
 
 #[test]
-fn b090_interleaved_transactions_deliver_only_committed_records() {
+fn interleaved_transactions_deliver_only_committed_records() {
     let log = log(&[
         TestBatch::run(0, 1).of_producer(1), // commit1-1
         TestBatch::run(1, 1).of_producer(2), // abort2-1
@@ -147,7 +147,7 @@ fn b090_interleaved_transactions_deliver_only_committed_records() {
 }
 
 #[test]
-fn b091_non_transactional_records_within_an_aborted_transaction_are_delivered() {
+fn non_transactional_records_within_an_aborted_transaction_are_delivered() {
     let log = log(&[
         TestBatch::run(0, 2).of_producer(1),
         TestBatch::run(2, 2),
@@ -166,7 +166,7 @@ fn b091_non_transactional_records_within_an_aborted_transaction_are_delivered() 
 }
 
 #[test]
-fn b092_second_marker_of_a_producer_is_ignored() {
+fn second_marker_of_a_producer_is_ignored() {
     let log = log(&[
         TestBatch::run(0, 2).of_producer(1),
         TestBatch::marker(2, 1, ABORT),
@@ -181,7 +181,7 @@ fn b092_second_marker_of_a_producer_is_ignored() {
 }
 
 #[test]
-fn b093_an_abort_marker_ends_a_transaction_from_an_earlier_response() {
+fn an_abort_marker_ends_a_transaction_from_an_earlier_response() {
     let log = log(&[
         TestBatch::marker(5, 1, ABORT),
         TestBatch::run(6, 3).of_producer(1),
@@ -194,7 +194,7 @@ fn b093_an_abort_marker_ends_a_transaction_from_an_earlier_response() {
 }
 
 #[test]
-fn b094_the_position_advances_through_an_aborted_response_into_the_next() {
+fn the_position_advances_through_an_aborted_response_into_the_next() {
     let first = log(&[
         TestBatch::run(0, 20).of_producer(1),
         TestBatch::marker(20, 1, ABORT),
@@ -208,7 +208,7 @@ fn b094_the_position_advances_through_an_aborted_response_into_the_next() {
 }
 
 #[test]
-fn b095_an_empty_control_batch_is_skipped() {
+fn an_empty_control_batch_is_skipped() {
     let empty = TestBatch {
         flags: TRANSACTIONAL | CONTROL,
         ..TestBatch::emptied(1, 1).of_producer(1)
@@ -224,7 +224,7 @@ fn b095_an_empty_control_batch_is_skipped() {
 }
 
 #[test]
-fn b087_duplicate_aborted_transactions_and_markers_are_tolerated() {
+fn duplicate_aborted_transactions_and_markers_are_tolerated() {
     let log = log(&[
         TestBatch::run(0, 2).of_producer(1),
         TestBatch::marker(2, 1, ABORT),

@@ -13,7 +13,7 @@ impl World {
 }
 
 #[test]
-fn b025_partition_is_fetched_from_its_preferred_replica_instead_of_the_leader() {
+fn partition_is_fetched_from_its_preferred_replica_instead_of_the_leader() {
     let mut world = World::assigned(&[ONE, ONE]);
     let effects = world.read_from(0, Some(TWO));
     assert_eq!(
@@ -41,8 +41,7 @@ fn b025_partition_is_fetched_from_its_preferred_replica_instead_of_the_leader() 
 /// lists it. The planner must send that offer even if it does not know the replica's address and keeps the partition on
 /// its leader.
 #[test]
-fn b025_preferred_replica_with_unknown_address_causes_a_metadata_refresh_and_fetching_from_the_leader()
- {
+fn preferred_replica_with_unknown_address_causes_a_metadata_refresh_and_fetching_from_the_leader() {
     let mut world = World::assigned(&[ONE, ONE]);
     let effects = world.read_from(0, Some(THREE));
     let offered = ["reserve 1/1 [0, 1]", "reserve 1/2 [0, 1]"];
@@ -64,7 +63,7 @@ fn b025_preferred_replica_with_unknown_address_causes_a_metadata_refresh_and_fet
 /// One Fetch response may name a preferred read replica for each of its partitions. The planner must then offer each of
 /// the replica's lanes to the buffer once, not once per partition.
 #[test]
-fn b025_redirecting_many_partitions_to_one_replica_offers_each_lane_to_the_buffer_only_once() {
+fn redirecting_many_partitions_to_one_replica_offers_each_lane_to_the_buffer_only_once() {
     let mut world = World::assigned(&[ONE; 100]);
     let redirected: Vec<_> = (0..100)
         .map(|partition| (id(partition), Some(TWO)))

@@ -11,7 +11,7 @@ const fn failed(error_code: i16) -> AnswerHead {
 }
 
 #[test]
-fn b043_f010_top_level_error_in_a_fetch_response_makes_the_next_request_a_full_one() {
+fn top_level_error_in_a_fetch_response_makes_the_next_request_a_full_one() {
     for (code, closes, refresh) in [(70, 0, false), (71, 123, false), (106, 123, true)] {
         let mut world = World::live(1);
         world.build(&[ask(0, 1)]);
@@ -30,7 +30,7 @@ fn b043_f010_top_level_error_in_a_fetch_response_makes_the_next_request_a_full_o
 }
 
 #[test]
-fn b044_after_a_lost_response_the_next_request_is_a_full_one_that_replaces_the_fetch_session() {
+fn after_a_lost_response_the_next_request_is_a_full_one_that_replaces_the_fetch_session() {
     let mut world = World::live(1);
     world.build(&[ask(0, 1)]);
     world.session.lost();
@@ -41,7 +41,7 @@ fn b044_after_a_lost_response_the_next_request_is_a_full_one_that_replaces_the_f
 }
 
 #[test]
-fn b049_responses_that_do_not_match_the_requested_partitions_are_rejected() {
+fn responses_that_do_not_match_the_requested_partitions_are_rejected() {
     let mut world = World::new(FetchSession::incremental());
     world.build(&[ask(0, 0), ask(1, 0)]);
     assert_ne!(world.respond(head(123), &[0]), Verdict::Accepted);
@@ -58,7 +58,7 @@ fn b049_responses_that_do_not_match_the_requested_partitions_are_rejected() {
 }
 
 #[test]
-fn b050_empty_throttled_response_to_a_full_request_is_rejected() {
+fn empty_throttled_response_to_a_full_request_is_rejected() {
     let mut world = World::new(FetchSession::incremental());
     world.build(&[ask(0, 0)]);
     let throttled = AnswerHead {

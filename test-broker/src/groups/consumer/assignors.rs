@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn b150_uniform_assigns_partitions_to_subscribed_members_only() {
+    fn uniform_assigns_partitions_to_subscribed_members_only() {
         let topics = BTreeMap::from([(A, 6), (B, 2)]);
         let members = [member("1", &[A]), member("2", &[A, B]), member("3", &[B])];
         let target = Assignor::Uniform.assign(&members, &topics);
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn b150_range_assigns_contiguous_ranges_with_static_members_first() {
+    fn range_assigns_contiguous_ranges_with_static_members_first() {
         let topics = BTreeMap::from([(A, 3), (B, 3)]);
         let mut fixed = member("z", &[A, B]);
         fixed.instance = Some(Arc::from("instance"));

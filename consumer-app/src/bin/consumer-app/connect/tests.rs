@@ -128,7 +128,7 @@ fn topic_auto_creation_is_off_unless_enabled() {
 }
 
 #[test]
-fn f078_bootstrap_server_accepts_blanks_schemes_ipv6_and_duplicates() {
+fn bootstrap_server_accepts_blanks_schemes_ipv6_and_duplicates() {
     let servers = |text: &str| {
         let consumer = opened(&["--bootstrap-server", text], &CommandSettings::default());
         let servers = consumer.config().bootstrap_servers().iter();

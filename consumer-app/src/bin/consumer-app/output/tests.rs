@@ -86,7 +86,7 @@ fn json_prints_one_object_per_line_with_the_fields_in_order() {
 }
 
 #[test]
-fn f053_headers_keep_order_repetition_null_and_empty() {
+fn headers_keep_order_repetition_null_and_empty() {
     // The first record is that of the test vector HEADERS: its key is null and its value is empty.
     let headers: [Header<'_>; 3] = [(b"h", None), (b"h", Some(b"")), (b"h", Some(b"x"))];
     let lines = json_lines(vec![
@@ -109,7 +109,7 @@ fn f053_headers_keep_order_repetition_null_and_empty() {
 }
 
 #[test]
-fn f053_binary_header_names_and_values_round_trip() {
+fn binary_header_names_and_values_round_trip() {
     let headers: [Header<'_>; 2] = [(b"\xff", Some(b"\x80\x81")), (b"", Some(b"\x00"))];
     let lines = json_lines(vec![record(None, None, &headers)]);
     let read: Vec<_> = lines[0]["headers"]
@@ -133,7 +133,7 @@ fn f053_binary_header_names_and_values_round_trip() {
 }
 
 #[test]
-fn f071_a_missing_timestamp_is_null_and_others_are_as_stored() {
+fn a_missing_timestamp_is_null_and_others_are_as_stored() {
     let cases = [
         (-1, Value::Null),
         (0, json!(0)),
@@ -151,7 +151,7 @@ fn f071_a_missing_timestamp_is_null_and_others_are_as_stored() {
 }
 
 #[test]
-fn f075_every_value_key_and_header_is_valid_json_and_reads_back() {
+fn every_value_key_and_header_is_valid_json_and_reads_back() {
     let large = vec![b'x'; 1 << 20];
     let large_binary = vec![0xfe; 1 << 20];
     let all_bytes: Vec<u8> = (0..=255).collect();
@@ -187,7 +187,7 @@ fn f075_every_value_key_and_header_is_valid_json_and_reads_back() {
 }
 
 #[test]
-fn f075_text_uses_the_configured_separators() {
+fn text_uses_the_configured_separators() {
     let records = || {
         vec![
             record(Some(b"k"), Some(b"a\nb"), &[]),
@@ -207,7 +207,7 @@ fn f075_text_uses_the_configured_separators() {
 }
 
 #[test]
-fn f076_text_prints_only_the_values() {
+fn text_prints_only_the_values() {
     let printed = print(
         separated(None, "\n"),
         vec![of_value(Some(b"\xff\x00")), of_value(Some(b"x"))],
@@ -218,7 +218,7 @@ fn f076_text_prints_only_the_values() {
 }
 
 #[test]
-fn f076_count_prints_one_number_at_the_end() {
+fn count_prints_one_number_at_the_end() {
     let records = || vec![of_value(Some(b"x")); 1234];
     assert_eq!(print(Layout::Count, records()), b"1234\n");
     assert_eq!(print(Layout::Count, vec![]), b"0\n");
@@ -290,7 +290,7 @@ const fn ms(ms: u64) -> Duration {
 }
 
 #[test]
-fn f074_an_empty_poll_flushes_the_buffered_records() {
+fn an_empty_poll_flushes_the_buffered_records() {
     let mut probe = Probe::default();
     let start = start();
     with_probe(&mut probe, |writer| {
@@ -323,7 +323,7 @@ fn f074_an_empty_poll_flushes_the_buffered_records() {
 }
 
 #[test]
-fn f074_a_steady_trickle_is_flushed_after_the_longest_wait() {
+fn a_steady_trickle_is_flushed_after_the_longest_wait() {
     let mut probe = Probe::default();
     let start = start();
     with_probe(&mut probe, |writer| {
@@ -337,7 +337,7 @@ fn f074_a_steady_trickle_is_flushed_after_the_longest_wait() {
 }
 
 #[test]
-fn f074_a_full_block_is_flushed_by_the_next_empty_poll() {
+fn a_full_block_is_flushed_by_the_next_empty_poll() {
     let mut probe = Probe::default();
     let large = vec![b'x'; 100_000];
     with_probe(&mut probe, |writer| {
@@ -349,7 +349,7 @@ fn f074_a_full_block_is_flushed_by_the_next_empty_poll() {
 }
 
 #[test]
-fn f074_finish_flushes_all_records() {
+fn finish_flushes_all_records() {
     let mut probe = Probe::default();
     let mut writer = RecordWriter::new(&mut probe, separated(None, "\n"), Target::Pipe);
     let _ = writer.write(of_value(Some(b"last"))).unwrap();
@@ -361,7 +361,7 @@ fn f074_finish_flushes_all_records() {
 }
 
 #[test]
-fn f074_many_records_are_written_in_large_blocks() {
+fn many_records_are_written_in_large_blocks() {
     let mut probe = Probe::default();
     with_probe(&mut probe, |writer| {
         for _ in 0..100_000 {
@@ -376,7 +376,7 @@ fn f074_many_records_are_written_in_large_blocks() {
 }
 
 #[test]
-fn f074_a_closed_pipe_is_not_an_error() {
+fn a_closed_pipe_is_not_an_error() {
     for fails_flush_only in [false, true] {
         let mut probe = Probe {
             fails_with: Some(io::ErrorKind::BrokenPipe),
@@ -409,7 +409,7 @@ fn f074_a_closed_pipe_is_not_an_error() {
 }
 
 #[test]
-fn f074_a_closed_os_pipe_is_not_an_error() {
+fn a_closed_os_pipe_is_not_an_error() {
     let (reader, pipe) = io::pipe().unwrap();
     let mut writer = RecordWriter::new(pipe, Layout::Json, Target::Pipe);
     let _ = writer.write(of_value(Some(b"x"))).unwrap();
@@ -444,7 +444,7 @@ fn memory_is_reused_from_record_to_record() {
 
 proptest! {
     #[test]
-    fn f075_any_record_round_trips_through_json(
+    fn any_record_round_trips_through_json(
         topic in "[a-z\\PC]{1,20}", partition: i32, offset: i64, timestamp: i64,
         key: Option<Vec<u8>>, value: Option<Vec<u8>>, headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
     ) {

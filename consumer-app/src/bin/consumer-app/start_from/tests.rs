@@ -41,7 +41,7 @@ fn keywords_and_offsets_are_parsed() {
 }
 
 #[test]
-fn f072_times_are_milliseconds_in_utc() {
+fn times_are_milliseconds_in_utc() {
     // The expected milliseconds come from date(1) of GNU coreutils.
     let cases = [
         ("1970-01-01T00:00:00Z", 0),
@@ -59,7 +59,7 @@ fn f072_times_are_milliseconds_in_utc() {
 }
 
 #[test]
-fn f072_a_fraction_of_a_millisecond_is_rounded_up() {
+fn a_fraction_of_a_millisecond_is_rounded_up() {
     // Record timestamps are whole milliseconds, so rounding down would match an older record.
     assert_eq!(
         read("2023-11-14T22:13:20.123000001Z"),
@@ -76,7 +76,7 @@ fn f072_a_fraction_of_a_millisecond_is_rounded_up() {
 }
 
 #[test]
-fn f072_a_time_without_a_zone_is_rejected_with_an_example() {
+fn a_time_without_a_zone_is_rejected_with_an_example() {
     for text in ["2023-11-14T22:13:20", "2023-11-14 22:13:20"] {
         assert_eq!(
             read(text).unwrap_err().to_string(),
@@ -88,7 +88,7 @@ fn f072_a_time_without_a_zone_is_rejected_with_an_example() {
 }
 
 #[test]
-fn f072_invalid_dates_and_times_before_1970_are_rejected() {
+fn invalid_dates_and_times_before_1970_are_rejected() {
     // In ListOffsets, the timestamps -1 and -2 mean the end and the beginning of the log.
     for text in [
         "1969-12-31T23:59:59.999Z",
@@ -108,7 +108,7 @@ fn f072_invalid_dates_and_times_before_1970_are_rejected() {
 }
 
 #[test]
-fn f072_an_offset_that_looks_like_a_unix_time_causes_a_note() {
+fn an_offset_that_looks_like_a_unix_time_causes_a_note() {
     let seconds = StartFrom::Offset(1_700_000_000).note().unwrap();
     assert_eq!(
         seconds,

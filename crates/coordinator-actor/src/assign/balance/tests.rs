@@ -55,10 +55,8 @@ fn cheapest(choices: &[Choices], members: usize) -> Cost {
     best.expect("every partition has a subscriber")
 }
 
-sweep!(
-    f022_b148_sticky_matches_a_brute_force_optimum_in_balance_rack_locality_and_partitions_moved
-);
-fn f022_b148_sticky_matches_a_brute_force_optimum_in_balance_rack_locality_and_partitions_moved(
+sweep!(sticky_matches_a_brute_force_optimum_in_balance_rack_locality_and_partitions_moved);
+fn sticky_matches_a_brute_force_optimum_in_balance_rack_locality_and_partitions_moved(
     sweep: &Sweep,
 ) {
     let racks = ["a", "b", "c"];

@@ -179,7 +179,7 @@ fn a_zero_byte_assignment_from_sync_group_decodes_as_no_partitions() {
 }
 
 #[test]
-fn f022_a_truncated_subscription_is_rejected_with_the_name_of_the_incomplete_field() {
+fn a_truncated_subscription_is_rejected_with_the_name_of_the_incomplete_field() {
     let whole = full_subscription().encode(3).unwrap();
     for end in 0..whole.len() {
         let rejected = Subscription::decode(&whole.slice(..end));
@@ -200,7 +200,7 @@ fn f022_a_truncated_subscription_is_rejected_with_the_name_of_the_incomplete_fie
 /// The first test input declares two billion topics. The decoder of `kafka-protocol` would allocate memory for all of
 /// them and abort the process.
 #[test]
-fn f022_decoding_rejects_a_huge_or_negative_array_length_without_allocating_memory_for_it() {
+fn decoding_rejects_a_huge_or_negative_array_length_without_allocating_memory_for_it() {
     let huge = [0, 3, 0x7f, 0xff, 0xff, 0xff];
     let rejected = Subscription::decode(&Bytes::copy_from_slice(&huge));
     let expected = AssignError::Truncated {
@@ -258,7 +258,7 @@ fn negative(field: &'static str, length: i32) -> AssignError {
 }
 
 #[test]
-fn f022_decoding_corrupted_subscriptions_and_assignments_never_panics() {
+fn decoding_corrupted_subscriptions_and_assignments_never_panics() {
     let whole = full_subscription().encode(3).unwrap();
     for seed in 0..20_000 {
         let mut rng = fastrand::Rng::with_seed(seed);

@@ -12,7 +12,7 @@ fn join_metadata(world: &World) -> JoinMetadata {
 }
 
 #[test]
-fn b140_after_member_id_required_the_member_rejoins_at_once_with_the_id_from_the_response() {
+fn after_member_id_required_the_member_rejoins_at_once_with_the_id_from_the_response() {
     let mut world = World::new(eager());
     world.subscribe(&["t"]);
     world.find();
@@ -27,7 +27,7 @@ fn b140_after_member_id_required_the_member_rejoins_at_once_with_the_id_from_the
 }
 
 #[test]
-fn b141_the_join_group_request_timeout_exceeds_max_poll_interval() {
+fn the_join_group_request_timeout_exceeds_max_poll_interval() {
     for (max_poll, request_timeout, limit) in
         [(300, 30, 305), (10, 30, 30), (2_147_483, 30, 2_147_488)]
     {
@@ -54,7 +54,7 @@ fn b141_the_join_group_request_timeout_exceeds_max_poll_interval() {
 }
 
 #[test]
-fn b142_a_rejected_sync_group_causes_a_rejoin() {
+fn a_rejected_sync_group_causes_a_rejoin() {
     for (code, member_id) in [
         (ErrorCode::REBALANCE_IN_PROGRESS, MEMBER),
         (ErrorCode::ILLEGAL_GENERATION, MEMBER),
@@ -77,7 +77,7 @@ fn b142_a_rejected_sync_group_causes_a_rejoin() {
 }
 
 #[test]
-fn b145_f024_a_member_that_stops_polling_leaves_and_rejoins_on_the_next_poll() {
+fn a_member_that_stops_polling_leaves_and_rejoins_on_the_next_poll() {
     let mut world = World::member(eager(), &["t-0"]);
     world.last_poll = LastPoll::At(world.now);
     let mut beats = 0;
@@ -102,7 +102,7 @@ fn b145_f024_a_member_that_stops_polling_leaves_and_rejoins_on_the_next_poll() {
 }
 
 #[test]
-fn f024_a_member_stays_in_the_group_during_a_poll_longer_than_max_poll_interval() {
+fn a_member_stays_in_the_group_during_a_poll_longer_than_max_poll_interval() {
     let mut world = World::member(eager(), &["t-0"]);
     for _ in 0..300 {
         world.pass(HEARTBEAT);
@@ -112,7 +112,7 @@ fn f024_a_member_stays_in_the_group_during_a_poll_longer_than_max_poll_interval(
 }
 
 #[test]
-fn b146_the_coordinator_is_rediscovered_after_a_session_timeout_without_heartbeat_responses() {
+fn the_coordinator_is_rediscovered_after_a_session_timeout_without_heartbeat_responses() {
     let mut world = World::member(eager(), &["t-0"]);
     world.pass(SESSION);
     assert!(world.is_in_flight("FindCoordinator"));
@@ -128,8 +128,7 @@ fn b146_the_coordinator_is_rediscovered_after_a_session_timeout_without_heartbea
 }
 
 #[test]
-fn b147_after_a_subscription_change_a_cooperative_member_revokes_only_partitions_of_removed_topics()
-{
+fn after_a_subscription_change_a_cooperative_member_revokes_only_partitions_of_removed_topics() {
     let mut world = World::member(cooperative(), &["t-0", "u-0"]);
     world.subscribe(&["t"]);
     assert_eq!(
@@ -149,7 +148,7 @@ fn b147_after_a_subscription_change_a_cooperative_member_revokes_only_partitions
 }
 
 #[test]
-fn b147_a_cooperative_member_finishes_revoking_moved_partitions_before_it_rejoins() {
+fn a_cooperative_member_finishes_revoking_moved_partitions_before_it_rejoins() {
     let mut world = World::member(cooperative(), &["t-0", "t-1"]);
     world.rebalance();
     assert_eq!(
@@ -208,7 +207,7 @@ fn an_eager_member_revokes_all_partitions_before_rejoining_even_if_its_assigned_
 }
 
 #[test]
-fn b149_if_the_subscription_changes_twice_during_a_join_the_member_rejoins_with_the_latest_one() {
+fn if_the_subscription_changes_twice_during_a_join_the_member_rejoins_with_the_latest_one() {
     let mut world = World::new(cooperative());
     world.cluster(&["t", "u", "v"]);
     world.subscribe(&["t"]);
@@ -223,7 +222,7 @@ fn b149_if_the_subscription_changes_twice_during_a_join_the_member_rejoins_with_
 }
 
 #[test]
-fn b152_f023_fenced_instance_id_is_fatal_and_the_member_rejoins_only_after_a_new_subscribe_call() {
+fn fenced_instance_id_is_fatal_and_the_member_rejoins_only_after_a_new_subscribe_call() {
     for request in ["Heartbeat", "JoinGroup", "SyncGroup", "OffsetCommit"] {
         let mut world = World::member(static_member(cooperative()), &["t-0"]);
         match request {
@@ -256,7 +255,7 @@ fn b152_f023_fenced_instance_id_is_fatal_and_the_member_rejoins_only_after_a_new
 }
 
 #[test]
-fn b153_a_subscription_pattern_matches_whole_topic_names_including_topics_created_later() {
+fn a_subscription_pattern_matches_whole_topic_names_including_topics_created_later() {
     let mut world = World::new(cooperative());
     world.cluster(&["t"]);
     let pattern = Subscription::Pattern("t.*".into());
@@ -284,7 +283,7 @@ fn subscribing_to_an_invalid_regular_expression_fails_with_invalid_pattern() {
 }
 
 #[test]
-fn b154_repeated_not_coordinator_errors_delay_the_next_find_coordinator_by_a_backoff() {
+fn repeated_not_coordinator_errors_delay_the_next_find_coordinator_by_a_backoff() {
     for code in [
         ErrorCode::NOT_COORDINATOR,
         ErrorCode::COORDINATOR_NOT_AVAILABLE,
@@ -303,8 +302,7 @@ fn b154_repeated_not_coordinator_errors_delay_the_next_find_coordinator_by_a_bac
 }
 
 #[test]
-fn f021_a_member_removed_from_the_group_loses_its_partitions_and_rejoins_within_the_retry_backoff()
-{
+fn a_member_removed_from_the_group_loses_its_partitions_and_rejoins_within_the_retry_backoff() {
     for (code, member_id) in [
         (ErrorCode::UNKNOWN_MEMBER_ID, ""),
         (ErrorCode::ILLEGAL_GENERATION, MEMBER),
@@ -335,7 +333,7 @@ fn f021_a_member_removed_from_the_group_loses_its_partitions_and_rejoins_within_
 }
 
 #[test]
-fn f022_the_group_leader_assigns_no_partitions_to_members_with_malformed_subscriptions() {
+fn the_group_leader_assigns_no_partitions_to_members_with_malformed_subscriptions() {
     let mut world = World::new(eager());
     world.cluster(&["t"]);
     world.subscribe(&["t"]);
@@ -391,7 +389,7 @@ fn leader(config: GroupConfig, skip_assignment: bool) -> World {
 /// The group leader waits for the metadata of all members' topics before it assigns partitions. Later metadata causes a
 /// rebalance only if the partitions of those topics have changed.
 #[test]
-fn f025_the_group_leader_rejoins_only_if_a_metadata_update_changes_the_groups_partitions() {
+fn the_group_leader_rejoins_only_if_a_metadata_update_changes_the_groups_partitions() {
     let mut world = leader(cooperative(), false);
     assert!(world.watched.names.contains("w"));
     assert!(!world.is_in_flight("SyncGroup"), "w is not known yet");
@@ -409,7 +407,7 @@ fn f025_the_group_leader_rejoins_only_if_a_metadata_update_changes_the_groups_pa
 /// A static group leader that restarts does not compute an assignment (KIP-814), but still requests the metadata of all
 /// members' topics. It must not mistake the arrival of that metadata for a change of partitions.
 #[test]
-fn b152_a_restarted_static_group_leader_does_not_rejoin_when_it_first_receives_topic_metadata() {
+fn a_restarted_static_group_leader_does_not_rejoin_when_it_first_receives_topic_metadata() {
     let mut world = leader(static_member(cooperative()), true);
     world.cluster(&["t", "w"]);
     world.respond("SyncGroup", synced(&["t-0"]));

@@ -3,7 +3,7 @@ use super::*;
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[test]
-fn b136_b198_close_commits_offsets_and_sends_leave_group_only_for_a_dynamic_member() {
+fn close_commits_offsets_and_sends_leave_group_only_for_a_dynamic_member() {
     for is_static in [false, true] {
         let config = rare_auto_commit(without_listener(eager()));
         let config = if is_static {
@@ -30,7 +30,7 @@ fn b136_b198_close_commits_offsets_and_sends_leave_group_only_for_a_dynamic_memb
 }
 
 #[test]
-fn b198_close_commits_the_offsets_of_manually_assigned_partitions_and_sends_no_leave_group() {
+fn close_commits_the_offsets_of_manually_assigned_partitions_and_sends_no_leave_group() {
     let mut world = World::new(rare_auto_commit(eager()));
     world.processed = offsets(&[("t-0", 5)]);
     world.close(LeaveOption::Default, TIMEOUT);
@@ -42,7 +42,7 @@ fn b198_close_commits_the_offsets_of_manually_assigned_partitions_and_sends_no_l
 }
 
 #[test]
-fn b198_b200_close_ends_within_its_timeout_in_every_membership_state_if_no_broker_responds() {
+fn close_ends_within_its_timeout_in_every_membership_state_if_no_broker_responds() {
     for config in [
         eager(),
         rare_auto_commit(cooperative()),
@@ -77,7 +77,7 @@ fn b198_b200_close_ends_within_its_timeout_in_every_membership_state_if_no_broke
 }
 
 #[test]
-fn b199_close_with_a_zero_timeout_does_not_wait() {
+fn close_with_a_zero_timeout_does_not_wait() {
     let mut world = World::member(eager(), &["t-0"]);
     let until = world.now;
     world.machine.polled(in_a_poll(until));
@@ -94,7 +94,7 @@ fn b199_close_with_a_zero_timeout_does_not_wait() {
 }
 
 #[test]
-fn b199_close_sends_leave_group_only_after_pending_commits_have_finished() {
+fn close_sends_leave_group_only_after_pending_commits_have_finished() {
     let mut world = World::member(without_listener(eager()), &["t-0"]);
     let first = world.commit(&[("t-0", 1)]);
     let second = world.commit(&[("t-0", 2)]);
@@ -111,7 +111,7 @@ fn b199_close_sends_leave_group_only_after_pending_commits_have_finished() {
 }
 
 #[test]
-fn b200_close_during_join_sends_leave_group_on_a_new_connection() {
+fn close_during_join_sends_leave_group_on_a_new_connection() {
     let mut world = World::member(cooperative(), &["t-0"]);
     world.rebalance();
     assert!(world.is_in_flight("JoinGroup"));
@@ -135,7 +135,7 @@ fn committer(world: &World) -> i32 {
 }
 
 #[test]
-fn b136_b198_close_during_a_join_waits_for_the_join_and_commits_in_the_new_generation() {
+fn close_during_a_join_waits_for_the_join_and_commits_in_the_new_generation() {
     for state in ["joining", "syncing"] {
         let mut world = World::member(rare_auto_commit(without_listener(cooperative())), &["t-0"]);
         world.rebalance();
@@ -167,7 +167,7 @@ fn b136_b198_close_during_a_join_waits_for_the_join_and_commits_in_the_new_gener
 
 /// `close` waits two heartbeat intervals for the JoinGroup response.
 #[test]
-fn b136_b200_close_stops_waiting_for_a_slow_join_group_and_commits_with_the_old_generation() {
+fn close_stops_waiting_for_a_slow_join_group_and_commits_with_the_old_generation() {
     let mut world = World::member(rare_auto_commit(without_listener(cooperative())), &["t-0"]);
     world.rebalance();
     world.processed = offsets(&[("t-0", 5)]);
@@ -184,7 +184,7 @@ fn b136_b200_close_stops_waiting_for_a_slow_join_group_and_commits_with_the_old_
 }
 
 #[test]
-fn b200_close_abandons_a_join_at_once_if_there_is_nothing_to_commit() {
+fn close_abandons_a_join_at_once_if_there_is_nothing_to_commit() {
     let mut world = World::member(rare_auto_commit(without_listener(cooperative())), &["t-0"]);
     world.rebalance();
     world.close(LeaveOption::Default, TIMEOUT);
@@ -210,7 +210,7 @@ fn resubscribing_after_an_unsubscribe_abandons_the_pending_join_group_and_sends_
 /// A removed member must not fall back to committing without a member id. The coordinator accepts such a commit if the
 /// group is empty, and it could overwrite newer offsets.
 #[test]
-fn f018_after_removal_from_the_group_a_commit_of_former_partitions_fails_without_a_request() {
+fn after_removal_from_the_group_a_commit_of_former_partitions_fails_without_a_request() {
     for config in [eager(), cooperative(), consumer()] {
         let heartbeat = match config.protocol {
             GroupProtocol::Classic { .. } => "Heartbeat",

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn b123_a_commit_waits_until_the_coordinator_is_found_and_times_out_if_it_is_not() {
+fn a_commit_waits_until_the_coordinator_is_found_and_times_out_if_it_is_not() {
     let mut world = World::new(eager());
     let first = world.commit(&[("t-0", 1)]);
     assert_eq!(world.count("OffsetCommit"), 0);
@@ -18,8 +18,7 @@ fn b123_a_commit_waits_until_the_coordinator_is_found_and_times_out_if_it_is_not
 }
 
 #[test]
-fn b124_an_automatic_commit_that_becomes_due_while_another_is_in_flight_is_sent_when_that_one_ends()
-{
+fn an_automatic_commit_that_becomes_due_while_another_is_in_flight_is_sent_when_that_one_ends() {
     let mut world = World::member(auto_commit(eager()), &["t-0"]);
     world.processed = offsets(&[("t-0", 1)]);
     world.pass(Duration::from_secs(5));
@@ -32,7 +31,7 @@ fn b124_an_automatic_commit_that_becomes_due_while_another_is_in_flight_is_sent_
 }
 
 #[test]
-fn b125_after_a_retriable_error_an_automatic_commit_is_retried_with_the_newest_offsets() {
+fn after_a_retriable_error_an_automatic_commit_is_retried_with_the_newest_offsets() {
     let mut world = World::member(auto_commit(eager()), &["t-0"]);
     world.processed = offsets(&[("t-0", 100)]);
     world.pass(Duration::from_secs(5));
@@ -45,7 +44,7 @@ fn b125_after_a_retriable_error_an_automatic_commit_is_retried_with_the_newest_o
 }
 
 #[test]
-fn b126_no_automatic_commit_is_sent_without_processed_records() {
+fn no_automatic_commit_is_sent_without_processed_records() {
     let mut world = World::member(auto_commit(eager()), &["t-0"]);
     world.pass(Duration::from_secs(60));
     assert!(world.collects > 5);
@@ -53,7 +52,7 @@ fn b126_no_automatic_commit_is_sent_without_processed_records() {
 }
 
 #[test]
-fn b127_b128_a_manual_commit_is_retried_after_a_retriable_error_code_and_fails_on_other_codes() {
+fn a_manual_commit_is_retried_after_a_retriable_error_code_and_fails_on_other_codes() {
     use ErrorCode as E;
     let retried = [
         E::COORDINATOR_LOAD_IN_PROGRESS,
@@ -114,7 +113,7 @@ fn b127_b128_a_manual_commit_is_retried_after_a_retriable_error_code_and_fails_o
 }
 
 #[test]
-fn b129_b130_after_a_coordinator_disconnect_all_pending_commits_are_retried_in_one_request() {
+fn after_a_coordinator_disconnect_all_pending_commits_are_retried_in_one_request() {
     let mut world = World::member(eager(), &["t-0"]);
     let calls: Vec<CallId> = (0..1000).map(|at| world.commit(&[("t-0", at)])).collect();
     assert_eq!(
@@ -132,7 +131,7 @@ fn b129_b130_after_a_coordinator_disconnect_all_pending_commits_are_retried_in_o
 }
 
 #[test]
-fn b131_b167_a_commit_with_a_stale_member_epoch_is_retried_with_the_new_epoch() {
+fn a_commit_with_a_stale_member_epoch_is_retried_with_the_new_epoch() {
     let mut world = World::member(consumer(), &["t-0"]);
     let call = world.commit(&[("t-0", 1)]);
     world.pass(Duration::from_secs(5));
@@ -148,7 +147,7 @@ fn b131_b167_a_commit_with_a_stale_member_epoch_is_retried_with_the_new_epoch() 
 }
 
 #[test]
-fn b131_after_stale_member_epoch_an_automatic_commit_waits_for_the_next_auto_commit_interval() {
+fn after_stale_member_epoch_an_automatic_commit_waits_for_the_next_auto_commit_interval() {
     let mut world = World::member(auto_commit(consumer()), &["t-0"]);
     world.processed = offsets(&[("t-0", 1)]);
     world.pass(Duration::from_secs(5));
@@ -161,7 +160,7 @@ fn b131_after_stale_member_epoch_an_automatic_commit_waits_for_the_next_auto_com
 }
 
 #[test]
-fn f018_a_failed_commit_is_not_retried_if_the_member_lost_its_partitions_while_it_was_in_flight() {
+fn a_failed_commit_is_not_retried_if_the_member_lost_its_partitions_while_it_was_in_flight() {
     let mut world = World::member(cooperative(), &["t-0", "t-1"]);
     let call = world.commit(&[("t-0", 100)]);
     let (commit, _) = world.take("OffsetCommit");

@@ -6,7 +6,7 @@ fn found(pairs: &[(&str, i64)]) -> Response {
 }
 
 #[test]
-fn b107_b133_concurrent_lookups_of_committed_offsets_share_one_offset_fetch_request() {
+fn concurrent_lookups_of_committed_offsets_share_one_offset_fetch_request() {
     let mut world = World::new(eager());
     let first = world.fetch(&["t-0"]);
     let second = world.fetch(&["t-0", "t-1"]);
@@ -24,7 +24,7 @@ fn b107_b133_concurrent_lookups_of_committed_offsets_share_one_offset_fetch_requ
 }
 
 #[test]
-fn b107_a_request_for_committed_offsets_does_not_reuse_an_offset_fetch_that_was_sent_before_it() {
+fn a_request_for_committed_offsets_does_not_reuse_an_offset_fetch_that_was_sent_before_it() {
     let mut world = World::new(eager());
     world.look_up("t-0", 1);
     world.find();

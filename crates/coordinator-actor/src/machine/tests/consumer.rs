@@ -14,7 +14,7 @@ fn next(world: &mut World, response: Response) {
 }
 
 #[test]
-fn b156_the_first_heartbeat_carries_all_fields_and_the_next_omits_the_unchanged_ones() {
+fn the_first_heartbeat_carries_all_fields_and_the_next_omits_the_unchanged_ones() {
     let mut world = World::new(consumer());
     world.cluster(&["t"]);
     world.subscribe(&["t"]);
@@ -51,8 +51,7 @@ fn b156_the_first_heartbeat_carries_all_fields_and_the_next_omits_the_unchanged_
 }
 
 #[test]
-fn b157_b176_receiving_the_same_empty_assignment_repeatedly_calls_the_assigned_callback_only_once()
-{
+fn receiving_the_same_empty_assignment_repeatedly_calls_the_assigned_callback_only_once() {
     let mut world = World::new(consumer());
     world.cluster(&["t"]);
     world.subscribe(&["t"]);
@@ -70,7 +69,7 @@ fn b157_b176_receiving_the_same_empty_assignment_repeatedly_calls_the_assigned_c
 }
 
 #[test]
-fn b158_partitions_assigned_by_topic_id_are_applied_when_the_topics_metadata_arrives() {
+fn partitions_assigned_by_topic_id_are_applied_when_the_topics_metadata_arrives() {
     let mut world = World::new(consumer());
     world.cluster(&["t"]);
     world.subscribe(&["t", "u"]);
@@ -96,7 +95,7 @@ fn b158_partitions_assigned_by_topic_id_are_applied_when_the_topics_metadata_arr
 }
 
 #[test]
-fn b159_a_fenced_member_loses_its_partitions_and_rejoins() {
+fn a_fenced_member_loses_its_partitions_and_rejoins() {
     for code in [ErrorCode::FENCED_MEMBER_EPOCH, ErrorCode::UNKNOWN_MEMBER_ID] {
         let mut world = World::member(consumer(), &["t-0"]);
         world.pass(Duration::from_secs(5));
@@ -123,7 +122,7 @@ fn b159_a_fenced_member_loses_its_partitions_and_rejoins() {
 }
 
 #[test]
-fn b159_a_member_fenced_while_leaving_does_not_rejoin() {
+fn a_member_fenced_while_leaving_does_not_rejoin() {
     let mut world = World::member(consumer(), &["t-0"]);
     world.unsubscribe();
     world.pass(Duration::from_secs(5));
@@ -135,7 +134,7 @@ fn b159_a_member_fenced_while_leaving_does_not_rejoin() {
 }
 
 #[test]
-fn b160_a_member_fenced_while_applying_a_new_assignment_discards_it_and_rejoins_with_epoch_0() {
+fn a_member_fenced_while_applying_a_new_assignment_discards_it_and_rejoins_with_epoch_0() {
     let mut world = World::member(consumer(), &["t-0"]);
     next(&mut world, heartbeat_response(2, Some(&["t-1"])));
     world.pass(Duration::from_secs(5));
@@ -148,7 +147,7 @@ fn b160_a_member_fenced_while_applying_a_new_assignment_discards_it_and_rejoins_
 /// Under KIP-848, a heartbeat with member epoch -1 leaves the group. A static member sends -2, which keeps its
 /// assignment for a restart, unless the option is `LeaveGroup`. A dynamic member with `RemainInGroup` sends neither.
 #[test]
-fn b162_b170_close_leaves_the_group_with_the_member_epoch_that_matches_the_leave_option() {
+fn close_leaves_the_group_with_the_member_epoch_that_matches_the_leave_option() {
     let cases = [
         (false, LeaveOption::Default, Some(-1)),
         (false, LeaveOption::LeaveGroup, Some(-1)),
@@ -186,7 +185,7 @@ fn b162_b170_close_leaves_the_group_with_the_member_epoch_that_matches_the_leave
 }
 
 #[test]
-fn b162_close_during_the_first_heartbeat_sends_a_leave_heartbeat() {
+fn close_during_the_first_heartbeat_sends_a_leave_heartbeat() {
     let mut world = World::new(consumer());
     world.subscribe(&["t"]);
     world.find();
@@ -195,8 +194,7 @@ fn b162_close_during_the_first_heartbeat_sends_a_leave_heartbeat() {
 }
 
 #[test]
-fn b163_f024_a_member_that_exceeds_max_poll_interval_leaves_the_group_and_rejoins_on_the_next_poll()
-{
+fn a_member_that_exceeds_max_poll_interval_leaves_the_group_and_rejoins_on_the_next_poll() {
     let mut world = World::member(consumer(), &["t-0"]);
     world.last_poll = LastPoll::At(world.now);
     while beat(&world).epoch != -1 {
@@ -219,7 +217,7 @@ fn b163_f024_a_member_that_exceeds_max_poll_interval_leaves_the_group_and_rejoin
 /// The heartbeat that acknowledges an assignment is repeated after an error or a lost response, even if the coordinator
 /// has to be rediscovered.
 #[test]
-fn b164_a_failed_heartbeat_that_acknowledges_an_assignment_is_sent_again() {
+fn a_failed_heartbeat_that_acknowledges_an_assignment_is_sent_again() {
     let rejections = [
         ErrorCode::NOT_COORDINATOR,
         ErrorCode::COORDINATOR_NOT_AVAILABLE,
@@ -249,7 +247,7 @@ fn b164_a_failed_heartbeat_that_acknowledges_an_assignment_is_sent_again() {
 }
 
 #[test]
-fn b165_b166_fenced_instance_id_is_the_only_heartbeat_error_that_stops_a_subscribed_member() {
+fn fenced_instance_id_is_the_only_heartbeat_error_that_stops_a_subscribed_member() {
     let fatal = [ErrorCode::FENCED_INSTANCE_ID];
     let reported = [
         ErrorCode::GROUP_AUTHORIZATION_FAILED,
@@ -325,7 +323,7 @@ fn b165_b166_fenced_instance_id_is_the_only_heartbeat_error_that_stops_a_subscri
 }
 
 #[test]
-fn b166_a_heartbeat_interval_of_zero_from_the_coordinator_is_raised_to_100_ms() {
+fn a_heartbeat_interval_of_zero_from_the_coordinator_is_raised_to_100_ms() {
     let mut world = World::new(consumer());
     world.subscribe(&["t"]);
     world.find();
@@ -348,7 +346,7 @@ fn b166_a_heartbeat_interval_of_zero_from_the_coordinator_is_raised_to_100_ms() 
 }
 
 #[test]
-fn b168_a_broker_without_the_consumer_group_heartbeat_api_causes_a_fatal_error() {
+fn a_broker_without_the_consumer_group_heartbeat_api_causes_a_fatal_error() {
     let mut world = World::new(consumer());
     world.subscribe(&["t"]);
     world.find();
@@ -368,7 +366,7 @@ fn b168_a_broker_without_the_consumer_group_heartbeat_api_causes_a_fatal_error()
 
 /// Brokers before 4.0 support KIP-848 without patterns.
 #[test]
-fn b168_a_broker_without_pattern_subscription_support_causes_a_fatal_error() {
+fn a_broker_without_pattern_subscription_support_causes_a_fatal_error() {
     let mut world = World::new(consumer());
     world.subscribe(&["t"]);
     world.find();
@@ -387,8 +385,7 @@ fn b168_a_broker_without_pattern_subscription_support_causes_a_fatal_error() {
 }
 
 #[test]
-fn b169_a_revocation_is_acknowledged_to_the_coordinator_only_after_the_commit_and_revoked_callback()
-{
+fn a_revocation_is_acknowledged_to_the_coordinator_only_after_the_commit_and_revoked_callback() {
     let mut world = World::member(rare_auto_commit(consumer()), &["t-0", "t-1"]);
     world.processed = offsets(&[("t-0", 7), ("t-1", 9)]);
     next(&mut world, heartbeat_response(2, Some(&["t-0"])));
@@ -410,7 +407,7 @@ fn b169_a_revocation_is_acknowledged_to_the_coordinator_only_after_the_commit_an
 }
 
 #[test]
-fn b170_a_member_that_resubscribes_before_its_leave_heartbeat_is_sent_gets_its_partitions_back() {
+fn a_member_that_resubscribes_before_its_leave_heartbeat_is_sent_gets_its_partitions_back() {
     let mut world = World::member(consumer(), &["t-0"]);
     world.unsubscribe();
     world.subscribe(&["t", "u"]);

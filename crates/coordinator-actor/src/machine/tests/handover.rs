@@ -1,8 +1,7 @@
 use super::*;
 
 #[test]
-fn f019_with_auto_commit_the_offsets_of_revoked_partitions_are_committed_before_the_member_rejoins()
-{
+fn with_auto_commit_the_offsets_of_revoked_partitions_are_committed_before_the_member_rejoins() {
     for has_no_listener in [false, true] {
         let config = rare_auto_commit(cooperative());
         let config = if has_no_listener {
@@ -28,7 +27,7 @@ fn f019_with_auto_commit_the_offsets_of_revoked_partitions_are_committed_before_
 }
 
 #[test]
-fn f019_a_failed_automatic_commit_does_not_block_the_rebalance() {
+fn a_failed_automatic_commit_does_not_block_the_rebalance() {
     for code in [
         ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
         ErrorCode::OFFSET_METADATA_TOO_LARGE,
@@ -57,8 +56,7 @@ fn without_a_listener_or_uncommitted_records_a_revocation_does_not_delay_the_rej
 }
 
 #[test]
-fn b174_unsubscribe_calls_the_revoked_callback_but_removal_from_the_group_calls_the_lost_callback()
-{
+fn unsubscribe_calls_the_revoked_callback_but_removal_from_the_group_calls_the_lost_callback() {
     let mut world = World::member(eager(), &["t-0"]);
     world.unsubscribe();
     assert_eq!(
@@ -77,7 +75,7 @@ fn b174_unsubscribe_calls_the_revoked_callback_but_removal_from_the_group_calls_
 }
 
 #[test]
-fn b175_a_blocked_listener_delays_the_rejoin_by_at_most_max_poll_interval() {
+fn a_blocked_listener_delays_the_rejoin_by_at_most_max_poll_interval() {
     for config in [cooperative(), rare_auto_commit(cooperative())] {
         let mut world = World::member(config, &["t-0"]);
         world.rebalance();
@@ -101,7 +99,7 @@ fn b175_a_blocked_listener_delays_the_rejoin_by_at_most_max_poll_interval() {
 }
 
 #[test]
-fn b176_a_member_without_partitions_gets_the_assigned_callback_but_not_revoked_or_lost() {
+fn a_member_without_partitions_gets_the_assigned_callback_but_not_revoked_or_lost() {
     let mut world = World::member(eager(), &[]);
     assert_eq!(
         world.last_event(),
@@ -115,7 +113,7 @@ fn b176_a_member_without_partitions_gets_the_assigned_callback_but_not_revoked_o
 }
 
 #[test]
-fn b177_a_commit_in_the_revoked_callback_succeeds() {
+fn a_commit_in_the_revoked_callback_succeeds() {
     let mut world = World::member(eager(), &["t-0"]);
     world.rebalance();
     let call = world.commit(&[("t-0", 3)]);

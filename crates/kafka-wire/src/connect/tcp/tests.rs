@@ -60,7 +60,7 @@ async fn connect_error(connector: &TcpConnect) -> io::Error {
 }
 
 #[tokio::test]
-async fn f037_every_address_is_tried() {
+async fn every_address_is_tried() {
     let (listener, open) = listening().await;
     let (_holder, closed) = closed();
     let connector = resolving([Ok(vec![closed, open])]);
@@ -77,7 +77,7 @@ async fn f037_every_address_is_tried() {
 
 /// An address that drops packets uses up the whole timeout of the first attempt.
 #[tokio::test]
-async fn f037_an_unresponsive_address_does_not_block_the_next_one() {
+async fn an_unresponsive_address_does_not_block_the_next_one() {
     let (_busy, silent, _queued) = silent().await;
     let (listener, open) = listening().await;
     let both = || Ok(vec![silent, open]);
@@ -93,7 +93,7 @@ async fn f037_an_unresponsive_address_does_not_block_the_next_one() {
 }
 
 #[tokio::test]
-async fn f037_a_name_is_resolved_at_every_attempt() {
+async fn a_name_is_resolved_at_every_attempt() {
     let (_listener, new) = listening().await;
     let (_holder, old) = closed();
     let connector = resolving([Ok(vec![old]), Ok(vec![new])]);
@@ -108,7 +108,7 @@ async fn f037_a_name_is_resolved_at_every_attempt() {
 }
 
 #[tokio::test]
-async fn f077_a_connect_error_names_the_failed_addresses_or_host() {
+async fn a_connect_error_names_the_failed_addresses_or_host() {
     let ((_holder, one), (_other_holder, other)) = (closed(), closed());
     let error = connect_error(&resolving([Ok(vec![one, other])])).await;
     let text = error.to_string();

@@ -80,7 +80,7 @@ fn permanent_error(opened: Result<Connection, WireError>) -> String {
 }
 
 #[tokio::test]
-async fn f057_hostname_verification_uses_the_configured_host_without_a_trailing_dot() {
+async fn hostname_verification_uses_the_configured_host_without_a_trailing_dot() {
     let authority = authority();
     let certificate = authority.issue(&["broker.test", "*.example.test", "::1"], Validity::Now);
     let server = certificate.unwrap().server().unwrap();
@@ -97,7 +97,7 @@ async fn f057_hostname_verification_uses_the_configured_host_without_a_trailing_
 }
 
 #[tokio::test]
-async fn f057_an_ip_address_needs_an_ip_entry_in_the_certificate() {
+async fn an_ip_address_needs_an_ip_entry_in_the_certificate() {
     let authority = authority();
     let by_address = authority.issue(&["127.0.0.1"], Validity::Now).unwrap();
     let by_name = authority.issue(&["broker.test"], Validity::Now).unwrap();
@@ -120,7 +120,7 @@ async fn f057_an_ip_address_needs_an_ip_entry_in_the_certificate() {
 }
 
 #[tokio::test]
-async fn f057_a_hostname_mismatch_lists_the_names_in_the_certificate() {
+async fn a_hostname_mismatch_lists_the_names_in_the_certificate() {
     let authority = authority();
     let names = ["b1.test", "b2.test"];
     let server = authority

@@ -26,7 +26,7 @@ fn stuck() -> Stage {
 }
 
 #[test]
-fn f077_a_wait_causes_one_note_after_the_delay() {
+fn a_wait_causes_one_note_after_the_delay() {
     let start = start();
     let mut silence = Silence::new(start);
     assert_eq!(silence.check(start, at_end), None);
@@ -51,7 +51,7 @@ fn f077_a_wait_causes_one_note_after_the_delay() {
 }
 
 #[test]
-fn f077_the_first_note_comes_within_five_seconds() {
+fn the_first_note_comes_within_five_seconds() {
     let start = start();
     let mut silence = Silence::new(start);
     let notes = (0..)
@@ -61,7 +61,7 @@ fn f077_the_first_note_comes_within_five_seconds() {
 }
 
 #[test]
-fn f077_each_new_cause_of_a_wait_gets_a_note() {
+fn each_new_cause_of_a_wait_gets_a_note() {
     let topics = || Stage::Topics(vec!["orders".to_owned(), "bills".to_owned()]);
     let unknown = || Stage::Reading(vec![view(0, None, None)]);
     let unanswered = || Stage::Reading(vec![view(0, Some(3), None)]);
@@ -93,7 +93,7 @@ fn f077_each_new_cause_of_a_wait_gets_a_note() {
 }
 
 #[test]
-fn f077_a_note_names_the_worst_cause_and_at_most_three_partitions() {
+fn a_note_names_the_worst_cause_and_at_most_three_partitions() {
     let start = start();
     let mut silence = Silence::new(start);
     let mut views: Vec<_> = (0..10)
@@ -118,7 +118,7 @@ fn f077_a_note_names_the_worst_cause_and_at_most_three_partitions() {
 }
 
 #[test]
-fn f077_occasional_records_do_not_repeat_the_end_of_log_note() {
+fn occasional_records_do_not_repeat_the_end_of_log_note() {
     let mut now = start();
     let mut silence = Silence::new(now);
     let mut notes = 0;
@@ -139,7 +139,7 @@ fn f077_occasional_records_do_not_repeat_the_end_of_log_note() {
 }
 
 #[test]
-fn f077_an_empty_assignment_causes_no_note() {
+fn an_empty_assignment_causes_no_note() {
     let start = start();
     let mut silence = Silence::new(start);
     assert_eq!(
