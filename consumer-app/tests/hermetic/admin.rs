@@ -1,7 +1,6 @@
 //! The admin client. The suite `comparison` checks the same calls against Kafka and Java's `Admin`.
 
 mod groups;
-mod reports;
 mod retries;
 mod topics;
 

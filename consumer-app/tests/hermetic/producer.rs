@@ -13,7 +13,6 @@ mod lookups;
 mod partitions;
 mod queue;
 mod rejections;
-mod reports;
 mod requests;
 mod tally;
 mod throttles;

@@ -1,7 +1,6 @@
 //! `recv` returns one record at a time. Whatever happens between two calls, it returns no stale record and loses none.
 
 mod group;
-mod reports;
 
 use std::time::Duration;
 
@@ -401,4 +400,61 @@ fn a_full_budget_causes_no_actor_message_per_compressed_batch() {
             "{messages} messages for {responses} responses"
         );
     });
+}
+
+/// fede1024/rust-rdkafka#490 asks whether `select!` loses records, and in #665 a later call was never woken.
+#[test]
+fn a_call_that_is_cancelled_as_its_record_arrives_loses_nothing() {
+    run(async {
+        let broker = broker(1);
+        let mut consumer = reader_of(&broker, 1, &[]).await;
+        for round in 0..20 {
+            tokio::select! {
+                biased;
+                () = async {
+                    sleep(Duration::from_millis(round)).await;
+                    produce(&broker, 0, 2);
+                } => {}
+                received = consumer.recv() => panic!("{received:?}"),
+            }
+            sleep(Duration::from_millis(round % 3)).await;
+            let first = 2 * round as i64;
+            assert_eq!(take(&mut consumer, 2).await, [first, first + 1]);
+        }
+    });
+}
+
+/// tulios/kafkajs#367: after a seek, `eachMessage` continued with the rest of its batch. confluentinc/librdkafka#3471: a
+/// pause after the seek undid it.
+#[test]
+fn a_seek_discards_the_rest_of_the_batch_even_across_a_pause() {
+    run(async {
+        let broker = broker_with(&[10]);
+        let mut consumer = reader_of(&broker, 1, &[]).await;
+        take(&mut consumer, 3).await;
+        drop(consumer.seek(&tp(0), 7));
+        assert_eq!(take(&mut consumer, 2).await, [7, 8]);
+        consumer.seek(&tp(0), 0).await.unwrap();
+        consumer.pause([&tp(0)]).await.unwrap();
+        assert_nothing_arrives(&mut consumer).await;
+        consumer.resume([&tp(0)]).await.unwrap();
+        assert_eq!(take(&mut consumer, 10).await, Vec::from_iter(0..10));
+    });
+}
+
+/// confluentinc/confluent-kafka-dotnet#672: after a pause and a resume, the end of the partition arrived without its record.
+#[test]
+fn a_resumed_partition_returns_its_records_before_its_end() {
+    for read_before in [0, 2] {
+        run(async {
+            let broker = broker_with(&[3]);
+            let mut consumer = reader_of(&broker, 1, &[("enable.partition.eof", "true")]).await;
+            let mut offsets = take(&mut consumer, read_before).await;
+            consumer.pause([&tp(0)]).await.unwrap();
+            assert_nothing_arrives(&mut consumer).await;
+            consumer.resume([&tp(0)]).await.unwrap();
+            offsets.extend(take(&mut consumer, 3 - read_before).await);
+            assert_eq!((offsets, end(&mut consumer).await), (vec![0, 1, 2], (0, 3)));
+        });
+    }
 }

@@ -1,10 +1,15 @@
 //! Groups of all three types.
 
+use bytes::Bytes;
 use consumer_app::admin::{GroupProtocol, GroupState};
 use consumer_app::testing::share_builder;
+use kafka_protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
+use kafka_protocol::messages::{DescribeGroupsResponse, MetadataResponse};
 use test_broker::{Fault, ResponseError};
 
 use super::*;
+use crate::support::crafted::body;
+use crate::support::log::logged;
 use crate::support::partitions;
 
 /// Joins the group that has the protocol's name, and polls in the background. The member stays after an error.
@@ -167,5 +172,78 @@ fn the_offsets_of_many_groups_are_listed_in_a_few_round_trips() {
         let (consumer, began) = (crate::support::consumer(&broker), Instant::now());
         assert_eq!(consumer.list_group_offsets().await.unwrap().len(), 200);
         assert!(began.elapsed() < 15 * round_trip, "{:?}", began.elapsed());
+    });
+}
+
+/// franz-go#100: a Kafka Connect worker's assignment is not a consumer's, and failed to decode. Neither does the empty one of a
+/// member that has just joined (KAFKA-17733).
+#[test]
+fn foreign_empty_and_malformed_assignments_do_not_fail_a_description() {
+    // Connect's format begins with a version, an error code and the leader's id.
+    let connect = Bytes::from_static(b"\0\x01\0\0\0\x08worker-1");
+    for (protocol_type, assignment, warnings) in [
+        ("connect", connect.clone(), 0),
+        ("consumer", Bytes::new(), 0),
+        ("consumer", connect, 1),
+    ] {
+        let (log, group) = logged(|| {
+            run(async {
+                let broker = broker(1);
+                let member = DescribedGroupMember::default()
+                    .with_client_id("worker".into())
+                    .with_member_assignment(assignment);
+                let group = DescribedGroup::default()
+                    .with_group_state("Stable".into())
+                    .with_protocol_type(protocol_type.into())
+                    .with_members(vec![member]);
+                let response = DescribeGroupsResponse::default().with_groups(vec![group]);
+                broker.inject(Fault::answer_body(body(&response, 6)).on(ApiKey::DescribeGroups));
+                start(&broker).describe_group("g").await.unwrap()
+            })
+        });
+        assert_eq!(
+            (group.state, &*group.protocol_type),
+            (GroupState::Stable, protocol_type)
+        );
+        assert!(group.members[0].client_id == "worker" && group.members[0].partitions.is_empty());
+        assert_eq!(log.lines().count(), warnings, "{log}");
+    }
+}
+
+/// librdkafka#3705: `list_groups` hung while the cluster was down. Nor may a part of the groups pass for all.
+#[test]
+fn a_listing_fails_in_time_unless_every_broker_responds() {
+    let no_brokers = Fault::answer_body(body(&MetadataResponse::default(), 13));
+    for (fault, cause) in [
+        (Fault::close(), "closed the connection"),
+        (Fault::silence().on(ApiKey::ListGroups).node(2), "broker 2"),
+        (no_brokers.on(ApiKey::Metadata), "BROKER_NOT_AVAILABLE"),
+    ] {
+        run(async {
+            let broker = broker_of(2, 1);
+            broker.inject(fault);
+            let began = Instant::now();
+            let error = start(&broker).list_groups().await.unwrap_err().to_string();
+            assert_eq!(began.elapsed(), 60 * SECOND);
+            assert!(
+                error.starts_with("cannot list the groups: ") && error.contains(cause),
+                "{error}"
+            );
+        });
+    }
+}
+
+/// KAFKA-6287: groups that only store offsets were not listed.
+#[test]
+fn a_group_that_only_stores_offsets_is_listed_and_described() {
+    run(async {
+        let broker = broker(1);
+        broker.set_committed("g", "t", 0, 0).unwrap();
+        let admin = start(&broker);
+        assert_eq!(admin.list_groups().await.unwrap()["g"].protocol_type, "");
+        assert_eq!(
+            admin.describe_group("g").await.unwrap().state,
+            GroupState::Empty
+        );
     });
 }

@@ -12,7 +12,7 @@ use super::*;
 use crate::support::crafted::body;
 use crate::support::log::logged_from;
 
-pub(super) async fn setting(admin: &Admin, topic: &str, key: &str) -> (String, ConfigSource) {
+async fn setting(admin: &Admin, topic: &str, key: &str) -> (String, ConfigSource) {
     let entry = admin
         .topic_config(topic)
         .await
@@ -214,4 +214,93 @@ fn a_sensitive_value_is_neither_returned_nor_logged() {
     let entry = &config["sink.password"];
     assert!(entry.is_sensitive && entry.value.is_none());
     assert!(!log.is_empty() && !log.contains("hunter2"), "{log}");
+}
+
+/// confluent-kafka-python#1132 and kafka-python#1503: calls failed with NOT_CONTROLLER whenever they reached another broker.
+#[test]
+fn topics_are_created_and_deleted_at_the_controller() {
+    run(async {
+        let broker = broker_of(3, 1);
+        for api in [ApiKey::CreateTopics, ApiKey::DeleteTopics] {
+            let rejection = Fault::error(ResponseError::NotController).on(api);
+            // The controller is still taking over at the first request.
+            broker.inject(rejection.clone().node(1).times(1));
+            broker.inject(rejection.clone().node(2));
+            broker.inject(rejection.node(3));
+        }
+        let servers = broker.bootstrap_servers();
+        let last = builder(&broker).bootstrap_servers(servers.rsplit(',').next().unwrap());
+        let admin = last.spawn_admin_local().unwrap();
+        assert!(admin.create_topic(NewTopic::new("new", 1)).await.unwrap());
+        assert!(admin.delete_topic("new").await.unwrap());
+        assert_eq!(receivers(&broker, ApiKey::CreateTopics), [1, 1]);
+        assert_eq!(receivers(&broker, ApiKey::DeleteTopics), [1, 1]);
+    });
+}
+
+/// kaf#188 and redpanda#1502: changing one setting reset all others, so a compacted topic began to delete its records.
+#[test]
+fn changing_one_setting_keeps_the_others() {
+    for is_supported in [true, false] {
+        run(async {
+            let broker = match is_supported {
+                true => TestBroker::builder(),
+                false => TestBroker::builder().without_api(ApiKey::IncrementalAlterConfigs),
+            };
+            let admin = start(&broker.start_in_memory().unwrap());
+            let topic = NewTopic::new("t", 1).set("cleanup.policy", "compact");
+            admin.create_topic(topic).await.unwrap();
+            match admin
+                .set_topic_config("t", [("retention.ms", "1000")])
+                .await
+            {
+                Ok(()) => assert!(is_supported),
+                Err(error) => {
+                    assert!(!is_supported && error.to_string().ends_with("upgrade the broker"))
+                }
+            }
+            assert_eq!(
+                setting(&admin, "t", "cleanup.policy").await,
+                ("compact".into(), ConfigSource::Topic)
+            );
+        });
+    }
+}
+
+/// confluent-kafka-python#459: the call after a creation failed, because its broker did not know the topic yet.
+#[test]
+fn a_new_topic_can_be_configured_before_every_broker_knows_it() {
+    run(async {
+        let broker = broker_of(3, 1);
+        let admin = start(&broker);
+        admin.create_topic(NewTopic::new("new", 1)).await.unwrap();
+        for api in [ApiKey::IncrementalAlterConfigs, ApiKey::DescribeConfigs] {
+            broker.inject(
+                Fault::error(ResponseError::UnknownTopicOrPartition)
+                    .on(api)
+                    .times(3),
+            );
+        }
+        admin
+            .set_topic_config("new", [("retention.ms", "7")])
+            .await
+            .unwrap();
+        assert_eq!(setting(&admin, "new", "retention.ms").await.0, "7");
+    });
+}
+
+/// confluent-kafka-dotnet#2001: the admin client's Metadata request created a topic that it had just deleted.
+#[test]
+fn no_call_recreates_a_deleted_topic() {
+    run(async {
+        let broker = TestBroker::builder().auto_create_topics(true).topic("t", 1);
+        let broker = broker.start_in_memory().unwrap();
+        let admin = builder(&broker).set("allow.auto.create.topics", "true");
+        let admin = admin.spawn_admin_local().unwrap();
+        assert!(admin.delete_topic("t").await.unwrap());
+        assert!(!admin.delete_topic("t").await.unwrap());
+        admin.topic_config("t").await.unwrap_err();
+        admin.cluster().await.unwrap();
+        assert!(broker.topic_id("t").is_err());
+    });
 }

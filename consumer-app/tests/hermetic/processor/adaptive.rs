@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
 use actor_kit::{Sweep, sweep};
 use consumer_app::health::{Health, ProblemKind};
-use consumer_app::processor::{Order, Overloaded, Route};
+use consumer_app::processor::{Order, Overloaded, Route, with_state};
 
 use super::*;
 use crate::support::run;
@@ -356,5 +356,71 @@ fn a_target_of_zero_is_rejected() {
                 .to_string()
                 .contains("adaptive_concurrency must not be zero")
         );
+    });
+}
+
+/// vector#21340: constant rejections lowered the adaptive limit to zero, where it stayed.
+#[test]
+fn the_adaptive_limit_recovers_after_nothing_but_rejections() {
+    recover(0);
+}
+
+/// vector#3255: the adaptive limit rose slowly once the dependency had its capacity back.
+#[test]
+fn the_adaptive_limit_recovers_after_a_loss_of_capacity() {
+    recover(2);
+}
+
+/// The dependency takes 32 calls of 100 ms at once, but only `reduced` from second 5 to 25.
+fn recover(reduced: usize) {
+    struct Shrinking {
+        start: Instant,
+        reduced: usize,
+        running: AtomicUsize,
+        rates: Mutex<[usize; 36]>,
+    }
+    async fn call(d: Arc<Shrinking>, _: Delivery) -> Result<(), BoxError> {
+        let second = d.start.elapsed().as_secs() as usize;
+        let capacity = if (5..25).contains(&second) {
+            d.reduced
+        } else {
+            32
+        };
+        if d.running.load(SeqCst) >= capacity {
+            sleep(Duration::from_millis(5)).await;
+            return Err(Overloaded::new("429").into());
+        }
+        d.running.fetch_add(1, SeqCst);
+        sleep(Duration::from_millis(100)).await;
+        d.running.fetch_sub(1, SeqCst);
+        d.rates.lock().unwrap()[second] += 1;
+        Ok(())
+    }
+    run(async move {
+        let broker = broker(1);
+        append(&broker, 0, 0..6000, 1);
+        let dependency = Arc::new(Shrinking {
+            start: Instant::now(),
+            reduced,
+            running: AtomicUsize::new(0),
+            rates: Mutex::new([0; 36]),
+        });
+        builder(&broker)
+            .group_id("g")
+            .processor(["t"])
+            .order(Order::Unordered)
+            .concurrency(200)
+            .adaptive_concurrency(Duration::from_millis(200))
+            .retry_backoff(Duration::from_millis(200), SECOND * 5)
+            .local()
+            .shutdown_on(sleep(SECOND * 35))
+            .run(with_state(Arc::clone(&dependency), call))
+            .await
+            .unwrap();
+        let rates = *dependency.rates.lock().unwrap();
+        let sum = |from: usize| rates[from..from + 3].iter().sum::<usize>();
+        assert!(sum(2) >= 720, "{rates:?}");
+        // Promise 7: the rate is back at 90 % one maximum backoff after the trouble.
+        assert!(sum(30) * 10 >= sum(2) * 9, "{rates:?}");
     });
 }

@@ -259,3 +259,32 @@ fn a_commit_that_settles_after_a_recreation_does_not_hide_an_equal_position() {
         }
     }
 }
+
+/// Confluent parallel-consumer #597.
+#[test]
+fn a_processor_stopped_by_a_denied_commit_releases_its_partitions() {
+    for (key, value) in PROTOCOLS {
+        println!("{key}={value}");
+        run(async {
+            let broker = keyed(1, 10, 10);
+            let start = || {
+                let processor = member(&broker).set(key, value).processor(["t"]);
+                Service::start(processor, succeed)
+            };
+            let first = start();
+            until(|| committed(&broker, 0) == 10).await;
+            let denied = Fault::error(ResponseError::GroupAuthorizationFailed);
+            broker.inject(denied.on(ApiKey::OffsetCommit));
+            append(&broker, 0, 0..5, 1);
+            println!("{}", first.error().await);
+            broker.clear_faults();
+            let second = start();
+            // Less than the session timeout, after which the broker would remove the first member itself.
+            sleep(SECOND * 15).await;
+            assert_eq!(committed(&broker, 0), 15);
+            let mut offsets = second.stop().await.offsets(0);
+            offsets.sort_unstable();
+            assert_eq!(offsets, [10, 11, 12, 13, 14]);
+        });
+    }
+}

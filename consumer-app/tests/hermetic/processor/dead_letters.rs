@@ -1,5 +1,6 @@
-//! A dead-letter topic that is slow or missing.
+//! A dead-letter topic that is slow, missing or recreated.
 
+use consumer_app::processor::Permanent;
 use test_broker::{ApiKey, Fault};
 
 use super::*;
@@ -59,4 +60,27 @@ fn a_missing_topic_is_logged_at_the_start_and_created_only_by_a_letter() {
         let warnings = log.matches("the dead-letter topic does not exist").count();
         assert_eq!(warnings, usize::from(!exists), "{log}");
     }
+}
+
+async fn reject(_: Delivery) -> Handled {
+    Err(Permanent::new("malformed").into())
+}
+
+/// spring-kafka #1700, with the partition count changing at run time.
+#[test]
+fn letters_follow_a_dead_letter_topic_that_is_recreated_with_fewer_partitions() {
+    run(async {
+        let broker = keyed(4, 1, 1);
+        broker.create_topic("dlq", 4).unwrap();
+        let letters = |partition| broker.offsets("dlq", partition).unwrap().log_end_offset;
+        let service = Service::start(processor(&broker).dead_letter_topic("dlq"), reject);
+        until(|| (0..4).all(|partition| committed(&broker, partition) == 1)).await;
+        assert_eq!([0, 1, 2, 3].map(letters), [1, 1, 1, 1]);
+        broker.delete_topic("dlq").unwrap();
+        broker.create_topic("dlq", 3).unwrap();
+        (0..4).for_each(|partition| append(&broker, partition, [0], 1));
+        until(|| (0..4).all(|partition| committed(&broker, partition) == 2)).await;
+        service.stop().await;
+        assert_eq!([0, 1, 2].map(letters), [2, 1, 1]);
+    });
 }

@@ -1,7 +1,6 @@
 //! What the health reports when a processor reaches a limit.
 
 mod readme;
-mod reports;
 
 use consumer_app::OffsetReset;
 use consumer_app::health::ProblemKind;

@@ -1,7 +1,7 @@
 //! Transactions under faults. `docs/decisions/transactions.md` defines the hazards T01 to T20.
 
+mod brokers;
 mod fatal_errors;
-mod field_reports;
 mod ids;
 mod isolation;
 mod last_transaction;

@@ -248,3 +248,66 @@ fn p08_waiting_partitions_do_not_each_keep_a_decompressed_batch() {
             .assert_once_and_in_key_order(24, 100, 1);
     });
 }
+
+/// kafkajs#683: slow work in one partition held up all other partitions.
+#[test]
+fn a_hanging_partition_leaves_slots_for_another() {
+    hang(1, false);
+}
+
+/// sarama#1188: every partition of a member waited for its slowest ones.
+#[test]
+fn two_hanging_partitions_leave_slots_for_a_third() {
+    hang(2, false);
+}
+
+/// sarama#1188: every partition of a member waited for its slowest ones, here eight of them.
+#[test]
+fn eight_hanging_partitions_leave_one_of_sixteen_slots() {
+    hang(8, false);
+}
+
+/// kafkajs#683: one slow partition held up the others, here with an adaptive limit.
+#[test]
+fn a_hanging_partition_leaves_adaptive_slots_for_another() {
+    hang(1, true);
+}
+
+/// Partition 0 has steady traffic, and all calls of the others hang from their first record.
+fn hang(hanging: i32, adaptive: bool) {
+    run(async move {
+        let broker = broker(hanging + 1);
+        let mut processor = builder(&broker)
+            .group_id("g")
+            .processor(["t"])
+            .local()
+            .shutdown_on(sleep(SECOND * 40));
+        if adaptive {
+            processor = processor.adaptive_concurrency(Duration::from_millis(50));
+        }
+        let work = processor.run(async |r: Delivery| {
+            sleep(if r.partition() == 0 {
+                Duration::from_millis(10)
+            } else {
+                SECOND * 3600
+            })
+            .await;
+            Ok::<_, BoxError>(())
+        });
+        let traffic = async {
+            let mut lags = Vec::new();
+            for round in 1..=15 {
+                append(&broker, 0, 0..10, 1);
+                sleep(SECOND * 2).await;
+                lags.push(round * 10 - committed(&broker, 0).max(0));
+                if round == 2 {
+                    for partition in 1..=hanging {
+                        append(&broker, partition, 0..200, 1);
+                    }
+                }
+            }
+            assert_eq!(lags, [0; 15]);
+        };
+        tokio::join!(work, traffic).0.unwrap();
+    });
+}

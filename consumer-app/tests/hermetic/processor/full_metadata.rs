@@ -1,6 +1,6 @@
 //! A clean restart while more records are unfinished than the commit metadata can list.
 
-use consumer_app::processor::FullMetadata;
+use consumer_app::processor::{FullMetadata, Outage, with_state};
 use test_broker::Compression;
 
 use super::*;
@@ -99,5 +99,49 @@ fn transactions_use_longer_metadata_too() {
         let service = pipeline::start(settings, |record| down_if(record.offset() % 2 == 1));
         until(|| service.handle.metrics().succeeded == 1_700).await;
         assert!(broker.committed("g", "t", 0).unwrap().metadata.len() > 4_096);
+    });
+}
+
+/// parallel-consumer#647: the offset map outgrew the commit metadata, which risked replays.
+#[test]
+fn waiting_at_full_metadata_repeats_nothing_after_a_restart() {
+    run(async move {
+        let broker = TestBroker::builder()
+            .topic("t", 1)
+            .offset_metadata_max_bytes(256)
+            .start_in_memory()
+            .unwrap();
+        append(&broker, 0, 0..4000, 1);
+        let done = Arc::new(Mutex::new(Vec::new()));
+        for outage in [true, false] {
+            let processor = builder(&broker)
+                .group_id("g")
+                .processor(["t"])
+                .max_commit_metadata(256)
+                .on_full_commit_metadata(FullMetadata::Wait)
+                .local()
+                .shutdown_on(sleep(SECOND * 50));
+            let handle = processor.handle();
+            let work = processor.run(with_state(
+                (Arc::clone(&done), outage),
+                async |(done, outage): (Arc<Mutex<Vec<i64>>>, bool), r: Delivery| {
+                    if outage && r.offset().pow(3) % 4001 % 8 == 0 {
+                        return Err(Outage::new("a tenant is down").into());
+                    }
+                    done.lock().unwrap().push(r.offset());
+                    Ok::<_, BoxError>(())
+                },
+            ));
+            let (result, health) = tokio::join!(work, async {
+                sleep(SECOND * 45).await;
+                format!("{:?}", handle.consumer().await.unwrap().health().await)
+            });
+            result.unwrap();
+            assert_eq!(health.contains("CommitMetadataFull"), outage, "{health}");
+            assert!(broker.committed("g", "t", 0).unwrap().metadata.len() <= 256);
+        }
+        let mut done = done.lock().unwrap();
+        done.sort_unstable();
+        assert!(done.iter().copied().eq(0..4000), "{} calls", done.len());
     });
 }

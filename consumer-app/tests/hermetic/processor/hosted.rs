@@ -2,9 +2,11 @@
 
 use actor_kit::{Sweep, sweep};
 use consumer_app::OffsetAndMetadata;
-use consumer_app::testing::{ApiKey, Fault, ResponseError, share_builder};
+use consumer_app::testing::{ApiKey, Fault, Link, ResponseError, share_builder};
+use kafka_protocol::messages::SaslAuthenticateResponse;
 
 use super::*;
+use crate::support::crafted::body;
 use crate::support::{run, tp};
 
 #[derive(Debug, Clone, Copy)]
@@ -237,5 +239,49 @@ fn a_slow_offset_fetch_repeats_no_finished_record() {
         let loading = Fault::error(ResponseError::CoordinatorLoadInProgress);
         broker.inject(loading.on(ApiKey::OffsetFetch).times(80));
         assert_eq!(finish(&broker, 30).await, [10]);
+    });
+}
+
+/// TrackingSoft/Kafka #23.
+#[test]
+fn a_large_record_may_take_longer_than_the_request_timeout() {
+    run(async {
+        let broker = broker(1);
+        append(&broker, 0, [0], 630_000);
+        broker.set_link(Link::default().bytes_per_second(100_000));
+        let service = Service::start(
+            member(&broker)
+                .set("request.timeout.ms", "1500")
+                .processor(["t"]),
+            succeed,
+        );
+        until(|| service.journal.len() == 1).await;
+        assert!(broker.counters().record_bytes_sent < 700_000);
+    });
+}
+
+/// aws-msk-iam-auth #28.
+#[test]
+fn a_start_outlasts_a_limit_on_the_rate_of_connections() {
+    run(async {
+        let cluster = TestBroker::builder()
+            .sasl(["PLAIN"])
+            .api_versions(ApiKey::SaslAuthenticate, 0..=1);
+        let broker = pipeline::cluster(cluster, 1, 5);
+        broker.set_user("user", "secret");
+        let refusal = SaslAuthenticateResponse::default()
+            .with_error_code(ResponseError::SaslAuthenticationFailed.code())
+            .with_error_message(Some("[id]: Too many connects".into()));
+        let fault = broker.inject(
+            Fault::answer_body(body(&refusal, 1))
+                .on(ApiKey::SaslAuthenticate)
+                .times(12),
+        );
+        let builder = member(&broker)
+            .sasl_plain("user", "secret")
+            .set("security.protocol", "SASL_PLAINTEXT");
+        let service = Service::start(builder.processor(["t"]), succeed);
+        until(|| service.journal.len() == 5).await;
+        assert_eq!(broker.fault_hits(fault), 12);
     });
 }

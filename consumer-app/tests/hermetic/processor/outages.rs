@@ -318,3 +318,72 @@ fn the_health_says_when_failing_calls_hold_most_slots() {
         });
     }
 }
+
+/// The records per partition of [`backlog`].
+const BACKLOG: i64 = 1000;
+
+/// Two partitions with one key each, which together exceed the memory of a [`small_member`].
+fn backlog() -> TestBroker {
+    let broker = broker(2);
+    for partition in 0..2 {
+        for _ in 0..BACKLOG / 20 {
+            append(&broker, partition, [0; 20], 2000);
+        }
+    }
+    broker
+}
+
+fn small_member(broker: &TestBroker) -> ConsumerBuilder {
+    member(broker).set("buffer.memory", "2097152")
+}
+
+fn members(broker: &TestBroker) -> usize {
+    broker.group("g").map_or(0, |group| group.members.len())
+}
+
+sweep!(a_paused_partition_that_is_revoked_and_returns_resumes_after_the_outage);
+/// franz-go #1272.
+fn a_paused_partition_that_is_revoked_and_returns_resumes_after_the_outage(sweep: &Sweep) {
+    for (key, value) in sweep.one_of(PROTOCOLS) {
+        println!("{key}={value}");
+        run(async {
+            let (broker, journal) = (backlog(), Journal::default());
+            let end = Instant::now() + SECOND * 120;
+            let start = || {
+                let processor = small_member(&broker).set(key, value).processor(["t"]);
+                Service::sharing(&journal, processor, move |_| down_if(Instant::now() < end))
+            };
+            let resident = start();
+            sleep(SECOND * 30).await;
+            let guest = start();
+            sleep(SECOND * 30).await;
+            assert_eq!(members(&broker), 2);
+            guest.stop().await;
+            until(|| (0..2).all(|partition| committed(&broker, partition) == BACKLOG)).await;
+            resident.stop().await;
+            journal.assert_once_and_in_key_order(2, BACKLOG, 1);
+        });
+    }
+}
+
+/// sarama #1739.
+#[test]
+fn a_partition_added_beside_stuck_ones_is_handled_and_committed() {
+    for (key, value) in PROTOCOLS {
+        println!("{key}={value}");
+        run(async {
+            let broker = backlog();
+            let processor = small_member(&broker)
+                .set(key, value)
+                .set("metadata.max.age.ms", "10000")
+                .processor(["t"]);
+            let service = Service::start(processor, |record| down_if(record.partition() < 2));
+            sleep(SECOND * 30).await;
+            broker.add_partitions("t", 3).unwrap();
+            append(&broker, 2, [0; 50], 1);
+            until(|| committed(&broker, 2) == 50).await;
+            assert_eq!(service.stop().await.offsets(2), Vec::from_iter(0..50_i64));
+            assert!((0..2).all(|partition| committed(&broker, partition) <= 0));
+        });
+    }
+}

@@ -176,3 +176,38 @@ fn a_backlog_leaves_memory_for_its_outputs() {
         assert!(round_trips <= 50, "{round_trips}");
     });
 }
+
+/// parallel-consumer#297: waiting for each output's acknowledgement made a fan-out of 700 slow.
+#[test]
+fn outputs_hold_neither_the_slot_nor_the_key() {
+    run(async {
+        let broker = broker(1);
+        broker.create_topic("out", 1).unwrap();
+        broker.set_link(Link::default().round_trip(Duration::from_millis(100)));
+        broker.produce("t", 0, [("k", "v"); 100]).unwrap();
+        // A round trip per input would take 10 s.
+        builder(&broker)
+            .group_id("g")
+            .processor(["t"])
+            .concurrency(1)
+            .local()
+            .shutdown_on(sleep(SECOND * 3))
+            .run_transform(async |r: Delivery| {
+                let values = if r.offset() == 0 {
+                    0..700
+                } else {
+                    699 + r.offset()..700 + r.offset()
+                };
+                let outputs = values.map(|v| Output::to("out").key("k").value(v.to_string()));
+                Ok::<Vec<_>, BoxError>(outputs.collect())
+            })
+            .await
+            .unwrap();
+        assert_eq!(committed(&broker, 0), 100);
+        let outputs = broker.records("out").unwrap();
+        assert_eq!(outputs.len(), 799);
+        for (i, output) in outputs.iter().enumerate() {
+            assert_eq!(output.value().unwrap(), i.to_string().as_str());
+        }
+    });
+}

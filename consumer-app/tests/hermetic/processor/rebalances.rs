@@ -287,3 +287,49 @@ fn a_topic_that_is_deleted_during_the_drain_does_not_fail_the_shutdown() {
         assert_eq!(committed(&broker, 0), 1);
     });
 }
+
+sweep!(a_key_never_runs_twice_at_once_when_calls_outlast_the_drains_of_a_flapping_group);
+/// Confluent parallel-consumer #843, through astubbs/parallel-consumer #517.
+fn a_key_never_runs_twice_at_once_when_calls_outlast_the_drains_of_a_flapping_group(sweep: &Sweep) {
+    for (key, value) in sweep.one_of(PROTOCOLS) {
+        println!("{key}={value}");
+        run(async {
+            let broker = keyed(2, 24, 4);
+            let (journal, overlaps) = (Journal::default(), Counter::default());
+            let locks: Vec<_> = (0..8)
+                .map(|_| Arc::new(tokio::sync::Mutex::new(())))
+                .collect();
+            let start = || {
+                let (locks, overlaps) = (locks.clone(), overlaps.clone());
+                let processor = member(&broker).set(key, value).processor(["t"]);
+                Service::sharing(&journal, processor.drain_timeout(SECOND), move |record| {
+                    let index = i64::from(record.partition()) * 4 + record.offset() % 4;
+                    let lock = Arc::clone(&locks[usize::try_from(index).unwrap()]);
+                    let guard = lock.try_lock_owned().ok();
+                    overlaps.count_if(guard.is_none());
+                    async move {
+                        sleep(SECOND * 20).await;
+                        drop(guard);
+                        Ok(())
+                    }
+                })
+            };
+            let resident = start();
+            for _ in 0..3 {
+                sleep(SECOND * 13).await;
+                let guest = start();
+                sleep(SECOND * 13).await;
+                guest.stop().await;
+            }
+            until(|| (0..2).all(|partition| committed(&broker, partition) == 24)).await;
+            resident.stop().await;
+            assert_eq!(overlaps.get(), 0);
+            for partition in 0..2 {
+                let mut offsets = journal.offsets(partition);
+                offsets.sort_unstable();
+                offsets.dedup();
+                assert_eq!(offsets, Vec::from_iter(0..24_i64));
+            }
+        });
+    }
+}

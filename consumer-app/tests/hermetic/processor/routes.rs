@@ -1,7 +1,7 @@
 //! Patterns, and a handler for each topic.
 
 use actor_kit::{Sweep, sweep};
-use consumer_app::processor::{Order, Outage, Route, with_state};
+use consumer_app::processor::{Order, Outage, Output, Route, with_state};
 
 use super::*;
 use crate::support::run;
@@ -314,5 +314,59 @@ fn a_route_can_return_to_the_default_handling_of_failures() {
         assert_eq!(committed(&broker, 0), 0);
         start(failing()).await.unwrap().unwrap();
         assert_eq!(committed(&broker, 0), 100);
+    });
+}
+
+/// confluent-kafka-javascript#247: a slow topic's batches kept a fast topic from being consumed.
+#[test]
+fn a_hanging_batch_route_delays_neither_a_transform_nor_a_sink() {
+    run(async {
+        let broker = broker(1);
+        let offset_of = |topic| {
+            broker
+                .committed("g", topic, 0)
+                .map_or(0, |found| found.offset)
+        };
+        for topic in ["slow", "orders", "clicks-eu", "out"] {
+            broker.create_topic(topic, 1).unwrap();
+        }
+        for _ in 0..80 {
+            broker
+                .produce("slow", 0, vec![vec![0_u8; 10_000]; 10])
+                .unwrap();
+        }
+        let slow = Route::batches("slow", 10, async |_: Vec<Delivery>| {
+            std::future::pending::<Result<(), BoxError>>().await
+        });
+        let orders = Route::transform("orders", async |_: Delivery| {
+            Ok::<_, BoxError>(vec![Output::to("out").value("v")])
+        });
+        let clicks = Route::sink(
+            "clicks-.*",
+            1000,
+            Duration::from_millis(500),
+            async |_: Vec<Delivery>| Ok::<_, BoxError>(()),
+        );
+        let router = builder(&broker)
+            .group_id("g")
+            .set("buffer.memory", "4194304")
+            .router()
+            .route(slow)
+            .route(orders)
+            .route(clicks.matching())
+            .local()
+            .shutdown_on(sleep(SECOND * 30));
+        let traffic = async {
+            for round in 1..=10 {
+                append_to(&broker, "orders", 0, 0..100, 1);
+                append_to(&broker, "clicks-eu", 0, 0..100, 1);
+                sleep(Duration::from_millis(2500)).await;
+                assert_eq!(offset_of("orders"), round * 100);
+                assert_eq!(offset_of("clicks-eu"), round * 100);
+            }
+        };
+        tokio::join!(router.run_routes(), traffic).0.unwrap();
+        assert_eq!(offset_of("slow"), 0);
+        assert_eq!(broker.records("out").unwrap().len(), 1000);
     });
 }

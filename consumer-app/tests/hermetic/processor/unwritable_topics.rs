@@ -1,7 +1,7 @@
 //! `on_unwritable_topic`: outputs and dead letters for a topic that is missing or denied.
 
-mod field_reports;
 mod letters;
+mod other_records;
 
 use actor_kit::{Sweep, sweep};
 use consumer_app::TopicPartition;

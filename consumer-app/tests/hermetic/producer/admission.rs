@@ -155,3 +155,26 @@ fn a_full_batch_a_flush_or_a_lack_of_memory_ends_the_linger() {
         }
     });
 }
+
+/// librdkafka #2677.
+#[test]
+fn a_slow_brokers_records_leave_memory_for_the_others() {
+    run(async {
+        let broker = three_brokers();
+        let (producer, began) = (
+            start(&broker, &[("buffer.memory", "1048576")]),
+            Instant::now(),
+        );
+        producer.send(numbered(0)).await.unwrap();
+        broker.freeze_node(3).unwrap();
+        let held = (0..)
+            .take_while(|_| producer.try_enqueue(sized(0, 10_000).partition(2)).is_ok())
+            .count();
+        assert!((40..53).contains(&held), "{held}");
+        join_all((1..200).map(|number| producer.send(sized(number, 10_000)))).await;
+        assert_eq!(
+            (numbers(&broker).len(), began.elapsed().as_secs()),
+            (200, 0)
+        );
+    });
+}

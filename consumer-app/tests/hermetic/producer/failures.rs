@@ -1,6 +1,10 @@
 //! When the producer gives up a record, and what it then returns.
 
+use kafka_protocol::messages::ProduceResponse;
+use kafka_protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
+
 use super::*;
+use crate::support::crafted::{body, topic_name};
 
 #[test]
 fn a_dropped_producer_without_a_deadline_keeps_sending() {
@@ -111,4 +115,88 @@ fn an_error_has_the_brokers_code_and_says_whether_another_send_may_succeed() {
             assert!(source.starts_with("Produce to t failed"), "{source}");
         });
     }
+}
+
+/// KAFKA-13574.
+#[test]
+fn not_leader_after_an_append_is_never_reported_as_not_written() {
+    run(async {
+        let broker = broker(1);
+        broker.inject(next_write(
+            Fault::error(ResponseError::NotLeaderOrFollower).after_applying(),
+        ));
+        let receipt = enqueue(&start(&broker, &[]), numbered(0));
+        sleep(SECOND / 100).await;
+        broker.deny_topic("t");
+        assert_eq!(
+            (failure(receipt.await), numbers(&broker)),
+            ((SendErrorKind::Unauthorized, Outcome::Unknown), vec![0])
+        );
+    });
+}
+
+/// Jepsen, Bufstream; franz-go #846.
+#[test]
+fn no_offset_is_invented() {
+    run(async {
+        let broker = broker(1);
+        let producer = start(&broker, &[]);
+        for (code, offset, expected) in [
+            (0, -1, Some(None)),
+            (ResponseError::DuplicateSequenceNumber.code(), 0, Some(None)),
+            (ResponseError::TopicAuthorizationFailed.code(), 0, None),
+        ] {
+            let partition = PartitionProduceResponse::default()
+                .with_error_code(code)
+                .with_base_offset(offset);
+            let topic = TopicProduceResponse::default()
+                .with_name(topic_name("t"))
+                .with_partition_responses(vec![partition]);
+            broker.inject(next_write(Fault::answer_body(body(
+                &ProduceResponse::default().with_responses(vec![topic]),
+                12,
+            ))));
+            for result in join_all([0, 1].map(|number| producer.send(numbered(number)))).await {
+                assert_eq!(result.ok().map(|written| written.offset), expected);
+            }
+        }
+    });
+}
+
+/// KAFKA-19012.
+#[test]
+fn a_batch_that_expires_during_its_transmission_keeps_its_bytes() {
+    run(async {
+        let broker = broker(2);
+        broker.set_link(Link::default().bytes_per_second(300_000));
+        let producer = start(&broker, &[("delivery.timeout.ms", "2000")]);
+        assert_eq!(
+            failure(producer.send(numbered(0).value(vec![1; 800_000])).await),
+            (SendErrorKind::TimedOut, Outcome::Unknown)
+        );
+        producer
+            .send(numbered(1).partition(1).value(vec![2; 200_000]))
+            .await
+            .unwrap();
+        assert!(
+            broker.partition_records("t", 0).unwrap()[0]
+                .value()
+                .unwrap()
+                == &vec![1; 800_000]
+        );
+    });
+}
+
+/// rust-rdkafka #518.
+#[test]
+fn every_receipt_resolves_after_a_drop_during_an_outage() {
+    run(async {
+        let broker = broker(1);
+        broker.kill_node(1).await.unwrap();
+        let receipt = enqueue(
+            &start(&broker, &[("message.timeout.ms", "5000")]),
+            numbered(0),
+        );
+        assert_eq!(failure(receipt.await).1, Outcome::NotWritten);
+    });
 }

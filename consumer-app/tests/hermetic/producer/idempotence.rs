@@ -130,3 +130,47 @@ fn a_topics_refusal_concerns_only_that_topic_while_it_lasts() {
         assert_eq!(producer.health().await.to_string(), "healthy");
     });
 }
+
+/// Jepsen, Redpanda #3039.
+#[test]
+fn a_written_batch_whose_retry_is_out_of_order_is_unknown_and_not_repeated() {
+    for code in [
+        ResponseError::OutOfOrderSequenceNumber,
+        ResponseError::UnknownProducerId,
+    ] {
+        run(async {
+            let broker = broker(1);
+            let producer = start(&broker, &[]);
+            broker.inject(next_write(Fault::silence().after_applying()));
+            let receipt = enqueue(&producer, numbered(0));
+            sleep(SECOND).await;
+            broker.inject(next_write(Fault::error(code)));
+            producer.send(numbered(1)).await.unwrap();
+            assert_eq!(
+                (failure(receipt.await).1, numbers(&broker)),
+                (Outcome::Unknown, vec![0, 1])
+            );
+        });
+    }
+}
+
+/// KAFKA-15591 for a partition's first batch, and librdkafka #4438 for one that has others behind it.
+#[test]
+fn no_batch_overtakes_an_unwritten_one() {
+    for (code, after) in [
+        (ResponseError::NotLeaderOrFollower, 0),
+        (ResponseError::RequestTimedOut, 1),
+    ] {
+        run(async {
+            let broker = broker(1);
+            broker.set_link(Link::default().round_trip(SECOND / 10));
+            let producer = start(&broker, &[("batch.size", "0")]);
+            let receipts =
+                Vec::from_iter((0..8).map(|number| enqueue(&producer, numbered(number))));
+            join_all(receipts.into_iter().take(after)).await;
+            broker.inject(next_write(Fault::error(code)));
+            producer.flush().await.unwrap();
+            assert_eq!(numbers(&broker), Vec::from_iter(0..8));
+        });
+    }
+}

@@ -122,3 +122,44 @@ fn writes_resume_after_a_hint_that_the_partition_has_no_leader() {
         assert!(broker.requests_of(ApiKey::Produce).len() < 20);
     });
 }
+
+/// librdkafka #4823.
+#[test]
+fn no_refresh_recreates_a_deleted_topic() {
+    run(async {
+        let broker = TestBroker::builder()
+            .auto_create_topics(true)
+            .start_in_memory()
+            .unwrap();
+        let producer = start(&broker, &[("metadata.max.age.ms", "2000")]);
+        producer.send(Output::to("old")).await.unwrap();
+        broker.delete_topic("old").unwrap();
+        for number in 0..10 {
+            producer.send(numbered(number)).await.unwrap();
+            sleep(SECOND).await;
+        }
+        assert!(broker.topic_id("old").is_err());
+    });
+}
+
+/// KAFKA-10888.
+#[test]
+fn a_slow_or_silent_broker_attracts_no_extra_keyless_records() {
+    for (fault, least) in [(Fault::delay(SECOND / 5), 85), (Fault::silence(), 99)] {
+        run(async {
+            let broker = three_brokers();
+            broker.inject(fault.on(ApiKey::Produce).node(3));
+            let producer = start(&broker, &[]);
+            for _ in 0..100 {
+                drop(enqueue(&producer, Output::to("t")));
+                sleep(SECOND / 50).await;
+            }
+            let counts =
+                [0, 1].map(|partition| broker.offsets("t", partition).unwrap().high_watermark);
+            assert!(
+                counts[0] + counts[1] >= least && counts[0].abs_diff(counts[1]) < 10,
+                "{counts:?}"
+            );
+        });
+    }
+}

@@ -245,3 +245,19 @@ fn the_rest_of_a_written_batch_is_no_duplicate_after_a_record_has_become_too_old
         assert_eq!(numbers(&broker), [0, 1, 2, 3, 4]);
     });
 }
+
+/// KAFKA-8350.
+#[test]
+fn splitting_ends_although_the_batch_size_far_exceeds_the_topics_limit() {
+    run(async {
+        let broker = TestBroker::builder().start_in_memory().unwrap();
+        broker
+            .create_topic_with("t", 1, [("max.message.bytes", "2000")])
+            .unwrap();
+        let producer = start(&broker, &[]);
+        (0..300).for_each(|number| drop(enqueue(&producer, sized(number, 100))));
+        producer.flush().await.unwrap();
+        assert_eq!(numbers(&broker), Vec::from_iter(0..300));
+        assert!(broker.requests_of(ApiKey::Produce).len() < 60);
+    });
+}

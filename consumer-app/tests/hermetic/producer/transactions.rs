@@ -251,3 +251,63 @@ fn a_receipt_in_a_transaction_has_the_records_place() {
         assert_eq!(visible(&broker).await, [0, 1]);
     });
 }
+
+/// KAFKA-17754.
+#[test]
+fn a_late_end_txn_does_not_commit_the_next_transaction() {
+    with_transactions(async |broker, producer| {
+        broker.inject(Fault::delay(5 * SECOND).on(ApiKey::EndTxn).times(1));
+        with_record(&producer, 0).await.commit().await.unwrap();
+        let next = with_record(&producer, 1).await;
+        sleep(5 * SECOND).await;
+        next.abort().await.unwrap();
+        assert_eq!(visible(&broker).await, [0]);
+    });
+}
+
+/// KAFKA-17582.
+#[test]
+fn the_inputs_of_an_aborted_or_dropped_transaction_are_delivered_again() {
+    with_transactions(async |broker, producer| {
+        let mut consumer = reader(&broker).await;
+        for attempt in 0..3 {
+            let (records, mut transaction) = (
+                poll(&mut consumer).await,
+                with_record(&producer, attempt).await,
+            );
+            assert_eq!(offsets(&records), [0, 1, 2]);
+            transaction.add_inputs(&consumer, &records);
+            match attempt {
+                0 => transaction.abort().await.unwrap(),
+                1 => drop(transaction),
+                _ => transaction.commit().await.unwrap(),
+            }
+        }
+        assert_eq!(
+            (
+                visible(&broker).await,
+                broker.committed("g", "in", 0).unwrap().offset
+            ),
+            (vec![2], 3)
+        );
+    });
+}
+
+/// librdkafka #3575.
+#[test]
+fn a_sequence_error_commits_no_part_of_its_transaction() {
+    with_transactions(async |broker, producer| {
+        let transaction = with_record(&producer, 0).await;
+        producer.flush().await.unwrap();
+        broker.inject(next_write(Fault::error(
+            ResponseError::OutOfOrderSequenceNumber,
+        )));
+        transaction.enqueue(numbered(1)).await.unwrap();
+        assert!(matches!(
+            transaction.commit().await,
+            Err(TransactionError::Aborted(_))
+        ));
+        with_record(&producer, 2).await.commit().await.unwrap();
+        assert_eq!(visible(&broker).await, [2]);
+    });
+}

@@ -11,12 +11,12 @@ use tokio::time::sleep;
 
 use super::{WHILE, next, result, take};
 use crate::group::support::{
-    Listener, Protocol, automatic, commits_of, committed, each, group_error, leaves, manual,
+    Listener, Protocol, automatic, commits_of, committed, each, group_error, joins, leaves, manual,
 };
 use crate::support::log::logged;
-use crate::support::{broker_with, poll, run, settle, tp};
+use crate::support::{broker, broker_with, poll, produce, run, settle, tp};
 
-pub(super) async fn subscribed(builder: ConsumerBuilder) -> Consumer {
+async fn subscribed(builder: ConsumerBuilder) -> Consumer {
     let consumer = builder.spawn_local().unwrap();
     consumer.subscribe(["t"]).await.unwrap();
     consumer
@@ -195,4 +195,56 @@ fn automatic_commits_warn_about_a_message_that_is_still_held() {
         });
         assert_eq!(log.matches("still holds").count(), usize::from(holds));
     }
+}
+
+/// confluentinc/confluent-kafka-python#618, fede1024/rust-rdkafka#276: one call that waited on an empty topic exceeded
+/// `max.poll.interval.ms`.
+#[test]
+fn one_long_wait_on_an_empty_topic_keeps_the_membership() {
+    each(|protocol| async move {
+        let broker = broker(1);
+        let builder = manual(&broker, protocol).set("max.poll.interval.ms", "10000");
+        let mut consumer = subscribed(builder).await;
+        let (received, joined) = tokio::join!(consumer.recv(), async {
+            sleep(WHILE).await;
+            let joined = joins(&broker);
+            sleep(Duration::from_secs(120)).await;
+            produce(&broker, 0, 1);
+            joined
+        });
+        assert_eq!(received.unwrap().offset(), 0);
+        assert_eq!((joins(&broker), leaves(&broker)), (joined, 0));
+    });
+}
+
+/// apache/kafka#206: the iterator let an automatic commit pass the record that was being processed, so a crash lost it.
+#[test]
+fn a_crash_during_a_message_leaves_it_uncommitted() {
+    each(|protocol| async move {
+        let broker = broker_with(&[10]);
+        let mut consumer = subscribed(automatic(&broker, protocol)).await;
+        take(&mut consumer, 3).await;
+        let unfinished = next(&mut consumer).await;
+        sleep(WHILE).await;
+        drop(consumer);
+        sleep(WHILE).await;
+        assert_eq!(committed(&broker, 0), Some(unfinished.offset()));
+    });
+}
+
+/// dpkp/kafka-python#675: consumers that stopped after a fixed number of records left the partitions' lags uneven.
+#[test]
+fn a_consumer_that_stops_early_has_read_its_partitions_evenly() {
+    each(|protocol| async move {
+        let broker = broker_with(&[2000; 3]);
+        let mut consumer = subscribed(automatic(&broker, protocol)).await;
+        take(&mut consumer, 3000).await;
+        consumer.close(WHILE).await.unwrap();
+        let offsets = [0, 1, 2].map(|partition| committed(&broker, partition).unwrap());
+        assert_eq!(offsets.iter().sum::<i64>(), 3000);
+        assert!(
+            offsets.iter().all(|it| (500..=1500).contains(it)),
+            "{offsets:?}"
+        );
+    });
 }

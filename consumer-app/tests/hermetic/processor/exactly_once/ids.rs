@@ -94,3 +94,26 @@ fn groups_whose_default_ids_coincide_learn_the_cause_and_a_remedy_that_works() {
         assert_eq!(ids(&broker), ["a-b-c", "own-b-c@a"]);
     });
 }
+
+/// KAFKA-18019: a replaced instance that recovers from an expired id can repeat its successor's outputs.
+#[test]
+fn a_replaced_instance_whose_id_has_expired_repeats_no_output() {
+    for version in VERSIONS {
+        run(async {
+            let broker = versioned(version, 1, 20);
+            let instance = || member(&broker).set("group.instance.id", "a");
+            let (network, processor) = cuttable(&broker, instance());
+            let first = start(processor.commit_interval(SECOND * 20), succeed);
+            until(|| first.journal.len() == 20).await;
+            network.cut_all();
+            let second = start(pipeline(instance()), succeed);
+            complete(&broker, 1, 20).await;
+            second.stop().await;
+            assert!(broker.expire_transactional_id("g-a"));
+            network.cut_open();
+            let error = first.error().await.to_string();
+            assert!(error.contains("FENCED"), "{error}");
+            complete(&broker, 1, 20).await;
+        });
+    }
+}

@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 
 use actor_kit::{Sweep, sweep};
-use consumer_app::processor::ControlError;
+use consumer_app::processor::{ControlError, Output};
 use tokio::time::sleep_until;
 
 use super::*;
+use crate::processor::pipeline::start_with;
 
 fn aborts(service: &Service) -> u64 {
     service.handle.metrics().transactions.unwrap().aborts
@@ -349,5 +350,55 @@ fn a_commit_that_is_confirmed_late_does_not_hide_a_stall_from_the_health() {
         assert!(health.contains("no transaction has committed"), "{health}");
         complete(&broker, 1, 15).await;
         assert_eq!(consumer.health().await.to_string(), "healthy");
+    });
+}
+
+/// kafka-python #2322, with metadata that is too large only in sum.
+#[test]
+fn offsets_that_exceed_the_batch_size_in_sum_commit_in_one_transaction() {
+    for version in VERSIONS {
+        run(async {
+            let builder = TestBroker::builder().transaction_version(version);
+            let broker = cluster(builder.max_commit_bytes(1500), 12, 200);
+            let released = Instant::now() + SECOND * 20;
+            let service = start(pipeline(member(&broker)), move |record| async move {
+                if record.offset() == 0 {
+                    tokio::time::sleep_until(released).await;
+                }
+                Ok(())
+            });
+            sleep(SECOND * 10).await;
+            assert_outputs(&broker, 12, (0..200).filter(|offset| offset % KEYS != 0));
+            let requests = broker.requests_of(ApiKey::TxnOffsetCommit).len();
+            assert!(requests as u64 > commits(&broker));
+            complete(&broker, 12, 200).await;
+            assert_eq!(service.handle.metrics().transactions.unwrap().aborts, 0);
+        });
+    }
+}
+
+/// spring-kafka #1587 and KAFKA-6607: the last marker of a transactional input left a lag of 1.
+#[test]
+fn the_second_stage_of_a_pipeline_commits_past_the_markers() {
+    run(async {
+        let broker = versioned(2, 2, 100);
+        broker.create_topic("last", 1).unwrap();
+        let _first = start(pipeline(member(&broker)), uneven);
+        let second = member(&broker).group_id("second").processor(["out"]);
+        let _second = start_with(second.exactly_once(), async |_| {
+            Ok(vec![Output::to("last")])
+        });
+        complete(&broker, 2, 100).await;
+        for partition in 0..3 {
+            let committed = broker.committed("second", "out", partition).unwrap();
+            assert_eq!(
+                committed.offset,
+                broker.offsets("out", partition).unwrap().log_end_offset
+            );
+        }
+        assert_eq!(
+            broker.records("last").unwrap().len(),
+            visible(&broker).len()
+        );
     });
 }

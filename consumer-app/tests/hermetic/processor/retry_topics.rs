@@ -3,6 +3,7 @@
 use consumer_app::processor::{RetryAfter, Route};
 
 use super::*;
+use crate::support::run;
 
 /// The letters of `t` go to `retry`, which has one partition.
 fn with_retry_topic(partitions: i32) -> TestBroker {

@@ -1,4 +1,4 @@
-//! Situations from public reports about other clients' missing, deleted and denied topics, with our own inputs.
+//! A missing, deleted or denied topic affects neither other records nor later ones.
 
 use actor_kit::{Sweep, sweep};
 

@@ -1,6 +1,11 @@
-//! Retries that starve new records or exceed a limit, and budgets that run dry or grow without end, from reports about other libraries.
+//! Retries neither starve new records nor exceed a limit, and their budget neither runs dry nor grows without end.
+
+use std::collections::BTreeSet;
+
+use consumer_app::processor::with_state;
 
 use super::*;
+use crate::support::run;
 
 /// astubbs/parallel-consumer#487: records that fail for good filled the intake, and all successes stopped within a minute.
 #[test]
@@ -83,5 +88,36 @@ fn earlier_successes_do_not_pay_for_an_outage() {
         sleep(SECOND * 60).await;
         assert_eq!(service.journal.len(), 5000);
         assert!(failed.get() <= 10 * 60, "{}", failed.get());
+    });
+}
+
+/// astubbs/parallel-consumer#119: records that always failed piled up until intake stopped.
+#[test]
+fn records_that_keep_failing_do_not_stop_the_intake() {
+    run(async {
+        let broker = broker(1);
+        append(&broker, 0, 0..3000, 1);
+        let done = Arc::new(Mutex::new(BTreeSet::new()));
+        builder(&broker)
+            .group_id("g")
+            .processor(["t"])
+            .retry_for(SECOND * 3600)
+            .local()
+            .shutdown_on(sleep(SECOND * 10))
+            .run(with_state(
+                Arc::clone(&done),
+                async |done: Arc<Mutex<BTreeSet<i64>>>, r: Delivery| {
+                    sleep(Duration::from_millis(10)).await;
+                    if r.offset() % 5 == 0 {
+                        return Err("always fails".into());
+                    }
+                    done.lock().unwrap().insert(r.offset());
+                    Ok::<_, BoxError>(())
+                },
+            ))
+            .await
+            .unwrap();
+        assert_eq!(done.lock().unwrap().len(), 2400);
+        assert_eq!(committed(&broker, 0).max(0), 0);
     });
 }

@@ -1,6 +1,9 @@
-//! Calls that a circuit breaker must not take for evidence, from reports about circuit breaker libraries.
+//! Calls that a circuit breaker must not take for evidence.
+
+use consumer_app::processor::Permanent;
 
 use super::*;
+use crate::support::run;
 
 /// Offset 0 succeeds after 20 s. Each odd offset is excluded from the breaker, and the others fail during `outage`.
 fn start(broker: &TestBroker, outage: std::ops::Range<Instant>) -> Service {

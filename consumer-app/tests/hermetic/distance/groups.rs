@@ -1,4 +1,4 @@
-//! Situations from other projects' public reports, run at a round trip of 100 ms.
+//! Members of consumer groups and share groups, at a round trip of 100 ms.
 
 use std::cell::RefCell;
 use std::sync::{Arc, Mutex};
@@ -61,7 +61,6 @@ fn fetches_grow_unless_their_size_is_set() {
             .group_id("fixed")
             .set("max.partition.fetch.bytes", "1048576");
         let fixed = read(&mut subscribed(fixed).await, 200).await;
-        println!("{grown:?} {fixed:?}");
         assert!(fixed >= secs(5), "{fixed:?}");
         assert!(grown < ms(2500), "{grown:?}");
     });
@@ -77,7 +76,6 @@ fn the_first_record_arrives_within_fifteen_round_trips() {
             let start = Instant::now();
             let mut consumer = subscribed(member(&broker).set("group.protocol", protocol)).await;
             read(&mut consumer, 1).await;
-            println!("{:?}", start.elapsed());
             assert!(
                 start.elapsed() <= ms(1500),
                 "{protocol}: {:?}",
@@ -98,7 +96,6 @@ fn close_commits_without_waiting_for_a_long_poll() {
         assert!(consumer.poll(secs(1)).await.unwrap().is_empty());
         let start = Instant::now();
         consumer.close(secs(30)).await.unwrap();
-        println!("{:?}", start.elapsed());
         assert!(start.elapsed() < secs(1), "{:?}", start.elapsed());
         assert_eq!(broker.committed("g", "in", 0).unwrap().offset, 1);
     });
@@ -121,7 +118,6 @@ fn a_share_processor_stops_without_waiting_for_a_long_poll() {
             .await
             .unwrap();
         let took = start.elapsed() - secs(10);
-        println!("{took:?}");
         assert!(took < secs(1), "{took:?}");
     });
 }
@@ -138,7 +134,6 @@ fn a_silent_fetch_connection_is_replaced_before_the_request_timeout() {
         assert!(consumer.poll(secs(1)).await.unwrap().is_empty());
         broker.produce("in", 0, ["v"]).unwrap();
         let took = read(&mut consumer, 1).await;
-        println!("{took:?}");
         assert!((secs(5)..secs(12)).contains(&took), "{took:?}");
     });
 }
@@ -209,7 +204,6 @@ fn a_share_consumer_receives_a_full_poll_per_round_trip() {
             seen += consumer.poll(ms(500)).await.unwrap().len();
             assert!(start.elapsed() <= ms(2100), "read {seen}");
         }
-        println!("{:?}", start.elapsed());
         assert_eq!(seen, 9000);
     });
 }

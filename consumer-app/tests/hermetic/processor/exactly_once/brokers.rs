@@ -1,9 +1,6 @@
-//! Situations from public bug reports about other clients' transactions and idempotence, with our own inputs.
-
-use consumer_app::processor::Output;
+//! Brokers that restart, lose state, respond slowly or briefly do not know a topic.
 
 use super::*;
-use crate::processor::pipeline::start_with;
 use crate::processor::transform::{MODES, Mode};
 
 /// Runs a test at least once, and exactly once in both versions of the protocol.
@@ -153,77 +150,4 @@ fn a_producer_id_that_is_briefly_unavailable_costs_neither_the_run_nor_idempoten
             .await;
         });
     }
-}
-
-/// kafka-python #2322, with metadata that is too large only in sum.
-#[test]
-fn offsets_that_exceed_the_batch_size_in_sum_commit_in_one_transaction() {
-    for version in VERSIONS {
-        run(async {
-            let builder = TestBroker::builder().transaction_version(version);
-            let broker = cluster(builder.max_commit_bytes(1500), 12, 200);
-            let released = Instant::now() + SECOND * 20;
-            let service = start(pipeline(member(&broker)), move |record| async move {
-                if record.offset() == 0 {
-                    tokio::time::sleep_until(released).await;
-                }
-                Ok(())
-            });
-            sleep(SECOND * 10).await;
-            assert_outputs(&broker, 12, (0..200).filter(|offset| offset % KEYS != 0));
-            let requests = broker.requests_of(ApiKey::TxnOffsetCommit).len();
-            assert!(requests as u64 > commits(&broker));
-            complete(&broker, 12, 200).await;
-            assert_eq!(service.handle.metrics().transactions.unwrap().aborts, 0);
-        });
-    }
-}
-
-/// KAFKA-18019: a replaced instance that recovers from an expired id can repeat its successor's outputs.
-#[test]
-fn a_replaced_instance_whose_id_has_expired_repeats_no_output() {
-    for version in VERSIONS {
-        run(async {
-            let broker = versioned(version, 1, 20);
-            let instance = || member(&broker).set("group.instance.id", "a");
-            let (network, processor) = cuttable(&broker, instance());
-            let first = start(processor.commit_interval(SECOND * 20), succeed);
-            until(|| first.journal.len() == 20).await;
-            network.cut_all();
-            let second = start(pipeline(instance()), succeed);
-            complete(&broker, 1, 20).await;
-            second.stop().await;
-            assert!(broker.expire_transactional_id("g-a"));
-            network.cut_open();
-            let error = first.error().await.to_string();
-            assert!(error.contains("FENCED"), "{error}");
-            complete(&broker, 1, 20).await;
-        });
-    }
-}
-
-/// spring-kafka #1587 and KAFKA-6607: the last marker of a transactional input left a lag of 1.
-#[test]
-fn the_second_stage_of_a_pipeline_commits_past_the_markers() {
-    run(async {
-        let broker = versioned(2, 2, 100);
-        broker.create_topic("last", 1).unwrap();
-        let _first = start(pipeline(member(&broker)), uneven);
-        let second = member(&broker).group_id("second").processor(["out"]);
-        let _second = start_with(second.exactly_once(), async |_| {
-            Ok(vec![Output::to("last")])
-        });
-        complete(&broker, 2, 100).await;
-        for partition in 0..3 {
-            let committed = broker.committed("second", "out", partition).unwrap();
-            assert_eq!(
-                committed.offset,
-                broker.offsets("out", partition).unwrap().log_end_offset
-            );
-        }
-        assert_eq!(
-            broker.records("last").unwrap().len(),
-            visible(&broker).len()
-        );
-    });
 }
