@@ -462,9 +462,9 @@ impl History {
             .any(|api| !matches!(api, Some(Fetch | ListOffsets | OffsetForLeaderEpoch)))
     }
 
-    /// Whether an OffsetCommit that the broker has delayed beyond its timeout can arrive at this time.
+    /// Whether an OffsetCommit that the broker has delayed beyond its timeout can arrive at this time. Several delays can add up.
     pub(super) fn has_late_commit_at(&self, at: Duration) -> bool {
-        let sent = at.saturating_sub(2 * REQUEST_TIMEOUT)..at.saturating_sub(REQUEST_TIMEOUT);
+        let sent = at.saturating_sub(4 * REQUEST_TIMEOUT)..at.saturating_sub(REQUEST_TIMEOUT);
         self.lost_in(sent)
             .any(|api| api == Some(ApiKey::OffsetCommit))
     }
