@@ -17,7 +17,7 @@ pub(crate) struct Refusals {
     /// `default.api.timeout.ms`.
     limit: Duration,
     has_worked: bool,
-    /// The brokers whose latest authentication was refused.
+    /// The brokers that have refused an authentication since any of them last recovered.
     brokers: HashMap<Address, Recurrence>,
 }
 
@@ -29,9 +29,12 @@ impl Refusals {
         }
     }
 
+    /// When one broker stops refusing, the others may have stopped too. Nothing shows that if the client has no use for them meanwhile.
     pub(super) fn accepted(&mut self, broker: &Address) {
         self.has_worked = true;
-        self.brokers.remove(broker);
+        if self.brokers.contains_key(broker) {
+            self.brokers.clear();
+        }
     }
 
     /// Records a refusal with the broker's `message`, and returns whether it is final.
