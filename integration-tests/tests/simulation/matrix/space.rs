@@ -145,7 +145,23 @@ impl Space {
             }
             draft[axis] = Some(value);
         }
-        self.can_complete(&mut draft).then_some(draft)
+        self.can_complete(&mut self.with_forced(&draft)?)
+            .then_some(draft)
+    }
+
+    /// Fills in the axes that have one value left, and fails if one has none. The search would notice that only after trying all
+    /// combinations of the earlier axes.
+    fn with_forced(&self, draft: &Draft) -> Option<Draft> {
+        let mut draft = draft.clone();
+        for axis in (0..draft.len()).rev() {
+            if draft[axis].is_none() {
+                let mut left = choices(self.axes, axis)
+                    .filter(|choice| self.forbidden.count(&draft, *choice) == 0);
+                let first = left.next()?;
+                draft[axis] = left.next().is_none().then_some(first.1);
+            }
+        }
+        Some(draft)
     }
 
     fn can_complete(&self, draft: &mut Draft) -> bool {
