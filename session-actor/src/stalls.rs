@@ -226,17 +226,19 @@ impl Stalls {
             // The lane has stopped fetching from this broker, so its earlier failures are treated as resolved.
             return self.succeeded();
         };
-        let streak = self.broker.get_or_insert_with(|| {
-            let cause = WireError::NoResponse {
-                peer: self.peer.clone(),
-                api: ApiKey::Fetch,
-                after: self.interval,
-                limit: "default.api.timeout.ms",
-            };
-            let mut streak = Streak::new(cause.clone(), attempt.began, self.interval);
-            streak.record(cause, now);
-            streak
-        });
+        let no_response = WireError::NoResponse {
+            peer: self.peer.clone(),
+            api: ApiKey::Fetch,
+            after: self.interval,
+            limit: "default.api.timeout.ms",
+        };
+        let is_first = self.broker.is_none();
+        let streak = (self.broker)
+            .get_or_insert_with(|| Streak::new(no_response.clone(), attempt.began, self.interval));
+        // An ambiguous error is final once it is reported, and a missing response does not show that it has lasted.
+        if is_first || streak.cause().is_ambiguous() {
+            streak.record(no_response, now);
+        }
         streak.reported(now);
         Some(FetchStalled::Broker(streak.cause().clone()))
     }

@@ -163,6 +163,8 @@ pub(super) struct MetadataMachine {
     /// repeats at that interval.
     silent_since: Option<Instant>,
     last_error: Option<WireError>,
+    /// When a Metadata request last failed.
+    refresh_failed: Option<Instant>,
     /// The number of consecutive ListOffsets and OffsetForLeaderEpoch requests that got no usable response.
     failed_lookups: u32,
     /// The earliest time at which a failing broker may be reported to the application again. It limits the rate of
@@ -193,6 +195,7 @@ impl MetadataMachine {
             refreshed: None,
             silent_since: None,
             last_error: None,
+            refresh_failed: None,
             failed_lookups: 0,
             next_unusable_report: None,
             reported_unreachable: false,
@@ -422,6 +425,7 @@ impl MetadataMachine {
                 }
                 let is_fatal = !error.is_retriable() && !rebootstrap;
                 self.last_error = Some(error.clone());
+                self.refresh_failed = Some(now);
                 let rounds = self.refresh.failed_rounds();
                 let bootstrap = self.bootstrap();
                 self.refresh.failed(now, &self.snapshot, &bootstrap);
@@ -449,7 +453,7 @@ impl MetadataMachine {
             .refreshed
             .filter(|_| !self.assigned.is_empty() || !self.watch.is_empty())
             .map(|at| at + self.config.max_age);
-        let silence = self.silent_since.map(|at| at + self.config.api_timeout);
+        let silence = self.next_outage_report();
         let report = self.unavailable.next_report();
         [
             self.partition_counts.poll_timeout(),

@@ -391,6 +391,26 @@ fn unreachable_cluster_is_reported_every_default_api_timeout_ms() {
 }
 
 #[test]
+fn ambiguous_error_before_a_freeze_is_reported_only_if_the_retry_fails_too() {
+    let error = WireError::Rejected {
+        peer: Peer {
+            node: None,
+            address: address(91),
+        },
+        api: kafka_protocol::messages::ApiKey::Metadata,
+        code: ErrorCode::POLICY_VIOLATION,
+    };
+    let is_report = |effect: &Effect| matches!(effect, Effect::Unreachable(_));
+    let mut world = World::assigned(1);
+    world.fail(error.clone());
+    world.now += Duration::from_secs(61);
+    let effects = world.run(|machine, now, effects| machine.timeout(now, effects));
+    assert!(!effects.iter().any(is_report), "{effects:?}");
+    world.fail(error);
+    assert!(world.wait(Duration::ZERO).iter().any(is_report));
+}
+
+#[test]
 fn http_server_at_the_bootstrap_addresses_is_reported_only_after_each_address_was_tried() {
     let mut world = World::assigned(1);
     let http = |port| WireError::HttpServer {

@@ -91,3 +91,19 @@ fn missing_fetch_response_is_reported_as_a_failure_only_after_its_max_wait_ms_ha
     stalls.succeeded();
     assert_eq!(stalls.poll_timeout(), None);
 }
+
+#[test]
+fn ambiguous_error_is_not_reported_for_a_retry_without_a_response() {
+    let (mut stalls, start) = (stalls(Lane::Session), actor_kit::now());
+    let error = WireError::Rejected {
+        peer: stalls.peer.clone(),
+        api: ApiKey::Fetch,
+        code: ErrorCode::POLICY_VIOLATION,
+    };
+    assert!(stalls.failed(start, error).is_none());
+    stalls.waiting(start, Duration::ZERO);
+    assert!(matches!(
+        stalls.timeout(start + 10 * SECOND),
+        Some(FetchStalled::Broker(WireError::NoResponse { .. }))
+    ));
+}

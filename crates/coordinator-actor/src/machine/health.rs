@@ -58,6 +58,16 @@ struct Failing {
     is_escalated: bool,
 }
 
+impl Failing {
+    /// An ambiguous error is final once it is reported, so a response must show that it has lasted. Elapsed time does
+    /// not show that, because a frozen process sends no retries.
+    fn is_reportable(&self) -> bool {
+        let streak = &self.streak;
+        !self.is_dormant
+            && (!streak.cause().is_ambiguous() || streak.last_failure() >= streak.next_report())
+    }
+}
+
 impl Health {
     /// If the response shows that the coordinator renewed the member's session, records the request's send time as the
     /// time of renewal. The actual renewal cannot have been earlier.
@@ -262,7 +272,9 @@ impl Health {
         let is_joining = context.requests.is_in_flight(ApiKey::JoinGroup);
         self.failing
             .iter()
-            .filter(|(_, failing)| !failing.is_dormant && (!is_joining || failing.includes_join))
+            .filter(|(_, failing)| {
+                failing.is_reportable() && (!is_joining || failing.includes_join)
+            })
             .map(|(activity, failing)| (failing.streak.next_report(), *activity))
             .min()
     }

@@ -102,13 +102,17 @@ impl MetadataMachine {
         })
     }
 
+    /// An ambiguous error is final once it is reported, so its report waits for a failure that shows that it has lasted.
+    pub(super) fn next_outage_report(&self) -> Option<Instant> {
+        let due = self.silent_since? + self.config.api_timeout;
+        let is_ambiguous = (self.last_error.as_ref()).is_some_and(WireError::is_ambiguous);
+        (!is_ambiguous || self.refresh_failed >= Some(due)).then_some(due)
+    }
+
     /// Reports the cluster to `poll` as unreachable each time that `default.api.timeout.ms` passes without a Metadata
     /// response. It does not fail pending calls such as `list_offsets`, which have their own deadlines.
     pub(super) fn report_outage(&mut self, now: Instant, effects: &mut Vec<Effect>) {
-        if self
-            .silent_since
-            .is_some_and(|at| at + self.config.api_timeout <= now)
-        {
+        if self.next_outage_report().is_some_and(|at| at <= now) {
             self.silent_since = Some(now);
             if let Some(error) = self.outage_cause() {
                 self.unreachable(error, effects);
