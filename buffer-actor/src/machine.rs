@@ -203,8 +203,8 @@ pub struct BufferMachine<D> {
     /// Partitions whose leader's log was truncated below their position. Each is fetched again only after the
     /// application has received its buffered records.
     diverged: BTreeSet<PartitionId>,
-    /// The last error reported for each partition, keyed by the partition's table index. It serves diagnosis only, and
-    /// the error may have been resolved since.
+    /// The last error reported for each partition, keyed by the partition's table index, until a Fetch response has
+    /// no error for it. It serves diagnosis only.
     last_errors: Derived<BTreeMap<usize, (FetchEpoch, PartitionError)>>,
     jitter: Jitter,
     queued_bytes: u64,

@@ -188,6 +188,7 @@ impl<D> BufferMachine<D> {
         }
         partition.is_recovering = false;
         partition.withdraw_transient_error();
+        self.last_errors.remove(&id.slot());
         if reply.high_watermark >= 0 {
             partition.high_watermark = reply.high_watermark;
             partition.last_stable_offset = reply.last_stable_offset;

@@ -110,9 +110,8 @@ impl<D> BufferMachine<D> {
         })
     }
 
-    /// Returns the partition's last reported error, if the partition is still failing. A successful fetch does not
-    /// delete the stored error, because that would cost a map lookup per fetch, so this function checks whether it is
-    /// outdated.
+    /// Returns the partition's last reported error, if the partition is still failing. A seek or a successful offset
+    /// lookup can resolve the error before the next Fetch response deletes it.
     fn unresolved_error(
         &self,
         id: PartitionId,
