@@ -136,7 +136,11 @@ impl Feed<'_> {
                 _ => BUSY_POLL,
             };
             let fetches = self.fetches_in_turn(allowed).await;
-            match self.consumer.poll_at_most(count, timeout).await {
+            let requested = self.full_poll_end.map_or(0, |_| count);
+            shared.with_quietly(|state| state.scheduler.set_requested(requested));
+            let polled = self.consumer.poll_at_most(count, timeout).await;
+            shared.with_quietly(|state| state.scheduler.set_requested(0));
+            match polled {
                 Ok(records) => {
                     if count > 0 {
                         self.full_poll_end = (records.len() >= count).then(Instant::now);

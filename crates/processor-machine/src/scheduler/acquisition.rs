@@ -220,6 +220,12 @@ impl<T> Scheduler<T> {
         (room.min(window.saturating_sub(running))).saturating_sub(waiting)
     }
 
+    /// Notes how many records a share group's poll requests from a backlog, or 0 when the poll has ended.
+    #[doc(hidden)]
+    pub fn set_requested(&mut self, records: usize) {
+        self.routes[RouteId::ONLY.0].requested = records;
+    }
+
     /// Keeps slots free for the partitions of a share group that have had no record yet.
     #[doc(hidden)]
     pub fn expect_traffic(&mut self, now: Instant) {

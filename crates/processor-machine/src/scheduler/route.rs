@@ -175,6 +175,8 @@ pub(super) struct Route {
     pub(super) first_attempts: usize,
     /// Records that may start their first attempt.
     pub(super) fresh: usize,
+    /// The records that a share group's poll is about to return.
+    pub(super) requested: usize,
     /// The number of its latest call.
     pub(super) last_call: u64,
     pub(super) turn: CurrentTurn,
@@ -211,6 +213,7 @@ impl Route {
             has_outputs: false,
             first_attempts: 0,
             fresh: 0,
+            requested: 0,
             last_call: 0,
             turn: CurrentTurn::NONE,
         }
@@ -340,10 +343,11 @@ impl Route {
     #[inline]
     pub(super) fn adapt_to_success(&mut self, call: &Call, now: Instant) {
         if let Some(adaptive) = &mut self.adaptive {
-            // A share group acquires no more than its slots can take, and calls that return at once would leave them unfilled for good.
+            // A share group acquires no more than its slots can take, so a slot is in use from the request for its record. Calls that
+            // are shorter than a round trip would otherwise never fill the limit.
             let acquired = match self.source {
                 Source::Log => 0,
-                Source::ShareGroup => self.fresh / self.batch_size,
+                Source::ShareGroup => (self.fresh + self.requested) / self.batch_size,
             };
             adaptive.succeeded(call, self.running + 1 + acquired, now);
         }
