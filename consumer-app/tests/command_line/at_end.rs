@@ -80,7 +80,7 @@ fn records_produced_after_the_start_are_not_printed() {
     broker.inject(Fault::delay(Duration::from_secs(2)).on(ApiKey::Fetch));
     let words = ["consume", "-b", &broker.address, "-t", "t", "-e"];
     let program = Program::start(&words);
-    // The program has the end offset once it requests the earliest offset on the same connection.
+    // The program has the end offset once it has gone back to the earliest offset and fetches.
     broker.wait_for_requests(|requests| {
         let looked_up = |request: &RequestRecord, wanted| match &request.summary {
             RequestSummary::ListOffsets { partitions, .. } => {
@@ -88,13 +88,10 @@ fn records_produced_after_the_start_are_not_printed() {
             }
             _ => false,
         };
-        requests.iter().enumerate().any(|(index, request)| {
-            let later = || requests[index..].iter();
-            looked_up(request, LATEST)
-                && later().any(|later| {
-                    later.connection == request.connection && looked_up(later, EARLIEST)
-                })
-        })
+        let mut in_order = requests.iter();
+        in_order.any(|request| looked_up(request, LATEST))
+            && in_order.any(|request| looked_up(request, EARLIEST))
+            && in_order.any(|request| request.api_key == ApiKey::Fetch)
     });
     broker.fill("t", 0, 10);
     let ended = program.ended();
