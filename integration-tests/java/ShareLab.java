@@ -25,7 +25,8 @@ final class ShareLab {
             long began = 0;
             long before = 0;
             long checksum = 0;
-            for (long count = 0; count < records; ) {
+            long count = 0;
+            while (count < records) {
                 var polled = consumer.poll(LIMIT);
                 if (polled.isEmpty()) {
                     throw new IllegalStateException("received only " + count + " records");
@@ -45,8 +46,8 @@ final class ShareLab {
             consumer.commitSync().values().stream().flatMap(Optional::stream).forEach(error -> {
                 throw error;
             });
-            return String.format(Locale.ROOT, "{\"wall_s\":%f,\"cpu_s\":%f,\"max_rss\":%d,\"checksum\":\"%s\"}",
-                wall, used, MemoryLab.resident("VmHWM:"), Long.toUnsignedString(checksum));
+            return String.format(Locale.ROOT, "{\"records\":%d,\"wall_s\":%f,\"cpu_s\":%f,\"max_rss\":%d,\"checksum\":\"%s\"}",
+                count, wall, used, MemoryLab.resident("VmHWM:"), Long.toUnsignedString(checksum));
         }
     }
 

@@ -9,6 +9,8 @@
 mod liveness;
 #[cfg(feature = "real-kafka")]
 mod memory;
+#[cfg(feature = "real-kafka")]
+mod pass;
 #[cfg(feature = "peers-lab")]
 mod peers;
 #[cfg(feature = "real-kafka")]

@@ -5,12 +5,13 @@ mod clients;
 
 use std::path::PathBuf;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use clap::Args;
 use integration_tests::kafka::{Cluster, Key, Partitioning, ProduceSpec};
 use integration_tests::lab::{FULL_JIT, median, outcome_cell};
 
-use clients::{Client, Clients, Pass};
+use self::clients::{Client, Clients};
+use crate::pass::Pass;
 
 const TOPIC: &str = "jobs";
 /// Our default, then that of Java and franz-go.
@@ -58,11 +59,11 @@ struct Summary {
 }
 
 impl Summary {
-    fn of(passes: &[Pass], records: u64) -> Self {
+    fn of(passes: &[Pass]) -> Self {
         let values = |field: fn(&Pass) -> f64| passes.iter().map(field);
         Self {
-            cpu_ns: median(values(|pass| pass.cpu_s)) * 1e9 / records as f64,
-            records_per_s: records as f64 / median(values(|pass| pass.wall_s)),
+            cpu_ns: median(values(Pass::cpu_ns)),
+            records_per_s: median(values(Pass::rate)),
             rss_mb: values(|pass| pass.max_rss as f64).fold(0.0, f64::max) / 1e6,
         }
     }
@@ -163,11 +164,9 @@ pub(crate) fn run(arguments: Arguments) -> Result<bool> {
             "{mode}, {name}: {:.3} s, {:.3} s of CPU",
             pass.wall_s, pass.cpu_s
         );
-        ensure!(
-            pass.checksum == produced.all.checksum().to_string(),
-            "{name} did not receive each record once"
-        );
-        Ok(pass)
+        pass.verify(records, produced.all.checksum())
+            .context(name)?;
+        anyhow::Ok(pass)
     };
     for mode in (0..arguments.warmup).flat_map(|_| MODES) {
         read(Client::Java, mode)?;
@@ -180,14 +179,14 @@ pub(crate) fn run(arguments: Arguments) -> Result<bool> {
                 passes.push(read(client, mode)?);
             }
         }
-        let summaries = passes.map(|passes| Summary::of(&passes, records));
+        let summaries = passes.map(|passes| Summary::of(&passes));
         is_met &= report(mode, &summaries, rss_limit_mb);
         Ok(summaries)
     };
     let summaries = [measure(MODES[0])?, measure(MODES[1])?];
     let mut processors = CONCURRENCIES.map(|concurrency| (concurrency, 0.0));
     for (concurrency, rate) in &mut processors {
-        let passes = (0..arguments.rounds).map(|_| Ok(clients.process(*concurrency)?.rate));
+        let passes = (0..arguments.rounds).map(|_| Ok(clients.process(*concurrency)?.rate()));
         *rate = median(passes.collect::<Result<Vec<_>>>()?);
     }
     is_met &= report_defaults(&summaries, processors);

@@ -1,6 +1,4 @@
-import com.sun.management.OperatingSystemMXBean;
 import java.io.IOException;
-import java.lang.management.ManagementFactory;
 import java.nio.ByteBuffer;
 import java.time.Duration;
 import java.util.List;
@@ -19,7 +17,6 @@ import org.apache.kafka.common.serialization.Deserializer;
 
 /** Java's side of labs/processor/avro.rs: a poll loop. The system properties are the schema and the fields of timed.rs's Task. */
 public final class AvroLab {
-    private static final OperatingSystemMXBean system = ManagementFactory.getPlatformMXBean(OperatingSystemMXBean.class);
     private static long handled;
 
     /** Does the least that Confluent's deserializer must do, with Avro's fast reader and a reused decoder. */
@@ -48,10 +45,7 @@ public final class AvroLab {
             "group.id", UUID.randomUUID().toString(), "auto.offset.reset", "earliest");
         try (var consumer = new KafkaConsumer<>(properties, new ByteArrayDeserializer(), new Orders())) {
             consumer.subscribe(List.of(System.getProperty("topic")));
-            sampleAt(consumer, 1, Duration.ofMinutes(1).toMillis());
-            String start = sampleAt(consumer, Long.getLong("start_record"), Long.getLong("warmup_ms"));
-            String end = sampleAt(consumer, Long.getLong("end_record"), Long.getLong("window_ms"));
-            System.out.println("[" + start + "," + end + "]");
+            Timed.measure(() -> handled, () -> consumer.poll(Duration.ofMillis(100)).forEach(record -> handle(record.value())));
         }
     }
 
@@ -65,14 +59,5 @@ public final class AvroLab {
             throw new IllegalStateException("a wrong total");
         }
         handled++;
-    }
-
-    private static String sampleAt(KafkaConsumer<byte[], GenericRecord> consumer, long records, long limitMillis) {
-        long start = System.nanoTime();
-        while (handled < records && System.nanoTime() - start < limitMillis * 1_000_000) {
-            consumer.poll(Duration.ofMillis(100)).forEach(record -> handle(record.value()));
-        }
-        return "{\"records\":%s,\"handler\":0,\"wall\":%s,\"cpu\":%s}"
-            .formatted(handled, System.nanoTime() / 1e9, system.getProcessCpuTime() / 1e9);
     }
 }

@@ -9,7 +9,7 @@ import org.apache.kafka.common.serialization.StringDeserializer;
 
 /** parallel-consumer's side of labs/processor. */
 public final class ProcessorLab {
-    public static void main(String[] arguments) throws InterruptedException {
+    public static void main(String[] arguments) {
         String servers = System.getProperty("servers"), id = UUID.randomUUID().toString();
         Map<String, Object> properties =
             Map.of("bootstrap.servers", servers, "group.id", id, "auto.offset.reset", "earliest", "enable.auto.commit", "false");

@@ -12,6 +12,7 @@ use nix::time::ClockId;
 use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
 
+use crate::pass::Pass;
 use crate::peers::broker::Counters;
 use crate::peers::peer::{Peer, Program};
 use crate::peers::programs::{LIMIT, Programs};
@@ -21,43 +22,6 @@ use crate::peers::topic::{Filled, Workload};
 const SETTLE: Duration = Duration::from_millis(300);
 /// The interval between records in the log-end workload.
 const INTERVAL: Duration = Duration::from_millis(1);
-
-/// A line of a peer's output. Its fields are documented in peers/contract/src/lib.rs.
-#[derive(Clone, Debug, Deserialize, Serialize)]
-pub(crate) struct Pass {
-    pub(crate) client: String,
-    pub(crate) records: u64,
-    pub(crate) bytes: u64,
-    pub(crate) wall_s: f64,
-    pub(crate) cpu_s: f64,
-    pub(crate) max_rss: u64,
-    pub(crate) checksum: String,
-    pub(crate) polls: u64,
-    #[serde(default, skip_serializing)]
-    pub(crate) latencies_s: Vec<f64>,
-    #[serde(default, skip_serializing)]
-    pub(crate) progress: Progress,
-}
-
-/// What a timed pass adds. Its fields are documented in peers/contract/src/timed.rs.
-#[derive(Clone, Debug, Default, Deserialize)]
-pub(crate) struct Progress {
-    pub(crate) counts: Vec<i64>,
-    pub(crate) samples: Vec<(f64, u64)>,
-}
-
-impl Pass {
-    /// Checks that it read the records that were written.
-    pub(crate) fn verify(&self, records: u64, checksum: u64) -> Result<()> {
-        ensure!(
-            self.records == records && self.checksum == checksum.to_string(),
-            "it read {} records with the checksum {}; written were {records} with {checksum}",
-            self.records,
-            self.checksum,
-        );
-        Ok(())
-    }
-}
 
 /// The stored result of one peer process.
 #[derive(Clone, Debug, Deserialize, Serialize)]
@@ -282,13 +246,12 @@ impl Run {
 
     /// The process's CPU time per record, in nanoseconds.
     pub(crate) fn cpu_ns(&self) -> f64 {
-        self.median(|pass| pass.cpu_s * 1e9 / pass.records as f64)
+        self.median(Pass::cpu_ns)
     }
 
     /// The same for the first pass, which includes connecting.
     pub(crate) fn first_cpu_ns(&self) -> f64 {
-        let first = self.passes.first();
-        first.map_or(f64::NAN, |pass| pass.cpu_s * 1e9 / pass.records as f64)
+        self.passes.first().map_or(f64::NAN, Pass::cpu_ns)
     }
 
     /// Megabytes of keys and values per second.

@@ -1,6 +1,7 @@
 //! Synthetic runs for tests.
 
-use crate::peers::run::{Pass, Progress, Run};
+use crate::pass::Pass;
+use crate::peers::run::Run;
 
 /// A run with one pass of a million records with 100-byte values and 10-byte keys. Its log of 100 MiB is fetched once,
 /// in 100 requests.
@@ -21,8 +22,7 @@ pub(crate) fn run(round: usize, topic: &str, peer: &str, cpu_ns: f64, mb_per_s: 
             max_rss: 20_000_000,
             checksum: "0".to_owned(),
             polls: 1,
-            latencies_s: Vec::new(),
-            progress: Progress::default(),
+            ..Pass::default()
         }],
         counted: 1,
         fetches: 100.0,

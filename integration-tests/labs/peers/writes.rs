@@ -10,10 +10,11 @@ use integration_tests::Line;
 use integration_tests::kafka::{Cluster, Key, ProduceSpec, Value};
 use integration_tests::lab::percentile;
 
+use crate::pass::Pass;
 use crate::peers::figures::median;
 use crate::peers::peer::{Passes, Peer, Program};
 use crate::peers::programs::Programs;
-use crate::peers::run::{self, Pass};
+use crate::peers::run;
 use crate::peers::setup::Setup;
 use crate::peers::{Arguments, broker, output};
 

@@ -12,8 +12,9 @@ use integration_tests::kafka::{Jars, Key};
 use integration_tests::lab::median_by;
 
 use self::order::{AVRO_SCHEMA, Order, order};
-use super::timed::{Measured, Sample, Task};
+use super::timed::Task;
 use super::{Lab, Run, print_heading};
+use crate::pass::Pass;
 
 const TOPIC: &str = "orders";
 const KEYS: u64 = 10_000;
@@ -36,7 +37,7 @@ pub(crate) fn report(lab: &mut Lab) -> Result<()> {
     let (jars, schema) = (Jars::fetch_avro()?, format!("-Dschema={AVRO_SCHEMA}"));
     let (mut ours, mut java) = (Vec::new(), Vec::new());
     for _ in 0..3 {
-        ours.push(Measured::between(Run::Avro(task.clone()).measure()?)?);
+        ours.push(Run::Avro(task.clone()).measure::<Pass>()?);
         java.push(task.java(&jars, &[&schema], "AvroLab")?);
     }
     print_heading(
@@ -44,16 +45,16 @@ pub(crate) fn report(lab: &mut Lab) -> Result<()> {
         "client | CPU µs per record | records/s | CPU µs of each run",
     );
     for (client, runs) in [("consumer-app", ours), ("Java with Java Avro", java)] {
-        let each = Vec::from_iter(runs.iter().map(|run| format!("{:.2}", run.cpu * 1e6)));
-        let median = median_by(runs, |a, b| a.cpu.total_cmp(&b.cpu));
-        let (cpu, rate, each) = (median.cpu * 1e6, median.rate, each.join(", "));
+        let each = Vec::from_iter(runs.iter().map(|run| format!("{:.2}", run.cpu_ns() / 1e3)));
+        let median = median_by(runs, |a, b| a.cpu_ns().total_cmp(&b.cpu_ns()));
+        let (cpu, rate, each) = (median.cpu_ns() / 1e3, median.rate(), each.join(", "));
         println!("| {client} | {cpu:.2} | {rate:.0} | {each} |");
     }
     Ok(())
 }
 
 /// The child process. A wrong value stops the processor, and so fails the run.
-pub(crate) async fn run(task: Task) -> Result<[Sample; 2]> {
+pub(crate) async fn run(task: Task) -> Result<Pass> {
     // The only lookup precedes the measurement.
     let server = fake_registry::Registry::empty();
     server.add(1, "AVRO", AVRO_SCHEMA, &[]);

@@ -4,8 +4,9 @@ use anyhow::Result;
 use integration_tests::kafka::Key;
 use integration_tests::lab::median_by;
 
-use super::timed::{Measured, Task};
+use super::timed::Task;
 use super::{Lab, print_heading};
+use crate::pass::Pass;
 
 pub(crate) const KEYS: u64 = 10_000;
 const VALUE_BYTES: usize = 100;
@@ -39,25 +40,25 @@ pub(crate) fn uniform(
     })
 }
 
-pub(crate) fn cells(measured: &Measured) -> String {
-    format!("{:.0} | {:.2}", measured.rate, measured.cpu * 1e6)
+pub(crate) fn cells(pass: &Pass) -> String {
+    format!("{:.0} | {:.2}", pass.rate(), pass.cpu_ns() / 1e3)
 }
 
 /// `ideal` returns a client's ideal records per second.
 fn print_rows(
     concurrency: u16,
-    ideal: impl Fn(&Measured) -> f64,
-    [ours, peer]: [Measured; 2],
+    ideal: impl Fn(&Pass) -> f64,
+    [ours, peer]: [Pass; 2],
     target: &str,
 ) {
-    for (client, measured, target) in [(OURS, ours, target), (PEER, peer, "")] {
+    for (client, pass, target) in [(OURS, ours, target), (PEER, peer, "")] {
         let (handler, ideal) = (
-            measured.handler * 1e3,
-            100.0 * measured.rate / ideal(&measured),
+            pass.handler_time() * 1e3,
+            100.0 * pass.rate() / ideal(&pass),
         );
         println!(
             "| {concurrency} | {client} | {} | {handler:.2} | {ideal:.1} % | {target} |",
-            cells(&measured)
+            cells(&pass)
         );
     }
 }
@@ -67,11 +68,11 @@ pub(crate) fn waiting(lab: &mut Lab) -> Result<()> {
     for concurrency in CONCURRENCIES {
         let task = uniform(lab, KEYS, concurrency, HANDLER_MS)?;
         let both = [task.ours()?, task.peer(lab.arguments.peer_buffer)?];
-        let ideal = |measured: &Measured| f64::from(concurrency) / measured.handler;
+        let ideal = |pass: &Pass| f64::from(concurrency) / pass.handler_time();
         let [ours, peer] = &both;
         let targets = [
-            lab.verdict("90 %", ours.rate >= 0.9 * ideal(ours)),
-            lab.verdict("the peer's records/s", ours.rate >= peer.rate),
+            lab.verdict("90 %", ours.rate() >= 0.9 * ideal(ours)),
+            lab.verdict("the peer's records/s", ours.rate() >= peer.rate()),
         ];
         print_rows(concurrency, ideal, both, &targets.join("; "));
     }
@@ -90,10 +91,11 @@ pub(crate) fn empty(lab: &mut Lab) -> Result<()> {
         cells(&ours),
         cells(&peer)
     );
-    let [rate, cpu] =
-        [(ours.rate / peer.rate, 15.0), (peer.cpu / ours.cpu, 10.0)].map(|(ratio, target)| {
-            lab.verdict(&format!("{ratio:.1} × of {target} ×"), ratio >= target)
-        });
+    let [rate, cpu] = [
+        (ours.rate() / peer.rate(), 15.0),
+        (peer.cpu_ns() / ours.cpu_ns(), 10.0),
+    ]
+    .map(|(ratio, target)| lab.verdict(&format!("{ratio:.1} × of {target} ×"), ratio >= target));
     println!("| advantage | {rate} | {cpu} |");
     Ok(())
 }
@@ -152,8 +154,8 @@ pub(crate) fn keys(lab: &mut Lab) -> Result<()> {
     for distinct in [1_000, 10_000, 100_000, 1_000_000] {
         let task = uniform(lab, distinct, 16, 0)?;
         let runs = [task.ours()?, task.ours()?, task.ours()?];
-        let median = median_by(runs, |a, b| a.cpu.total_cmp(&b.cpu));
-        let ratio = median.cpu / *baseline.get_or_insert(median.cpu);
+        let median = median_by(runs, |a, b| a.cpu_ns().total_cmp(&b.cpu_ns()));
+        let ratio = median.cpu_ns() / *baseline.get_or_insert(median.cpu_ns());
         let verdict = lab.verdict(&format!("{ratio:.2}"), ratio <= 1.25);
         println!("| {distinct} | {} | {verdict} |", cells(&median));
     }

@@ -1,4 +1,4 @@
-//! One timed run of any client. `java/timed/Timed.java` and `java/avro/AvroLab.java` measure in the same way.
+//! One pass of a client with handlers, measured after a warm-up. `java/timed/Timed.java` does the same for Java.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -15,6 +15,7 @@ use serde_json::{Map, Value, json};
 use tokio::time::{Instant, sleep};
 
 use super::{Run, builder, observe};
+use crate::pass::Pass;
 
 static HANDLED: AtomicU64 = AtomicU64::new(0);
 static HANDLER_NANOS: AtomicU64 = AtomicU64::new(0);
@@ -36,39 +37,6 @@ pub(crate) struct Task {
     pub(crate) share_group: Option<String>,
 }
 
-/// Running totals; times are in seconds.
-#[derive(Serialize, Deserialize)]
-pub(crate) struct Sample {
-    records: u64,
-    handler: f64,
-    wall: f64,
-    cpu: f64,
-}
-
-pub(crate) struct Measured {
-    /// Records per second.
-    pub(crate) rate: f64,
-    /// The mean seconds in a handler.
-    pub(crate) handler: f64,
-    /// The process's CPU seconds per record.
-    pub(crate) cpu: f64,
-}
-
-impl Measured {
-    pub(crate) fn between([start, end]: [Sample; 2]) -> Result<Self> {
-        ensure!(
-            start.records > 0 && end.records > start.records,
-            "the client handled no records in the measured window"
-        );
-        let records = (end.records - start.records) as f64;
-        Ok(Self {
-            rate: records / (end.wall - start.wall),
-            handler: (end.handler - start.handler) / records,
-            cpu: (end.cpu - start.cpu) / records,
-        })
-    }
-}
-
 impl Task {
     /// An empty handler, measured from the first of a topic's records to the last.
     pub(crate) fn whole(servers: &str, topic: String, records: u64) -> Self {
@@ -81,21 +49,20 @@ impl Task {
             warmup_ms: 0,
             end_record: records,
             window_ms: 120_000,
-
             share_group: None,
         }
     }
 
-    pub(crate) fn ours(&self) -> Result<Measured> {
-        Measured::between(Run::Timed(self.clone()).measure()?)
+    pub(crate) fn ours(&self) -> Result<Pass> {
+        Run::Timed(self.clone()).measure()
     }
 
-    pub(crate) fn peer(&self, buffer: u32) -> Result<Measured> {
+    pub(crate) fn peer(&self, buffer: u32) -> Result<Pass> {
         let jars = Jars::fetch_parallel_consumer()?;
         self.java(&jars, &[&format!("-Dbuffer={buffer}")], "ProcessorLab")
     }
 
-    pub(crate) fn java(&self, jars: &Jars, options: &[&str], class: &str) -> Result<Measured> {
+    pub(crate) fn java(&self, jars: &Jars, options: &[&str], class: &str) -> Result<Pass> {
         let mut java = jars.java();
         java.args([
             FULL_JIT,
@@ -110,10 +77,10 @@ impl Task {
             });
         }
         java.args(options).arg(class);
-        Measured::between(Program::measure(&java, class, Duration::MAX)?)
+        Program::measure(&java, class, Duration::MAX)
     }
 
-    pub(crate) async fn run(self) -> Result<[Sample; 2]> {
+    pub(crate) async fn run(self) -> Result<Pass> {
         let millis = self.handler_ms;
         self.run_with(move |_| async move {
             if millis > 0 {
@@ -127,7 +94,7 @@ impl Task {
     pub(crate) async fn run_with<F: Future<Output = Result<()>> + Send + 'static>(
         self,
         handle: impl Fn(Delivery) -> F + Send + Sync + 'static,
-    ) -> Result<[Sample; 2]> {
+    ) -> Result<Pass> {
         let handler = move |record: Delivery| {
             let handled = handle(record);
             async move {
@@ -153,13 +120,25 @@ impl Task {
     async fn measure(
         &self,
         processor: impl Future<Output = Result<(), ProcessorError>>,
-    ) -> Result<[Sample; 2]> {
-        let origin = Instant::now();
+    ) -> Result<Pass> {
         let measurement = async {
-            sample_at(origin, 1, 60_000).await?;
-            let start = sample_at(origin, self.start_record, self.warmup_ms).await?;
-            let end = sample_at(origin, self.end_record, self.window_ms).await?;
-            Ok([start, end])
+            until_handled(1, 60_000).await;
+            until_handled(self.start_record, self.warmup_ms).await;
+            let (began, cpu) = (Instant::now(), cpu_time()?);
+            let (before, nanos) = (HANDLED.load(Relaxed), HANDLER_NANOS.load(Relaxed));
+            until_handled(self.end_record, self.window_ms).await;
+            let records = HANDLED.load(Relaxed) - before;
+            ensure!(
+                before > 0 && records > 0,
+                "the client handled no records in the measured window"
+            );
+            Ok(Pass {
+                records,
+                wall_s: began.elapsed().as_secs_f64(),
+                cpu_s: (cpu_time()? - cpu).as_secs_f64(),
+                handler_s: Some((HANDLER_NANOS.load(Relaxed) - nanos) as f64 / 1e9),
+                ..Pass::default()
+            })
         };
         observe(processor, measurement).await
     }
@@ -181,15 +160,9 @@ async fn wait(millis: u64) {
     HANDLER_NANOS.fetch_add(elapsed, Relaxed);
 }
 
-async fn sample_at(origin: Instant, records: u64, limit_ms: u64) -> Result<Sample> {
+async fn until_handled(records: u64, limit_ms: u64) {
     let start = Instant::now();
     while HANDLED.load(Relaxed) < records && start.elapsed() < Duration::from_millis(limit_ms) {
         sleep(Duration::from_millis(5)).await;
     }
-    Ok(Sample {
-        records: HANDLED.load(Relaxed),
-        handler: HANDLER_NANOS.load(Relaxed) as f64 / 1e9,
-        wall: origin.elapsed().as_secs_f64(),
-        cpu: cpu_time()?.as_secs_f64(),
-    })
 }

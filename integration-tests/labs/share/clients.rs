@@ -9,10 +9,10 @@ use anyhow::{Context, Result, ensure};
 use integration_tests::Program;
 use integration_tests::kafka::{Cluster, Jars};
 use integration_tests::lab::FULL_JIT;
-use serde::Deserialize;
 
 use super::{Arguments, TOPIC};
-use crate::processor::timed::{Measured, Task};
+use crate::pass::Pass;
+use crate::processor::timed::Task;
 
 const PASS_LIMIT: Duration = Duration::from_secs(180);
 const PROCESSOR_WINDOW_MS: u64 = 5_000;
@@ -36,15 +36,6 @@ impl Client {
             Self::FranzPools => "franz-go with pools",
         }
     }
-}
-
-/// The fields of `consumer-app perf --json` that every client prints.
-#[derive(Deserialize)]
-pub(crate) struct Pass {
-    pub(crate) wall_s: f64,
-    pub(crate) cpu_s: f64,
-    pub(crate) max_rss: u64,
-    pub(crate) checksum: String,
 }
 
 pub(crate) struct Clients<'a> {
@@ -107,7 +98,7 @@ impl<'a> Clients<'a> {
     }
 
     /// Runs our processor with an empty handler, until the topic ends or for [`PROCESSOR_WINDOW_MS`].
-    pub(crate) fn process(&mut self, concurrency: u16) -> Result<Measured> {
+    pub(crate) fn process(&mut self, concurrency: u16) -> Result<Pass> {
         let servers = self.kafka.bootstrap_servers();
         let task = Task {
             concurrency,

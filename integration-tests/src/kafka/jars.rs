@@ -65,7 +65,10 @@ impl Jars {
     ///
     /// As [`fetch`](Self::fetch).
     pub fn fetch_avro() -> Result<Self> {
-        Self::with_lab(dependencies("avro/pom.xml", &[])?, &["avro/AvroLab.java"])
+        Self::with_lab(
+            dependencies("avro/pom.xml", &[])?,
+            &["timed/Timed.java", "avro/AvroLab.java"],
+        )
     }
 
     fn with_lab(jars: PathBuf, sources: &[&str]) -> Result<Self> {

@@ -14,8 +14,9 @@ use super::entrant::Entrant;
 use super::report::Run;
 use super::row::{KEY_BYTES, Link, Row, Workload};
 use super::{rate, storage};
+use crate::pass::Pass;
 use crate::peers::programs::Programs;
-use crate::peers::run::{self, Pass};
+use crate::peers::run;
 use crate::peers::{broker, writes};
 
 /// The interval at which the size of a written log is sampled.

@@ -65,7 +65,7 @@ func main() {
 	client.MarkAcks(kgo.AckAccept)
 	check(client.FlushAcks(context.Background()))
 	check(json.NewEncoder(os.Stdout).Encode(map[string]any{
-		"wall_s": wall, "cpu_s": after - before, "max_rss": rss, "checksum": strconv.FormatUint(uint64(checksum), 10),
+		"records": count, "wall_s": wall, "cpu_s": after - before, "max_rss": rss, "checksum": strconv.FormatUint(uint64(checksum), 10),
 	}))
 }
 
