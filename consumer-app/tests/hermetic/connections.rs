@@ -281,7 +281,7 @@ fn an_idle_connection_closed_by_the_broker_is_reopened_without_delay() {
     });
 }
 
-#[test]
+actor_kit::long_test!(connection_resets_every_second_lose_no_record);
 fn connection_resets_every_second_lose_no_record() {
     run(async {
         let broker = broker_of(2, 4);

@@ -4,9 +4,13 @@
 use std::cell::Cell;
 
 /// Declares the tests `NAME::sample` and `NAME::exhaustive` for the function `NAME`, which takes a [`&Sweep`](Sweep).
+/// `sweep!(long, NAME)` omits the sample, for a sweep whose single case is already [long](crate::long_test).
 #[doc(hidden)]
 #[macro_export]
 macro_rules! sweep {
+    (long, $name:ident) => {
+        $crate::long_test!($name, &$crate::Sweep::exhaustive());
+    };
     ($name:ident) => {
         mod $name {
             #[test]
@@ -18,6 +22,21 @@ macro_rules! sweep {
             #[ignore = ".ci/run runs it"]
             fn exhaustive() {
                 super::$name(&$crate::Sweep::exhaustive());
+            }
+        }
+    };
+}
+
+/// Declares the test `NAME::exhaustive` for a function whose scenario takes about a second or more, and cannot be made smaller.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! long_test {
+    ($name:ident $(, $argument:expr)?) => {
+        mod $name {
+            #[test]
+            #[ignore = ".ci/run runs it"]
+            fn exhaustive() {
+                super::$name($($argument)?);
             }
         }
     };

@@ -99,7 +99,10 @@ async fn churn(seed: u64, protocol: Protocol, kills: bool) -> (usize, usize, usi
     (tally.different(), produced, tally.repeated().len())
 }
 
-sweep!(each_record_is_delivered_once_while_members_join_and_leave);
+sweep!(
+    long,
+    each_record_is_delivered_once_while_members_join_and_leave
+);
 fn each_record_is_delivered_once_while_members_join_and_leave(sweep: &Sweep) {
     for protocol in Protocol::ALL {
         for seed in sweep.one_of(0..4) {
@@ -110,7 +113,7 @@ fn each_record_is_delivered_once_while_members_join_and_leave(sweep: &Sweep) {
     }
 }
 
-sweep!(nothing_is_lost_while_members_are_killed);
+sweep!(long, nothing_is_lost_while_members_are_killed);
 fn nothing_is_lost_while_members_are_killed(sweep: &Sweep) {
     for protocol in Protocol::ALL {
         for seed in sweep.one_of(0..4) {

@@ -123,7 +123,10 @@ fn a_chosen_offset_of_the_old_topic_is_rejected_under_later_assignments() {
     }
 }
 
-sweep!(a_chosen_offset_of_the_old_topic_is_rejected_at_every_step_of_a_new_assignment);
+sweep!(
+    long,
+    a_chosen_offset_of_the_old_topic_is_rejected_at_every_step_of_a_new_assignment
+);
 fn a_chosen_offset_of_the_old_topic_is_rejected_at_every_step_of_a_new_assignment(sweep: &Sweep) {
     sweep_brokers(sweep, |broker, protocol| async move {
         let mut consumer = manual(&broker, protocol).spawn_local().unwrap();
@@ -142,7 +145,10 @@ fn a_chosen_offset_of_the_old_topic_is_rejected_at_every_step_of_a_new_assignmen
     });
 }
 
-sweep!(a_chosen_offset_of_the_same_topic_is_rejected_only_as_unassigned_during_a_new_assignment);
+sweep!(
+    long,
+    a_chosen_offset_of_the_same_topic_is_rejected_only_as_unassigned_during_a_new_assignment
+);
 fn a_chosen_offset_of_the_same_topic_is_rejected_only_as_unassigned_during_a_new_assignment(
     sweep: &Sweep,
 ) {

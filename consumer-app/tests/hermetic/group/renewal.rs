@@ -207,7 +207,7 @@ fn a_manual_assignment_renews_an_offset_that_it_never_stores() {
     each_reader(&Reader::ALL[1..], assert_renewed_without_storing);
 }
 
-#[test]
+actor_kit::long_test!(an_offset_is_renewed_while_delivered_records_are_never_stored);
 fn an_offset_is_renewed_while_delivered_records_are_never_stored() {
     each_reader(&Reader::ALL, async |broker, reader| {
         produce(broker, 0, 10);

@@ -105,7 +105,7 @@ fn each_case(test: impl AsyncFn(Protocol, By, usize)) {
     }
 }
 
-#[test]
+actor_kit::long_test!(a_topic_that_is_added_across_a_restart_is_assigned);
 fn a_topic_that_is_added_across_a_restart_is_assigned() {
     each_case(async |protocol, by, index| {
         let mut group = Group::of(protocol, by, &["t"]).await;
@@ -118,7 +118,7 @@ fn a_topic_that_is_added_across_a_restart_is_assigned() {
     });
 }
 
-#[test]
+actor_kit::long_test!(a_topic_that_is_removed_across_a_restart_moves_to_the_other_member);
 fn a_topic_that_is_removed_across_a_restart_moves_to_the_other_member() {
     each_case(async |protocol, by, index| {
         let mut group = Group::of(protocol, by, &["t", "u"]).await;
@@ -128,8 +128,8 @@ fn a_topic_that_is_removed_across_a_restart_moves_to_the_other_member() {
     });
 }
 
+actor_kit::long_test!(an_unchanged_restart_causes_no_rebalance);
 /// One of the members has no partition of `v`.
-#[test]
 fn an_unchanged_restart_causes_no_rebalance() {
     each_case(async |protocol, by, index| {
         let mut group = Group::of(protocol, by, &["t", "v"]).await;
@@ -151,7 +151,10 @@ fn partitions_that_are_added_while_the_leader_restarts_are_assigned() {
     });
 }
 
-sweep!(a_changed_pattern_is_applied_whichever_response_comes_first);
+sweep!(
+    long,
+    a_changed_pattern_is_applied_whichever_response_comes_first
+);
 fn a_changed_pattern_is_applied_whichever_response_comes_first(sweep: &Sweep) {
     for late in [ApiKey::Metadata, ApiKey::FindCoordinator] {
         for index in 0..2 {

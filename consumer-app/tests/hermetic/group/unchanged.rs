@@ -82,7 +82,10 @@ enum Way {
     Mixed,
 }
 
-sweep!(the_offsets_sent_per_record_do_not_grow_with_the_assignment);
+sweep!(
+    long,
+    the_offsets_sent_per_record_do_not_grow_with_the_assignment
+);
 fn the_offsets_sent_per_record_do_not_grow_with_the_assignment(sweep: &Sweep) {
     for way in [
         Way::Awaited,

@@ -200,8 +200,8 @@ fn a_handlers_error_appears_only_in_the_snapshot_of_an_inspector_that_shows_it()
     }
 }
 
+actor_kit::long_test!(a_paused_processor_stays_ready_and_its_lag_grows);
 /// SmallRye's issues 3238 and 3274: a paused channel failed its probes, above all one that was paused from the start.
-#[test]
 fn a_paused_processor_stays_ready_and_its_lag_grows() {
     for is_paused_at_start in [false, true] {
         run(async {
@@ -252,7 +252,7 @@ fn the_committed_lag_grows_behind_a_stuck_handler() {
     });
 }
 
-#[test]
+actor_kit::long_test!(an_open_breaker_names_its_route_and_never_fails_liveness);
 fn an_open_breaker_names_its_route_and_never_fails_liveness() {
     run(async {
         let broker = broker(1);

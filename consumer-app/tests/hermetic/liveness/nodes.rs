@@ -64,7 +64,7 @@ fn a_slow_node_does_not_delay_the_others() {
     });
 }
 
-sweep!(a_frozen_node_does_not_delay_the_others);
+sweep!(long, a_frozen_node_does_not_delay_the_others);
 fn a_frozen_node_does_not_delay_the_others(sweep: &Sweep) {
     for frozen_from_the_beginning in sweep.one_of([false, true]) {
         run(async {

@@ -82,7 +82,7 @@ async fn floor_problem(service: &Service) -> Option<String> {
     problem.map(|problem| problem.message)
 }
 
-#[test]
+actor_kit::long_test!(a_dependency_that_rejects_is_kept_busy_and_no_record_is_given_up);
 fn a_dependency_that_rejects_is_kept_busy_and_no_record_is_given_up() {
     run(async {
         let (broker, dependency) = (backlog(30_000), Dependency::new(50));
@@ -100,7 +100,7 @@ fn a_dependency_that_rejects_is_kept_busy_and_no_record_is_given_up() {
     });
 }
 
-#[test]
+actor_kit::long_test!(four_processors_share_a_dependency_fairly);
 fn four_processors_share_a_dependency_fairly() {
     run(async {
         let (broker, dependency) = (backlog(30_000), Dependency::new(50));
@@ -116,8 +116,8 @@ fn four_processors_share_a_dependency_fairly() {
     });
 }
 
+actor_kit::long_test!(a_dependency_that_queues_is_kept_busy_at_the_target_time);
 /// Also concurrency-limits #134 and #165, in which a learned baseline drifts up under a lasting load.
-#[test]
 fn a_dependency_that_queues_is_kept_busy_at_the_target_time() {
     run(async {
         let (broker, slots) = (backlog(60_000), Arc::new(tokio::sync::Semaphore::new(50)));
@@ -145,8 +145,8 @@ fn a_dependency_that_queues_is_kept_busy_at_the_target_time() {
     });
 }
 
+actor_kit::long_test!(the_limit_follows_a_capacity_that_falls_and_returns);
 /// Also Vector #3255, a slow recovery.
-#[test]
 fn the_limit_follows_a_capacity_that_falls_and_returns() {
     run(async {
         let (broker, dependency) = (backlog(120_000), Dependency::new(200));
@@ -166,7 +166,7 @@ fn the_limit_follows_a_capacity_that_falls_and_returns() {
     });
 }
 
-sweep!(varying_call_times_do_not_lower_the_limit);
+sweep!(long, varying_call_times_do_not_lower_the_limit);
 /// Also Vector #7371, in which varying call times keep the limit far below the capacity.
 fn varying_call_times_do_not_lower_the_limit(sweep: &Sweep) {
     let slots: usize = sweep.size(30, 100);
@@ -214,8 +214,8 @@ fn the_health_names_a_target_below_the_unloaded_call_time() {
     });
 }
 
+actor_kit::long_test!(a_dependency_that_rejects_everything_is_probed_like_an_outage);
 /// Also inspect_ai #5137, in which a lasting stream of rejections freezes the limit.
-#[test]
 fn a_dependency_that_rejects_everything_is_probed_like_an_outage() {
     for is_adaptive in [true, false] {
         run(async {
@@ -246,8 +246,8 @@ fn a_dependency_that_rejects_everything_is_probed_like_an_outage() {
     }
 }
 
+actor_kit::long_test!(ordinary_errors_and_their_backoffs_neither_raise_nor_lower_the_limit);
 /// Vector #3493 and #26123: fast errors and whole series of retries were taken for call times.
-#[test]
 fn ordinary_errors_and_their_backoffs_neither_raise_nor_lower_the_limit() {
     for call in [CALL, TARGET * 2] {
         run(async {

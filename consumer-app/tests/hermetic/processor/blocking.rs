@@ -67,7 +67,7 @@ fn calls_after_the_signal(entry: Entry, concurrency: usize) -> usize {
     calls.get() - 40
 }
 
-#[test]
+actor_kit::long_test!(p11_no_call_starts_after_the_shutdown_signal);
 fn p11_no_call_starts_after_the_shutdown_signal() {
     for (entry, concurrency) in [
         (Entry::Records, 16),

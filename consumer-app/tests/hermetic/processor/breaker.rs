@@ -18,7 +18,10 @@ fn is_poison(record: &Delivery) -> bool {
     record.offset() % 50 == 7 + 10 * i64::from(record.partition())
 }
 
-sweep!(ten_minutes_of_plain_errors_write_no_letter_and_poison_follows_afterwards);
+sweep!(
+    long,
+    ten_minutes_of_plain_errors_write_no_letter_and_poison_follows_afterwards
+);
 fn ten_minutes_of_plain_errors_write_no_letter_and_poison_follows_afterwards(sweep: &Sweep) {
     type Settings = fn(&TestBroker) -> Processor;
     let cases: [(&str, Settings); 8] = [
@@ -126,7 +129,7 @@ fn poison_becomes_letters_without_further_traffic() {
     }
 }
 
-#[test]
+actor_kit::long_test!(failures_at_the_log_end_wait_for_a_success_unless_they_are_permanent);
 fn failures_at_the_log_end_wait_for_a_success_unless_they_are_permanent() {
     run(async {
         let broker = with_dead_letters(keyed(1, 6, 6));
@@ -223,7 +226,7 @@ fn a_restart_after_the_deadline_waits_for_the_other_partitions_as_evidence() {
     });
 }
 
-sweep!(filtered_records_do_not_hide_an_outage);
+sweep!(long, filtered_records_do_not_hide_an_outage);
 fn filtered_records_do_not_hide_an_outage(sweep: &Sweep) {
     // The handler that does not exclude them is recognised because they return at once.
     for (needed_every, is_excluded) in

@@ -76,7 +76,10 @@ fn the_offset_of_an_idle_partition_outlives_the_retention() {
     });
 }
 
-sweep!(deleting_one_topic_neither_pauses_the_other_nor_fails_the_shutdown);
+sweep!(
+    long,
+    deleting_one_topic_neither_pauses_the_other_nor_fails_the_shutdown
+);
 fn deleting_one_topic_neither_pauses_the_other_nor_fails_the_shutdown(sweep: &Sweep) {
     for (version, stop_after) in sweep.one_in(2, [(9, 0), (10, 0), (10, 10), (9, 100), (10, 100)]) {
         each_of(&sweep.one_of(Protocol::ALL), |protocol| async move {

@@ -128,18 +128,27 @@ fn fill_with(
     (count, bytes)
 }
 
-sweep!(a_backlog_of_many_budgets_starts_on_time_and_is_fetched_once);
+sweep!(
+    long,
+    a_backlog_of_many_budgets_starts_on_time_and_is_fetched_once
+);
 /// Also Pulsar #10169, early deliveries, and KafkaFlow #111, a membership that ends during the wait.
 fn a_backlog_of_many_budgets_starts_on_time_and_is_fetched_once(sweep: &Sweep) {
     assert_backlog_is_prompt_and_fetched_once(sweep, 6, &[4 << 10], BUDGET);
 }
 
-sweep!(a_backlog_is_fetched_once_although_a_fetch_holds_only_a_few_batches);
+sweep!(
+    long,
+    a_backlog_is_fetched_once_although_a_fetch_holds_only_a_few_batches
+);
 fn a_backlog_is_fetched_once_although_a_fetch_holds_only_a_few_batches(sweep: &Sweep) {
     assert_backlog_is_prompt_and_fetched_once(sweep, 12, &[16 << 10], 4 << 20);
 }
 
-sweep!(a_backlog_is_fetched_once_although_its_few_batches_per_fetch_vary_in_size);
+sweep!(
+    long,
+    a_backlog_is_fetched_once_although_its_few_batches_per_fetch_vary_in_size
+);
 fn a_backlog_is_fetched_once_although_its_few_batches_per_fetch_vary_in_size(sweep: &Sweep) {
     let sizes = [16, 9, 22, 13, 20, 11, 17, 24, 8, 19, 15].map(|size| size << 10);
     assert_backlog_is_prompt_and_fetched_once(sweep, 12, &sizes, 4 << 20);
@@ -187,7 +196,10 @@ fn assert_backlog_is_prompt_and_fetched_once(
     });
 }
 
-sweep!(restarts_and_rebalances_make_no_call_early_and_repeat_none);
+sweep!(
+    long,
+    restarts_and_rebalances_make_no_call_early_and_repeat_none
+);
 /// Also Pulsar #12091, records that become due while no consumer runs, and franz-go #507, a pause that outlasts its assignment.
 fn restarts_and_rebalances_make_no_call_early_and_repeat_none(sweep: &Sweep) {
     for (key, value) in sweep.one_of(PROTOCOLS) {
@@ -219,7 +231,7 @@ fn restarts_and_rebalances_make_no_call_early_and_repeat_none(sweep: &Sweep) {
     }
 }
 
-sweep!(missing_and_future_timestamps_cost_one_delay);
+sweep!(long, missing_and_future_timestamps_cost_one_delay);
 /// Karafka #1611.
 fn missing_and_future_timestamps_cost_one_delay(sweep: &Sweep) {
     let year = HOUR * 24 * 365;
@@ -393,7 +405,10 @@ fn a_delayed_backlog_leaves_memory_for_a_route_without_a_delay() {
     });
 }
 
-sweep!(batches_that_exceed_their_part_of_the_budget_start_on_time);
+sweep!(
+    long,
+    batches_that_exceed_their_part_of_the_budget_start_on_time
+);
 fn batches_that_exceed_their_part_of_the_budget_start_on_time(sweep: &Sweep) {
     for codec in sweep.one_of([Compression::None, Compression::Lz4]) {
         run_timed(async {

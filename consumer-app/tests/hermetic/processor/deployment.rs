@@ -13,7 +13,7 @@ async fn has(service: &Service, kind: ProblemKind) -> bool {
     health.problems.iter().any(|problem| problem.kind == kind)
 }
 
-#[test]
+actor_kit::long_test!(the_health_reports_while_a_twentieth_of_the_records_is_given_up);
 fn the_health_reports_while_a_twentieth_of_the_records_is_given_up() {
     for (one_in, is_reported) in [(2, true), (10, true), (20, true), (40, false)] {
         run(async {

@@ -64,7 +64,10 @@ fn commits(broker: &TestBroker) -> u64 {
         .sum()
 }
 
-sweep!(t01_t02_t03_t06_a_late_request_of_any_step_repeats_or_loses_no_output);
+sweep!(
+    long,
+    t01_t02_t03_t06_a_late_request_of_any_step_repeats_or_loses_no_output
+);
 fn t01_t02_t03_t06_a_late_request_of_any_step_repeats_or_loses_no_output(sweep: &Sweep) {
     inject_into_each_step(sweep, &[Fault::delay(SECOND * 31)]);
 }
@@ -106,7 +109,7 @@ fn inject_into_each_step(sweep: &Sweep, faults: &[Fault]) {
     }
 }
 
-sweep!(t13_t18_a_crash_at_any_moment_repeats_no_output);
+sweep!(long, t13_t18_a_crash_at_any_moment_repeats_no_output);
 fn t13_t18_a_crash_at_any_moment_repeats_no_output(sweep: &Sweep) {
     for (version, (key, value)) in sweep.one_of([1, 2, 2].into_iter().zip(PROTOCOLS)) {
         run(async {
@@ -129,7 +132,7 @@ fn t13_t18_a_crash_at_any_moment_repeats_no_output(sweep: &Sweep) {
     }
 }
 
-sweep!(t14_t15_rebalances_under_load_call_no_handler_twice);
+sweep!(long, t14_t15_rebalances_under_load_call_no_handler_twice);
 fn t14_t15_rebalances_under_load_call_no_handler_twice(sweep: &Sweep) {
     for (key, value) in sweep.one_of(PROTOCOLS) {
         println!("{key}={value}");
@@ -354,7 +357,7 @@ fn t18_t20_an_expired_id_and_an_overflowing_epoch_are_outlasted() {
     }
 }
 
-#[test]
+actor_kit::long_test!(t19_a_static_members_successor_stops_it);
 fn t19_a_static_members_successor_stops_it() {
     for version in VERSIONS {
         run(async {

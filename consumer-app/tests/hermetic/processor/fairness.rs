@@ -19,7 +19,10 @@ fn both(broker: &TestBroker, memory: usize) -> Processor {
         .processor(["a", "b"])
 }
 
-sweep!(p07_p08_stuck_partitions_with_large_records_leave_room_for_a_healthy_one);
+sweep!(
+    long,
+    p07_p08_stuck_partitions_with_large_records_leave_room_for_a_healthy_one
+);
 fn p07_p08_stuck_partitions_with_large_records_leave_room_for_a_healthy_one(sweep: &Sweep) {
     // The memory, the number of stuck partitions, their record size, and the size of the healthy records.
     for (memory, stuck, size, healthy_size) in sweep.one_in(
@@ -118,7 +121,7 @@ fn p07_p08_a_partition_assigned_later_finds_room_beside_a_full_one() {
     });
 }
 
-sweep!(bursts_of_large_records_are_downloaded_about_once);
+sweep!(long, bursts_of_large_records_are_downloaded_about_once);
 fn bursts_of_large_records_are_downloaded_about_once(sweep: &Sweep) {
     // The memory, the partitions, the batches of each, the record size in a burst, and the time of a call.
     for (memory, partitions, rounds, large, call) in sweep.one_of([
@@ -191,7 +194,7 @@ fn a_slow_topic_does_not_delay_a_fast_one(sweep: &Sweep) {
     }
 }
 
-#[test]
+actor_kit::long_test!(an_idle_topic_is_fetched_beside_a_slow_backlog_that_fills_the_memory);
 fn an_idle_topic_is_fetched_beside_a_slow_backlog_that_fills_the_memory() {
     run(async {
         let broker = two_topics(8, 1);
@@ -217,7 +220,7 @@ fn an_idle_topic_is_fetched_beside_a_slow_backlog_that_fills_the_memory() {
     });
 }
 
-#[test]
+actor_kit::long_test!(p08_waiting_partitions_do_not_each_keep_a_decompressed_batch);
 fn p08_waiting_partitions_do_not_each_keep_a_decompressed_batch() {
     use test_broker::{BatchBuilder, Compression};
     run(async {

@@ -133,7 +133,10 @@ async fn rebalancing(broker: &TestBroker, pending: Pending) -> Busy {
     busy
 }
 
-sweep!(retained_partitions_continue_while_a_request_waits_for_other_members);
+sweep!(
+    long,
+    retained_partitions_continue_while_a_request_waits_for_other_members
+);
 fn retained_partitions_continue_while_a_request_waits_for_other_members(sweep: &Sweep) {
     for pending in sweep.one_of(PENDING) {
         run(async {
@@ -146,7 +149,10 @@ fn retained_partitions_continue_while_a_request_waits_for_other_members(sweep: &
     }
 }
 
-sweep!(a_member_cut_off_during_a_rebalance_stops_within_its_session_and_resumes_afterwards);
+sweep!(
+    long,
+    a_member_cut_off_during_a_rebalance_stops_within_its_session_and_resumes_afterwards
+);
 fn a_member_cut_off_during_a_rebalance_stops_within_its_session_and_resumes_afterwards(
     sweep: &Sweep,
 ) {
@@ -166,7 +172,7 @@ fn a_member_cut_off_during_a_rebalance_stops_within_its_session_and_resumes_afte
     }
 }
 
-#[test]
+actor_kit::long_test!(a_join_whose_connection_died_silently_is_repeated);
 fn a_join_whose_connection_died_silently_is_repeated() {
     run(async {
         let broker = broker(PARTITIONS);
@@ -212,7 +218,10 @@ fn a_long_eager_rebalance_logs_no_warning() {
     assert!(!log.contains("no heartbeat has succeeded"), "{log}");
 }
 
-sweep!(the_fence_follows_the_brokers_heartbeat_interval_under_kip_848);
+sweep!(
+    long,
+    the_fence_follows_the_brokers_heartbeat_interval_under_kip_848
+);
 fn the_fence_follows_the_brokers_heartbeat_interval_under_kip_848(sweep: &Sweep) {
     for (interval, session) in sweep.one_of([(500, 6_000), (5_000, 45_000), (60_000, 180_000)]) {
         run(async {

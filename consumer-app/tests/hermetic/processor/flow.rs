@@ -209,7 +209,7 @@ fn retry_for_gives_up_at_the_deadline_or_at_an_explicit_attempt_limit() {
     }
 }
 
-#[test]
+actor_kit::long_test!(the_deadline_of_the_committed_record_survives_restarts);
 fn the_deadline_of_the_committed_record_survives_restarts() {
     run(async {
         let broker = with_dead_letters(keyed(1, 5, 5));

@@ -127,7 +127,7 @@ fn a_sink_is_healthy_while_it_works_off_the_backlog_of_an_outage() {
     });
 }
 
-#[test]
+actor_kit::long_test!(a_backlog_that_is_named_with_an_outage_is_only_probed);
 fn a_backlog_that_is_named_with_an_outage_is_only_probed() {
     run(async {
         let (broker, store) = (broker(2), Store::default());

@@ -201,7 +201,10 @@ fn members_finish_live_partitions_that_had_no_leader_at_the_start() {
     }
 }
 
-sweep!(a_job_and_readiness_wait_for_a_topic_that_is_briefly_unavailable);
+sweep!(
+    long,
+    a_job_and_readiness_wait_for_a_topic_that_is_briefly_unavailable
+);
 fn a_job_and_readiness_wait_for_a_topic_that_is_briefly_unavailable(sweep: &Sweep) {
     use ResponseError::{LeaderNotAvailable, UnknownTopicOrPartition};
     for subscribe in SUBSCRIPTIONS {
@@ -251,7 +254,10 @@ fn a_topic_that_stays_missing_fails_the_job_after_the_others_are_finished(sweep:
     }
 }
 
-sweep!(a_member_does_not_wait_for_records_that_no_longer_exist);
+sweep!(
+    long,
+    a_member_does_not_wait_for_records_that_no_longer_exist
+);
 fn a_member_does_not_wait_for_records_that_no_longer_exist(sweep: &Sweep) {
     let removals: [fn(&TestBroker); 4] = [
         |broker| broker.delete_records("u", 0, 5).unwrap(),

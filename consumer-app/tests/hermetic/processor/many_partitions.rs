@@ -26,7 +26,10 @@ async fn until_committed(broker: &TestBroker) {
     until(|| (0..PARTITIONS).all(|partition| committed(broker, partition) == RECORDS)).await;
 }
 
-sweep!(waiting_partitions_continue_after_a_pause_and_a_rebalance);
+sweep!(
+    long,
+    waiting_partitions_continue_after_a_pause_and_a_rebalance
+);
 fn waiting_partitions_continue_after_a_pause_and_a_rebalance(sweep: &Sweep) {
     // The records fit a partition's share, need the pool, or exceed the buffer once they are decompressed.
     for (size, codec) in sweep.one_of([(1, Compression::None), (1000, Compression::Lz4)]) {
@@ -70,7 +73,7 @@ fn a_seek_applies_to_a_waiting_partition_and_is_committed_for_an_idle_one() {
     });
 }
 
-#[test]
+actor_kit::long_test!(a_job_ends_when_its_last_partition_has);
 fn a_job_ends_when_its_last_partition_has() {
     run(async {
         let broker = keyed(PARTITIONS, RECORDS, 1);

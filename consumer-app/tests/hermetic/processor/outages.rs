@@ -11,7 +11,7 @@ use crate::support::run;
 /// The default maximum backoff.
 const BACKOFF: Duration = Duration::from_secs(30);
 
-sweep!(a_ten_minute_outage_is_probed_and_summarised);
+sweep!(long, a_ten_minute_outage_is_probed_and_summarised);
 fn a_ten_minute_outage_is_probed_and_summarised(sweep: &Sweep) {
     for (topics, partitions) in sweep.one_of([(1, 1), (1, 4), (1, 400), (20, 2)]) {
         let (log, failed) = logged(|| {
@@ -78,7 +78,7 @@ fn keys_that_succeed_continue_during_an_outage_of_others(sweep: &Sweep) {
     }
 }
 
-#[test]
+actor_kit::long_test!(a_topic_that_recovers_resumes_while_another_stays_down);
 fn a_topic_that_recovers_resumes_while_another_stays_down() {
     run(async {
         let broker = keyed(50, 100, 100);
@@ -93,7 +93,7 @@ fn a_topic_that_recovers_resumes_while_another_stays_down() {
     });
 }
 
-#[test]
+actor_kit::long_test!(a_new_key_is_tried_within_one_backoff_of_a_lasting_outage);
 fn a_new_key_is_tried_within_one_backoff_of_a_lasting_outage() {
     run(async {
         let broker = keyed(20, 100, 100);
@@ -234,7 +234,7 @@ fn other_keys_continue_while_one_in_a_hundred_times_out(sweep: &Sweep) {
     }
 }
 
-sweep!(retries_leave_a_rate_limit_to_the_healthy_records);
+sweep!(long, retries_leave_a_rate_limit_to_the_healthy_records);
 fn retries_leave_a_rate_limit_to_the_healthy_records(sweep: &Sweep) {
     for is_marked in sweep.one_of([true, false]) {
         run(async {

@@ -47,7 +47,7 @@ fn p05_graceful_changes_and_rejected_commits_repeat_nothing(sweep: &Sweep) {
     }
 }
 
-#[test]
+actor_kit::long_test!(a_drain_continues_until_the_finished_offsets_fit_into_the_metadata);
 fn a_drain_continues_until_the_finished_offsets_fit_into_the_metadata() {
     run(async {
         let (broker, journal) = (keyed(1, 4401, 2), Journal::default());

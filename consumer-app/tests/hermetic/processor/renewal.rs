@@ -97,7 +97,7 @@ fn a_shutdown_leaves_the_offsets_their_whole_retention() {
     });
 }
 
-#[test]
+actor_kit::long_test!(offsets_are_renewed_while_a_record_hangs_and_outputs_cannot_be_written);
 fn offsets_are_renewed_while_a_record_hangs_and_outputs_cannot_be_written() {
     after_a_job(async |broker, mode| {
         broker.inject(Fault::error(ResponseError::NotEnoughReplicas).on(ApiKey::Produce));

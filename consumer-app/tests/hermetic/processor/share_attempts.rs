@@ -137,8 +137,8 @@ fn a_shutdown_runs_the_rest_of_a_whole_batch_or_logs_its_release() {
     }
 }
 
+actor_kit::long_test!(a_record_that_kills_the_processor_takes_no_neighbour_with_it);
 /// Dropping the processor stands for a crash, which also ends the calls for healthy records.
-#[test]
 fn a_record_that_kills_the_processor_takes_no_neighbour_with_it() {
     run(async {
         for (partitions, fatal) in [(1, 0), (1, 5), (4, 0), (4, 2)] {

@@ -181,7 +181,7 @@ fn only_the_first_input_waits_until_a_topic_counts_as_missing(sweep: &Sweep) {
     });
 }
 
-sweep!(a_stream_of_failing_inputs_aborts_few_transactions);
+sweep!(long, a_stream_of_failing_inputs_aborts_few_transactions);
 fn a_stream_of_failing_inputs_aborts_few_transactions(sweep: &Sweep) {
     with_each_trouble(sweep, async |broker, mode, _| {
         let processor = mode(processor(&broker)).skip_failed();
@@ -224,7 +224,10 @@ fn a_topic_that_clients_may_not_write_counts_as_denied(sweep: &Sweep) {
     });
 }
 
-sweep!(a_waiting_output_delays_only_later_records_and_is_written_once_in_the_end);
+sweep!(
+    long,
+    a_waiting_output_delays_only_later_records_and_is_written_once_in_the_end
+);
 fn a_waiting_output_delays_only_later_records_and_is_written_once_in_the_end(sweep: &Sweep) {
     with_each_trouble(sweep, async |broker, mode, trouble| {
         let processor = mode(processor(&broker)).dead_letter_topic("dead");
@@ -270,7 +273,7 @@ fn an_output_waits_without_idempotence_too(sweep: &Sweep) {
     }
 }
 
-sweep!(an_operator_can_give_up_a_waiting_output);
+sweep!(long, an_operator_can_give_up_a_waiting_output);
 fn an_operator_can_give_up_a_waiting_output(sweep: &Sweep) {
     with_each_trouble(sweep, async |broker, mode, trouble| {
         let processor = mode(processor(&broker)).dead_letter_topic("dead");

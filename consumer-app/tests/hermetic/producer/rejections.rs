@@ -82,7 +82,7 @@ fn records_that_the_response_names_are_not_sent_again() {
     });
 }
 
-#[test]
+actor_kit::long_test!(rejections_that_name_no_record_cause_no_quadratic_traffic);
 fn rejections_that_name_no_record_cause_no_quadratic_traffic() {
     run(async {
         let broker = compacted();

@@ -123,7 +123,7 @@ fn no_record_is_dropped_under_a_quota(sweep: &Sweep) {
     });
 }
 
-#[test]
+actor_kit::long_test!(a_member_uses_half_of_its_quota_and_regains_full_speed_without_it);
 fn a_member_uses_half_of_its_quota_and_regains_full_speed_without_it() {
     run(async {
         let broker = broker_of(1, 8);

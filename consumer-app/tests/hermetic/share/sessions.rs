@@ -169,7 +169,7 @@ fn an_idle_connection_keeps_its_locks_and_re_authenticates() {
     });
 }
 
-#[test]
+actor_kit::long_test!(random_faults_lose_nothing_and_redeliver_nothing_that_was_confirmed);
 fn random_faults_lose_nothing_and_redeliver_nothing_that_was_confirmed() {
     run(async {
         for seed in 0..25 {

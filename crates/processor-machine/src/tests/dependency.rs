@@ -99,17 +99,17 @@ fn shard_is_down(fails: fn(usize) -> bool) {
     );
 }
 
-#[test]
+actor_kit::long_test!(one_shard_of_three_leaves_the_others_their_rate);
 fn one_shard_of_three_leaves_the_others_their_rate() {
     shard_is_down(one_in::<3>);
 }
 
-#[test]
+actor_kit::long_test!(one_shard_of_ten_leaves_the_others_their_rate);
 fn one_shard_of_ten_leaves_the_others_their_rate() {
     shard_is_down(one_in::<10>);
 }
 
-#[test]
+actor_kit::long_test!(a_tenant_that_hangs_leaves_the_others_their_rate);
 fn a_tenant_that_hangs_leaves_the_others_their_rate() {
     for (slots, seconds) in [(1, 3000), (4, 900), (16, 300)] {
         let (fails, failure) = (one_in::<100>, TimedOut);
@@ -124,7 +124,7 @@ fn a_tenant_that_hangs_leaves_the_others_their_rate() {
     }
 }
 
-#[test]
+actor_kit::long_test!(bad_records_leave_the_others_their_rate);
 fn bad_records_leave_the_others_their_rate() {
     for has_breaker in [false, true] {
         let bad = Setup {
@@ -138,7 +138,7 @@ fn bad_records_leave_the_others_their_rate() {
     }
 }
 
-#[test]
+actor_kit::long_test!(retries_leave_a_rate_limit_to_the_healthy_records);
 fn retries_leave_a_rate_limit_to_the_healthy_records() {
     for failure in [Outage, Refused] {
         let rate = Some(Rate::new(50, SECOND));
@@ -190,7 +190,7 @@ fn new_records_do_not_wait_in_light_traffic() {
     }
 }
 
-#[test]
+actor_kit::long_test!(a_dependency_that_is_down_gets_ten_calls_per_second);
 fn a_dependency_that_is_down_gets_ten_calls_per_second() {
     let hanging = Setup {
         failure: TimedOut,
@@ -290,7 +290,7 @@ fn a_dependency_that_flaps_is_used_while_it_is_up() {
     }
 }
 
-#[test]
+actor_kit::long_test!(keys_that_recover_first_do_not_wait_for_the_others);
 fn keys_that_recover_first_do_not_wait_for_the_others() {
     const KEYS: usize = 6000;
     fn needs_first(record: usize) -> bool {
@@ -337,7 +337,7 @@ fn one_partition_of_many_recovers_within_a_backoff() {
     }
 }
 
-#[test]
+actor_kit::long_test!(a_quota_is_used_up_without_a_flood_of_rejections);
 fn a_quota_is_used_up_without_a_flood_of_rejections() {
     let quota = Some(Quota {
         calls: 40,

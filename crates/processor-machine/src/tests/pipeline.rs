@@ -95,7 +95,7 @@ impl Pipeline {
     }
 }
 
-#[test]
+actor_kit::long_test!(rounds_admit_many_records_until_unacknowledged_outputs_fill_the_memory);
 fn rounds_admit_many_records_until_unacknowledged_outputs_fill_the_memory() {
     for partitions in [1, 12, 1000] {
         let (mut pipeline, mut rounds) = (Pipeline::new(partitions), Vec::new());

@@ -99,7 +99,7 @@ fn instance(broker: &TestBroker, is_exactly_once: bool) -> Processor {
     }
 }
 
-sweep!(frequent_restarts_cost_a_steady_stream_one_delay);
+sweep!(long, frequent_restarts_cost_a_steady_stream_one_delay);
 fn frequent_restarts_cost_a_steady_stream_one_delay(sweep: &Sweep) {
     for (stamp, is_exactly_once) in sweep.one_of(STAMPS.into_iter().zip([false, true, false])) {
         run_timed(async {

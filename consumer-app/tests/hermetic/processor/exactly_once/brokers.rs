@@ -77,8 +77,8 @@ fn transactions_continue_after_both_coordinators_are_gone_or_frozen() {
     }
 }
 
+actor_kit::long_test!(markers_that_take_seconds_only_delay_the_next_transaction);
 /// sarama #2859 and kafkajs #430: CONCURRENT_TRANSACTIONS outlasted the retries, or had none.
-#[test]
 fn markers_that_take_seconds_only_delay_the_next_transaction() {
     // The longer delay exceeds the transaction timeout.
     for (version, seconds) in [(1, 3), (1, 12), (2, 3), (2, 12)] {

@@ -46,7 +46,10 @@ async fn give_up(service: &Service, remedy: Remedy, partition: i32, offset: i64)
     assert_eq!(result, Ok(()), "{remedy:?} of {partition} at {offset}");
 }
 
-sweep!(records_can_be_given_up_while_the_last_transaction_is_failing);
+sweep!(
+    long,
+    records_can_be_given_up_while_the_last_transaction_is_failing
+);
 fn records_can_be_given_up_while_the_last_transaction_is_failing(sweep: &Sweep) {
     for remedy in [Remedy::Skip, Remedy::LetterInTopic, Remedy::LetterInSink] {
         for (key, value) in sweep.one_of(PROTOCOLS) {

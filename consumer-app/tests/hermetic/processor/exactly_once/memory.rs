@@ -100,7 +100,10 @@ fn a_rare_key_does_not_exempt_the_backlog_of_a_frequent_one() {
     .check();
 }
 
-sweep!(partitions_whose_share_is_smaller_than_an_output_do_not_each_exceed_it);
+sweep!(
+    long,
+    partitions_whose_share_is_smaller_than_an_output_do_not_each_exceed_it
+);
 fn partitions_whose_share_is_smaller_than_an_output_do_not_each_exceed_it(sweep: &Sweep) {
     for order in sweep.one_of([Order::Key, Order::Partition, Order::Unordered]) {
         Case {
@@ -114,7 +117,7 @@ fn partitions_whose_share_is_smaller_than_an_output_do_not_each_exceed_it(sweep:
     }
 }
 
-#[test]
+actor_kit::long_test!(retries_wait_for_memory_too);
 fn retries_wait_for_memory_too() {
     Case {
         is_output_down: true,

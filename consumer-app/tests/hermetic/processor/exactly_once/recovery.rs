@@ -67,7 +67,9 @@ fn t06_the_committed_offsets_decide_an_unknown_outcome(sweep: &Sweep) {
     }
 }
 
-#[test]
+actor_kit::long_test!(
+    t10_rejected_metadata_is_shortened_by_withholding_outputs_but_never_below_what_is_stored
+);
 fn t10_rejected_metadata_is_shortened_by_withholding_outputs_but_never_below_what_is_stored() {
     run(async {
         let (broker, began) = (versioned(2, 1, 0), Instant::now());
@@ -229,8 +231,8 @@ fn t09_staged_records_from_before_a_change_of_the_topic_id_commit_only_in_order(
     });
 }
 
+actor_kit::long_test!(a_restart_skips_nothing_of_a_topic_recreated_behind_a_full_buffer);
 /// TxnOffsetCommit v5 names the topic without its id, and a full buffer sends no Fetch that would reveal the change.
-#[test]
 fn a_restart_skips_nothing_of_a_topic_recreated_behind_a_full_buffer() {
     for (is_paused, version) in [(false, 5), (true, 5), (false, 6), (true, 6)] {
         run(async {

@@ -51,7 +51,10 @@ async fn end_after_a_recreation(protocol: &str, delay: Duration, crashes: bool) 
     );
 }
 
-sweep!(a_successor_skips_nothing_however_soon_after_a_recreation_a_member_ends);
+sweep!(
+    long,
+    a_successor_skips_nothing_however_soon_after_a_recreation_a_member_ends
+);
 fn a_successor_skips_nothing_however_soon_after_a_recreation_a_member_ends(sweep: &Sweep) {
     for protocol in PROTOCOLS {
         for delay in sweep.one_of([Duration::ZERO, SECOND, SECOND * 7]) {

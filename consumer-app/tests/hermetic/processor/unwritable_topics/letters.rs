@@ -71,7 +71,10 @@ fn in_each_api(sweep: &Sweep, test: impl AsyncFn(TestBroker, Api, Trouble)) {
     }
 }
 
-sweep!(a_letter_waits_for_its_topic_while_other_records_continue);
+sweep!(
+    long,
+    a_letter_waits_for_its_topic_while_other_records_continue
+);
 fn a_letter_waits_for_its_topic_while_other_records_continue(sweep: &Sweep) {
     for action in sweep.one_of([FailRecord, Wait]) {
         in_each_api(sweep, async |broker, api, trouble| {
@@ -117,7 +120,10 @@ fn an_operator_can_skip_a_waiting_letter(sweep: &Sweep) {
     });
 }
 
-sweep!(the_letter_of_an_unwritable_output_waits_for_its_own_topic);
+sweep!(
+    long,
+    the_letter_of_an_unwritable_output_waits_for_its_own_topic
+);
 fn the_letter_of_an_unwritable_output_waits_for_its_own_topic(sweep: &Sweep) {
     with_each_trouble(sweep, async |broker, mode, trouble| {
         trouble.begin(&broker, "dead");

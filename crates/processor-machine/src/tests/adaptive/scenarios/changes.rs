@@ -6,7 +6,7 @@ use crate::tests::world::Excess::{Queued, Rejected};
 use crate::tests::world::{MS, SECOND, Setup, about};
 use crate::{Control, OverloadSignal, Rate};
 
-#[test]
+actor_kit::long_test!(rate_returns_within_a_backoff_after_the_capacity);
 fn rate_returns_within_a_backoff_after_the_capacity() {
     let setups = [
         Setup::new(Rejected, 200, about::<500>, 1000),
@@ -53,7 +53,7 @@ fn batches_catch_up_after_a_pause() {
     }
 }
 
-#[test]
+actor_kit::long_test!(lower_limit_that_does_not_shorten_the_calls_does_not_stay);
 fn lower_limit_that_does_not_shorten_the_calls_does_not_stay() {
     for mut world in worlds(Setup::new(Queued, 40, about::<100>, 200)) {
         world.run(10);
