@@ -1,4 +1,4 @@
-//! Accepts orders over HTTP, stores each one once in PostgreSQL, and emits its invoice.
+//! Accepts orders over HTTP, stores each one once in PostgreSQL, and emits its invoice once.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -61,9 +61,9 @@ async fn main() -> Result<()> {
     let processor = Consumer::builder()
         .group_id("order-service")
         .auto_offset_reset(OffsetReset::Earliest)
-        .set("isolation.level", "read_committed")
         .config(&kafka)
         .processor(["orders"])
+        .exactly_once()
         .concurrency(CONCURRENCY)
         .handler_timeout(Duration::from_secs(10))
         .retry_for(Duration::from_secs(3600))
@@ -112,30 +112,34 @@ async fn publish(
 }
 
 /// A `Permanent` error makes the record a dead letter at once. Any other error is retried until `retry_for` ends.
-async fn invoice(pool: Pool, record: Delivery) -> Result<[Output; 1]> {
+async fn invoice(pool: Pool, record: Delivery) -> Result<Option<Output>> {
     let order = Order::decode(&record).map_err(Permanent::new)?;
-    let stored = store(&pool, &order).await;
-    ensure!(
-        stored.context("cannot store the order")?,
-        Permanent::new("a different order already has this id")
-    );
-    // A repeated order gets its invoice again, because a crash may have followed the insert.
+    let position = format!("{}@{}", record.partition(), record.offset());
+    let stored = store(&pool, &order, &position).await;
+    let first = stored.context("cannot store the order")?;
+    let first = first.ok_or_else(|| Permanent::new("a different order already has this id"))?;
+    // Only the record that inserted the row has an invoice. If a crash redelivers that record, its invoice was not committed.
     let invoice = json!({ "order": order.id, "customer": order.customer, "cents": order.cents });
     let output = Output::to("invoices").key(order.id);
-    Ok([output.value(invoice.to_string())])
+    Ok((first == position).then(|| output.value(invoice.to_string())))
 }
 
-/// Returns whether the table now has this order. The update changes nothing, but it counts an identical row.
-async fn store(pool: &Pool, order: &Order) -> Result<bool> {
-    let sql = "INSERT INTO orders (id, customer, cents) VALUES ($1, $2, $3)
+/// Returns the position of the record that inserted the order's row, or `None` if a different order has its id. The update changes
+/// nothing, but it returns an identical row.
+async fn store(pool: &Pool, order: &Order, position: &str) -> Result<Option<String>> {
+    let sql = "INSERT INTO orders (id, customer, cents, inserted_by) VALUES ($1, $2, $3, $4)
                ON CONFLICT (id) DO UPDATE SET cents = orders.cents
-               WHERE orders.customer = $2 AND orders.cents = $3";
+               WHERE orders.customer = $2 AND orders.cents = $3
+               RETURNING inserted_by";
     let client = pool.get().await?;
     let insert = client.prepare_cached(sql).await?;
-    let rows = client
-        .execute(&insert, &[&order.id, &order.customer, &order.cents])
+    let row = client
+        .query_opt(
+            &insert,
+            &[&order.id, &order.customer, &order.cents, &position],
+        )
         .await?;
-    Ok(rows == 1)
+    Ok(row.map(|row| row.try_get(0)).transpose()?)
 }
 
 /// The pool connects on demand, so the service can start during a database outage.

@@ -14,7 +14,7 @@ const NO_DATABASE: &str = "this test needs PostgreSQL; run `./with-postgres carg
 
 /// The steps share one test, because they stop the one database.
 #[tokio::test(flavor = "multi_thread")]
-async fn each_accepted_order_gets_one_row_and_an_invoice() {
+async fn each_accepted_order_gets_one_row_and_one_invoice() {
     pg_ctl("status");
     let broker = TestBroker::builder()
         .topic("orders", 3)
@@ -22,23 +22,24 @@ async fn each_accepted_order_gets_one_row_and_an_invoice() {
         .topic("orders.dlq", 1);
     let broker = broker.start().await.unwrap();
     let service = Service::start(&broker);
-    repeated_order_has_one_row(&service, &broker).await;
+    repeated_order_has_one_row_and_one_invoice(&service, &broker).await;
     bad_request_names_its_fault(&service);
     bad_record_becomes_a_dead_letter(&service, &broker).await;
     order_outlasts_a_database_outage(&service, &broker).await;
     order_outlasts_a_slow_database(&service, &broker).await;
     sigterm_finishes_the_running_call_and_commits(service, &broker).await;
     assert_eq!(
-        sql("TABLE orders ORDER BY id"),
+        sql("SELECT id, customer, cents FROM orders ORDER BY id"),
         "a|alice|250\nb|alice|1\nc|alice|2\nd|alice|3"
     );
     assert_eq!(count(&broker, "orders.dlq"), 3);
 }
 
-async fn repeated_order_has_one_row(service: &Service, broker: &TestBroker) {
+async fn repeated_order_has_one_row_and_one_invoice(service: &Service, broker: &TestBroker) {
     assert_eq!(service.post(&order("a", 250)).0, 202);
     assert_eq!(service.post(&order("a", 250)).0, 202);
-    until("two invoices", || count(broker, "invoices") == 2).await;
+    until("both commits", || committed(broker) == 2).await;
+    assert_eq!(count(broker, "invoices"), 1);
     for invoice in broker.records("invoices").unwrap() {
         let value: Value = serde_json::from_slice(invoice.value().unwrap()).unwrap();
         assert_eq!(
@@ -46,7 +47,7 @@ async fn repeated_order_has_one_row(service: &Service, broker: &TestBroker) {
             json!({"order": "a", "customer": "alice", "cents": 250})
         );
     }
-    assert_eq!(sql("TABLE orders"), "a|alice|250");
+    assert_eq!(sql("SELECT id, customer, cents FROM orders"), "a|alice|250");
     assert_eq!(service.get("/health/ready").0, 200);
     assert_eq!(service.metric("producer_metrics_record_send_total"), 2);
 }
@@ -79,9 +80,9 @@ async fn order_outlasts_a_database_outage(service: &Service, broker: &TestBroker
     // Without `retry_for`, an error is retried only four times.
     until("five retries", || service.retries() >= 5).await;
     assert_eq!(service.get("/health/live").0, 200);
-    assert_eq!(count(broker, "invoices"), 2);
+    assert_eq!(count(broker, "invoices"), 1);
     pg_ctl("start");
-    until("the invoice of b", || count(broker, "invoices") == 3).await;
+    until("the invoice of b", || count(broker, "invoices") == 2).await;
 }
 
 async fn order_outlasts_a_slow_database(service: &Service, broker: &TestBroker) {
@@ -89,7 +90,7 @@ async fn order_outlasts_a_slow_database(service: &Service, broker: &TestBroker) 
     assert_eq!(service.post(&order("c", 2)).0, 202);
     until("five timeouts", || service.retries() >= before + 5).await;
     unlock(lock);
-    until("the invoice of c", || count(broker, "invoices") == 4).await;
+    until("the invoice of c", || count(broker, "invoices") == 3).await;
 }
 
 async fn sigterm_finishes_the_running_call_and_commits(mut service: Service, broker: &TestBroker) {
@@ -102,10 +103,8 @@ async fn sigterm_finishes_the_running_call_and_commits(mut service: Service, bro
     unlock(lock);
     until("the exit", || service.process.try_wait().unwrap().is_some()).await;
     assert!(service.process.wait().unwrap().success());
-    assert_eq!(count(broker, "invoices"), 5);
-    let commits = broker.committed_offsets("order-service");
-    let committed: i64 = commits.values().map(|commit| commit.offset).sum();
-    assert_eq!(committed, count(broker, "orders") as i64);
+    assert_eq!(count(broker, "invoices"), 4);
+    assert_eq!(committed(broker), count(broker, "orders") as i64);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -210,6 +209,11 @@ fn order(id: &str, cents: i64) -> String {
 
 fn count(broker: &TestBroker, topic: &str) -> usize {
     broker.records(topic).unwrap().len()
+}
+
+fn committed(broker: &TestBroker) -> i64 {
+    let commits = broker.committed_offsets("order-service");
+    commits.values().map(|commit| commit.offset).sum()
 }
 
 async fn until(event: &str, mut has_happened: impl FnMut() -> bool) {

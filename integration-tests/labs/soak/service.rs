@@ -7,7 +7,7 @@
 //! | faults | guests are killed and stopped, PostgreSQL stops and crashes, and its outages make handlers retry |
 //! | distance | no order is acknowledged in less than the round trip |
 //! | rows | each acknowledged order has exactly one row, and each row equals an order that was sent |
-//! | invoices | each acknowledged order and each row has an invoice, and each invoice equals a row |
+//! | invoices | each acknowledged order and each row has exactly one committed invoice, and each invoice equals a row |
 //! | dead letters | each acknowledged order that reuses an id is a dead letter, and no other order is |
 //! | stops | no instance stops by itself, and the group commits the whole topic at the end |
 //! | growth | from the middle third to the last, the lasting instance's median memory grows by at most 2 MiB, and its median descriptors by at most 4 |
@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use integration_tests::faults::World;
-use integration_tests::kafka::Cluster;
+use integration_tests::kafka::{Cluster, ConsumeSpec, Isolation};
 use integration_tests::lab::Target;
 
 use self::clients::{Balancer, Requests};
@@ -138,7 +138,11 @@ impl<'a> Service<'a> {
             },
         };
         let read = |topic| -> Result<Vec<_>> {
-            let records = kafka.java_texts(topic)?.into_iter();
+            let committed = ConsumeSpec {
+                isolation: Isolation::ReadCommitted,
+                ..ConsumeSpec::new(topic)
+            };
+            let records = kafka.java_texts(committed)?.into_iter();
             records
                 .map(|record| serde_json::from_str(&record.value).context(record.value))
                 .collect()

@@ -20,14 +20,15 @@ pub(super) struct Effects {
     pub(super) dead_letters: Vec<Order>,
 }
 
-/// An unacknowledged order may have both a row and an invoice, or neither. Invoices may repeat.
+/// An unacknowledged order may have both a row and an invoice, or neither.
 pub(super) fn judge_orders(requests: &Requests, effects: &Effects) -> Vec<Target> {
     let Requests { good, conflicting } = requests;
     let mut rows: BTreeMap<&Order, usize> = BTreeMap::new();
     for row in &effects.rows {
         *rows.entry(row).or_default() += 1;
     }
-    let invoices = BTreeSet::from_iter(&effects.invoices);
+    let mut invoices = BTreeSet::new();
+    let repeated = Vec::from_iter(effects.invoices.iter().filter(|one| !invoices.insert(*one)));
     let letters = BTreeSet::from_iter(&effects.dead_letters);
     let (orders, conflicts) = (
         acknowledged(good).count(),
@@ -67,6 +68,7 @@ pub(super) fn judge_orders(requests: &Requests, effects: &Effects) -> Vec<Target
                 .chain(&effects.rows)
                 .filter(|order| !invoices.contains(order)),
         ),
+        none("repeated invoices", repeated.into_iter()),
         none(
             "invoices without a row",
             effects
@@ -167,7 +169,7 @@ mod tests {
         };
         let mut effects = Effects {
             rows: vec![a.clone(), b.clone()],
-            invoices: vec![a.clone(), a, b],
+            invoices: vec![a, b],
             dead_letters: vec![order("a", 2)],
         };
         change(&mut requests, &mut effects);
@@ -181,7 +183,8 @@ mod tests {
         detects("one row", |_, found| found.rows.truncate(1));
         detects("one row", |_, found| found.rows.push(order("a", 1)));
         detects("no good order", |_, found| found.rows[0].cents = 2);
-        detects("an invoice", |_, found| found.invoices.truncate(2));
+        detects("an invoice", |_, found| found.invoices.truncate(1));
+        detects("repeated", |_, found| found.invoices.push(order("a", 1)));
         detects("an invoice", |_, found| found.rows.push(order("c", 1)));
         detects("without a row", |_, found| found.invoices[0].cents = 2);
         detects("among", |_, found| found.dead_letters.push(order("c", 1)));
