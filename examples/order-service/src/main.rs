@@ -66,7 +66,7 @@ async fn main() -> Result<()> {
         .exactly_once()
         .concurrency(CONCURRENCY)
         .handler_timeout(Duration::from_secs(10))
-        .retry_for(Duration::from_secs(3600))
+        .retry_for(Duration::MAX) // A failed insert may have succeeded, and then only this record can write the invoice.
         .dead_letter_topic("orders.dlq")
         .shutdown_on_signals();
 
@@ -111,7 +111,7 @@ async fn publish(
     (StatusCode::ACCEPTED, String::new())
 }
 
-/// A `Permanent` error makes the record a dead letter at once. Any other error is retried until `retry_for` ends.
+/// A `Permanent` error makes the record a dead letter at once. Any other error is retried.
 async fn invoice(pool: Pool, record: Delivery) -> Result<Option<Output>> {
     let order = Order::decode(&record).map_err(Permanent::new)?;
     let position = format!("{}@{}", record.partition(), record.offset());
