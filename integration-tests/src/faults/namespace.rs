@@ -79,10 +79,12 @@ impl Namespace {
 
 impl Drop for Namespace {
     fn drop(&mut self) {
-        for command in [
+        // The kernel removes a deleted namespace's links later, when the next test may already need their names.
+        let links = (1..=NODES).map(|node| format!("link delete {}", self.link(node)));
+        for command in links.chain([
             format!("netns delete {}", self.name()),
             format!("route delete blackhole {}", self.network()),
-        ] {
+        ]) {
             if let Err(error) = ip(&command) {
                 eprintln!("{error:#}");
             }
