@@ -243,7 +243,8 @@ impl Sink for Intake<'_> {
         }
         let (next_offsets, now) = (records.next_offsets(), actor_kit::now());
         self.shared.with(|State { scheduler, .. }| {
-            scheduler.admit_packed(partition.name(), arrivals, now);
+            let copy = |record| self.copy(record, &assignment);
+            scheduler.admit_packed(partition.name(), arrivals, copy, now);
             for (name, next) in &next_offsets {
                 let position = Position::new(next.offset, next.leader_epoch);
                 scheduler.advance(name, position);

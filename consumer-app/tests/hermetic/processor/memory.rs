@@ -95,6 +95,31 @@ fn p08_unexpectedly_large_records_overdraw_by_one_at_most_and_none_is_lost() {
     }
 }
 
+/// The records that do not fit take turns beyond the budget. Once memory is free, they arrive again as ordinary small records.
+#[test]
+fn small_records_that_failed_beyond_the_budget_are_handled_after_an_outage() {
+    run(async {
+        let partitions = 300;
+        let broker = broker(partitions);
+        (0..partitions).for_each(|partition| append(&broker, partition, [0], 2000));
+        let endless = small(&broker)
+            .max_attempts(u32::MAX)
+            .retry_backoff(SECOND, SECOND);
+        let recovery = actor_kit::now() + SECOND * 3;
+        let service = Service::start(endless, move |_| async move {
+            match actor_kit::now() < recovery {
+                true => Err("unavailable".into()),
+                false => Ok(()),
+            }
+        });
+        until(|| (0..partitions).all(|partition| committed(&broker, partition) == 1)).await;
+        service
+            .stop()
+            .await
+            .assert_once_and_in_key_order(partitions, 1, 1);
+    });
+}
+
 #[test]
 fn every_partition_keeps_a_handler_busy_under_memory_pressure() {
     run(async {

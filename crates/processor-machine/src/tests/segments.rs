@@ -67,7 +67,8 @@ impl Backlog {
             let key = OrderKey::new((offset % 20) as u64);
             Incoming::Packed(Record::unpack(bytes, offset, None).unwrap(), Some(key))
         });
-        self.scheduler.admit_packed(name, records, now);
+        let copy = |_| panic!("no record is deferred");
+        self.scheduler.admit_packed(name, records, copy, now);
         self.next += count;
         true
     }

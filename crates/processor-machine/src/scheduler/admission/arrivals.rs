@@ -96,17 +96,28 @@ impl<T> Scheduler<T> {
         self.admit_all(name, arrivals.into_iter().map(Incoming::Own), now);
     }
 
+    /// A deferred record keeps its entry from the overdraft, which has no room for its bytes. `copy` gives it its own allocation.
     #[doc(hidden)]
     pub fn admit_packed<'a>(
         &mut self,
         name: &TopicPartition,
         records: impl IntoIterator<Item = Incoming<'a, T>>,
+        mut copy: impl FnMut(Record<'a>) -> Arrival<T>,
         now: Instant,
     ) where
         T: Default,
     {
         self.blank = Some(T::default);
-        self.admit_all(name, records.into_iter(), now);
+        let deferred =
+            (self.by_name.get(name)).and_then(|&id| self.partitions[id].assigned.deferred);
+        let deferred = deferred.map(|record| record.receipt.offset);
+        let records = records.into_iter().map(|incoming| match incoming {
+            Incoming::Packed(record, _) if Some(record.offset()) == deferred => {
+                Incoming::Own(copy(record))
+            }
+            incoming => incoming,
+        });
+        self.admit_all(name, records, now);
     }
 
     /// The partition and the first record of a call that has just been handed out, if that record is packed.

@@ -113,13 +113,20 @@ impl Model {
             };
             match verdict {
                 Oversized::Deliver => {
+                    let copy = log.next_arrival(partition);
                     log.next += 1;
                     let bytes = packed(log.assignment.into(), &vec![offset as u8; size]);
                     let record = match Record::unpack(&bytes, offset, None) {
                         Some(record) if is_packed => Incoming::Packed(record, arrival.key),
                         _ => Incoming::Own(arrival),
                     };
-                    self.scheduler.admit_packed(&name, [record], self.now);
+                    let mut copy = Some(copy);
+                    self.scheduler.admit_packed(
+                        &name,
+                        [record],
+                        |_| copy.take().unwrap(),
+                        self.now,
+                    );
                     let next = Position {
                         offset: log.next,
                         leader_epoch: None,
