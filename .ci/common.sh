@@ -46,6 +46,9 @@ need_postgres() {
     compgen -G '/usr/lib/postgresql/*/bin/pg_ctl' >/dev/null || need pg_ctl postgresql
 }
 
+# The sweeps of which .ci/run runs all cases. `.ci/full sweeps` runs all cases of the others.
+scenarios=(matrix::{every_pair,scenarios_that})
+
 # The tests against Apache Kafka that .ci/run selects, one line per suite. `.ci/full kafka` runs all others.
 quick=(
     codecs::a_million_records_zstd records:: transactions::interleaved gaps:: offsets::list_offsets_matches quota::

@@ -19,7 +19,7 @@ macro_rules! sweep {
             }
 
             #[test]
-            #[ignore = ".ci/run runs it"]
+            #[ignore = "all cases; see CONTRIBUTING.md"]
             fn exhaustive() {
                 super::$name(&$crate::Sweep::exhaustive());
             }
@@ -27,7 +27,7 @@ macro_rules! sweep {
     };
 }
 
-/// Declares the test `NAME::exhaustive` for a function whose scenario takes about a second or more, and cannot be made smaller.
+/// Declares the test `NAME::long_test` for a function whose scenario takes about a second or more, and cannot be made smaller.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! long_test {
@@ -35,7 +35,7 @@ macro_rules! long_test {
         mod $name {
             #[test]
             #[ignore = ".ci/run runs it"]
-            fn exhaustive() {
+            fn long_test() {
                 super::$name($($argument)?);
             }
         }
