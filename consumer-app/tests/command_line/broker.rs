@@ -1,9 +1,11 @@
 //! The embedded broker in the test's process, over TCP.
 
+use std::net::SocketAddr;
 use std::ops::Deref;
 use std::time::Duration;
 
-use test_broker::{Builder, NodeCounters, RequestRecord, TestBroker};
+use test_broker::{Builder, RequestRecord, TestBroker};
+use tokio::net::TcpSocket;
 use tokio::runtime::{Builder as RuntimeBuilder, Runtime};
 
 /// A wait that exceeds this limit fails the test.
@@ -59,17 +61,25 @@ impl Broker {
 
     /// Waits until no fetch session is left: all clients have closed theirs.
     pub(crate) fn wait_for_no_session(&self) {
-        self.wait_for_counters(|counters| counters.fetch_sessions == 0);
+        self.wait_until(|| self.counters().fetch_sessions == 0);
     }
 
     /// Waits until no connection is left.
     pub(crate) fn wait_for_no_connection(&self) {
-        self.wait_for_counters(|counters| counters.connections_open == 0);
+        self.wait_until(|| self.counters().connections_open == 0);
     }
 
-    fn wait_for_counters(&self, predicate: impl Fn(&NodeCounters) -> bool) {
+    /// Waits until the partition has no open transaction. The broker writes the markers after its response.
+    pub(crate) fn wait_for_markers(&self, topic: &str, partition: i32) {
+        self.wait_until(|| {
+            let log = self.offsets(topic, partition).expect("the partition");
+            log.last_stable_offset == log.high_watermark
+        });
+    }
+
+    fn wait_until(&self, is_done: impl Fn() -> bool) {
         let waiting = async {
-            while !predicate(&self.broker.counters()) {
+            while !is_done() {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
@@ -95,5 +105,20 @@ impl Deref for Broker {
 
     fn deref(&self) -> &TestBroker {
         &self.broker
+    }
+}
+
+/// An address that refuses connections. It stays bound, so that no other test's broker can take the port.
+pub(crate) struct ClosedPort(TcpSocket);
+
+impl ClosedPort {
+    pub(crate) fn bind() -> Self {
+        let socket = TcpSocket::new_v4().expect("a socket");
+        socket.bind(([127, 0, 0, 1], 0).into()).expect("a port");
+        Self(socket)
+    }
+
+    pub(crate) fn address(&self) -> SocketAddr {
+        self.0.local_addr().expect("bound")
     }
 }

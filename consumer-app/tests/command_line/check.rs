@@ -1,9 +1,8 @@
 //! `check`: its output and exit codes. The hermetic suite covers the failure of each step.
 
 use test_broker::TestBroker;
-use tokio::net::TcpSocket;
 
-use crate::broker::Broker;
+use crate::broker::{Broker, ClosedPort};
 use crate::process::{Ended, run};
 
 fn check(server: &str, options: &[&str]) -> Ended {
@@ -71,10 +70,8 @@ fn an_output_topic_adds_the_keys_of_a_producer() {
 
 #[test]
 fn a_closed_port_fails_with_the_setting_to_correct() {
-    // Bound but not listening, so connections are refused and no other test can take the port.
-    let socket = TcpSocket::new_v4().unwrap();
-    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
-    let closed = socket.local_addr().unwrap();
+    let port = ClosedPort::bind();
+    let closed = port.address();
     let broker = Broker::start(TestBroker::builder());
     broker.advertise(1, "127.0.0.1", closed.port()).unwrap();
     for (server, setting) in [

@@ -21,7 +21,7 @@ pub(crate) struct Ended {
     /// The exit code, or `None` if a signal killed the program.
     pub(crate) code: Option<i32>,
     pub(crate) stdout: Vec<u8>,
-    /// The text on stderr without the "waiting" notes, which appear only on a busy machine.
+    /// The text on stderr without the lines that [report a delay](reports_a_delay).
     pub(crate) stderr: String,
 }
 
@@ -52,6 +52,11 @@ impl Ended {
         let parse = |line: &&str| serde_json::from_str(line).expect("JSON");
         self.lines().iter().map(parse).collect()
     }
+}
+
+/// Whether this line of stderr is one that any run may print on a busy machine.
+pub(crate) fn reports_a_delay(line: &str) -> bool {
+    line.starts_with("consumer-app: waiting") || line.contains("no Metadata response yet")
 }
 
 /// A running program; killed when dropped.
@@ -158,9 +163,7 @@ impl Program {
         Ended {
             code: status.code(),
             stdout,
-            stderr: lines
-                .filter(|line| !line.starts_with("consumer-app: waiting"))
-                .collect(),
+            stderr: lines.filter(|line| !reports_a_delay(line)).collect(),
         }
     }
 }

@@ -2,7 +2,6 @@
 
 use std::io::{Seek, Write};
 use std::process::{Command, Output};
-use std::time::Duration;
 
 use nix::sys::signal::Signal;
 use test_broker::{ApiKey, Fault, ResponseError, TestBroker};
@@ -60,14 +59,7 @@ fn produce(program: &str, options: &str, input: &[u8]) -> (Output, String) {
         .unwrap();
     let mut records = Vec::new();
     for partition in 0..6 {
-        // The broker writes a transaction's markers after its response.
-        #[expect(clippy::disallowed_methods, reason = "the test runs no actor")]
-        while broker
-            .offsets("t", partition)
-            .is_ok_and(|log| log.last_stable_offset < log.high_watermark)
-        {
-            std::thread::sleep(Duration::from_millis(1));
-        }
+        broker.wait_for_markers("t", partition);
         for record in broker.partition_records("t", partition).unwrap() {
             let headers = record
                 .headers()
@@ -222,6 +214,7 @@ fn a_transaction_commits_only_at_the_end_of_an_input_without_failures() {
     let (program, stdin) = start("committed\n");
     drop(stdin);
     program.ended().quiet();
+    broker.wait_for_markers("t", 0);
     assert_eq!(
         output(&broker, "-C -t t -e -X isolation.level=read_committed"),
         "committed\n"

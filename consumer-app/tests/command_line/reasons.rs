@@ -8,7 +8,7 @@ use std::thread;
 use nix::sys::signal::Signal;
 use test_broker::{ApiKey, Fault, ResponseError, TestBroker};
 
-use crate::broker::Broker;
+use crate::broker::{Broker, ClosedPort};
 use crate::process::{Program, run};
 
 /// Starts a server that is not a Kafka broker, and returns its address. It sends `response` after the first bytes of
@@ -36,11 +36,6 @@ const HTTP: &[u8] = b"HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\r\n";
 /// The fatal alert with which a TLS server rejects bytes that are not a handshake.
 const TLS_ALERT: &[u8] = &[21, 3, 3, 0, 2, 2, 22];
 
-fn closed_port() -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-    listener.local_addr().expect("bound").to_string()
-}
-
 #[test]
 fn each_cause_of_waiting_has_a_distinct_message() {
     let broker = Broker::start(
@@ -61,7 +56,8 @@ fn each_cause_of_waiting_has_a_distinct_message() {
         .unwrap()
         .to_owned();
     broker.freeze_node(led).unwrap();
-    let closed = closed_port();
+    let port = ClosedPort::bind();
+    let closed = port.address().to_string();
     let mute = server(b"");
     let cases = [
         (closed.as_str(), "t", "Connection refused"),
@@ -148,10 +144,11 @@ fn a_permanent_error_exits_with_its_cause() {
 
 #[test]
 fn an_unreachable_cluster_fails_after_the_api_timeout() {
+    let port = ClosedPort::bind();
     let ended = run(&[
         "consume",
         "-b",
-        &closed_port(),
+        &port.address().to_string(),
         "-t",
         "t",
         "-X",
@@ -168,7 +165,9 @@ fn an_unreachable_cluster_fails_after_the_api_timeout() {
 
 #[test]
 fn each_unreachable_server_is_reported_once() {
-    let servers = [closed_port(), closed_port(), closed_port()].join(",");
+    let ports = [(); 3].map(|()| ClosedPort::bind());
+    let addresses = ports.each_ref().map(|port| port.address().to_string());
+    let servers = addresses.join(",");
     let words = [
         "consume",
         "-b",

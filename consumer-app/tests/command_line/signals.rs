@@ -47,10 +47,10 @@ fn a_signal_exits_cleanly_in_every_startup_phase() {
         |request| request.api_key == ApiKey::ListOffsets,
         |request| request.api_key == ApiKey::Fetch,
     ];
-    let broker = Broker::with_topic("t", 2);
     for _ in 0..5 {
         for moment in moments {
-            broker.clear_requests();
+            // A shared broker could record the previous program's last request as this program's first.
+            let broker = Broker::with_topic("t", 2);
             let program = Program::start(&consume(&broker));
             broker.wait_for_request(moment);
             program.signal(Signal::SIGINT);

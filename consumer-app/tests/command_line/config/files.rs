@@ -11,6 +11,7 @@ use test_broker::TestBroker;
 use test_broker::tls::{Authority, Validity};
 
 use crate::broker::Broker;
+use crate::process::reports_a_delay;
 
 /// Each file, and part of each line that it causes on stderr.
 const READABLE: &[(&str, &[&str])] = &[
@@ -168,7 +169,7 @@ fn provider_files_read_records_through_a_pipe() {
         let stderr = String::from_utf8_lossy(&output.stderr);
         let lines: Vec<_> = stderr
             .lines()
-            .filter(|line| !line.starts_with("consumer-app: waiting"))
+            .filter(|line| !reports_a_delay(line))
             .collect();
         let has_notes = lines.len() == notes.len()
             && lines
