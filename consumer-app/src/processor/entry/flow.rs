@@ -65,7 +65,8 @@ impl<S> Processor<S> {
     }
 
     /// Retries a record for `duration` after its first failure, instead of the default five attempts. If
-    /// [`max_attempts`](Self::max_attempts) is set too, the first limit that is reached applies.
+    /// [`max_attempts`](Self::max_attempts) is set too, the first limit that is reached applies. A `duration` above 365 days is
+    /// shortened to that.
     ///
     /// In a consumer group, the commit stores the first failure of the record at the committed offset, so its deadline survives
     /// restarts and rebalances.
