@@ -91,6 +91,7 @@ mod api;
 mod broker;
 mod builder;
 mod clock;
+mod closed_port;
 mod cluster;
 mod connection;
 mod counters;
@@ -120,6 +121,8 @@ mod wire;
 pub use broker::{CommittedOffset, PartitionOffsets, ShareProgress, ShareSession, TestBroker};
 pub use builder::Builder;
 pub use clock::Clock;
+#[doc(hidden)]
+pub use closed_port::ClosedPort;
 pub use counters::NodeCounters;
 pub use error::Error;
 pub use fault::{Fault, FaultId};

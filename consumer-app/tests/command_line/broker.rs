@@ -1,11 +1,9 @@
 //! The embedded broker in the test's process, over TCP.
 
-use std::net::SocketAddr;
 use std::ops::Deref;
 use std::time::Duration;
 
 use test_broker::{Builder, RequestRecord, TestBroker};
-use tokio::net::TcpSocket;
 use tokio::runtime::{Builder as RuntimeBuilder, Runtime};
 
 /// A wait that exceeds this limit fails the test.
@@ -105,20 +103,5 @@ impl Deref for Broker {
 
     fn deref(&self) -> &TestBroker {
         &self.broker
-    }
-}
-
-/// An address that refuses connections. It stays bound, so that no other test's broker can take the port.
-pub(crate) struct ClosedPort(TcpSocket);
-
-impl ClosedPort {
-    pub(crate) fn bind() -> Self {
-        let socket = TcpSocket::new_v4().expect("a socket");
-        socket.bind(([127, 0, 0, 1], 0).into()).expect("a port");
-        Self(socket)
-    }
-
-    pub(crate) fn address(&self) -> SocketAddr {
-        self.0.local_addr().expect("bound")
     }
 }

@@ -1,8 +1,8 @@
 //! `check`: its output and exit codes. The hermetic suite covers the failure of each step.
 
-use test_broker::TestBroker;
+use test_broker::{ClosedPort, TestBroker};
 
-use crate::broker::{Broker, ClosedPort};
+use crate::broker::Broker;
 use crate::process::{Ended, run};
 
 fn check(server: &str, options: &[&str]) -> Ended {
@@ -70,7 +70,7 @@ fn an_output_topic_adds_the_keys_of_a_producer() {
 
 #[test]
 fn a_closed_port_fails_with_the_setting_to_correct() {
-    let port = ClosedPort::bind();
+    let port = ClosedPort::bind().unwrap();
     let closed = port.address();
     let broker = Broker::start(TestBroker::builder());
     broker.advertise(1, "127.0.0.1", closed.port()).unwrap();

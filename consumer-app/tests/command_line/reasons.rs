@@ -6,9 +6,9 @@ use std::net::{TcpListener, TcpStream};
 use std::thread;
 
 use nix::sys::signal::Signal;
-use test_broker::{ApiKey, Fault, ResponseError, TestBroker};
+use test_broker::{ApiKey, ClosedPort, Fault, ResponseError, TestBroker};
 
-use crate::broker::{Broker, ClosedPort};
+use crate::broker::Broker;
 use crate::process::{Program, run};
 
 /// Starts a server that is not a Kafka broker, and returns its address. It sends `response` after the first bytes of
@@ -56,7 +56,7 @@ fn each_cause_of_waiting_has_a_distinct_message() {
         .unwrap()
         .to_owned();
     broker.freeze_node(led).unwrap();
-    let port = ClosedPort::bind();
+    let port = ClosedPort::bind().unwrap();
     let closed = port.address().to_string();
     let mute = server(b"");
     let cases = [
@@ -144,7 +144,7 @@ fn a_permanent_error_exits_with_its_cause() {
 
 #[test]
 fn an_unreachable_cluster_fails_after_the_api_timeout() {
-    let port = ClosedPort::bind();
+    let port = ClosedPort::bind().unwrap();
     let ended = run(&[
         "consume",
         "-b",
@@ -165,7 +165,7 @@ fn an_unreachable_cluster_fails_after_the_api_timeout() {
 
 #[test]
 fn each_unreachable_server_is_reported_once() {
-    let ports = [(); 3].map(|()| ClosedPort::bind());
+    let ports = [(); 3].map(|()| ClosedPort::bind().unwrap());
     let addresses = ports.each_ref().map(|port| port.address().to_string());
     let servers = addresses.join(",");
     let words = [

@@ -11,7 +11,8 @@ use aws_credential_types::credential_fn::provide_credentials_fn;
 use aws_credential_types::provider::error::CredentialsError;
 use axum::Router;
 use axum::http::StatusCode;
-use tokio::net::{TcpListener, TcpSocket};
+use test_broker::ClosedPort;
+use tokio::net::TcpListener;
 
 use super::*;
 
@@ -56,12 +57,11 @@ fn responding(status: u16, body: String) -> Router {
     Router::new().fallback(move || async move { (StatusCode::from_u16(status).unwrap(), body) })
 }
 
-/// A socket that rejects connections, because it is bound but does not listen, and its URL.
-fn closed_port() -> (TcpSocket, String) {
-    let socket = TcpSocket::new_v4().unwrap();
-    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
-    let url = format!("http://{}", socket.local_addr().unwrap());
-    (socket, url)
+/// A port that refuses connections, and its URL.
+fn closed_port() -> (ClosedPort, String) {
+    let port = ClosedPort::bind().unwrap();
+    let url = format!("http://{}", port.address());
+    (port, url)
 }
 
 /// The failure of a signer with these credentials, which assumes a role if `sts` is the URL of a server.
@@ -138,7 +138,7 @@ async fn a_role_is_assumed_with_a_fixed_session_name() {
 
 #[tokio::test]
 async fn only_an_outage_of_sts_is_retriable() {
-    let (_socket, closed) = closed_port();
+    let (_port, closed) = closed_port();
     let mut cases = vec![(closed, "Unavailable")];
     for (status, code, kind) in [
         (500, "InternalFailure", "Unavailable"),
@@ -165,7 +165,7 @@ async fn only_an_outage_of_sts_is_retriable() {
 
 #[tokio::test]
 async fn a_role_inherits_the_failure_of_its_source_credentials() {
-    let (_socket, closed) = closed_port();
+    let (_port, closed) = closed_port();
     for sts in [None, Some(&*closed)] {
         let absent =
             provide_credentials_fn(|| async { Err(CredentialsError::not_loaded("no profile")) });
@@ -185,7 +185,7 @@ async fn a_role_inherits_the_failure_of_its_source_credentials() {
 
 #[tokio::test]
 async fn only_an_outage_of_the_instance_metadata_service_is_retriable() {
-    let (_socket, closed) = closed_port();
+    let (_port, closed) = closed_port();
     let mut cases = vec![(closed, "Unavailable")];
     for (status, kind) in [
         (503, "Unavailable"),

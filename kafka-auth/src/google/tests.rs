@@ -7,7 +7,8 @@ use google_cloud_auth::credentials::{mds, user_account};
 use jsonwebtoken::{Algorithm::RS256, DecodingKey, Validation};
 use rcgen::KeyPair;
 use serde_json::Value;
-use tokio::net::{TcpListener, TcpSocket};
+use test_broker::ClosedPort;
+use tokio::net::TcpListener;
 
 use super::*;
 
@@ -152,13 +153,8 @@ async fn an_outage_of_the_metadata_server_is_retriable() {
         std::env::var_os("GCE_METADATA_HOST").is_none(),
         "unset GCE_METADATA_HOST, which would replace this test's server"
     );
-    // A socket that is bound but does not listen rejects connections.
-    let closed = TcpSocket::new_v4().unwrap();
-    closed.bind(([127, 0, 0, 1], 0).into()).unwrap();
-    let mut cases = vec![(
-        format!("http://{}", closed.local_addr().unwrap()),
-        "Err(Unavailable",
-    )];
+    let closed = ClosedPort::bind().unwrap();
+    let mut cases = vec![(format!("http://{}", closed.address()), "Err(Unavailable")];
     for (status, expected) in [
         (200, r#"Ok("app@example.com")"#),
         (404, "Err(Invalid"),

@@ -4,6 +4,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Mutex;
 use std::time::Duration;
+use test_broker::ClosedPort;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::time::timeout;
@@ -23,12 +24,10 @@ fn resolving(results: impl IntoIterator<Item = io::Result<Vec<SocketAddr>>>) -> 
     TcpConnect::with_resolver(TcpOptions::default(), Box::new(results))
 }
 
-/// Returns an address that refuses connections for as long as the returned socket reserves it.
-fn closed() -> (TcpSocket, SocketAddr) {
-    let socket = TcpSocket::new_v4().expect("a socket");
-    socket.bind(([127, 0, 0, 1], 0).into()).expect("a port");
-    let address = socket.local_addr().expect("an address");
-    (socket, address)
+fn closed() -> (ClosedPort, SocketAddr) {
+    let port = ClosedPort::bind().expect("a port");
+    let address = port.address();
+    (port, address)
 }
 
 async fn listening() -> (TcpListener, SocketAddr) {
