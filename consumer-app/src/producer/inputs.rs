@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use buffer_actor::PartitionState;
 use futures_util::future::join_all;
-use producer_actor::{InputOffset, Member};
+use producer_actor::{InputOffset, Member, WriteReport};
 
 use super::{AbortCause, FatalError, TransactionError};
 use crate::{ConsumerHandle, GroupMetadata, Offsets, Records, TopicPartition};
@@ -151,19 +151,29 @@ impl Inputs {
         Ok(Some((member_of(member), self.offsets.clone())))
     }
 
-    /// Leaves the consumer at the first input that the transaction has not committed.
-    pub(super) async fn settle(&mut self, result: &Result<(), TransactionError>) {
+    /// Leaves the consumer at the first input that the transaction has not committed, and returns the final result.
+    pub(super) async fn settle(
+        &mut self,
+        mut result: Result<(), TransactionError>,
+        report: &WriteReport,
+    ) -> Result<(), TransactionError> {
         let has_committed = match result {
             Ok(()) => true,
             Err(TransactionError::Unknown) => self.are_committed().await,
             Err(_) => false,
         };
+        if has_committed && report.is_aborted_by_coordinator {
+            let reads = self.reads.iter().filter(|(_, it)| it.first < it.next);
+            let inputs = reads.map(|(name, read)| (name.clone(), read.first..=read.next - 1));
+            result = Err(TransactionError::partly_committed(inputs));
+        }
         if has_committed {
             std::mem::take(&mut self.reads)
                 .values()
                 .for_each(|read| read.state.acknowledge(read.next));
         }
         self.rewind().await;
+        result
     }
 
     /// Looks up the stable offset of an input that no other member can have committed since.

@@ -107,6 +107,7 @@ impl Transaction {
     /// # Errors
     /// After [`Aborted`](TransactionError::Aborted) or [`Unknown`](TransactionError::Unknown), the consumer of the
     /// [inputs](Self::add_inputs) continues with the first uncommitted record. [`Fatal`](TransactionError::Fatal) needs an operator.
+    /// After [`PartlyCommitted`](FatalError::PartlyCommitted), the consumer continues after the inputs.
     ///
     /// After `max.block.ms` without progress, the result is `Unknown` if the commit may have been sent, and otherwise `Aborted`. The
     /// producer then ends the transaction in the background, and the next `begin` waits for that and for the consumer's seek.
@@ -118,32 +119,31 @@ impl Transaction {
         let (reply, result) = oneshot::channel();
         open.begin_commit(|mut open| async move {
             let deadline = Instant::now() + max_block;
-            let result = match inputs.to_commit().await {
+            let (result, report) = match inputs.to_commit().await {
                 Ok(offsets) => {
                     open.commit(offsets);
                     open.result().await
                 }
                 Err(error) => {
                     open.abort(AbortCause::Requested);
-                    drop(open.result().await);
-                    Err(error)
+                    (Err(error), open.result().await.1)
                 }
             };
             // Only an unknown outcome needs a broker to settle the inputs.
-            let mut settling = pin!(inputs.settle(&result));
-            let is_settled = match result {
-                Err(TransactionError::Unknown) => timeout_at(deadline, &mut settling).await.is_ok(),
-                _ => {
-                    (&mut settling).await;
-                    true
-                }
+            let mut settling = pin!(inputs.settle(result.clone(), &report));
+            let settled = match result {
+                Err(TransactionError::Unknown) => timeout_at(deadline, &mut settling).await.ok(),
+                _ => Some((&mut settling).await),
             };
-            if let Err(Err(error)) = reply.send(result.clone()) {
+            let is_settled = settled.is_some();
+            if let Err(Err(error)) = reply.send(settled.unwrap_or(result)) {
                 tracing::warn!(%error, "a commit failed after its future was dropped");
             }
             if !is_settled {
                 open.end_turn();
-                settling.await;
+                if let Err(TransactionError::Fatal(error)) = settling.await {
+                    tracing::error!(%error, "a commit with an unknown result has failed");
+                }
             }
         });
         result
@@ -157,7 +157,7 @@ impl Transaction {
     /// Only [`Fatal`](TransactionError::Fatal).
     pub async fn abort(mut self) -> Result<(), TransactionError> {
         self.open.abort(AbortCause::Requested);
-        let result = self.open.result().await;
+        let (result, _) = self.open.result().await;
         self.inputs.rewind().await;
         match result {
             Err(TransactionError::Aborted(_)) => Ok(()),

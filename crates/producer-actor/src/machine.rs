@@ -110,7 +110,7 @@ pub(crate) enum Effect {
     CompleteSend(CallId, Result<(), SendFailure>),
     /// An open transaction takes records from now on.
     Opened(CallId),
-    /// The report is empty, except for an isolating transaction that has had its turn.
+    /// The report describes the writes only of an isolating transaction that has had its turn.
     CompleteTransaction(CallId, Result<(), TransactionError>, Box<WriteReport>),
     /// The first of a series of failures, for the log.
     Retrying(ProduceError),

@@ -31,6 +31,10 @@ pub struct WriteReport {
     pub total_time: Duration,
     /// `transaction.timeout.ms`.
     pub timeout: Duration,
+    /// Whether the coordinator has rejected the commit because it has aborted the transaction. The result can still be unknown, since
+    /// an earlier coordinator may have written some commit markers.
+    #[doc(hidden)]
+    pub is_aborted_by_coordinator: bool,
 }
 
 /// An output partition that takes no records at present, or a whole topic whose partitions are unknown.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -144,6 +145,17 @@ pub enum TransactionError {
     /// Transactions cannot succeed without an operator's action. The last one may have committed, if EndTxn was sent.
     #[error(transparent)]
     Fatal(FatalError),
+}
+
+impl TransactionError {
+    /// For a transaction that its coordinator [has aborted](crate::WriteReport::is_aborted_by_coordinator), and whose offsets are committed.
+    #[doc(hidden)]
+    pub fn partly_committed(
+        inputs: impl Iterator<Item = (TopicPartition, RangeInclusive<i64>)>,
+    ) -> Self {
+        let inputs = inputs.collect();
+        Self::Fatal(FatalError::PartlyCommitted { inputs })
+    }
 }
 
 /// Why a transaction was aborted.
@@ -302,6 +314,26 @@ pub enum FatalError {
         /// What was being retried by then.
         last: Option<Box<RetriedError>>,
     },
+    /// The coordinator has aborted the transaction, but its input offsets are committed. A broker that restarts during a commit can
+    /// cause that. Some outputs may be missing, and the group does not receive their inputs again.
+    #[error(
+        "the coordinator has aborted a transaction whose input offsets are committed, so some of its outputs may be missing; \
+         check the outputs of {}",
+        ranges(inputs)
+    )]
+    #[non_exhaustive]
+    PartlyCommitted {
+        /// The first and the last offset of the transaction's inputs in each partition.
+        inputs: BTreeMap<TopicPartition, RangeInclusive<i64>>,
+    },
+}
+
+fn ranges(inputs: &BTreeMap<TopicPartition, RangeInclusive<i64>>) -> String {
+    let entries = inputs.iter().map(|(partition, offsets)| {
+        let (first, last) = (offsets.start(), offsets.end());
+        format!("{partition} at offsets {first} to {last}")
+    });
+    entries.collect::<Vec<_>>().join(", ")
 }
 
 /// A resource that a transaction needs an ACL for. `Display` includes the operation.

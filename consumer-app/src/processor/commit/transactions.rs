@@ -25,7 +25,7 @@ use producer_actor::{
 };
 use tokio::time::{Instant, sleep, sleep_until};
 
-use self::settlement::{count, has_committed, report, settle, unwritable};
+use self::settlement::{count, has_committed, partly_committed, report, settle, unwritable};
 use crate::config::GroupProtocol;
 use crate::processor::model::{Guarantee, Input, ProcessorError};
 use crate::processor::shared::position::{synchronise, take_uncommitted};
@@ -195,7 +195,13 @@ async fn commit(
     let offsets = parts.iter().map(|part| (&part.partition, &part.offset));
     let (result, writes) = transact(shared, producer, (messages, suspects), member, offsets).await;
     let error = match result {
-        Err(TransactionError::Unknown) if has_committed(shared, parts).await => None,
+        Err(TransactionError::Unknown) if has_committed(shared, parts).await => {
+            // The records count as committed, because a retry would repeat the outputs that readers can see.
+            if writes.is_aborted_by_coordinator {
+                shared.fail(partly_committed(parts));
+            }
+            None
+        }
         result => result.err(),
     };
     (error, writes)

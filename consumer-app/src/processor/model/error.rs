@@ -55,7 +55,8 @@ pub enum ProcessorError {
         cause: Failure,
     },
     /// Outputs or transactions cannot be written until an operator acts: a topic or an ACL is missing, the brokers are too old, or
-    /// another instance has the transactional id. It also reports failures that outlast the final transaction of a shutdown.
+    /// another instance has the transactional id. It also reports failures that outlast the final transaction of a shutdown, and a
+    /// transaction that the brokers have [committed only in part](crate::producer::FatalError::PartlyCommitted).
     ///
     /// For a missing or denied topic, the error names the input record, and its source is the producer's error.
     /// [`on_unwritable_topic`](crate::processor::Processor::on_unwritable_topic) keeps the processor running instead.

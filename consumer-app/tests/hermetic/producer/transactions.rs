@@ -133,6 +133,35 @@ fn an_unknown_commit_leaves_the_consumer_at_the_stable_offset() {
 }
 
 #[test]
+fn an_abort_whose_offsets_are_committed_is_fatal_and_names_the_inputs() {
+    for (lost, repeated, expected) in [
+        (
+            Fault::silence().after_applying(),
+            0,
+            "in-0 at offsets 0 to 2",
+        ),
+        (Fault::silence(), 3, "EndTxn did not report"),
+    ] {
+        with_transactions(async |broker, producer| {
+            let mut consumer = reader(&broker).await;
+            let (records, mut transaction) =
+                (poll(&mut consumer).await, with_record(&producer, 0).await);
+            transaction.add_inputs(&consumer, &records);
+            broker.inject(lost.clone().on(ApiKey::EndTxn).times(1));
+            let (result, _) = tokio::join!(transaction.commit(), async {
+                sleep(SECOND).await;
+                let abort = Fault::error(ResponseError::InvalidTxnState);
+                broker.inject(abort.on(ApiKey::EndTxn).times(1))
+            });
+            let error = result.unwrap_err();
+            assert!(error.to_string().contains(expected), "{error}");
+            assert_eq!(matches!(error, TransactionError::Fatal(_)), repeated == 0);
+            assert_eq!(consumer.poll(2 * SECOND).await.unwrap().len(), repeated);
+        });
+    }
+}
+
+#[test]
 fn a_manual_assignment_commits_its_offsets_but_automatic_commits_are_refused() {
     with_transactions(async |broker, producer| {
         let mut consumer = builder(&broker).group_id("g").spawn_local().unwrap();

@@ -11,7 +11,7 @@ use super::Sender;
 use crate::actor::commands::{Command, Concluded};
 use crate::handle::or_closed;
 use crate::machine::{CallId, Ending};
-use crate::{AbortCause, InputOffset, Member, ProducerActor, TransactionError};
+use crate::{AbortCause, InputOffset, Member, ProducerActor, TransactionError, WriteReport};
 
 /// While it exists, the sender's records belong to it, and no other transaction begins. Dropping it aborts, unless a commit has begun.
 pub struct OpenTransaction {
@@ -35,7 +35,7 @@ impl Sender {
             result,
         };
         if has_opened.await.is_err() {
-            transaction.result().await?;
+            transaction.result().await.0?;
         }
         Ok(transaction)
     }
@@ -61,8 +61,8 @@ impl OpenTransaction {
     }
 
     /// Call it once, after a commit or an abort.
-    pub async fn result(&mut self) -> Result<(), TransactionError> {
-        or_closed((&mut self.result).await.ok()).0
+    pub async fn result(&mut self) -> (Result<(), TransactionError>, WriteReport) {
+        or_closed((&mut self.result).await.ok())
     }
 
     /// Lets the next `begin` start its wait, after an unknown result. That transaction still opens only when this one is dropped.

@@ -101,6 +101,16 @@ pub(super) async fn has_committed(shared: &Shared, parts: &[Part]) -> bool {
     })
 }
 
+/// The processor's result, if the brokers have committed the offsets of these parts and aborted their transaction.
+pub(super) fn partly_committed(parts: &[Part]) -> ProcessorError {
+    let inputs = parts.iter().filter_map(|part| {
+        let taken = &part.selection.taken;
+        let offsets = taken.first()?.receipt.offset..=taken.last()?.receipt.offset;
+        Some((part.partition.clone(), offsets))
+    });
+    cannot_write(TransactionError::partly_committed(inputs))
+}
+
 /// Applies a transaction's outcome.
 fn end(
     shared: &Shared,

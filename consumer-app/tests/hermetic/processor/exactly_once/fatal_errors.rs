@@ -64,6 +64,34 @@ fn a_fatal_error_of_the_abort_itself_ends_the_processor() {
     });
 }
 
+/// The responses are those of a restarted coordinator that writes some commit markers, and of its successor, which aborts.
+#[test]
+fn an_abort_whose_offsets_are_committed_ends_the_processor_and_names_the_inputs() {
+    for (version, is_applied) in [(1, false), (1, true), (2, false), (2, true)] {
+        run(async {
+            let broker = versioned(version, 1, 10);
+            let service = start(pipeline(member(&broker)), succeed);
+            complete(&broker, 1, 10).await;
+            let lost = match is_applied {
+                true => Fault::silence().after_applying(),
+                false => Fault::silence(),
+            };
+            let lost = broker.inject(lost.on(ApiKey::EndTxn).times(1));
+            extend(&broker, 0, 10..13);
+            until(|| broker.fault_hits(lost) > 0).await;
+            let abort = Fault::error(ResponseError::InvalidTxnState);
+            let abort = broker.inject(abort.on(ApiKey::EndTxn).times(1));
+            if is_applied {
+                let error = timeout(SECOND * 60, service.error()).await;
+                let error = error.expect("the processor is still running").to_string();
+                assert!(error.contains("-0 at offsets 10 to 12"), "{error}");
+            }
+            complete(&broker, 1, 13).await;
+            assert_eq!(broker.fault_hits(abort), 1);
+        });
+    }
+}
+
 #[test]
 fn a_shutdown_that_does_not_outlast_the_abort_names_the_fatal_error() {
     run(async {

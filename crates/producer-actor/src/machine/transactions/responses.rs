@@ -8,7 +8,7 @@ use kafka_types::{ErrorCode, TopicPartition};
 use kafka_wire::WireError;
 
 use super::failure::{Failure, is_fenced, may_be_too_large};
-use super::{Call, Request, Response, Step, Transactions};
+use super::{Active, Call, Request, Response, Step, Transactions};
 use crate::machine::writer::Writer;
 use crate::machine::{CONCURRENT_BACKOFF, Effect, Protocol, Session, Wire};
 use crate::{AbortCause, FatalError, TransactionError};
@@ -124,7 +124,10 @@ impl Transactions {
     }
 
     fn record_evidence(&mut self, call: &Call, response: &Result<Response, WireError>) {
-        let Some(evidence) = self.active.as_mut().map(|active| &mut active.evidence) else {
+        let Some(Active {
+            evidence, report, ..
+        }) = &mut self.active
+        else {
             return;
         };
         evidence.lost_response |=
@@ -142,6 +145,8 @@ impl Transactions {
             Request::End { commit, .. } => {
                 evidence.may_have_ended |= may_have_applied;
                 evidence.may_have_committed |= commit && may_have_applied;
+                report.is_aborted_by_coordinator |=
+                    commit && matches!(response, Ok(Response::Error(ErrorCode::INVALID_TXN_STATE)));
             }
             _ => {}
         }
