@@ -13,7 +13,7 @@ mod chaos {
     pub(crate) mod exactly_once;
     pub(crate) mod faults;
     pub(crate) mod member;
-
+    pub(crate) mod partial_commit;
     pub(crate) mod pipeline;
     pub(crate) mod pipeline_faults;
     pub(crate) mod producer;
