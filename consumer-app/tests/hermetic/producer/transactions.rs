@@ -9,28 +9,30 @@ use crate::support::{offsets, poll};
 
 /// Runs a test under both transaction protocols, with three records in the topic `in`.
 pub(super) fn with_transactions(test: impl AsyncFn(TestBroker, Producer)) {
-    for version in 1..=2 {
-        run(async {
-            let broker = TestBroker::builder()
-                .transaction_version(version)
-                .transaction_partition_verification(false)
-                .topic("t", 2)
-                .topic("in", 1)
-                .start_in_memory()
-                .unwrap();
-            broker.produce("in", 0, ["input"; 3]).unwrap();
-            let producer = start(
-                &broker,
-                &[
-                    ("transactional.id", "id"),
-                    ("transaction.timeout.ms", "20000"),
-                    ("request.timeout.ms", "2000"),
-                    ("buffer.memory", "1048576"),
-                ],
-            );
-            test(broker, producer).await;
-        });
-    }
+    (1..=2).for_each(|version| with_version(version, &test));
+}
+
+fn with_version(version: i16, test: impl AsyncFn(TestBroker, Producer)) {
+    run(async {
+        let broker = TestBroker::builder()
+            .transaction_version(version)
+            .transaction_partition_verification(false)
+            .topic("t", 2)
+            .topic("in", 1)
+            .start_in_memory()
+            .unwrap();
+        broker.produce("in", 0, ["input"; 3]).unwrap();
+        let producer = start(
+            &broker,
+            &[
+                ("transactional.id", "id"),
+                ("transaction.timeout.ms", "20000"),
+                ("request.timeout.ms", "2000"),
+                ("buffer.memory", "1048576"),
+            ],
+        );
+        test(broker, producer).await;
+    });
 }
 
 pub(super) async fn with_record(producer: &Producer, number: i32) -> Transaction {
@@ -134,15 +136,13 @@ fn an_unknown_commit_leaves_the_consumer_at_the_stable_offset() {
 
 #[test]
 fn an_abort_whose_offsets_are_committed_is_fatal_and_names_the_inputs() {
-    for (lost, repeated, expected) in [
-        (
-            Fault::silence().after_applying(),
-            0,
-            "in-0 at offsets 0 to 2",
-        ),
-        (Fault::silence(), 3, "EndTxn did not report"),
+    let (applied, unknown) = (Fault::silence().after_applying(), "EndTxn did not report");
+    for (version, lost, repeated, expected) in [
+        (2, applied.clone(), 0, "in-0 at offsets 0 to 2"),
+        (2, Fault::silence(), 3, unknown),
+        (1, applied, 0, unknown),
     ] {
-        with_transactions(async |broker, producer| {
+        with_version(version, async |broker, producer| {
             let mut consumer = reader(&broker).await;
             let (records, mut transaction) =
                 (poll(&mut consumer).await, with_record(&producer, 0).await);
@@ -155,7 +155,8 @@ fn an_abort_whose_offsets_are_committed_is_fatal_and_names_the_inputs() {
             });
             let error = result.unwrap_err();
             assert!(error.to_string().contains(expected), "{error}");
-            assert_eq!(matches!(error, TransactionError::Fatal(_)), repeated == 0);
+            let is_fatal = matches!(error, TransactionError::Fatal(_));
+            assert_eq!(is_fatal, expected != unknown);
             assert_eq!(consumer.poll(2 * SECOND).await.unwrap().len(), repeated);
         });
     }

@@ -64,7 +64,8 @@ fn a_fatal_error_of_the_abort_itself_ends_the_processor() {
     });
 }
 
-/// The responses are those of a restarted coordinator that writes some commit markers, and of its successor, which aborts.
+/// The responses are those of a restarted coordinator that writes some commit markers, and of its successor, which aborts. In
+/// protocol version 1 they do not prove an abort.
 #[test]
 fn an_abort_whose_offsets_are_committed_ends_the_processor_and_names_the_inputs() {
     for (version, is_applied) in [(1, false), (1, true), (2, false), (2, true)] {
@@ -81,13 +82,16 @@ fn an_abort_whose_offsets_are_committed_ends_the_processor_and_names_the_inputs(
             until(|| broker.fault_hits(lost) > 0).await;
             let abort = Fault::error(ResponseError::InvalidTxnState);
             let abort = broker.inject(abort.on(ApiKey::EndTxn).times(1));
-            if is_applied {
+            if is_applied && version == 2 {
                 let error = timeout(SECOND * 60, service.error()).await;
                 let error = error.expect("the processor is still running").to_string();
                 assert!(error.contains("-0 at offsets 10 to 12"), "{error}");
+            } else {
+                until(|| broker.fault_hits(abort) > 0).await;
+                complete(&broker, 1, 13).await;
+                assert_eq!(service.stop().await.len(), 13);
             }
-            complete(&broker, 1, 13).await;
-            assert_eq!(broker.fault_hits(abort), 1);
+            assert_outputs(&broker, 1, 0..13);
         });
     }
 }

@@ -142,11 +142,13 @@ impl Transactions {
                 evidence.may_have_opened |= may_have_applied
             }
             Request::CommitOffsets(..) => evidence.lost_write |= response.is_err(),
-            Request::End { commit, .. } => {
+            Request::End { session, commit } => {
                 evidence.may_have_ended |= may_have_applied;
                 evidence.may_have_committed |= commit && may_have_applied;
-                report.is_aborted_by_coordinator |=
-                    commit && matches!(response, Ok(Response::Error(ErrorCode::INVALID_TXN_STATE)));
+                // In version 1, the same code follows a commit and a delayed InitProducerId.
+                report.is_aborted_by_coordinator |= commit
+                    && session.protocol == Protocol::V2
+                    && matches!(response, Ok(Response::Error(ErrorCode::INVALID_TXN_STATE)));
             }
             _ => {}
         }
