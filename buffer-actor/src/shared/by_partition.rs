@@ -1,50 +1,47 @@
 //! A map that all threads read, and that changes only with the assignment.
 
-use std::collections::HashMap;
-use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
-
+use dashmap::DashMap;
 use kafka_types::TopicPartition;
 
-/// It returns copies, so no caller holds its lock while it takes that of a partition.
+/// An iteration locks each shard and allocates for it. The default of four shards per core would make a commit cost
+/// more on a larger machine, although writes are too rare to contend.
+const SHARDS: usize = 2;
+
+/// It returns copies, so no caller holds the lock of a shard while it takes that of a partition.
 #[derive(Debug)]
-pub(super) struct ByPartition<V>(RwLock<HashMap<TopicPartition, V>>);
+pub(super) struct ByPartition<V>(DashMap<TopicPartition, V>);
 
 impl<V> Default for ByPartition<V> {
     fn default() -> Self {
-        Self(RwLock::default())
+        Self(DashMap::with_shard_amount(SHARDS))
     }
 }
 
 impl<V: Clone> ByPartition<V> {
     pub(super) fn get(&self, name: &TopicPartition) -> Option<V> {
-        self.read().get(name).cloned()
+        self.0.get(name).map(|entry| entry.value().clone())
     }
 
-    /// The values, in no order.
+    /// The values, in no order. An entry that another thread adds or removes meanwhile may be missing.
     pub(super) fn values(&self) -> Vec<V> {
-        self.read().values().cloned().collect()
+        let count = self.0.len();
+        let mut values = Vec::with_capacity(count);
+        // Each commit lists the revoked partitions, of which there are usually none.
+        if count > 0 {
+            values.extend(self.0.iter().map(|entry| entry.value().clone()));
+        }
+        values
     }
 
     pub(super) fn insert(&self, name: TopicPartition, value: V) -> Option<V> {
-        self.write().insert(name, value)
+        self.0.insert(name, value)
     }
 
     pub(super) fn remove(&self, name: &TopicPartition) {
-        self.remove_if(name, |_| true);
+        self.0.remove(name);
     }
 
     pub(super) fn remove_if(&self, name: &TopicPartition, is_removed: impl FnOnce(&V) -> bool) {
-        let mut map = self.write();
-        if map.get(name).is_some_and(is_removed) {
-            map.remove(name);
-        }
-    }
-
-    fn read(&self) -> RwLockReadGuard<'_, HashMap<TopicPartition, V>> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn write(&self) -> RwLockWriteGuard<'_, HashMap<TopicPartition, V>> {
-        self.0.write().unwrap_or_else(PoisonError::into_inner)
+        self.0.remove_if(name, |_, value| is_removed(value));
     }
 }
