@@ -1,3 +1,5 @@
+use std::cell::Cell;
+
 /// A node's totals since startup, and its current gauges.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -22,6 +24,9 @@ pub struct NodeCounters {
     pub cached_partitions: usize,
     /// Sessions evicted to make room (the count of Kafka's IncrementalFetchSessionEvictionsPerSec).
     pub sessions_evicted: u64,
+    /// Batches that were acknowledged as duplicates, although the log has other records under their sequence numbers.
+    /// Kafka does not notice that, so each is a fault of its producer that loses records silently.
+    pub reused_sequences: u64,
 }
 
 impl NodeCounters {
@@ -36,5 +41,26 @@ impl NodeCounters {
         self.fetch_sessions += other.fetch_sessions;
         self.cached_partitions += other.cached_partitions;
         self.sessions_evicted += other.sessions_evicted;
+        self.reused_sequences += other.reused_sequences;
     }
+
+    pub(crate) fn count_reused_sequence(&mut self) {
+        self.reused_sequences += 1;
+        REUSED_SEQUENCES.set(REUSED_SEQUENCES.get() + 1);
+    }
+}
+
+thread_local! {
+    static REUSED_SEQUENCES: Cell<u64> = const { Cell::new(0) };
+}
+
+/// Fails if any broker has counted a [reused sequence](NodeCounters::reused_sequences) on this thread since the last call.
+/// A suite on the paused clock calls it after each test, and so needs no access to that test's brokers.
+#[track_caller]
+pub fn assert_no_reused_sequences() {
+    let count = REUSED_SEQUENCES.take();
+    assert_eq!(
+        count, 0,
+        "batches had the sequence numbers of other records"
+    );
 }

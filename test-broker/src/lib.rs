@@ -124,6 +124,8 @@ pub use clock::Clock;
 #[doc(hidden)]
 pub use closed_port::ClosedPort;
 pub use counters::NodeCounters;
+#[doc(hidden)]
+pub use counters::assert_no_reused_sequences;
 pub use error::Error;
 pub use fault::{Fault, FaultId};
 pub use groups::{GroupDescription, GroupMember, GroupProtocol, GroupState};

@@ -5,6 +5,7 @@
 
 mod append;
 mod compact;
+mod duplicates;
 mod edit;
 mod epochs;
 mod index;

@@ -94,7 +94,9 @@ pub(crate) fn broker_of(nodes: i32, partitions: i32) -> TestBroker {
 pub(crate) fn run<F: Future>(test: F) -> F::Output {
     let seed = std::env::var("SEED").ok();
     fastrand::seed(seed.map_or(1, |seed| seed.parse().expect("SEED is a number")));
-    testing::run(test)
+    let output = testing::run(test);
+    test_broker::assert_no_reused_sequences();
+    output
 }
 
 /// Runs all tasks until they wait, and advances the clock by one millisecond.

@@ -30,6 +30,7 @@ const SECOND: Duration = Duration::from_secs(1);
 /// Runs a test, and fails it if it is still waiting after an hour on the paused clock.
 fn run(test: impl Future<Output = ()>) {
     actor_kit::testing::run(async { tokio::time::timeout(3600 * SECOND, test).await }).unwrap();
+    test_broker::assert_no_reused_sequences();
 }
 
 struct Pipe(TestBroker);

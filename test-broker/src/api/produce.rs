@@ -279,6 +279,10 @@ fn append(
     };
     if appended.duplicate.is_none() {
         cluster.purgatory.wake(id);
+    } else if (partition.log).differs_from(appended.base_offset, records, decoder)
+        && let Some(node) = cluster.nodes.get_mut(&context.node)
+    {
+        node.counters.count_reused_sequence();
     }
     // For a duplicate batch, Kafka returns its largest timestamp here, regardless of the timestamp type.
     let log_append_time = appended.duplicate.or(limits.log_append_time);

@@ -409,3 +409,24 @@ async fn an_expired_producer_may_continue_at_any_sequence_number() {
     let offsets = broker.offsets("t", 0).expect("a partition");
     assert_eq!((offsets.last_stable_offset, offsets.log_end_offset), (0, 3));
 }
+
+#[tokio::test]
+async fn a_duplicate_with_other_records_is_acknowledged_and_counted() {
+    let broker = broker();
+    let mut client = client(&broker, 1);
+    let with_header = ProducerRecord::new("b").header("h", "1");
+    for (batch, reused) in [
+        (batch(&["a", "b"]), 0),
+        (batch(&["a", "b"]).compression(Compression::Gzip), 0),
+        (batch(&["a", "c"]), 1),
+        (batch(&["a"]).record(("key", "b")), 2),
+        (batch(&["a"]).record(with_header), 3),
+    ] {
+        let request = produce(&broker, "t", 0, &batch.producer(7, 0, 0).build(), 9);
+        let response = client.call(&request, 9).await;
+        let appended = only(&response);
+        assert_eq!((appended.error_code, appended.base_offset), (0, 0));
+        assert_eq!(broker.counters().reused_sequences, reused);
+    }
+    assert!(std::panic::catch_unwind(test_broker::assert_no_reused_sequences).is_err());
+}

@@ -425,6 +425,7 @@ fn stage(scenario: Scenario, script: impl AsyncFnOnce(Rc<Stage>)) -> History {
             is_operator_waiting: Cell::new(false),
         });
         script(stage).await;
+        assert_eq!(world.broker.counters().reused_sequences, 0, "{scenario}");
         world.take_history()
     })
 }

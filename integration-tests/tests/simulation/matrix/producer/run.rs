@@ -511,6 +511,7 @@ pub(super) fn run(scenario: Scenario) -> History {
         });
         run.place_leaders();
         run.direct().await;
+        assert_eq!(run.broker.counters().reused_sequences, 0, "{scenario}");
         run
     });
     Rc::into_inner(run).unwrap().history.into_inner()
