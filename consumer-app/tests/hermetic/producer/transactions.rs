@@ -341,3 +341,34 @@ fn a_sequence_error_commits_no_part_of_its_transaction() {
         assert_eq!(visible(&broker).await, [2]);
     });
 }
+
+/// The batches have equal record counts, so the broker takes one with a reused sequence for a duplicate.
+#[test]
+fn batches_that_are_acknowledged_behind_a_failed_one_keep_their_sequence_numbers() {
+    for (version, error) in [
+        (1, ResponseError::NotEnoughReplicasAfterAppend),
+        (2, ResponseError::RequestTimedOut),
+    ] {
+        // With five records, the next transaction has the first batch after those in flight.
+        for count in [5, 20] {
+            run(async {
+                let broker = TestBroker::builder().transaction_version(version);
+                let broker = broker.topic("t", 1).start_in_memory().unwrap();
+                broker.set_link(Link::default().round_trip(SECOND / 50));
+                let producer = start(
+                    &broker,
+                    &[("transactional.id", "id"), ("batch.size", "1000")],
+                );
+                let transaction = with_record(&producer, 0).await;
+                producer.flush().await.unwrap();
+                broker.inject(next_write(Fault::error(error).after_applying()));
+                for number in 1..count {
+                    transaction.enqueue(sized(number, 1000)).await.unwrap();
+                }
+                transaction.commit().await.unwrap();
+                with_record(&producer, count).await.commit().await.unwrap();
+                assert_eq!(visible(&broker).await, Vec::from_iter(0..=count));
+            });
+        }
+    }
+}

@@ -45,22 +45,25 @@ impl Writer {
             if matches!(queue.state, State::BackingOff(until) if until <= self.now) {
                 queue.state = State::Ready;
             }
-            // A later batch can be written only after the earlier ones, so they are abandoned together.
-            if queue.state != State::InFlight && queue.sent().all(|it| it.runs().is_empty()) {
-                for _ in 0..queue.sent().count() {
-                    let sequence = queue.remove(0).and_then(|batch| batch.sequence);
-                    self.sequences.abandon(&queue.destination, sequence);
-                }
-                self.sequences.bump_abandoned(&queue.destination);
-            }
-            while queue.state != State::InFlight
-                && queue
+            if queue.state != State::InFlight {
+                // A written batch has no runs either, but must not be abandoned. A transaction gets no new epoch, so its next
+                // batch would reuse those sequence numbers, and the broker would acknowledge it as a duplicate.
+                while queue
                     .sent()
                     .next()
                     .is_some_and(|it| it.fate == Fate::Written)
-            {
-                let next = queue.remove(0).and_then(|batch| batch.next_sequence());
-                self.sequences.acknowledged(&queue.destination, next, None);
+                {
+                    let next = queue.remove(0).and_then(|batch| batch.next_sequence());
+                    self.sequences.acknowledged(&queue.destination, next, None);
+                }
+                // A later batch can be written only after the earlier ones, so they are abandoned together.
+                if queue.sent().all(|it| it.runs().is_empty()) {
+                    for _ in 0..queue.sent().count() {
+                        let sequence = queue.remove(0).and_then(|batch| batch.sequence);
+                        self.sequences.abandon(&queue.destination, sequence);
+                    }
+                    self.sequences.bump_abandoned(&queue.destination);
+                }
             }
             self.held += queue.memory();
         });
