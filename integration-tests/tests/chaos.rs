@@ -12,8 +12,10 @@ mod chaos {
     pub(crate) mod contract;
     pub(crate) mod exactly_once;
     pub(crate) mod faults;
+    pub(crate) mod markers;
     pub(crate) mod member;
     pub(crate) mod partial_commit;
+    pub(crate) mod pausing_follower;
     pub(crate) mod pipeline;
     pub(crate) mod pipeline_faults;
     pub(crate) mod producer;
