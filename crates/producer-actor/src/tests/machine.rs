@@ -1,11 +1,14 @@
 //! What the broker cannot show: the bytes of a retry, the search for a rejected record, warnings and allocations.
 
+mod compression;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Instant;
 
 use bytes::Bytes;
 use kafka_types::{Address, ErrorCode, NodeId, Peer, TopicPartition};
 use record_batch::BatchHeader;
+use record_batch::encode::compress_parts;
 
 use super::{SECOND, config, numbered};
 use crate::machine::{
@@ -24,6 +27,7 @@ struct Harness {
     timestamp: i64,
     results: Vec<(u64, Result<(), SendFailure>)>,
     warnings: usize,
+    compressions: usize,
     /// The latest Metadata request, and the Produce requests without a response.
     lookup: Option<RequestId>,
     in_flight: VecDeque<RequestId>,
@@ -40,6 +44,7 @@ impl Harness {
             timestamp: 0,
             results: Vec::new(),
             warnings: 0,
+            compressions: 0,
             lookup: None,
             in_flight: VecDeque::new(),
         }
@@ -82,6 +87,13 @@ impl Harness {
                             (partition, fields.encode(&parts.concat()))
                         };
                         return batches.into_iter().map(whole).collect();
+                    }
+                    Effect::Compress(job, parts) => {
+                        self.compressions += 1;
+                        assert!(self.compressions < 1000, "the compressions do not end");
+                        let writer = &mut self.machine.writer;
+                        let bytes = compress_parts(writer.config.compression, &[&parts.concat()]);
+                        writer.compressed(job, bytes);
                     }
                     Effect::CompleteSend(CallId(call), result) => self.results.push((call, result)),
                     Effect::IdempotenceUnavailable(_) => self.warnings += 1,

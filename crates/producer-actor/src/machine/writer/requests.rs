@@ -210,6 +210,12 @@ impl Writer {
         };
         if is_rebuilt {
             let limit = topic_limit.min(request_limit);
+            // A rebuild splits by the uncompressed size. It would return the same batch if only the compressed one is too large.
+            let has_outgrown = batch.size() > request_limit && batch.uncompressed_size() <= limit;
+            let most = match has_outgrown {
+                true => most.min(batch.len().div_ceil(2)),
+                false => most,
+            };
             queue.rebuild(&mut self.pool, queue.round.transmitted, limit, most);
         }
         queue.next()
