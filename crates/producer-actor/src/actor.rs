@@ -144,13 +144,13 @@ impl ProducerActor {
                     machine.writer.connected(node, result);
                 });
             }
-            Effect::Compress(id, records) => {
+            Effect::Compress(job, records) => {
                 let parts = Vec::from_iter(records.iter().map(|part| &**part));
                 let mut bytes = compress_parts(config.compression, &parts);
                 bytes.shrink_to_fit();
                 // The batch can reuse its buffers only if it has the last reference.
                 drop(records);
-                (self.shared).with(|intake| intake.machine.writer.compressed(id, bytes));
+                (self.shared).with(|intake| intake.machine.writer.compressed(job, bytes));
             }
             Effect::Produce(id, node, peer, batches, protocol) => {
                 let open = self.leaders.open(&peer.address);

@@ -81,6 +81,13 @@ impl CallId {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct RequestId(u64);
 
+/// Pairs a batch with its compressed bytes.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct CompressionJob {
+    queue: QueueId,
+    id: RequestId,
+}
+
 /// The time, and the wall clock in milliseconds since 1970.
 type Time = (Instant, i64);
 
@@ -97,8 +104,8 @@ pub(crate) enum Effect {
     RequestProducerId(NodeId, Peer),
     /// Ends with [`Writer::connected`]. A batch waits for its connection, so that the machine knows whether it was transmitted.
     Connect(NodeId, Peer),
-    /// Ends with [`Writer::compressed`], before any other input but `admit`. Senders need not wait for the compression.
-    Compress(QueueId, Vec<Bytes>),
+    /// Ends with [`Writer::compressed`], before the machine advances again. Other threads may admit and withdraw records meanwhile.
+    Compress(CompressionJob, Vec<Bytes>),
     /// Must be sent on the open connection, in the order of the effects. Ends with [`Writer::produced`].
     Produce(RequestId, NodeId, Peer, Vec<Outgoing>, Option<Protocol>),
     /// Ends with [`ProducerMachine::coordinator_responded`].

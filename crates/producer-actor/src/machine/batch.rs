@@ -18,10 +18,10 @@ use record_batch::encode::{BatchFields, HEADER_BYTES, write_record};
 use record_batch::{Compression, DecodeOptions, Decoder, FreshBuffers, entries};
 use uuid::Uuid;
 
-use super::CallId;
 use super::chunks::{Chunks, Pool};
 use super::queue::Queue;
 use super::sequences::Sequence;
+use super::{CallId, RequestId};
 use crate::intake::results::Promise;
 use crate::{Placement, Ticket, View};
 
@@ -151,6 +151,8 @@ pub(super) struct Batch {
     overhead: usize,
     /// It takes no further record.
     pub(super) is_closed: bool,
+    /// The job that has received these bytes to compress them.
+    pub(super) compression: Option<RequestId>,
     pub(super) fate: Fate,
     /// Whether these bytes have been in a request. Those of a part of a batch in doubt have not.
     pub(super) was_transmitted: bool,

@@ -13,7 +13,7 @@ use crate::machine::batch::{Batch, Fate};
 use crate::machine::brokers::{Backlog, InFlight, MAX_IN_FLIGHT};
 use crate::machine::queue::{Queue, QueueId, State};
 use crate::machine::sequences::Mode;
-use crate::machine::{Effect, Outgoing};
+use crate::machine::{CompressionJob, Effect, Outgoing};
 
 impl Writer {
     /// Sends what each queue needs next: a Metadata request, a connection, a producer id or its batches.
@@ -186,9 +186,16 @@ impl Writer {
             }
         }
         for id in ids.iter().filter(|_| chosen.is_empty()) {
+            let job = CompressionJob {
+                queue: *id,
+                id: self.request_id(),
+            };
             let queue = &mut self.queues[*id];
-            let (_, records) = queue.change(queue.round.transmitted, Batch::share);
-            self.effects.push(Effect::Compress(*id, records));
+            let (_, records) = queue.change(queue.round.transmitted, |batch| {
+                batch.compression = Some(job.id);
+                batch.share()
+            });
+            self.effects.push(Effect::Compress(job, records));
         }
         (chosen, bytes)
     }
@@ -244,9 +251,15 @@ impl Writer {
         Some((partition, fields, records))
     }
 
-    pub(crate) fn compressed(&mut self, id: QueueId, bytes: Vec<u8>) {
-        let (queue, codec) = (&mut self.queues[id], self.config.compression);
-        let compress = |batch: &mut Batch| batch.set_compressed(&mut self.pool, codec, bytes);
-        queue.change(queue.round.transmitted, compress);
+    /// Discards the result if its batch has been withdrawn meanwhile.
+    pub(crate) fn compressed(&mut self, job: CompressionJob, bytes: Vec<u8>) {
+        let (queue, codec) = (&mut self.queues[job.queue], self.config.compression);
+        if queue
+            .next()
+            .is_some_and(|it| it.compression == Some(job.id))
+        {
+            let compress = |batch: &mut Batch| batch.set_compressed(&mut self.pool, codec, bytes);
+            queue.change(queue.round.transmitted, compress);
+        }
     }
 }

@@ -46,3 +46,33 @@ fn a_batch_that_outgrows_the_request_limit_in_compression_is_split() {
     }
     assert!(splits > 0, "no batch has outgrown its limit");
 }
+
+#[test]
+fn a_withdrawal_during_compression_leaves_the_other_outputs_unchanged() {
+    let ticket = |sequence: u8| crate::Ticket {
+        partition: 0,
+        sequence: sequence.into(),
+        write: 0,
+    };
+    // Outputs 0 and 1 are being compressed, and the others form the next batch.
+    for withdrawn in [0..1, 0..2, 0..4, 1..3, 2..4] {
+        let mut test = Harness::new();
+        test.machine.writer.config.compression = Compression::Gzip;
+        test.send(0, vec![with_value(b"first")]);
+        write_all(&mut test);
+        let admit = |test: &mut Harness, number| {
+            (test.machine.writer).admit_output(ticket(number), with_value(&[number]).view());
+        };
+        (0..2).for_each(|number| admit(&mut test, number));
+        let Some(Effect::Compress(job, parts)) = test.advance().pop() else {
+            panic!("no compression has begun");
+        };
+        (2..4).for_each(|number| admit(&mut test, number));
+
+        let writer = &mut test.machine.writer;
+        writer.withdraw(&withdrawn.clone().map(ticket).collect());
+        writer.compressed(job, compress_parts(Compression::Gzip, &[&parts.concat()]));
+        let kept = Vec::from_iter((0..4).filter(|number| !withdrawn.contains(number)));
+        assert_eq!(write_all(&mut test).concat(), kept);
+    }
+}
