@@ -4,6 +4,7 @@
 mod age;
 mod by_partition;
 mod end;
+mod epochs;
 mod jump;
 mod lease;
 mod moved_ends;

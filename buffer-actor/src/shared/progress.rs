@@ -7,6 +7,7 @@
 use std::ops::Range;
 
 use super::age::Dates;
+use super::epochs::Epochs;
 use super::settled::Entry;
 use super::topic_id::TopicIds;
 use super::unstored::Unstored;
@@ -22,6 +23,7 @@ pub(super) struct Progress {
     /// The data epoch of the last seek or reset. Unassigning the partition sets `offsets.data_epoch` to the maximum but
     /// leaves this copy, so that a batch which proves corrupt afterwards can still lower the offset to commit.
     epoch: FetchEpoch,
+    leader_epochs: Epochs,
     is_revoked: bool,
     /// Delivered records that no acknowledged commit covers.
     uncommitted: Range<i64>,
@@ -82,6 +84,7 @@ impl Progress {
                 leader_epoch: None,
             },
             epoch: FetchEpoch(0),
+            leader_epochs: Epochs::new(),
             is_revoked: false,
             uncommitted: 0..0,
             store: Store::Automatic,
@@ -126,6 +129,7 @@ impl Progress {
             leader_epoch,
         };
 
+        self.leader_epochs = Epochs::new();
         self.undecoded.clear();
         self.is_blocked = false;
         self.has_foreign_epochs = false;
@@ -181,15 +185,12 @@ impl Progress {
         if self.rules == CommitRules::Librdkafka {
             offset = offset.min(self.consumed?);
         }
-        // The leader epoch is that of the last delivered record, so it is true only of the offset right after that.
-        let leader_epoch = self
-            .offsets
-            .leader_epoch
-            .filter(|_| self.offsets.given == Some(offset));
-        Some(CommittedOffset {
-            offset,
-            leader_epoch,
-        })
+        Some(self.with_epoch(offset))
+    }
+
+    /// Pairs an offset that does not exceed the position with its leader epoch.
+    fn with_epoch(&self, offset: i64) -> CommittedOffset {
+        self.leader_epochs.pair(offset, self.offsets.leader_epoch)
     }
 
     fn processed_end(&self) -> Option<i64> {
@@ -269,6 +270,11 @@ impl PartitionState {
             progress.uncommitted.end = end;
             progress.unstored.deliver(end);
         }
+        if leader_epoch != progress.offsets.leader_epoch
+            && let Some(position) = progress.position()
+        {
+            progress.leader_epochs.end_at(position);
+        }
         progress.offsets.given = Some(next);
         progress.consumed = Some(next);
         progress.offsets.leader_epoch = leader_epoch;
@@ -293,10 +299,14 @@ impl PartitionState {
             // The offsets only move backwards here, because another thread that found an earlier corrupt batch may have
             // rewound them further already.
             let back = |offset: i64| offset.min(position);
+            let rewound = progress
+                .offsets
+                .given
+                .map(|given| progress.with_epoch(back(given)));
             let offsets = &mut progress.offsets;
             offsets.given = offsets.given.map(back);
             offsets.processed = offsets.processed.map(back);
-            offsets.leader_epoch = None;
+            offsets.leader_epoch = rewound.and_then(|it| it.leader_epoch);
             progress.is_blocked = true;
             progress.unstored.rewind(position);
             progress.rewind();
@@ -343,6 +353,10 @@ impl PartitionState {
         if progress.offsets.given < Some(next.offset) {
             return false;
         }
+        let next = match next.leader_epoch {
+            Some(_) => next,
+            None => progress.with_epoch(next.offset),
+        };
         progress.offsets.processed = progress.offsets.processed.max(Some(next.offset));
         if let Store::Manual(stored) = &mut progress.store {
             let is_known =

@@ -8,6 +8,7 @@ mod failures;
 mod full_buffer;
 mod handover;
 mod large;
+mod leader_epochs;
 mod librdkafka_mock;
 mod listener;
 mod membership;

@@ -1,0 +1,42 @@
+//! The leader epochs of the records that a partition has delivered, so that every commit has one (KIP-320).
+//!
+//! An offset gets the epoch in which its delivery ended. If that delivery spans a leader change, the epoch is later than the
+//! record's own. It serves as well: a leader that still has the record reports an end of that epoch beyond the record, and one
+//! that has lost it reports the divergence offset. An earlier epoch would make an intact log seem truncated.
+
+use std::collections::VecDeque;
+
+use crate::model::CommittedOffset;
+
+/// Bounds the memory. An offset before the oldest of these changes gets a later epoch than its own.
+const REMEMBERED_CHANGES: usize = 16;
+
+/// The last position in each epoch before that of the current position, in order.
+#[derive(Debug)]
+pub(super) struct Epochs(VecDeque<CommittedOffset>);
+
+impl Epochs {
+    pub(super) const fn new() -> Self {
+        Self(VecDeque::new())
+    }
+
+    /// Notes that the delivery after `position` has another epoch.
+    #[cold]
+    pub(super) fn end_at(&mut self, position: CommittedOffset) {
+        if position.leader_epoch.is_some() {
+            if self.0.len() == REMEMBERED_CHANGES {
+                self.0.pop_front();
+            }
+            self.0.push_back(position);
+        }
+    }
+
+    /// Pairs an offset with its epoch. `current` is that of the position, which the offset must not exceed.
+    pub(super) fn pair(&self, offset: i64, current: Option<i32>) -> CommittedOffset {
+        let ended = self.0.iter().find(|end| offset <= end.offset);
+        CommittedOffset {
+            offset,
+            leader_epoch: ended.map_or(current, |end| end.leader_epoch),
+        }
+    }
+}
