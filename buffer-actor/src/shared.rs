@@ -8,6 +8,7 @@ mod epochs;
 mod jump;
 mod lease;
 mod moved_ends;
+mod next_commit;
 mod progress;
 mod settled;
 mod topic_id;

@@ -4,10 +4,13 @@
 //! partition's stream, or once its offset is stored. Transaction markers, aborted records and gaps need no processing:
 //! they count as soon as the records before them do.
 
+mod commits;
+
 use std::ops::Range;
 
 use super::age::Dates;
 use super::epochs::Epochs;
+use super::next_commit::NextCommit;
 use super::settled::Entry;
 use super::topic_id::TopicIds;
 use super::unstored::Unstored;
@@ -29,8 +32,11 @@ pub(super) struct Progress {
     uncommitted: Range<i64>,
     store: Store,
     pub(super) rules: CommitRules,
-    /// The offset after the latest delivery, until a commit of it is acknowledged. A seek can lower it, but not raise it.
-    consumed: Option<i64>,
+    /// The offset that the application stored last, or with automatic stores the one after the latest delivery. A seek can
+    /// lower it, but not raise it. Automatic stores under Java's rules commit the position instead.
+    next_commit: NextCommit,
+    /// Whether a store has followed the application's latest explicit commit, which reaches the coordinator later.
+    has_later_store: bool,
     pub(super) unstored: Unstored,
     pub(super) dates: Dates,
     /// The first offsets of batches that the application received undecoded and has not finished decoding. Automatic
@@ -57,12 +63,10 @@ pub(super) struct Progress {
 
 /// Whether offsets become ready for a commit automatically or only when the application stores them
 /// (`enable.auto.offset.store`).
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Store {
     Automatic,
-    /// The application stores offsets itself. The value is the offset that it stored last, until a commit of it is
-    /// acknowledged.
-    Manual(Option<CommittedOffset>),
+    Manual,
 }
 
 /// Which client's rules decide what a commit carries.
@@ -89,7 +93,8 @@ impl Progress {
             uncommitted: 0..0,
             store: Store::Automatic,
             rules: CommitRules::Java,
-            consumed: None,
+            next_commit: NextCommit::None,
+            has_later_store: false,
             unstored: Unstored::NONE,
             dates: Dates::new(),
             undecoded: Vec::new(),
@@ -132,7 +137,9 @@ impl Progress {
         self.leader_epochs = Epochs::new();
         self.undecoded.clear();
         self.is_blocked = false;
-        self.has_foreign_epochs = false;
+        if std::mem::take(&mut self.has_foreign_epochs) {
+            self.next_commit.forget_epoch();
+        }
         self.report_jump(JumpCause::Lookup);
         self.rewind();
     }
@@ -154,12 +161,7 @@ impl Progress {
         let position = self.position();
         let limit = position.map_or(0, |position| position.offset);
         self.uncommitted.end = self.uncommitted.end.min(limit);
-        self.consumed = self.consumed.min(self.offsets.given);
-        if let Store::Manual(Some(stored)) = self.store
-            && stored.offset > limit
-        {
-            self.store = Store::Manual(position);
-        }
+        self.next_commit.limit(position);
     }
 
     fn process(&mut self) {
@@ -172,20 +174,12 @@ impl Progress {
     /// Stores the position if only markers and aborted records separate it from the stored offset. The application
     /// never sees those, so their lag would otherwise remain until the next record.
     fn store_markers(&mut self) {
-        if let (Store::Manual(_), Some(position)) = (self.store, self.position())
+        if let (Store::Manual, Some(position)) = (self.store, self.position())
             && self.unstored.pass_markers(position.offset)
             && self.rules == CommitRules::Java
         {
-            self.store = Store::Manual(Some(position));
+            self.next_commit = NextCommit::New(position);
         }
-    }
-
-    /// What a commit carries if the application has processed everything before `offset`.
-    fn to_commit(&self, mut offset: i64) -> Option<CommittedOffset> {
-        if self.rules == CommitRules::Librdkafka {
-            offset = offset.min(self.consumed?);
-        }
-        Some(self.with_epoch(offset))
     }
 
     /// Pairs an offset that does not exceed the position with its leader epoch.
@@ -205,7 +199,7 @@ impl Progress {
     pub(super) fn next_unprocessed(&self) -> Option<i64> {
         match self.store {
             Store::Automatic => self.processed_end(),
-            Store::Manual(_) => match self.unstored.first() {
+            Store::Manual => match self.unstored.first() {
                 // An acknowledged commit can be ahead of the stored offset.
                 Some(first) if !self.uncommitted.is_empty() => {
                     Some(first.max(self.uncommitted.start))
@@ -276,7 +270,12 @@ impl PartitionState {
             progress.leader_epochs.end_at(position);
         }
         progress.offsets.given = Some(next);
-        progress.consumed = Some(next);
+        if progress.store == Store::Automatic {
+            progress.next_commit = NextCommit::New(CommittedOffset {
+                offset: next,
+                leader_epoch,
+            });
+        }
         progress.offsets.leader_epoch = leader_epoch;
         progress.date_position(following);
         progress.entry.change();
@@ -338,36 +337,6 @@ impl PartitionState {
         progress.offsets
     }
 
-    /// Makes commits carry only stored offsets, beginning with the one that an automatic commit would carry now.
-    pub(super) fn store_manually(&self) {
-        let processed = self.auto_commit_offset().filter(|_| self.has_delivered());
-        let mut progress = self.lock();
-        progress.store = Store::Manual(processed);
-        progress.entry.change();
-    }
-
-    /// Stores `next` as the offset to commit, because the application has processed the records before it. Returns
-    /// false, and changes nothing, if `next` is beyond the consumed position.
-    pub fn store(&self, next: CommittedOffset) -> bool {
-        let progress = &mut *self.lock();
-        if progress.offsets.given < Some(next.offset) {
-            return false;
-        }
-        let next = match next.leader_epoch {
-            Some(_) => next,
-            None => progress.with_epoch(next.offset),
-        };
-        progress.offsets.processed = progress.offsets.processed.max(Some(next.offset));
-        if let Store::Manual(stored) = &mut progress.store {
-            let is_known =
-                stored.replace(next) == Some(next) || progress.committed == Some(next.offset);
-            progress.entry.store(next, is_known);
-        }
-        progress.unstored.store(next.offset);
-        progress.store_markers();
-        true
-    }
-
     /// Returns the position if only markers, aborted records and gaps lie between `next` and it, and otherwise `next`.
     #[doc(hidden)]
     pub fn after_markers(&self, next: CommittedOffset) -> CommittedOffset {
@@ -384,42 +353,6 @@ impl PartitionState {
     pub fn first_unstored(&self) -> (Offsets, Option<i64>) {
         let progress = self.lock();
         (progress.offsets, progress.unstored.first())
-    }
-
-    /// Returns the offset for a manual commit. Unless offsets are stored manually, it also marks all delivered records as
-    /// processed, so that the next automatic commit does not commit a lower offset.
-    pub fn begin_commit(&self) -> Option<CommittedOffset> {
-        let mut progress = self.lock();
-        match progress.store {
-            Store::Automatic => {
-                progress.process();
-                progress.to_commit(progress.offsets.given?)
-            }
-            Store::Manual(stored) => stored,
-        }
-    }
-
-    /// The offset for an automatic commit.
-    pub fn auto_commit_offset(&self) -> Option<CommittedOffset> {
-        let progress = self.lock();
-        if let Store::Manual(stored) = progress.store {
-            return stored;
-        }
-        let undecoded = progress.undecoded.iter().copied();
-        progress.to_commit(undecoded.fold(progress.offsets.processed?, i64::min))
-    }
-
-    /// Records that the group coordinator has acknowledged a commit of `offset`.
-    pub fn acknowledge(&self, offset: i64) {
-        let mut progress = self.lock();
-        progress.committed = Some(offset);
-        progress.consumed.take_if(|consumed| *consumed <= offset);
-        progress.uncommitted_start.take_if(|start| *start == offset);
-        progress.uncommitted.start = progress.uncommitted.start.max(offset);
-        progress.undecoded.retain(|first| *first >= offset);
-        if let Store::Manual(stored) = &mut progress.store {
-            stored.take_if(|stored| stored.offset <= offset);
-        }
     }
 
     /// The offset of the last acknowledged commit under this assignment.
@@ -480,7 +413,9 @@ impl PartitionState {
     pub fn abandon_uncommitted(&self) -> bool {
         let mut progress = self.lock();
         let uncommitted = std::mem::take(&mut progress.uncommitted);
-        !uncommitted.is_empty() && !matches!(progress.store, Store::Manual(None))
+        let has_offset =
+            progress.store == Store::Automatic || progress.next_commit.pending().is_some();
+        !uncommitted.is_empty() && has_offset
     }
 
     /// Whether the position's leader epoch may belong to the previous topic, after a change of the topic id. A commit

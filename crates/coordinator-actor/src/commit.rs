@@ -46,8 +46,7 @@ impl BoundOffset {
     pub fn chosen(shared: &SharedState, offsets: Offsets) -> BoundOffsets {
         let offsets = offsets.into_iter().map(|(name, next)| {
             let topic_id = shared.owned(&name).and_then(|state| {
-                // The next `commit()` may read its offsets before the actor has seen this one, which it must still replace.
-                state.unsettle();
+                state.announce_explicit_commit();
                 state.topic_id_of(next.offset)
             });
             (name, Self { next, topic_id })

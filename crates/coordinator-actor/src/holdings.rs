@@ -170,7 +170,7 @@ impl Holdings {
                 // The topic may have been recreated since the commit was sent, so the offset counts as committed only
                 // if the topic id still matches.
                 if offset.topic_id.is_none() || offset.topic_id == state.topic_id() {
-                    state.acknowledge(offset.next.offset);
+                    state.end_commit(offset.next.offset);
                 }
             }
         }
@@ -370,9 +370,7 @@ impl Holdings {
                 && (topic_id.is_none() || *topic_id == state.topic_id())
             {
                 next.leader_epoch.take_if(|_| state.has_foreign_epochs());
-                // The explicit offset is also recorded for automatic commits, so that the next automatic commit does
-                // not overwrite it with a lower offset.
-                state.store(CommittedOffset {
+                state.begin_explicit_commit(CommittedOffset {
                     offset: next.offset,
                     leader_epoch: next.leader_epoch,
                 });

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use consumer_app::{Consumer, ConsumerBuilder, Error, GroupError, Records};
-use test_broker::TestBroker;
+use consumer_app::{Consumer, ConsumerBuilder, ConsumerConfig, Error, GroupError, Records};
+use test_broker::{ApiKey, Fault, TestBroker};
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
@@ -178,4 +178,79 @@ fn an_offset_that_is_stored_during_revoked_is_committed() {
         tokio::join!(consumer.close(WHILE), worker).0.unwrap();
         assert_eq!(committed(&broker, 0), Some(10));
     });
+}
+
+/// Runs a test with both kinds of consumer whose commits carry only new offsets. It calls `finish` after each record.
+fn with_new_offsets_only(test: impl AsyncFn(&TestBroker, Consumer, fn(&Consumer, i64))) {
+    run(async {
+        let broker = broker(1);
+        let builder = storing(manual(&broker, Protocol::Consumer));
+        let (consumer, _) = with_500_records(&broker, builder.set("max.poll.records", "500")).await;
+        let store = |consumer: &Consumer, next| consumer.store_next_offset(&tp(0), next).unwrap();
+        test(&broker, consumer, store).await;
+    });
+    run(async {
+        let broker = broker(1);
+        let builder = manual(&broker, Protocol::Consumer).config(&ConsumerConfig::librdkafka());
+        let (consumer, _) = with_500_records(&broker, builder.set("max.poll.records", "500")).await;
+        test(&broker, consumer, |_, _| {}).await;
+    });
+}
+
+#[test]
+fn the_response_to_an_earlier_commit_keeps_the_progress_of_a_replay() {
+    with_new_offsets_only(async |broker, mut consumer, finish| {
+        finish(&consumer, 500);
+        broker.inject(Fault::delay(WHILE / 4).on(ApiKey::OffsetCommit).times(1));
+        let earlier = consumer.commit();
+        consumer.seek(&tp(0), 10).await.unwrap();
+        consumer.recv().await.unwrap();
+        finish(&consumer, 11);
+        earlier.await.unwrap();
+        consumer.commit().await.unwrap();
+        assert_eq!(committed(broker, 0), Some(11));
+    });
+}
+
+#[test]
+fn of_a_store_and_an_explicit_commit_the_later_call_wins() {
+    run(async {
+        let broker = broker(1);
+        let builder = storing(automatic(&broker, Protocol::Consumer));
+        let (consumer, _) = with_500_records(&broker, builder).await;
+        let earlier = consumer.commit_offsets([(tp(0), 100)]);
+        consumer.store_next_offset(&tp(0), 120).unwrap();
+        earlier.await.unwrap();
+        sleep(WHILE).await;
+        assert_eq!(committed(&broker, 0), Some(120));
+
+        for explicit in [50, 900] {
+            consumer.store_next_offset(&tp(0), 130).unwrap();
+            consumer.commit_offsets([(tp(0), explicit)]).await.unwrap();
+            sleep(WHILE).await;
+            assert_eq!(committed(&broker, 0), Some(explicit));
+        }
+    });
+}
+
+#[test]
+fn under_librdkafkas_rules_a_lower_explicit_commit_replaces_only_a_successful_one() {
+    for (is_rejected, expected) in [(true, 500), (false, 40)] {
+        run(async {
+            let broker = broker(1);
+            let builder = manual(&broker, Protocol::Consumer).config(&ConsumerConfig::librdkafka());
+            let (consumer, _) = with_500_records(&broker, builder).await;
+            let fault = match is_rejected {
+                true => Fault::error(test_broker::ResponseError::GroupAuthorizationFailed),
+                false => Fault::delay(WHILE / 4),
+            };
+            broker.inject(fault.on(ApiKey::OffsetCommit).times(1));
+            let first = consumer.commit();
+            sleep(WHILE / 8).await;
+            consumer.commit_offsets([(tp(0), 40)]).await.unwrap();
+            assert_eq!(first.await.is_err(), is_rejected);
+            consumer.commit().await.unwrap();
+            assert_eq!(committed(&broker, 0), Some(expected));
+        });
+    }
 }

@@ -1,0 +1,87 @@
+//! An offset that commits carry only until the group has it: the stored one, or the consumed one under librdkafka's rules.
+//!
+//! A seek can move it back while commits are in flight, so the size of an acknowledged offset does not show that it is the latest.
+
+use crate::model::CommittedOffset;
+
+#[derive(Debug, Clone, Copy)]
+pub(super) enum NextCommit {
+    None,
+    /// No commit has read it, so every response belongs to an earlier offset.
+    New(CommittedOffset),
+    /// A commit has read it.
+    Read(CommittedOffset),
+    /// A commit has read it, and an explicit commit of a lower offset has followed. It counts only if its own commit fails.
+    Overruled(CommittedOffset),
+    /// The latest successful commit had it.
+    Acknowledged(CommittedOffset),
+}
+
+impl NextCommit {
+    pub(super) const fn pending(self) -> Option<CommittedOffset> {
+        match self {
+            Self::New(next) | Self::Read(next) | Self::Overruled(next) => Some(next),
+            Self::None | Self::Acknowledged(_) => None,
+        }
+    }
+
+    /// Returns the offset for a commit that begins now.
+    pub(super) fn read(&mut self) -> Option<CommittedOffset> {
+        let next = self.pending()?;
+        *self = Self::Read(next);
+        Some(next)
+    }
+
+    /// Applies a successful commit. Returns whether that has overwritten this offset, which is then pending again.
+    pub(super) const fn acknowledge(&mut self, offset: i64) -> bool {
+        match *self {
+            Self::Read(next) if next.offset == offset => *self = Self::Acknowledged(next),
+            Self::Overruled(next) if next.offset == offset => *self = Self::None,
+            // Of three overlapping commits, the first had the same offset as the last, which may still fail.
+            Self::Acknowledged(next) if next.offset != offset => {
+                *self = Self::Read(next);
+                return true;
+            }
+            _ => {}
+        }
+        false
+    }
+
+    /// Gives way to an offset that the application commits explicitly. A higher one stays until a commit of it succeeds.
+    pub(super) const fn yield_to(&mut self, offset: i64) {
+        *self = match self.pending() {
+            Some(next) if next.offset == offset => Self::Read(next),
+            Some(next) if next.offset > offset => match *self {
+                Self::New(_) => Self::New(next),
+                _ => Self::Overruled(next),
+            },
+            _ => Self::None,
+        };
+    }
+
+    /// Keeps the offset from exceeding the position. `None` is a position that may turn out to be any offset.
+    pub(super) fn limit(&mut self, position: Option<CommittedOffset>) {
+        let Some(position) = position else {
+            *self = Self::None;
+            return;
+        };
+        if self
+            .pending()
+            .is_some_and(|next| next.offset > position.offset)
+        {
+            *self = Self::New(position);
+        } else if matches!(self, Self::Acknowledged(next) if next.offset > position.offset) {
+            *self = Self::None;
+        }
+    }
+
+    pub(super) const fn forget_epoch(&mut self) {
+        if let Self::New(next)
+        | Self::Read(next)
+        | Self::Overruled(next)
+        | Self::Acknowledged(next) = self
+        {
+            next.leader_epoch = None;
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! Stores offsets, chooses the one that a commit carries, and applies the commit's success.
+
+use super::{CommitRules, NextCommit, PartitionState, Progress, Store};
+use crate::model::CommittedOffset;
+
+impl Progress {
+    /// Returns false, and changes nothing, if `next` is beyond the position.
+    fn store_offset(&mut self, next: CommittedOffset) -> bool {
+        if self.offsets.given < Some(next.offset) {
+            return false;
+        }
+        self.offsets.processed = self.offsets.processed.max(Some(next.offset));
+        if self.store == Store::Manual {
+            let next = match next.leader_epoch {
+                Some(_) => next,
+                None => self.with_epoch(next.offset),
+            };
+            let is_pending = self.next_commit.pending() == Some(next);
+            if !is_pending {
+                self.next_commit = NextCommit::New(next);
+            }
+            let is_known = is_pending || self.committed == Some(next.offset);
+            self.entry.store(next, is_known);
+        }
+        self.unstored.store(next.offset);
+        self.store_markers();
+        true
+    }
+
+    /// The offset for a commit that begins now. With automatic stores, it does not pass `processed`, which is `None` while the
+    /// position is being looked up.
+    fn read_commit(&mut self, processed: Option<i64>) -> Option<CommittedOffset> {
+        let processed = processed.map(|offset| self.with_epoch(offset));
+        match (self.store, self.rules) {
+            (Store::Manual, _) => self.next_commit.read(),
+            (Store::Automatic, CommitRules::Java) => processed,
+            (Store::Automatic, CommitRules::Librdkafka) => {
+                let consumed = self.next_commit.pending()?;
+                match processed {
+                    Some(processed) if processed.offset < consumed.offset => Some(processed),
+                    _ => self.next_commit.read(),
+                }
+            }
+        }
+    }
+
+    fn acknowledge(&mut self, offset: i64) {
+        self.committed = Some(offset);
+        self.uncommitted_start.take_if(|start| *start == offset);
+        self.uncommitted.start = self.uncommitted.start.max(offset);
+        self.undecoded.retain(|first| *first >= offset);
+        if self.next_commit.acknowledge(offset) {
+            self.entry.change();
+        }
+    }
+}
+
+impl PartitionState {
+    /// Makes commits carry only stored offsets, beginning with the one that an automatic commit would carry now.
+    pub(in crate::shared) fn store_manually(&self) {
+        let processed = self.auto_commit_offset().filter(|_| self.has_delivered());
+        let mut progress = self.lock();
+        progress.store = Store::Manual;
+        progress.next_commit = processed.map_or(NextCommit::None, NextCommit::New);
+        progress.entry.change();
+    }
+
+    /// Stores `next` as the offset to commit, because the application has processed the records before it. Returns
+    /// false, and changes nothing, if `next` is beyond the consumed position.
+    pub fn store(&self, next: CommittedOffset) -> bool {
+        let mut progress = self.lock();
+        let is_stored = progress.store_offset(next);
+        progress.has_later_store |= is_stored;
+        is_stored
+    }
+
+    /// Notes that the application has passed an offset to a commit. Call it on the application's thread.
+    #[doc(hidden)]
+    pub fn announce_explicit_commit(&self) {
+        let mut progress = self.lock();
+        progress.has_later_store = false;
+        // The next `commit()` may read its offsets before the coordinator has seen this one, which it must still replace.
+        progress.entry.change();
+    }
+
+    /// Stores the offset of an explicit commit, so that the next automatic commit does not overwrite it with an older one.
+    /// An offset that was stored since the [call](Self::announce_explicit_commit) is newer, and stays.
+    #[doc(hidden)]
+    pub fn begin_explicit_commit(&self, next: CommittedOffset) {
+        let mut progress = self.lock();
+        if progress.has_later_store {
+            return;
+        }
+        if progress.store_offset(next) {
+            progress.next_commit.yield_to(next.offset);
+        } else {
+            progress.next_commit = NextCommit::None;
+        }
+    }
+
+    /// Returns the offset for a manual commit. Unless offsets are stored manually, it also marks all delivered records as
+    /// processed, so that the next automatic commit does not commit a lower offset.
+    pub fn begin_commit(&self) -> Option<CommittedOffset> {
+        let progress = &mut *self.lock();
+        if progress.store == Store::Automatic {
+            progress.process();
+        }
+        progress.read_commit(progress.offsets.given)
+    }
+
+    /// The offset for an automatic commit.
+    pub fn auto_commit_offset(&self) -> Option<CommittedOffset> {
+        let mut progress = self.lock();
+        let undecoded = progress.undecoded.iter().copied();
+        let processed = (progress.offsets.processed).map(|offset| undecoded.fold(offset, i64::min));
+        progress.read_commit(processed)
+    }
+
+    /// Records the success of one of the consumer's own commits. An offset that was stored after its start stays pending.
+    #[doc(hidden)]
+    pub fn end_commit(&self, offset: i64) {
+        self.lock().acknowledge(offset);
+    }
+
+    /// Records that the group coordinator has acknowledged a commit of `offset`, such as a transaction's. It replaces any
+    /// stored offset that it covers.
+    pub fn acknowledge(&self, offset: i64) {
+        let mut progress = self.lock();
+        if progress
+            .next_commit
+            .pending()
+            .is_none_or(|next| next.offset <= offset)
+        {
+            progress.next_commit = NextCommit::None;
+        }
+        progress.acknowledge(offset);
+    }
+}
