@@ -38,6 +38,7 @@ pub use self::topic_id::CommitBinding;
 use self::unstored::Unstored;
 use crate::consumed::{Consumed, ConsumedByTopic, Portion};
 use crate::ids::FetchEpoch;
+use crate::messages::SeekTo;
 use crate::model::Completed;
 use crate::records::FetchedRecords;
 use crate::take_slot::TakeSlot;
@@ -333,6 +334,8 @@ impl SharedState {
         if cause == JumpCause::NewTopic {
             progress.inherited = None;
             progress.unstored = Unstored::NONE;
+            // A seek to the end may have kept an offset of the deleted topic.
+            progress.rewind();
         }
         match (progress.offsets.given, progress.committed) {
             (Some(_), _) => progress.has_foreign_epochs = true,
@@ -362,17 +365,17 @@ impl SharedState {
 
     /// Applies a seek to a partition that is being revoked, so that its final commit uses the new position. Returns
     /// false if the partition is not being revoked.
-    pub(crate) fn seek_revoked(
-        &self,
-        name: &TopicPartition,
-        offset: Option<i64>,
-        leader_epoch: Option<i32>,
-    ) -> bool {
+    pub(crate) fn seek_revoked(&self, name: &TopicPartition, to: SeekTo) -> bool {
+        let (offset, leader_epoch) = match to {
+            SeekTo::Offset(offset) => (Some(offset), None),
+            SeekTo::Behind(offset, leader_epoch) => (Some(offset), Some(leader_epoch)),
+            SeekTo::End(_) => (None, None),
+        };
         let state = self.0.revoked.get(name);
         state
             .inspect(|state| {
                 let mut progress = state.lock();
-                progress.begin_seek();
+                progress.begin_seek(to);
                 progress.jump(RETIRED, offset, leader_epoch);
             })
             .is_some()

@@ -101,7 +101,7 @@ impl Handler<Seek> for BufferActor {
         let name = message.partition;
         let state = self.shared.get(&name);
         if let Some(state) = &state {
-            state.begin_seek();
+            state.begin_seek(message.to);
         }
         let sought = Self::handle(self, ctx, |machine, now, effects| match message.to {
             SeekTo::Offset(offset) => {
@@ -122,13 +122,8 @@ impl Handler<Seek> for BufferActor {
         });
         // A seek also applies to a partition that is being revoked. The next commit still includes that partition, and
         // must not skip the records that the seek rewinds to.
-        let (offset, leader_epoch) = match message.to {
-            SeekTo::Offset(offset) => (Some(offset), None),
-            SeekTo::Behind(offset, leader_epoch) => (Some(offset), Some(leader_epoch)),
-            SeekTo::End(_) => (None, None),
-        };
         let sought = match sought {
-            Err(_) if self.shared.seek_revoked(&name, offset, leader_epoch) => Ok(()),
+            Err(_) if self.shared.seek_revoked(&name, message.to) => Ok(()),
             sought => sought,
         };
         self.shared.count_jump();

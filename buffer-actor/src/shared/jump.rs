@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use super::{PartitionState, SharedState};
+use crate::messages::SeekTo;
 use crate::model::CommittedOffset;
 
 /// Why a partition's position jumped. If several jumps occur before the caller checks, only one cause is reported: the
@@ -49,8 +50,8 @@ impl PartitionState {
 
     /// Records that the coming change of the position is caused by a seek, so that it is reported as a seek and not as
     /// an offset lookup. It must be called before the position moves.
-    pub(crate) fn begin_seek(&self) {
-        self.lock().begin_seek();
+    pub(crate) fn begin_seek(&self, to: SeekTo) {
+        self.lock().begin_seek(to);
     }
 }
 
@@ -74,7 +75,7 @@ mod tests {
     use kafka_types::TopicPartition;
 
     use super::*;
-    use crate::FetchEpoch;
+    use crate::{FetchEpoch, ResetTo};
 
     #[test]
     fn seek_on_a_revoked_partition_stays_pending_until_its_target_offset_is_known() {
@@ -88,9 +89,9 @@ mod tests {
         state.jump(FetchEpoch(1), Some(3), None);
         assert_eq!(taken(), Some((JumpCause::Lookup, Some(3))));
         shared.revoke(&name).unwrap();
-        shared.seek_revoked(&name, None, None);
+        shared.seek_revoked(&name, SeekTo::End(ResetTo::Earliest));
         assert_eq!([taken(), taken()], [Some((JumpCause::Seek, None)); 2]);
-        shared.seek_revoked(&name, Some(3), None);
+        shared.seek_revoked(&name, SeekTo::Offset(3));
         assert_eq!([taken(), taken()], [Some((JumpCause::Seek, Some(3))), None]);
     }
 }

@@ -16,7 +16,8 @@ use super::topic_id::TopicIds;
 use super::unstored::Unstored;
 use super::{JumpCause, Offsets, PartitionState};
 use crate::ids::FetchEpoch;
-use crate::model::CommittedOffset;
+use crate::messages::SeekTo;
+use crate::model::{CommittedOffset, ResetTo};
 
 /// A partition's delivered, processed and committed offsets. One lock guards them together with the revocation flag, so
 /// that a concurrent seek or revocation cannot let a record be delivered without being counted.
@@ -37,6 +38,8 @@ pub(super) struct Progress {
     next_commit: NextCommit,
     /// Whether a store has followed the application's latest explicit commit, which reaches the coordinator later.
     has_later_store: bool,
+    /// Whether the coming jump is a seek to the end of the log.
+    seeks_end: bool,
     pub(super) unstored: Unstored,
     pub(super) dates: Dates,
     /// The first offsets of batches that the application received undecoded and has not finished decoding. Automatic
@@ -95,6 +98,7 @@ impl Progress {
             rules: CommitRules::Java,
             next_commit: NextCommit::None,
             has_later_store: false,
+            seeks_end: false,
             unstored: Unstored::NONE,
             dates: Dates::new(),
             undecoded: Vec::new(),
@@ -141,10 +145,16 @@ impl Progress {
             self.next_commit.forget_epoch();
         }
         self.report_jump(JumpCause::Lookup);
-        self.rewind();
+        // Any other lookup may lead to records that were delivered already. The result of this one is a jump of its own.
+        if std::mem::take(&mut self.seeks_end) && offset.is_none() {
+            self.entry.change();
+        } else {
+            self.rewind();
+        }
     }
 
-    pub(super) fn begin_seek(&mut self) {
+    pub(super) fn begin_seek(&mut self, to: SeekTo) {
+        self.seeks_end = matches!(to, SeekTo::End(ResetTo::Latest));
         self.report_jump(JumpCause::Seek);
         self.unstored.begin_seek();
     }
@@ -156,7 +166,7 @@ impl Progress {
     /// Called after the position has jumped or was rewound. If the offset stored for the next commit, or the end of the
     /// delivered but uncommitted range, is beyond the position, it is lowered to the position. The records from there
     /// on will be delivered again, so no commit may cover them.
-    fn rewind(&mut self) {
+    pub(super) fn rewind(&mut self) {
         self.entry.change();
         let position = self.position();
         let limit = position.map_or(0, |position| position.offset);

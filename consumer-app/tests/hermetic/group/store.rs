@@ -213,6 +213,21 @@ fn the_response_to_an_earlier_commit_keeps_the_progress_of_a_replay() {
 }
 
 #[test]
+fn a_seek_to_the_end_keeps_the_offset_for_the_next_commit() {
+    for lookup in [Duration::ZERO, WHILE] {
+        with_new_offsets_only(async |broker, consumer, finish| {
+            finish(&consumer, 500);
+            produce(broker, 0, 100);
+            broker.inject(Fault::delay(lookup).on(ApiKey::ListOffsets));
+            consumer.seek_to_end(&tp(0)).await.unwrap();
+            sleep(WHILE / 4).await;
+            consumer.commit().await.unwrap();
+            assert_eq!(committed(broker, 0), Some(500));
+        });
+    }
+}
+
+#[test]
 fn of_a_store_and_an_explicit_commit_the_later_call_wins() {
     run(async {
         let broker = broker(1);
