@@ -5,6 +5,8 @@
 //! they count as soon as the records before them do.
 
 mod commits;
+#[cfg(test)]
+mod tests;
 
 use std::ops::Range;
 
