@@ -22,6 +22,7 @@ mod partitions;
 mod settings;
 mod status;
 mod transaction;
+pub(crate) mod unknown_outcome;
 
 use std::fmt;
 use std::pin::Pin;

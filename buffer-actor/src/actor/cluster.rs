@@ -137,6 +137,7 @@ impl Handler<CommittedFound> for BufferActor {
                 if found.is_some_and(is_stale) && !self.machine.keeps_positions() {
                     *found = Some(CommittedOffset::MISSING);
                 }
+                state.note_commit_lookup();
                 *found = state.end_second_lookup(*epoch, *found);
                 if let Some(found) = found.filter(|found| found.offset >= 0) {
                     state.inherit_commit(found.offset);

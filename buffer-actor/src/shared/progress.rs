@@ -56,6 +56,9 @@ pub(super) struct Progress {
     pub(super) committed: Option<i64>,
     /// The group's committed offset when the partition was assigned.
     pub(super) inherited: Option<i64>,
+    /// Whether a lookup or a commit has shown the group's offset since the last seek. A transaction with `add_offsets` changes
+    /// that offset unnoticed, and a seek back then lets the position reach it again.
+    knows_group_offset: bool,
     /// The position that a reset has chosen, until its commit is acknowledged.
     uncommitted_start: Option<i64>,
     pub(super) topic_ids: TopicIds,
@@ -108,6 +111,7 @@ impl Progress {
             has_foreign_epochs: false,
             committed: None,
             inherited: None,
+            knows_group_offset: false,
             uncommitted_start: None,
             topic_ids: TopicIds::UNKNOWN,
             unreported_jump: None,
@@ -159,6 +163,7 @@ impl Progress {
         self.seeks_end = matches!(to, SeekTo::End(ResetTo::Latest));
         self.report_jump(JumpCause::Seek);
         self.unstored.begin_seek();
+        self.knows_group_offset = false;
     }
 
     pub(super) fn report_jump(&mut self, cause: JumpCause) {
@@ -383,6 +388,17 @@ impl PartitionState {
 
     pub(crate) fn inherit_commit(&self, offset: i64) {
         self.lock().inherited = Some(offset);
+    }
+
+    pub(crate) fn note_commit_lookup(&self) {
+        self.lock().knows_group_offset = true;
+    }
+
+    /// Whether the [group's offset](Self::group_offset) is `offset`, or is not known.
+    #[doc(hidden)]
+    pub fn may_group_have(&self, offset: i64) -> bool {
+        let progress = self.lock();
+        !progress.knows_group_offset || progress.committed.or(progress.inherited) == Some(offset)
     }
 
     /// The group's committed offset: the [last commit](Self::last_committed), or else the one that the assignment found.

@@ -2,15 +2,22 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use buffer_actor::PartitionState;
 use futures_util::future::join_all;
-use producer_actor::{InputOffset, Member, WriteReport};
+use producer_actor::{InputOffset, Member, Verdict};
+use tokio::time::{sleep, timeout};
 
+use super::unknown_outcome::{OffsetChange, Resolution};
 use super::{AbortCause, FatalError, TransactionError};
-use crate::{ConsumerHandle, GroupMetadata, Offsets, Records, TopicPartition};
+use crate::{ConsumerHandle, GroupMetadata, OffsetAndMetadata, Offsets, Records, TopicPartition};
 
 type InputOffsets = BTreeMap<TopicPartition, InputOffset>;
+
+/// Limits the lookup before a commit, which a dead producer's pending offsets would block until that transaction's timeout. At a
+/// round trip of 100 ms, it suffices to find the coordinator, connect and authenticate.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 const REVOKED: TransactionError = TransactionError::Aborted(AbortCause::Revoked);
 
@@ -51,6 +58,8 @@ impl Read {
 pub(super) struct Inputs {
     reads: BTreeMap<TopicPartition, Read>,
     offsets: InputOffsets,
+    /// The group's offsets before the commit, where they may equal the transaction's.
+    before: Offsets,
     member: Option<GroupMetadata>,
     group: Option<Arc<str>>,
     error: Option<TransactionError>,
@@ -130,6 +139,25 @@ impl Inputs {
         }
     }
 
+    /// Looks up the group's offsets that the transaction is not known to change, as after `assign_at` or a seek back. An unknown
+    /// outcome could not be decided without them. A loop that continues from its last commit needs no lookup.
+    pub(super) async fn look_up_earlier_offsets(&mut self) {
+        let may_stay = |read: &Read| read.state.may_group_have(read.next);
+        if self.error.is_some() || !self.reads.values().any(may_stay) {
+            return;
+        }
+        self.before = match timeout(LOOKUP_TIMEOUT, self.stable_offsets(may_stay)).await {
+            Ok(Some(found)) => found,
+            // They count as unchanged, which may repeat inputs but never skips one.
+            Ok(None) | Err(_) => {
+                let unknown = self.reads.iter().filter(|(_, read)| may_stay(read));
+                unknown
+                    .map(|(name, read)| (name.clone(), read.next.into()))
+                    .collect()
+            }
+        };
+    }
+
     pub(super) async fn to_commit(
         &self,
     ) -> Result<Option<(Member, InputOffsets)>, TransactionError> {
@@ -151,50 +179,76 @@ impl Inputs {
         Ok(Some((member_of(member), self.offsets.clone())))
     }
 
-    /// Leaves the consumer at the first input that the transaction has not committed, and returns the final result.
-    pub(super) async fn settle(
-        &mut self,
-        mut result: Result<(), TransactionError>,
-        report: &WriteReport,
-    ) -> Result<(), TransactionError> {
-        let has_committed = match result {
-            Ok(()) => true,
-            Err(TransactionError::Unknown) => self.are_committed().await,
-            Err(_) => false,
-        };
-        if has_committed && report.is_aborted_by_coordinator {
-            let reads = self.reads.iter().filter(|(_, it)| it.first < it.next);
-            let inputs = reads.map(|(name, read)| (name.clone(), read.first..=read.next - 1));
-            result = Err(TransactionError::partly_committed(inputs));
+    /// Notes that the transaction has committed, so the consumer stays after the inputs.
+    pub(super) fn acknowledge(&mut self) {
+        for read in std::mem::take(&mut self.reads).values() {
+            read.state.acknowledge(read.next);
         }
-        if has_committed {
-            std::mem::take(&mut self.reads)
-                .values()
-                .for_each(|read| read.state.acknowledge(read.next));
-        }
-        self.rewind().await;
-        result
     }
 
-    /// Looks up the stable offset of an input that no other member can have committed since.
-    async fn are_committed(&self) -> bool {
-        while let Some((name, read)) = self
-            .reads
-            .iter()
-            .find(|(_, read)| read.is_assigned() && read.first < read.next)
-        {
-            match read.consumer.committed([name]).await {
-                Ok(found) if read.is_assigned() => {
-                    return found
-                        .get(name)
-                        .and_then(Option::as_ref)
-                        .is_some_and(|next| next.offset == read.next);
-                }
-                Err(error) if !error.is_retriable() => break,
-                _ => tokio::time::sleep(read.consumer.config().retry_backoff()).await,
+    /// Decides an unknown outcome, and leaves the consumer at the first input that is not committed. Returns the error for a
+    /// partial commit.
+    pub(super) async fn resolve(
+        &mut self,
+        verdict: impl Future<Output = Verdict>,
+    ) -> Option<TransactionError> {
+        let reads = self.reads.iter().filter(|(_, read)| read.first < read.next);
+        let ranges =
+            Vec::from_iter(reads.map(|(name, read)| (name.clone(), read.first..=read.next - 1)));
+        let has_proof = self.has_proof_of_commit().await;
+        if has_proof {
+            // A close can end the wait for the verdict, and must not rewind the consumer then.
+            self.acknowledge();
+        }
+        match Resolution::of(has_proof, verdict.await) {
+            Resolution::Committed => self.acknowledge(),
+            Resolution::Uncommitted => self.rewind().await,
+            Resolution::PartlyCommitted => {
+                return Some(TransactionError::partly_committed(ranges.into_iter()));
             }
         }
-        false
+        None
+    }
+
+    async fn has_proof_of_commit(&self) -> bool {
+        let after = self.stable_offsets(|_| true).await.unwrap_or_default();
+        self.offsets.iter().any(|(name, sent)| {
+            let sent = OffsetAndMetadata {
+                metadata: sent.metadata.clone(),
+                ..sent.offset.into()
+            };
+            let change = OffsetChange {
+                before: self.before.get(name),
+                sent: &sent,
+                after: after.get(name),
+            };
+            change.proves_commit()
+        })
+    }
+
+    /// Looks up the group's offsets of the selected inputs. It omits revoked partitions, which another member may have committed.
+    /// Returns `None` after a permanent error.
+    async fn stable_offsets(&self, is_wanted: impl Fn(&Read) -> bool) -> Option<Offsets> {
+        let wanted = || {
+            self.reads
+                .iter()
+                .filter(|(_, read)| is_wanted(read) && read.is_assigned())
+        };
+        while let Some((_, Read { consumer, .. })) = wanted().next() {
+            let names = Vec::from_iter(wanted().map(|(name, _)| name.clone()));
+            match consumer.committed(&names).await {
+                Ok(mut found) => {
+                    let offsets =
+                        wanted().filter_map(|(name, _)| Some((name.clone(), found.remove(name)??)));
+                    return Some(offsets.collect());
+                }
+                Err(error) if error.is_retriable() => {
+                    sleep(consumer.config().retry_backoff()).await
+                }
+                Err(_) => return None,
+            }
+        }
+        Some(Offsets::new())
     }
 
     /// The seeks take effect before the next poll, also if the future is dropped. One fails only for a partition that has gone.

@@ -1,11 +1,11 @@
 //! A transaction that the application fills, and then commits or aborts.
 
+mod commit;
+
 use std::fmt;
-use std::pin::pin;
 
 use producer_actor::intake::OpenTransaction;
 use tokio::sync::oneshot;
-use tokio::time::{Instant, timeout_at};
 
 use super::inputs::Inputs;
 use super::{
@@ -47,6 +47,8 @@ impl Producer {
     ///
     /// If the brokers are unavailable for `max.block.ms`, the cause is [`BeginTimedOut`](FatalError::BeginTimedOut), and you can call
     /// `begin` again. Keep the records that you have polled for this transaction, because the consumer does not deliver them again.
+    ///
+    /// [`PartlyCommitted`](FatalError::PartlyCommitted) concerns the previous transaction, whose `commit` could not report it in time.
     pub async fn begin(&self) -> Result<Transaction, TransactionError> {
         Ok(Transaction {
             open: self.sender.begin().await?,
@@ -110,45 +112,19 @@ impl Transaction {
     /// After [`PartlyCommitted`](FatalError::PartlyCommitted), the consumer continues after the inputs.
     ///
     /// After `max.block.ms` without progress, the result is `Unknown` if the commit may have been sent, and otherwise `Aborted`. The
-    /// producer then ends the transaction in the background, and the next `begin` waits for that and for the consumer's seek.
+    /// producer then ends the transaction in the background, and the next `begin` waits for that and for the consumer's seek. If the
+    /// commit proves partial, that `begin` returns the error.
     pub async fn commit(self) -> Result<(), TransactionError> {
         let max_block = self.producer.settings.max_transaction_block;
-        let Self {
-            mut inputs, open, ..
-        } = self;
+        let Self { inputs, open, .. } = self;
         let (reply, result) = oneshot::channel();
-        open.begin_commit(|mut open| async move {
-            let deadline = Instant::now() + max_block;
-            let (result, report) = match inputs.to_commit().await {
-                Ok(offsets) => {
-                    open.commit(offsets);
-                    open.result().await
-                }
-                Err(error) => {
-                    open.abort(AbortCause::Requested);
-                    (Err(error), open.result().await.1)
-                }
-            };
-            // Only an unknown outcome needs a broker to settle the inputs.
-            let mut settling = pin!(inputs.settle(result.clone(), &report));
-            let settled = match result {
-                Err(TransactionError::Unknown) => timeout_at(deadline, &mut settling).await.ok(),
-                _ => Some((&mut settling).await),
-            };
-            let is_settled = settled.is_some();
-            if let Err(Err(error)) = reply.send(settled.unwrap_or(result)) {
-                tracing::warn!(%error, "a commit failed after its future was dropped");
-            }
-            if !is_settled {
-                open.end_turn();
-                if let Err(TransactionError::Fatal(error)) = settling.await {
-                    tracing::error!(%error, "a commit with an unknown result has failed");
-                }
-            }
-        });
+        open.begin_commit(|open, verdict| commit::run(open, inputs, verdict, max_block, reply));
+        let closed = TransactionError::Fatal(FatalError::Closed);
+        let result = result.await.unwrap_or(Err(closed));
+        if let Err(TransactionError::Fatal(FatalError::PartlyCommitted { .. })) = result {
+            self.producer.sender.take_late_failure();
+        }
         result
-            .await
-            .unwrap_or(Err(TransactionError::Fatal(FatalError::Closed)))
     }
 
     /// Aborts, and waits up to `max.block.ms` for the coordinator's confirmation. Even without that, the transaction never commits.
@@ -157,7 +133,7 @@ impl Transaction {
     /// Only [`Fatal`](TransactionError::Fatal).
     pub async fn abort(mut self) -> Result<(), TransactionError> {
         self.open.abort(AbortCause::Requested);
-        let (result, _) = self.open.result().await;
+        let result = self.open.result().await;
         self.inputs.rewind().await;
         match result {
             Err(TransactionError::Aborted(_)) => Ok(()),

@@ -17,6 +17,7 @@ mod requests;
 mod tally;
 mod throttles;
 mod transactions;
+mod unknown_outcomes;
 
 use std::time::Duration;
 

@@ -22,7 +22,7 @@ use self::commands::Concluded;
 use crate::intake::Shared;
 use crate::intake::machine::Intake;
 use crate::machine::{CallId, Effect, ProducerMachine, Wire};
-use crate::{Cause, ProducerConfig, RetriedError, SendFailure, codec};
+use crate::{Cause, ProducerConfig, RetriedError, SendFailure, Verdict, codec};
 
 /// The producer's actor. Start it with [`Producer::start`](crate::Producer::start).
 pub struct ProducerActor {
@@ -31,6 +31,7 @@ pub struct ProducerActor {
     /// The receivers of results. Any of them may have been dropped.
     sends: BTreeMap<CallId, oneshot::Sender<Result<(), SendFailure>>>,
     transactions: BTreeMap<CallId, oneshot::Sender<Concluded>>,
+    verdicts: BTreeMap<CallId, oneshot::Sender<Verdict>>,
     opening: Option<(CallId, oneshot::Sender<()>)>,
     pub(crate) retried_error: watch::Sender<Option<RetriedError>>,
     /// The transactions whose commit has begun. A close waits for them.
@@ -55,6 +56,7 @@ impl ProducerActor {
             config,
             sends: BTreeMap::new(),
             transactions: BTreeMap::new(),
+            verdicts: BTreeMap::new(),
             opening: None,
             retried_error: watch::Sender::default(),
             committing: BTreeSet::new(),
@@ -172,6 +174,7 @@ impl ProducerActor {
                 self.take_opening(id);
                 reply(self.transactions.remove(&id), (result, *report));
             }
+            Effect::Decided(id, verdict) => reply(self.verdicts.remove(&id), verdict),
             // The intake has handled these under the lock.
             Effect::Settle(_) | Effect::Repartitioned(_) => {}
             Effect::Retrying(error) => {

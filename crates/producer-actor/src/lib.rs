@@ -47,7 +47,7 @@ pub use packed::PackedMessages;
 pub use partitioner::Partitioner;
 pub use record_batch::Compression;
 pub use released::Packer;
-pub use report::{Unavailable, WriteReport};
+pub use report::{Unavailable, Verdict, WriteReport};
 pub use ticket::{OutputResults, Ticket};
 pub use transaction::{
     AbortCause, FatalError, InputOffset, Member, Resource, Transaction, TransactionError,

@@ -58,7 +58,7 @@ pub(crate) use self::writer::{Settled, Writer};
 use crate::intake::Status;
 use crate::{
     Cause, FatalError, Message, ProduceError, ProducerConfig, RetriedError, SendFailure,
-    TransactionError, WriteReport, Written,
+    TransactionError, Verdict, WriteReport, Written,
 };
 
 /// The backoff after CONCURRENT_TRANSACTIONS. The previous transaction's markers take only milliseconds, and the usual
@@ -119,6 +119,8 @@ pub(crate) enum Effect {
     Opened(CallId),
     /// The report describes the writes only of an isolating transaction that has had its turn.
     CompleteTransaction(CallId, Result<(), TransactionError>, Box<WriteReport>),
+    /// An application's transaction whose result was unknown has ended.
+    Decided(CallId, Verdict),
     /// The first of a series of failures, for the log.
     Retrying(ProduceError),
     /// The same for a coordinator.

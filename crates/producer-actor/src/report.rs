@@ -31,10 +31,22 @@ pub struct WriteReport {
     pub total_time: Duration,
     /// `transaction.timeout.ms`.
     pub timeout: Duration,
-    /// Whether the coordinator has rejected the commit because it has aborted the transaction. The result can still be unknown, since
-    /// an earlier coordinator may have written some commit markers.
+    /// Meaningful only if the result is unknown.
     #[doc(hidden)]
-    pub is_aborted_by_coordinator: bool,
+    pub verdict: Verdict,
+}
+
+/// What the coordinator has finally reported about a commit whose result was unknown.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Verdict {
+    /// Its responses fit both outcomes.
+    #[default]
+    Inconclusive,
+    /// It has confirmed the commit after the caller's deadline.
+    Committed,
+    /// It has aborted the transaction by itself. An earlier coordinator may still have written some commit markers.
+    Aborted,
 }
 
 /// An output partition that takes no records at present, or a whole topic whose partitions are unknown.

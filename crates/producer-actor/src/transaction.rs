@@ -135,8 +135,10 @@ pub enum TransactionError {
     /// The transaction did not commit, and never will. The producer can begin the next one.
     #[error("the transaction was aborted: {0}")]
     Aborted(AbortCause),
-    /// EndTxn was sent, and the transaction either commits or is aborted as a whole. An OffsetFetch with `require_stable` shows
-    /// which. The producer can begin the next one.
+    /// EndTxn was sent, and its result is missing. The producer can begin the next transaction.
+    ///
+    /// This one commits or is aborted as a whole, unless a restarted broker commits [only a part](FatalError::PartlyCommitted).
+    /// If it changes a group's offsets, an OffsetFetch with `require_stable` shows the outcome.
     #[error(
         "EndTxn did not report whether the transaction committed; if it had input offsets, the group's committed offsets show the outcome, \
          and otherwise only a read_committed consumer of its records does"
@@ -148,7 +150,7 @@ pub enum TransactionError {
 }
 
 impl TransactionError {
-    /// For a transaction that its coordinator [has aborted](crate::WriteReport::is_aborted_by_coordinator), and whose offsets are committed.
+    /// For a transaction that its coordinator [has aborted](crate::Verdict::Aborted), and whose offsets are committed.
     #[doc(hidden)]
     pub fn partly_committed(
         inputs: impl Iterator<Item = (TopicPartition, RangeInclusive<i64>)>,
@@ -316,6 +318,17 @@ pub enum FatalError {
     },
     /// The coordinator has aborted the transaction, but its input offsets are committed. A broker that restarts during a commit can
     /// cause that. Some outputs may be missing, and the group does not receive their inputs again.
+    ///
+    /// A producer logs this error. If `commit` has already returned [`Unknown`](TransactionError::Unknown), or its future was dropped,
+    /// the next `begin` returns it. A partial commit is not reported at all in these cases:
+    ///
+    /// - The transaction has no inputs from `add_inputs` or a processor, or they end at offsets that the group had before.
+    /// - The group's earlier offsets were unknown, as after a seek, and the commit could not look them up within 2 s.
+    /// - The offsets are in the aborted part. The inputs are then processed again, which repeats the committed outputs.
+    /// - `transaction.version` is below 2.
+    /// - Before the coordinator reports its abort, the producer stops, or loses its `transactional.id` or that id's ACL.
+    /// - Before it has read the group's offsets, the consumer stops, loses all input partitions, or may no longer read those offsets.
+    /// - The group's offsets are changed or deleted before that lookup.
     #[error(
         "the coordinator has aborted a transaction whose input offsets are committed, so some of its outputs may be missing; \
          check the outputs of {}",

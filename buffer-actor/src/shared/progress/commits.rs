@@ -46,6 +46,7 @@ impl Progress {
 
     fn acknowledge(&mut self, offset: i64) {
         self.committed = Some(offset);
+        self.knows_group_offset = true;
         self.uncommitted_start.take_if(|start| *start == offset);
         self.uncommitted.start = self.uncommitted.start.max(offset);
         self.undecoded.retain(|first| *first >= offset);

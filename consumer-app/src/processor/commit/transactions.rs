@@ -25,12 +25,13 @@ use producer_actor::{
 };
 use tokio::time::{Instant, sleep, sleep_until};
 
-use self::settlement::{count, has_committed, partly_committed, report, settle, unwritable};
+use self::settlement::{count, partly_committed, report, resolve, settle, unwritable};
 use crate::config::GroupProtocol;
 use crate::processor::model::{Guarantee, Input, ProcessorError};
 use crate::processor::shared::position::{synchronise, take_uncommitted};
 use crate::processor::shared::{Shared, renewal, standing};
 use crate::producer::member_of;
+use crate::producer::unknown_outcome::{Resolution, is_same};
 use crate::reports::TransactionWait;
 use crate::{OffsetAndMetadata, TopicPartition};
 
@@ -195,13 +196,14 @@ async fn commit(
     let offsets = parts.iter().map(|part| (&part.partition, &part.offset));
     let (result, writes) = transact(shared, producer, (messages, suspects), member, offsets).await;
     let error = match result {
-        Err(TransactionError::Unknown) if has_committed(shared, parts).await => {
-            // The records count as committed, because a retry would repeat the outputs that readers can see.
-            if writes.is_aborted_by_coordinator {
+        Err(TransactionError::Unknown) => match resolve(shared, parts, writes.verdict).await {
+            Resolution::Committed => None,
+            Resolution::PartlyCommitted => {
                 shared.fail(partly_committed(parts));
+                None
             }
-            None
-        }
+            Resolution::Uncommitted => Some(TransactionError::Unknown),
+        },
         result => result.err(),
     };
     (error, writes)
@@ -271,9 +273,4 @@ fn select(shared: &Shared, planner: &mut TransactionPlanner) -> Vec<Part> {
         })
     });
     parts.collect()
-}
-
-/// Brokers do not always return the leader epoch.
-fn is_same(one: &OffsetAndMetadata, other: &OffsetAndMetadata) -> bool {
-    (one.offset, &one.metadata) == (other.offset, &other.metadata)
 }

@@ -16,7 +16,7 @@ use super::ProducerActor;
 use crate::intake::Status;
 use crate::intake::machine::Intake;
 use crate::machine::{CallId, Ending, Job};
-use crate::{AbortCause, Message, SendFailure, TransactionError, WriteReport};
+use crate::{AbortCause, Message, SendFailure, TransactionError, Verdict, WriteReport};
 
 /// A close waits no longer, so that its deadline fits the clock.
 const LONGEST_CLOSE: Duration = Duration::from_secs(365 * 86_400);
@@ -36,8 +36,12 @@ pub(crate) enum Command {
     Run(CallId, Job, Reply<Concluded>),
     /// Begins an application's transaction, and reports when it takes records.
     Open(CallId, Reply<()>, Reply<Concluded>),
-    /// The task prepares and ends this transaction's commit.
-    Commit(CallId, Pin<Box<dyn Future<Output = ()> + Send>>),
+    /// The task prepares and ends this transaction's commit. It receives a verdict only after an unknown result.
+    Commit(
+        CallId,
+        Pin<Box<dyn Future<Output = ()> + Send>>,
+        Reply<Verdict>,
+    ),
     End(CallId, Ending),
     /// The member is about to release input partitions.
     Revoke,
@@ -71,10 +75,12 @@ impl Handler<Command> for ProducerActor {
                 self.opening = Some((id, opened));
                 self.handle(Command::Run(id, Job::Open(now()), reply), ctx);
             }
-            Command::Commit(id, task) => {
+            Command::Commit(id, task, verdict) => {
                 self.committing.insert(id);
+                self.verdicts.insert(id, verdict);
                 ctx.spawn(wrap_future::<_, Self>(task).map(move |(), actor, ctx| {
                     actor.committing.remove(&id);
+                    actor.verdicts.remove(&id);
                     actor.advance(ctx);
                 }));
             }

@@ -13,7 +13,7 @@ use super::results::Unreported;
 use super::{Receipt, Shared, Status, Tally, lock};
 use crate::actor::commands::Command;
 use crate::machine::CallId;
-use crate::{Cause, ProducerActor, View};
+use crate::{Cause, ProducerActor, TransactionError, View};
 
 /// Dropping the last clone closes the producer in the background.
 pub struct Sender {
@@ -27,6 +27,8 @@ pub(super) struct Core {
     pub(super) shared: Arc<Shared>,
     /// Held by the open transaction. It counts the transactions.
     pub(super) turn: Arc<tokio::sync::Mutex<u64>>,
+    /// The failure of a commit whose caller had stopped waiting. The next `begin` returns it.
+    pub(super) late_failure: Arc<Mutex<Option<TransactionError>>>,
     linger_on_drop: Duration,
 }
 
@@ -100,6 +102,7 @@ impl Sender {
                 actor: actor.start(),
                 shared,
                 turn: Arc::default(),
+                late_failure: Arc::default(),
                 linger_on_drop,
             }),
             reported,

@@ -1,17 +1,17 @@
 //! The application's side of an open transaction.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use actix::Addr;
 use kafka_types::TopicPartition;
 use tokio::sync::{OwnedMutexGuard, oneshot};
 
-use super::Sender;
+use super::{Sender, lock};
 use crate::actor::commands::{Command, Concluded};
 use crate::handle::or_closed;
 use crate::machine::{CallId, Ending};
-use crate::{AbortCause, InputOffset, Member, ProducerActor, TransactionError, WriteReport};
+use crate::{AbortCause, InputOffset, Member, ProducerActor, TransactionError, Verdict};
 
 /// While it exists, the sender's records belong to it, and no other transaction begins. Dropping it aborts, unless a commit has begun.
 pub struct OpenTransaction {
@@ -19,6 +19,7 @@ pub struct OpenTransaction {
     id: CallId,
     turn: Option<OwnedMutexGuard<u64>>,
     result: oneshot::Receiver<Concluded>,
+    late_failure: Arc<Mutex<Option<TransactionError>>>,
 }
 
 impl Sender {
@@ -33,22 +34,34 @@ impl Sender {
             id,
             turn: Some(turn),
             result,
+            late_failure: Arc::clone(&self.core.late_failure),
         };
-        if has_opened.await.is_err() {
-            transaction.result().await.0?;
+        let opened = match has_opened.await {
+            Ok(()) => Ok(()),
+            Err(_) => transaction.result().await,
+        };
+        if let Some(error) = self.take_late_failure() {
+            return Err(error);
         }
-        Ok(transaction)
+        opened.map(|()| transaction)
+    }
+
+    /// Removes the error that the next `begin` would return.
+    pub fn take_late_failure(&self) -> Option<TransactionError> {
+        lock(&self.core.late_failure).take()
     }
 }
 
 impl OpenTransaction {
     /// Runs the commit's task on the actor's thread. From now on, a close waits for the transaction instead of aborting it.
+    /// After an unknown result, the task can await the verdict.
     pub fn begin_commit<F: Future<Output = ()> + Send + 'static>(
         self,
-        task: impl FnOnce(Self) -> F,
+        task: impl FnOnce(Self, oneshot::Receiver<Verdict>) -> F,
     ) {
         let (actor, id) = (self.actor.clone(), self.id);
-        actor.do_send(Command::Commit(id, Box::pin(task(self))));
+        let (reply, verdict) = oneshot::channel();
+        actor.do_send(Command::Commit(id, Box::pin(task(self, verdict)), reply));
     }
 
     pub fn commit(&self, inputs: Option<(Member, BTreeMap<TopicPartition, InputOffset>)>) {
@@ -61,8 +74,13 @@ impl OpenTransaction {
     }
 
     /// Call it once, after a commit or an abort.
-    pub async fn result(&mut self) -> (Result<(), TransactionError>, WriteReport) {
-        or_closed((&mut self.result).await.ok())
+    pub async fn result(&mut self) -> Result<(), TransactionError> {
+        or_closed((&mut self.result).await.ok()).0
+    }
+
+    /// Makes the next `begin` return an error, unless the caller of the commit receives it first.
+    pub fn fail_next_begin(&self, error: TransactionError) {
+        *lock(&self.late_failure) = Some(error);
     }
 
     /// Lets the next `begin` start its wait, after an unknown result. That transaction still opens only when this one is dropped.

@@ -43,7 +43,7 @@ use super::{CallId, Effect, Protocol, Session};
 use crate::streak::Streak;
 use crate::{
     AbortCause, Cause, FatalError, InputOffset, Member, Transaction, TransactionConfig,
-    TransactionError, Unavailable, WriteReport,
+    TransactionError, Unavailable, Verdict, WriteReport,
 };
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -164,6 +164,10 @@ struct Evidence {
     may_have_committed: bool,
     /// An EndTxn may have committed or aborted.
     may_have_ended: bool,
+    /// The commit has met a newer epoch, which is a successor's or that of the coordinator's own abort.
+    is_commit_fenced: bool,
+    /// What the responses say about a commit that has failed.
+    verdict: Verdict,
     /// This request met CONCURRENT_TRANSACTIONS.
     blocked: Option<ApiKey>,
     has_probed: bool,
@@ -435,7 +439,15 @@ impl Transactions {
             }
         }
         self.report(writer, None);
-        self.active = None;
+        if let Some(active) = self.active.take()
+            && self.unsettled == Some(active.call)
+        {
+            let verdict = match active.error {
+                None => Verdict::Committed,
+                Some(_) => active.evidence.verdict,
+            };
+            writer.effects.push(Effect::Decided(active.call, verdict));
+        }
         self.enter(Step::Idle);
     }
 
@@ -453,6 +465,7 @@ impl Transactions {
         if active.feed != Feed::List && matches!(error, Some(TransactionError::Unknown)) {
             self.unsettled = Some(active.call);
         }
+        active.report.verdict = active.evidence.verdict;
         let (result, report) = (
             error.map_or(Ok(()), Err),
             std::mem::take(&mut active.report),

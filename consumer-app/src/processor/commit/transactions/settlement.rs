@@ -4,18 +4,20 @@ use std::sync::Arc;
 
 use processor_machine::{Finish, Rejection, RejectionCause, RouteId, TransactionPlanner};
 use producer_actor::{
-    AbortCause, FatalError, Message, PackedMessages, TransactionError, TransientCause, WriteReport,
+    AbortCause, FatalError, Message, PackedMessages, TransactionError, TransientCause, Verdict,
+    WriteReport,
 };
 use tokio::time::Instant;
 use tracing::{debug, warn};
 use uuid::Uuid;
 
-use super::{Part, cannot_write, denied_input, is_same};
+use super::{Part, cannot_write, denied_input};
 use crate::TopicPartition;
 use crate::processor::attempt::Attempt;
 use crate::processor::commit::{is_metadata_too_large, read_stored};
 use crate::processor::model::{Failure, Permanent, ProcessorError};
 use crate::processor::shared::{Shared, State};
+use crate::producer::unknown_outcome::{OffsetChange, Resolution};
 
 /// Finishes the records of a transaction or stages them again, and gives up the rejected ones.
 pub(super) fn settle(
@@ -85,20 +87,27 @@ pub(super) fn report(
     Ok(())
 }
 
-/// Decides a transaction whose outcome is unknown. It may have committed although this returns false, but only if its partitions have
-/// since moved on under another owner. The retry then has a stale generation, and is rejected.
-pub(super) async fn has_committed(shared: &Shared, parts: &[Part]) -> bool {
-    // A part with records always changes the commit. One match suffices, since a deleted topic loses its offsets.
+/// Decides a transaction whose outcome is unknown. A commit can go unnoticed if its partitions have since moved on under another
+/// owner. The retry then has a stale generation, and is rejected.
+pub(super) async fn resolve(shared: &Shared, parts: &[Part], verdict: Verdict) -> Resolution {
     let is_owned = |part: &&Part| {
         !part.selection.taken.is_empty()
             && shared.with(|state| state.scheduler.is_owned(&part.selection))
     };
     let owned = || Vec::from_iter(parts.iter().filter(is_owned).map(|it| it.partition.clone()));
     let stored = read_stored(shared, owned).await;
-    parts.iter().any(|part| {
-        let stored = stored.get(&part.partition).and_then(Option::as_ref);
-        stored.is_some_and(|stored| is_same(stored, &part.offset.next))
-    })
+    let proves_commit = |state: &mut State, part: &Part| {
+        let change = OffsetChange {
+            before: state
+                .commits
+                .stored_for(&part.partition, part.offset.topic_id),
+            sent: &part.offset.next,
+            after: stored.get(&part.partition).and_then(Option::as_ref),
+        };
+        change.proves_commit()
+    };
+    let has_proof = shared.with(|state| parts.iter().any(|part| proves_commit(state, part)));
+    Resolution::of(has_proof, verdict)
 }
 
 /// The processor's result, if the brokers have committed the offsets of these parts and aborted their transaction.

@@ -68,7 +68,15 @@ fn a_fatal_error_of_the_abort_itself_ends_the_processor() {
 /// protocol version 1 they do not prove an abort.
 #[test]
 fn an_abort_whose_offsets_are_committed_ends_the_processor_and_names_the_inputs() {
-    for (version, is_applied) in [(1, false), (1, true), (2, false), (2, true)] {
+    use ResponseError::{InvalidTxnState, ProducerFenced};
+    for (version, is_applied, code) in [
+        (1, false, InvalidTxnState),
+        (1, true, InvalidTxnState),
+        (2, false, InvalidTxnState),
+        (2, true, InvalidTxnState),
+        (2, false, ProducerFenced),
+        (2, true, ProducerFenced),
+    ] {
         run(async {
             let broker = versioned(version, 1, 10);
             let service = start(pipeline(member(&broker)), succeed);
@@ -80,7 +88,7 @@ fn an_abort_whose_offsets_are_committed_ends_the_processor_and_names_the_inputs(
             let lost = broker.inject(lost.on(ApiKey::EndTxn).times(1));
             extend(&broker, 0, 10..13);
             until(|| broker.fault_hits(lost) > 0).await;
-            let abort = Fault::error(ResponseError::InvalidTxnState);
+            let abort = Fault::error(code);
             let abort = broker.inject(abort.on(ApiKey::EndTxn).times(1));
             if is_applied && version == 2 {
                 let error = timeout(SECOND * 60, service.error()).await;

@@ -8,10 +8,10 @@ use kafka_types::{ErrorCode, TopicPartition};
 use kafka_wire::WireError;
 
 use super::failure::{Failure, is_fenced, may_be_too_large};
-use super::{Active, Call, Request, Response, Step, Transactions};
+use super::{Active, Call, Evidence, Request, Response, Step, Transactions};
 use crate::machine::writer::Writer;
 use crate::machine::{CONCURRENT_BACKOFF, Effect, Protocol, Session, Wire};
-use crate::{AbortCause, FatalError, TransactionError};
+use crate::{AbortCause, FatalError, TransactionError, Verdict};
 
 /// CONCURRENT_TRANSACTIONS is logged after this many retries, which take a few seconds. Fewer are normal between two transactions.
 const LASTING_CONCURRENCY: u32 = 200;
@@ -124,10 +124,7 @@ impl Transactions {
     }
 
     fn record_evidence(&mut self, call: &Call, response: &Result<Response, WireError>) {
-        let Some(Active {
-            evidence, report, ..
-        }) = &mut self.active
-        else {
+        let Some(Active { evidence, .. }) = &mut self.active else {
             return;
         };
         evidence.lost_response |=
@@ -145,10 +142,10 @@ impl Transactions {
             Request::End { session, commit } => {
                 evidence.may_have_ended |= may_have_applied;
                 evidence.may_have_committed |= commit && may_have_applied;
-                // In version 1, the same code follows a commit and a delayed InitProducerId.
-                report.is_aborted_by_coordinator |= commit
-                    && session.protocol == Protocol::V2
-                    && matches!(response, Ok(Response::Error(ErrorCode::INVALID_TXN_STATE)));
+                // In version 1, the same responses follow a commit and a delayed InitProducerId.
+                if let (Protocol::V2, Ok(response)) = (session.protocol, response) {
+                    evidence.note_end(commit, response);
+                }
             }
             _ => {}
         }
@@ -270,6 +267,25 @@ impl Transactions {
                 self.group_coordinator = None
             }
             _ => self.coordinator = None,
+        }
+    }
+}
+
+impl Evidence {
+    /// Recognizes the coordinator's own abort in the responses to EndTxn, in protocol version 2.
+    fn note_end(&mut self, is_commit: bool, response: &Response) {
+        match (is_commit, response) {
+            (true, Response::Error(ErrorCode::INVALID_TXN_STATE)) => {
+                self.verdict = Verdict::Aborted
+            }
+            // Since KAFKA-20785, that abort has the same code as a successor. But a successor fences our following abort too.
+            (true, Response::Error(code)) if is_fenced(*code) => self.is_commit_fenced = true,
+            (false, Response::Session(_) | Response::Error(ErrorCode::INVALID_TXN_STATE))
+                if self.is_commit_fenced =>
+            {
+                self.verdict = Verdict::Aborted;
+            }
+            _ => {}
         }
     }
 }
