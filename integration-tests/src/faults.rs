@@ -116,6 +116,11 @@ impl World {
         Ok(())
     }
 
+    /// The proxies, in the order of their nodes.
+    pub fn lines(&self) -> impl Iterator<Item = &Line> {
+        self.lines.values()
+    }
+
     /// Returns the proxies' addresses as `bootstrap.servers`.
     pub fn bootstrap_servers(&self) -> String {
         let addresses = self.lines.values().map(|line| line.address().to_string());

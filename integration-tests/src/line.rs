@@ -33,6 +33,8 @@ struct State {
     resets: u64,
     /// `None` if the line does not read the requests, which may be encrypted.
     writes: Option<Writes>,
+    /// The requests to which `writes` applies.
+    api: ApiKey,
     /// The held Produce requests continue when this changes.
     releases: u64,
 }
@@ -78,6 +80,7 @@ impl Line {
             delay: Duration::ZERO,
             resets: 0,
             writes: None,
+            api: ApiKey::Produce,
             releases: 0,
         });
         let counters = Arc::default();
@@ -151,7 +154,15 @@ impl Line {
     /// Decides about the Produce requests from now on. Only connections that are opened after the first call are
     /// affected, and they must be unencrypted.
     pub fn set_writes(&self, writes: Writes) {
-        self.state.send_modify(|state| state.writes = Some(writes));
+        self.set_requests(ApiKey::Produce, writes);
+    }
+
+    /// Like [`set_writes`](Self::set_writes), but the requests of `api` count as the writes in place of Produce.
+    pub fn set_requests(&self, api: ApiKey, writes: Writes) {
+        self.state.send_modify(|state| {
+            state.api = api;
+            state.writes = Some(writes);
+        });
     }
 
     /// Forwards the Produce requests that were [held](Writes::Held) so far.
@@ -282,9 +293,12 @@ async fn pass_requests(
             .read_to_end(&mut frame)
             .await?;
         let State {
-            writes, releases, ..
+            writes,
+            api,
+            releases,
+            ..
         } = *watched.borrow();
-        let is_write = frame[4..].starts_with(&(ApiKey::Produce as i16).to_be_bytes());
+        let is_write = frame[4..].starts_with(&(api as i16).to_be_bytes());
         if is_write && writes != Some(Writes::Forwarded) {
             counters.disturbed_writes.fetch_add(1, Ordering::Relaxed);
             let released = watched.wait_for(|now| now.releases != releases);

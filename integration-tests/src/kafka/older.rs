@@ -23,6 +23,8 @@ pub enum OlderRelease {
     V3_9,
     /// 4.1.1, with its preview of share groups enabled.
     V4_1,
+    /// 4.3.2. It rejects a commit after its own abort with another code than 4.4.0 (KAFKA-20785).
+    V4_3,
 }
 
 impl OlderRelease {
@@ -34,6 +36,7 @@ impl OlderRelease {
             Self::V3_5 => Jars::fetch_broker("3.5.2", "2.13"),
             Self::V3_9 => Jars::fetch_broker("3.9.1", "2.12"),
             Self::V4_1 => Jars::fetch_broker("4.1.1", "2.13"),
+            Self::V4_3 => Jars::fetch_broker("4.3.2", "2.13"),
         }
     }
 
