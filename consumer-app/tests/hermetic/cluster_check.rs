@@ -1,9 +1,12 @@
 //! `metadata.cluster.check.enable` (KIP-1242).
 
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
-use consumer_app::Consumer;
+use consumer_app::admin::NewTopic;
 use consumer_app::connect::{Connect, ConnectFuture, Stream};
+use consumer_app::producer::{Output, Producer};
+use consumer_app::{Consumer, ConsumerBuilder};
 use test_broker::{ApiKey, TestBroker};
 
 use crate::support::{broker_of, builder, older_broker, poll, produce, read, run, tp};
@@ -30,13 +33,18 @@ impl Router {
         self.routes.lock().unwrap()[from - 1] = (cluster.clone(), node);
     }
 
+    /// Every node is a bootstrap server.
+    fn builder(self: &Arc<Self>) -> ConsumerBuilder {
+        builder(&self.cluster)
+            .connector(Arc::<Self>::clone(self))
+            .set("metadata.cluster.check.enable", "true")
+    }
+
     fn consumer(self: &Arc<Self>, recovery: &str) -> Consumer {
         let servers = self.cluster.bootstrap_servers();
-        builder(&self.cluster)
+        self.builder()
             .bootstrap_servers(servers.split(',').next().unwrap())
-            .connector(Arc::<Self>::clone(self))
             .group_id("g")
-            .set("metadata.cluster.check.enable", "true")
             .set("metadata.recovery.strategy", recovery)
             .spawn_local()
             .unwrap()
@@ -123,4 +131,107 @@ fn an_older_broker_is_not_checked_nor_is_any_without_rebootstrap() {
             assert_eq!(has_tried, recovery != "none");
         });
     }
+}
+
+#[track_caller]
+fn assert_only_rejected(wrong: &TestBroker) {
+    let attempts = wrong.requests_of(ApiKey::ApiVersions).len();
+    assert!((1..150).contains(&attempts), "{attempts}");
+    assert_eq!(wrong.counters().requests, attempts as u64);
+}
+
+async fn commit_one(producer: &Producer) -> Result<(), Box<dyn std::error::Error>> {
+    let transaction = producer.begin().await?;
+    transaction.enqueue(Output::to("t")).await?;
+    Ok(transaction.commit().await?)
+}
+
+#[test]
+fn a_producer_sends_nothing_to_a_leader_or_coordinator_of_another_cluster() {
+    run(async {
+        let (cluster, wrong) = (broker_of(3, 1), other_cluster(3));
+        cluster.move_leader("t", 0, 2).unwrap();
+        cluster.move_transaction_coordinator("id", 2).unwrap();
+        let router = Router::new(&cluster);
+        router.lead(2, &wrong, 2);
+        let plain = router.builder().spawn_producer_local().unwrap();
+        let transactional = router.builder().set("transactional.id", "id");
+        let transactional = transactional.spawn_producer_local().unwrap();
+        let repair = async {
+            tokio::time::sleep(Duration::from_secs(20)).await;
+            router.lead(2, &cluster, 2);
+        };
+        let (sent, committed, ()) = tokio::join!(
+            plain.send(Output::to("t")),
+            commit_one(&transactional),
+            repair
+        );
+        assert_only_rejected(&wrong);
+        sent.unwrap();
+        committed.unwrap();
+    });
+}
+
+#[test]
+fn an_admin_sends_nothing_to_a_controller_of_another_cluster() {
+    run(async {
+        let (cluster, wrong) = (broker_of(3, 1), other_cluster(3));
+        let router = Router::new(&cluster);
+        let admin = router.builder().spawn_admin_local().unwrap();
+        admin.cluster().await.unwrap();
+        router.lead(1, &wrong, 1);
+        cluster.kill_node(1).await.unwrap();
+        cluster.restart_node(1).await.unwrap();
+        admin.delete_topic("t").await.unwrap_err();
+        // The retries for a missing topic go to one broker after another.
+        admin.topic_config("missing").await.unwrap_err();
+        assert_only_rejected(&wrong);
+        router.lead(1, &cluster, 1);
+        assert!(admin.delete_topic("t").await.unwrap());
+    });
+}
+
+#[test]
+fn producers_and_an_admin_follow_a_cluster_that_is_replaced_at_its_only_address() {
+    run(async {
+        let (old, new) = (broker_of(1, 1), other_cluster(1));
+        let router = Router::new(&old);
+        let admin = router.builder().spawn_admin_local().unwrap();
+        let plain = router.builder().spawn_producer_local().unwrap();
+        let transactional = router.builder().set("transactional.id", "id");
+        let transactional = transactional.spawn_producer_local().unwrap();
+        admin.cluster().await.unwrap();
+        plain.send(Output::to("t")).await.unwrap();
+        commit_one(&transactional).await.unwrap();
+        router.lead(1, &new, 1);
+        old.shutdown().await;
+
+        // The new cluster does not know the transactional producer's id.
+        commit_one(&transactional).await.unwrap_err();
+        commit_one(&transactional).await.unwrap();
+        assert!(admin.create_topic(NewTopic::new("new", 1)).await.unwrap());
+        plain.send(Output::to("new")).await.unwrap();
+        assert_eq!(new.records("new").unwrap().len(), 1);
+    });
+}
+
+#[test]
+fn an_admin_bootstraps_again_if_its_brokers_accept_connections_but_return_no_metadata() {
+    run(async {
+        let (old, new) = (broker_of(2, 1), other_cluster(1));
+        // The third address is a bootstrap server, and no broker of either cluster.
+        let router = Router::new(&broker_of(3, 1));
+        for (address, node) in [(1, 1), (2, 2), (3, 1)] {
+            router.lead(address, &old, node);
+        }
+        let servers = router.cluster.bootstrap_servers();
+        let admin = router
+            .builder()
+            .bootstrap_servers(servers.rsplit(',').next().unwrap());
+        let admin = admin.spawn_admin_local().unwrap();
+        let before = admin.cluster().await.unwrap().id;
+        old.inject(test_broker::Fault::close().on(ApiKey::Metadata));
+        router.lead(3, &new, 1);
+        assert_ne!(admin.cluster().await.unwrap().id, before);
+    });
 }

@@ -12,6 +12,7 @@ use actix::{Actor, ActorContext, AsyncContext, Context};
 use actor_kit::{Alarm, Vital, earlier, now};
 use kafka_types::Peer;
 use kafka_wire::WireError;
+use kafka_wire::connect::ClusterCheck;
 use kafka_wire::control::{ControlClient, LinkOptions, Pool};
 use metadata_actor::admin::ClusterClient;
 use record_batch::encode::compress_parts;
@@ -21,7 +22,7 @@ use tracing::warn;
 use self::commands::Concluded;
 use crate::intake::Shared;
 use crate::intake::machine::Intake;
-use crate::machine::{CallId, Effect, ProducerMachine, Wire};
+use crate::machine::{Call, CallId, Effect, ProducerMachine, Wire};
 use crate::{Cause, ProducerConfig, RetriedError, SendFailure, Verdict, codec};
 
 /// The producer's actor. Start it with [`Producer::start`](crate::Producer::start).
@@ -43,6 +44,8 @@ pub struct ProducerActor {
     /// Serves the calls that write no records.
     admin: Rc<ClusterClient>,
     link_options: LinkOptions,
+    /// Receives the cluster's id, unless a consumer's metadata actor supplies that.
+    cluster_check: Option<Arc<ClusterCheck>>,
     alarm: Alarm,
     vital: Vital,
 }
@@ -63,6 +66,7 @@ impl ProducerActor {
             close_at: None,
             leaders: Pool::default(),
             coordinators: Pool::default(),
+            cluster_check: link_options.cluster_check().cloned(),
             link_options,
             alarm: Alarm::default(),
             vital: Vital::default(),
@@ -76,9 +80,10 @@ impl ProducerActor {
         self
     }
 
-    /// Lists do not have the deadline of an application's records.
+    /// Lists do not have the deadline of an application's records, and go to the cluster of their consumer.
     pub(crate) fn for_lists(mut self) -> Self {
         self.config.intake.deadline = None;
+        self.cluster_check = None;
         (self.shared).with(|intake| intake.machine.writer.config = self.config.clone());
         self
     }
@@ -127,8 +132,9 @@ impl ProducerActor {
         match effect {
             Effect::RequestMetadata(id, peer, topics) => {
                 let auto_create = config.auto_create_topics;
+                let check = self.cluster_check.clone();
                 let request = async move |client: &ControlClient| {
-                    codec::metadata(client, &topics, auto_create, timeout).await
+                    codec::metadata(client, &topics, auto_create, timeout, check.as_deref()).await
                 };
                 self.call(ctx, leaders, peer, request, move |machine, response| {
                     machine.writer.metadata_received(id, response);
@@ -163,11 +169,7 @@ impl ProducerActor {
                     machine.writer.produced(node, id, response);
                 });
             }
-            Effect::Coordinate(call) => {
-                let (peer, deliver) = (call.peer.clone(), ProducerMachine::coordinator_responded);
-                let request = async move |it: &ControlClient| codec::coordinate(it, call).await;
-                self.call(ctx, |actor| &mut actor.coordinators, peer, request, deliver);
-            }
+            Effect::Coordinate(call) => self.coordinate(call, ctx),
             Effect::CompleteSend(id, result) => reply(self.sends.remove(&id), result),
             Effect::Opened(id) => reply(self.take_opening(id), ()),
             Effect::CompleteTransaction(id, result, report) => {
@@ -188,6 +190,23 @@ impl ProducerActor {
             }
             Effect::IdempotenceUnavailable(refusal) => warn!("{refusal}"),
         }
+    }
+
+    fn coordinate(&mut self, call: Call, ctx: &mut Context<Self>) {
+        let (peer, check) = (call.peer.clone(), self.cluster_check.clone());
+        let shared = Arc::clone(&self.shared);
+        let request = async move |client: &ControlClient| {
+            // FindCoordinator names no cluster, so the connection to the coordinator that a bootstrap server returns would go unchecked.
+            if check.is_some() && call.peer.node.is_none() {
+                let topics = BTreeSet::new();
+                let found =
+                    codec::metadata(client, &topics, false, call.timeout, check.as_deref()).await?;
+                shared.with(|intake| intake.machine.writer.cluster.set_brokers(found.brokers));
+            }
+            codec::coordinate(client, call).await
+        };
+        let deliver = ProducerMachine::coordinator_responded;
+        self.call(ctx, |actor| &mut actor.coordinators, peer, request, deliver);
     }
 
     fn take_opening(&mut self, id: CallId) -> Option<oneshot::Sender<()>> {

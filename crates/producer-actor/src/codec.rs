@@ -16,6 +16,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::{Request, StrBytes, VersionRange};
 use kafka_types::{Address, ErrorCode, NodeId, TopicPartition};
+use kafka_wire::connect::ClusterCheck;
 use kafka_wire::control::ControlClient;
 
 pub(crate) use self::transactions::coordinate;
@@ -85,6 +86,7 @@ pub(crate) async fn metadata(
     topics: &BTreeSet<Arc<str>>,
     auto_create: bool,
     timeout: Duration,
+    check: Option<&ClusterCheck>,
 ) -> Wire<Metadata> {
     let topics = topics
         .iter()
@@ -94,6 +96,11 @@ pub(crate) async fn metadata(
         .with_allow_auto_topic_creation(auto_create);
     let api = (ApiKey::Metadata, METADATA_VERSIONS);
     let response = call(client, api, request, timeout).await?;
+    if let Some(check) = check
+        && !response.brokers.is_empty()
+    {
+        check.learn(response.cluster_id.as_deref());
+    }
     let brokers = (response.brokers.iter()).filter_map(|it| broker(it.node_id, &it.host, it.port));
     let topics = response
         .topics

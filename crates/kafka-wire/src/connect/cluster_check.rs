@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use kafka_types::Peer;
 use tokio::sync::Notify;
 
-/// The cluster that a consumer's connections expect.
+/// The cluster that a client's connections expect.
 #[derive(Debug, Default)]
 pub struct ClusterCheck {
     id: Mutex<Option<Arc<str>>>,

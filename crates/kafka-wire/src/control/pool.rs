@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::OnceCell;
 
 use super::{ControlClient, MAX_RESPONSE_BYTES};
-use crate::connect::Connect;
+use crate::connect::{ClusterCheck, Connect};
 use crate::{Address, Peer, WireError};
 
 /// How control connections are opened.
@@ -20,6 +20,14 @@ pub struct LinkOptions {
     pub setup_timeout: Duration,
     /// Opens the streams.
     pub connector: Arc<dyn Connect>,
+}
+
+impl LinkOptions {
+    /// The check of `metadata.cluster.check.enable`. It has no effect until it has learned the cluster's id.
+    #[doc(hidden)]
+    pub fn cluster_check(&self) -> Option<&Arc<ClusterCheck>> {
+        self.connector.setup_history()?.cluster_check()
+    }
 }
 
 /// A connection that opens on first use and closes with its last clone.
@@ -65,8 +73,10 @@ pub struct Pool(BTreeMap<Address, (Link, Instant)>);
 impl Pool {
     /// The pooled link to `peer`, or else a new one, which joins the pool only through [`keep`](Self::keep).
     pub fn link(&self, peer: Peer, options: &LinkOptions) -> Link {
+        // A connection is checked for the node that it names, and one to a bootstrap server names none.
+        let fits = |link: &Link| link.peer == peer || options.cluster_check().is_none();
         match self.0.get(&peer.address) {
-            Some((link, _)) if link.is_healthy() => link.clone(),
+            Some((link, _)) if link.is_healthy() && fits(link) => link.clone(),
             _ => Link::new(peer, options.clone()),
         }
     }

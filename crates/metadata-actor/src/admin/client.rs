@@ -109,8 +109,8 @@ impl ClusterClient {
         let in_use = self.first().map(|peer| peer.address);
         let kept = (peers.iter()).position(|peer| Some(&peer.address) == in_use.as_ref());
         let first = kept.unwrap_or_else(|| fastrand::usize(..peers.len()));
-        peers.extend(bootstrap_peers(&self.config));
         peers.rotate_left(first);
+        peers.extend(bootstrap_peers(&self.config));
         (self.pool.borrow_mut()).retain(|address| peers.iter().any(|it| it.address == *address));
         self.peers.replace(peers);
     }
@@ -119,8 +119,10 @@ impl ClusterClient {
         self.peers.borrow().front().cloned()
     }
 
-    fn knows_brokers(&self) -> bool {
-        self.peers.borrow().iter().any(|peer| peer.node.is_some())
+    /// Puts the bootstrap servers last again, because a known broker has responded. They may belong to another cluster by now.
+    fn prefer_brokers(&self) {
+        let mut peers = self.peers.borrow_mut();
+        peers.make_contiguous().sort_by_key(|it| it.node.is_none());
     }
 
     /// Gives the next broker its turn, unless a concurrent call has done so.
@@ -144,6 +146,13 @@ impl ClusterClient {
             for failures in 0.. {
                 in_use = self.first();
                 result = attempt().await;
+                match &result {
+                    Ok(_) => self.prefer_brokers(),
+                    Err(RequestError::Rejected { api, .. }) if *api != ApiKey::Metadata => {
+                        self.prefer_brokers()
+                    }
+                    Err(_) => {}
+                }
                 let Some(error) = result.as_ref().err().filter(|it| it.is_retriable()) else {
                     return;
                 };
@@ -192,7 +201,7 @@ impl ClusterClient {
 
     /// Connects to any broker.
     pub async fn any_broker(&self) -> Result<Connection, RequestError> {
-        if !self.knows_brokers() {
+        if self.first().is_none_or(|peer| peer.node.is_none()) {
             self.describe().await?;
         }
         self.connect_first().await
@@ -211,6 +220,7 @@ impl ClusterClient {
     pub async fn coordinator(&self, group: &str) -> Result<Connection, RequestError> {
         let broker = self.any_broker().await?;
         let found = find_coordinator(&broker.client, group, broker.limit).await?;
+        self.prefer_brokers();
         let peer = found.map_err(|code| RequestError::rejected(ApiKey::FindCoordinator, code))?;
         self.connect(peer).await
     }
@@ -266,6 +276,9 @@ impl ClusterClient {
         // A broker that is starting lists no brokers, which must not pass for a cluster without groups.
         if cluster.brokers.is_empty() {
             return Err(RequestError::rejected(api, ErrorCode::BROKER_NOT_AVAILABLE));
+        }
+        if let Some(check) = self.options.cluster_check() {
+            check.learn(cluster.id.as_deref());
         }
         self.set_brokers(cluster.peers());
         Ok(Metadata {

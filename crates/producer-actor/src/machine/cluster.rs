@@ -1,7 +1,7 @@
 //! The brokers and leaders that the producer knows, and the choice of a record's partition.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -83,8 +83,10 @@ impl Topic {
 pub(crate) struct Cluster {
     pub(super) brokers: BTreeMap<NodeId, Address>,
     pub(super) topics: BTreeMap<Arc<str>, Topic>,
-    /// Addresses that lookups skip until all others have been tried.
-    avoided: BTreeSet<Address>,
+    /// The peers that lookups skip until all others have been tried.
+    avoided: HashSet<Peer>,
+    /// The peers that have received a lookup since the last one that got a response.
+    unanswered: HashSet<Peer>,
 }
 
 impl Cluster {
@@ -172,28 +174,37 @@ impl Cluster {
         hint.is_some()
     }
 
-    /// The broker for the next lookup: known brokers first, then the bootstrap servers. Taking turns gets past a
-    /// broker that is down or has stale metadata.
+    /// The broker for the next lookup: the known ones take turns, which gets past one that is down or has stale metadata. As in
+    /// Java, the bootstrap servers follow only when none responds, because their addresses may belong to another cluster by now.
     pub(super) fn next_peer(
         &mut self,
         bootstrap: &[Address],
         is_usable: impl Fn(&Peer) -> bool,
     ) -> Option<Peer> {
+        if self.untried(&[], &is_usable).is_none() {
+            self.avoided.clone_from(&self.unanswered);
+        }
         let peer = self.untried(bootstrap, &is_usable).or_else(|| {
             self.avoided.clear();
+            self.unanswered.clear();
             self.untried(bootstrap, &is_usable)
         })?;
         self.avoid(&peer);
+        self.unanswered.insert(peer.clone());
         Some(peer)
     }
 
     pub(super) fn avoid(&mut self, peer: &Peer) {
-        self.avoided.insert(peer.address.clone());
+        self.avoided.insert(peer.clone());
+    }
+
+    pub(super) fn lookup_succeeded(&mut self) {
+        self.unanswered.clear();
     }
 
     fn untried(&self, bootstrap: &[Address], is_usable: impl Fn(&Peer) -> bool) -> Option<Peer> {
         self.peers(bootstrap)
-            .find(|peer| !self.avoided.contains(&peer.address) && is_usable(peer))
+            .find(|peer| !self.avoided.contains(peer) && is_usable(peer))
     }
 
     pub(crate) fn peers<'a>(&'a self, bootstrap: &'a [Address]) -> impl Iterator<Item = Peer> {

@@ -22,6 +22,12 @@ impl Transactions {
             return;
         };
         self.record_evidence(&call, &response);
+        if response.is_ok()
+            && call.peer.node.is_some()
+            && call.request.api() == ApiKey::FindCoordinator
+        {
+            writer.cluster.lookup_succeeded();
+        }
         let failure = match response {
             Ok(Response::Coordinator(peer)) => {
                 match call.request {

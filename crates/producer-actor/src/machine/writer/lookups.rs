@@ -137,6 +137,10 @@ impl Writer {
             Ok(metadata) => metadata,
             Err(error) => return self.lookup_failed(&waiting, &error),
         };
+        // A broker that is starting lists no brokers.
+        if !brokers.is_empty() {
+            self.cluster.lookup_succeeded();
+        }
         self.cluster.set_brokers(brokers);
         for (topic, leaders) in &topics {
             match leaders {
