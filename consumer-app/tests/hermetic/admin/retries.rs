@@ -144,6 +144,80 @@ fn a_retried_deletion_spares_a_new_topic_of_the_same_name() {
 }
 
 #[test]
+fn a_first_deletion_that_arrives_late_spares_a_new_topic_of_the_same_name() {
+    run(async {
+        let broker = cluster();
+        broker.inject(Fault::delay(35 * SECOND).on(ApiKey::DeleteTopics).times(1));
+        assert!(start(&broker).delete_topic("t").await.unwrap());
+        broker.create_topic("t", 1).unwrap();
+        sleep(10 * SECOND).await;
+        assert!(broker.topic_id("t").is_ok());
+    });
+}
+
+#[test]
+fn the_deletion_of_a_missing_topic_is_not_left_with_a_frozen_controller() {
+    run(async {
+        let broker = cluster();
+        let servers = broker.bootstrap_servers();
+        let last = builder(&broker).bootstrap_servers(servers.rsplit(',').next().unwrap());
+        let admin = last.spawn_admin_local().unwrap();
+        assert!(admin.delete_topic("t").await.unwrap());
+        broker.freeze_node(1).unwrap();
+        admin.delete_topic("t").await.unwrap_err();
+        broker.create_topic("t", 1).unwrap();
+        broker.unfreeze_node(1).unwrap();
+        sleep(SECOND).await;
+        assert!(broker.topic_id("t").is_ok());
+    });
+}
+
+#[test]
+fn a_topic_is_deleted_although_the_metadata_has_the_id_of_its_predecessor() {
+    use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
+    use kafka_protocol::messages::metadata_response::{
+        MetadataResponseBroker, MetadataResponseTopic,
+    };
+    use kafka_protocol::messages::{DeleteTopicsResponse, MetadataResponse};
+
+    use crate::support::crafted::{body, topic_name};
+
+    for stale_responses in [1, 1000] {
+        run(async {
+            let broker = broker(1);
+            let admin = start(&broker);
+            let address = admin.cluster().await.unwrap().brokers[&1].address.clone();
+            let node = MetadataResponseBroker::default()
+                .with_node_id(1.into())
+                .with_host(address.host().to_owned().into())
+                .with_port(address.port().into());
+            let topic = MetadataResponseTopic::default()
+                .with_name(Some(topic_name("t")))
+                .with_topic_id(broker.topic_id("t").unwrap());
+            let stale = MetadataResponse::default()
+                .with_brokers(vec![node])
+                .with_topics(vec![topic]);
+            broker.recreate_topic("t").unwrap();
+            broker.inject(
+                Fault::answer_body(body(&stale, 13))
+                    .on(ApiKey::Metadata)
+                    .times(stale_responses),
+            );
+            let moved =
+                DeletableTopicResult::default().with_error_code(ErrorCode::NOT_CONTROLLER.0);
+            let moved = DeleteTopicsResponse::default().with_responses(vec![moved]);
+            broker.inject(
+                Fault::answer_body(body(&moved, 6))
+                    .on(ApiKey::DeleteTopics)
+                    .times(1),
+            );
+            assert!(admin.delete_topic("t").await.unwrap());
+            assert!(broker.topic_id("t").is_err());
+        });
+    }
+}
+
+#[test]
 fn a_policy_violation_is_final_for_a_change_only() {
     for (api, attempts) in [
         (ApiKey::IncrementalAlterConfigs, 1),

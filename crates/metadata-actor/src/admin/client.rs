@@ -253,12 +253,24 @@ impl ClusterClient {
         topic: Option<&str>,
         auto_create: bool,
     ) -> Result<Metadata, RequestError> {
+        // A name that is too long fails without a connection.
+        topic.map(text).transpose()?;
+        let broker = self.connect_first().await?;
+        self.metadata_from(&broker, topic, auto_create).await
+    }
+
+    pub(super) async fn metadata_from(
+        &self,
+        broker: &Connection,
+        topic: Option<&str>,
+        auto_create: bool,
+    ) -> Result<Metadata, RequestError> {
         let name = topic.map(text).transpose()?.map(TopicName);
         let topics = name.map(|name| MetadataRequestTopic::default().with_name(Some(name)));
         let request = MetadataRequest::default()
             .with_topics(Some(Vec::from_iter(topics)))
             .with_allow_auto_topic_creation(auto_create);
-        let (api, broker) = (ApiKey::Metadata, self.connect_first().await?);
+        let api = ApiKey::Metadata;
         let response = (broker.call_version(broker.version(api, METADATA)?, request)).await?;
         if ErrorCode(response.error_code) == ErrorCode::REBOOTSTRAP_REQUIRED {
             self.peers.replace(bootstrap_peers(&self.config).collect());

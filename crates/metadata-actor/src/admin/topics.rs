@@ -7,6 +7,7 @@ use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::{ApiKey, CreateTopicsRequest, DeleteTopicsRequest, TopicName};
 use kafka_protocol::protocol::{Message, VersionRange};
 use kafka_types::ErrorCode;
+use uuid::Uuid;
 
 use super::{ClusterClient, Connection, RequestError, text};
 
@@ -94,33 +95,42 @@ impl ClusterClient {
 
     /// Deletes a topic. Returns `false` if it does not exist.
     ///
-    /// The first request names the topic, because a broker's metadata can be stale. A retry sends the id that the topic had then.
-    /// The first request may have succeeded, and another client may have created a new topic of that name since.
+    /// Kafka applies a request even after its connection has closed, so any request can meet a new topic of the same name. Each
+    /// therefore has the topic's id, if that is known.
     pub async fn delete_topic(&self, topic: &str) -> Result<bool, RequestError> {
-        let (api, name) = (ApiKey::DeleteTopics, TopicName(text(topic)?));
-        let mut first_id = None;
+        let name = TopicName(text(topic)?);
+        // The topic that an earlier request may have deleted. A retry must not delete its successor.
+        let mut in_doubt = None;
+        // The ids that the controller does not know, although the metadata has had them.
+        let mut stale = Vec::new();
         self.retry(async || {
-            let metadata = self.metadata(Some(topic), false).await?;
-            let controller = self.controller(&metadata).await?;
-            let version = controller.version(api, DeleteTopicsRequest::VERSIONS)?;
-            let request = DeleteTopicsRequest::default().with_timeout_ms(timeout_ms(&controller));
-            let entry = DeleteTopicState::default();
-            let request = match first_id {
-                _ if version < DELETE_BY_ID => request.with_topic_names(vec![name.clone()]),
-                Some(id) => request.with_topics(vec![entry.with_name(None).with_topic_id(id)]),
-                None => request.with_topics(vec![entry.with_name(Some(name.clone()))]),
-            };
-            let id = metadata.topics.first().map(|topic| topic.topic_id);
-            first_id = first_id.or(id.filter(|id| !id.is_nil()));
-            let response = controller.call_version(version, request).await?;
-            let result = RequestError::only(api, response.responses)?;
-            if let ErrorCode::UNKNOWN_TOPIC_OR_PARTITION | ErrorCode::UNKNOWN_TOPIC_ID =
-                ErrorCode(result.error_code)
-            {
-                return Ok(false);
+            let controller = self.controller(&self.metadata(None, false).await?).await?;
+            loop {
+                // A broker that has stalled fails this lookup, and so is left with no deletion to apply later.
+                let metadata = self.metadata_from(&controller, Some(topic), false).await?;
+                let found = metadata.topics.first().map(|topic| topic.topic_id);
+                let id = in_doubt.or(found.filter(|id| !id.is_nil() && !stale.contains(id)));
+                let Err(error) = request_deletion(&controller, &name, id).await else {
+                    return Ok(true);
+                };
+                match (error.code(), id) {
+                    (Some(ErrorCode::UNKNOWN_TOPIC_ID), Some(id)) if in_doubt.is_none() => {
+                        stale.push(id)
+                    }
+                    (
+                        Some(ErrorCode::UNKNOWN_TOPIC_ID | ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
+                        _,
+                    ) => return Ok(false),
+                    // These precede the deletion.
+                    (Some(ErrorCode::NOT_CONTROLLER | ErrorCode::THROTTLING_QUOTA_EXCEEDED), _) => {
+                        return Err(error);
+                    }
+                    _ => {
+                        in_doubt = id;
+                        return Err(error);
+                    }
+                }
             }
-            RequestError::check(api, result.error_code, result.error_message.as_ref())?;
-            Ok(true)
         })
         .await
     }
@@ -139,6 +149,26 @@ impl ClusterClient {
         })
         .await
     }
+}
+
+/// Sends one DeleteTopics request, with `id` if the controller accepts ids.
+async fn request_deletion(
+    controller: &Connection,
+    name: &TopicName,
+    id: Option<Uuid>,
+) -> Result<(), RequestError> {
+    let api = ApiKey::DeleteTopics;
+    let version = controller.version(api, DeleteTopicsRequest::VERSIONS)?;
+    let request = DeleteTopicsRequest::default().with_timeout_ms(timeout_ms(controller));
+    let entry = DeleteTopicState::default();
+    let request = match id {
+        _ if version < DELETE_BY_ID => request.with_topic_names(vec![name.clone()]),
+        Some(id) => request.with_topics(vec![entry.with_name(None).with_topic_id(id)]),
+        None => request.with_topics(vec![entry.with_name(Some(name.clone()))]),
+    };
+    let response = controller.call_version(version, request).await?;
+    let result = RequestError::only(api, response.responses)?;
+    RequestError::check(api, result.error_code, result.error_message.as_ref())
 }
 
 /// For how long the controller may work on a request.
