@@ -80,6 +80,9 @@ impl<R: Route> Wiring<R> {
         if config.auto_offset_reset_safe() {
             actor.reset_safely();
         }
+        if consumer_config::internal::is_set(config, "session.timeout.ms") {
+            actor.assume_session_timeout(config.session_timeout());
+        }
         context.run(actor.watched(self.vital("coordinator")));
         Ok(port)
     }

@@ -35,7 +35,8 @@ section! {
     "partition.assignment.strategy" => pub partition_assignment_strategy: Vec<Assignor> as &[Assignor]
         = Assignors, vec![Assignor::Range, Assignor::CooperativeSticky];
 
-    /// Time without a heartbeat until the member is removed from the group, for `group.protocol=classic` only.
+    /// Time without a heartbeat until the member is removed from the group. With `group.protocol=consumer` the broker decides
+    /// that, and this key states the broker's value, after which deliveries stop. If it is not set, the member estimates it.
     "session.timeout.ms" => pub session_timeout: Duration = Span::int_ms(1), Duration::from_secs(45);
 
     /// The time between heartbeats, less than `session.timeout.ms`, for `group.protocol=classic` only.

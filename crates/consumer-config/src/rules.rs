@@ -54,11 +54,7 @@ fn check_group_protocol(config: &ConsumerConfig, errors: &mut ConfigErrors) {
         GroupProtocol::Classic if config.source.dialect == Dialect::Librdkafka => &[],
         GroupProtocol::Classic => &["group.remote.assignor"],
         // With KIP-848, these are settings of the coordinator.
-        GroupProtocol::Consumer => &[
-            "partition.assignment.strategy",
-            "heartbeat.interval.ms",
-            "session.timeout.ms",
-        ],
+        GroupProtocol::Consumer => &["partition.assignment.strategy", "heartbeat.interval.ms"],
     };
     for key in excluded.iter().filter(|key| config.is_given(key)) {
         let rule = format!(

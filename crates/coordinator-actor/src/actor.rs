@@ -151,6 +151,12 @@ impl CoordinatorActor {
         self
     }
 
+    /// States the broker's session timeout under KIP-848, which the member otherwise estimates.
+    #[doc(hidden)]
+    pub fn assume_session_timeout(&mut self, timeout: Duration) {
+        self.machine.assume_session_timeout(timeout);
+    }
+
     /// Applies `auto.offset.reset.safe=true`.
     #[doc(hidden)]
     pub fn reset_safely(&mut self) {

@@ -59,7 +59,7 @@ mod write_back;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use actor_kit::Jitter;
 use kafka_types::{Address, ClusterSnapshot, ErrorCode, Peer};
@@ -208,6 +208,10 @@ impl CoordinatorMachine {
 
     pub(crate) const fn commit_like_librdkafka(&mut self) {
         self.commits.is_like_librdkafka = true;
+    }
+
+    pub(crate) fn assume_session_timeout(&mut self, timeout: Duration) {
+        self.member.assume_session_timeout(timeout);
     }
 
     pub(crate) fn reset_safely(&mut self) {

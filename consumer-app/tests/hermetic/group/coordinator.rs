@@ -87,6 +87,65 @@ fn no_record_is_delivered_from_the_end_of_the_session_until_its_renewal() {
     });
 }
 
+/// Polls one record per second, and returns how many of at most `limit` polls have had one before the first without.
+async fn seconds_of_delivery(consumer: &mut Consumer, broker: &TestBroker, limit: usize) -> usize {
+    for second in 0..limit {
+        produce(broker, 0, 1);
+        tokio::time::sleep(10 * STEP).await;
+        // A lasting failure of the heartbeats is an error of one poll.
+        let polled = consumer.poll(STEP).await;
+        if polled.is_ok_and(|records| records.is_empty()) {
+            return second;
+        }
+    }
+    limit
+}
+
+#[test]
+fn under_kip_848_delivery_lasts_for_the_session_timeout_that_is_stated() {
+    for seconds in [20, 120] {
+        run(async {
+            let broker = TestBroker::builder().topic("t", 1);
+            let broker = broker.group_consumer_session_timeout(Duration::from_secs(seconds));
+            let broker = broker.start_in_memory().unwrap();
+            let builder = manual(&broker, Protocol::Consumer)
+                .set("session.timeout.ms", &format!("{seconds}000"));
+            let mut consumer = joined(builder, 1).await;
+            tokio::time::sleep(STEP).await;
+            broker.set_coordinator_loading("g", true);
+            let lasted = seconds_of_delivery(&mut consumer, &broker, 200).await as u64;
+            assert!((seconds - 6..seconds).contains(&lasted), "{lasted}");
+        });
+    }
+}
+
+#[test]
+fn under_kip_848_a_lost_heartbeat_is_retried_before_the_assumed_session_ends() {
+    run(async {
+        let broker = TestBroker::builder().topic("t", 1);
+        let broker = broker.group_consumer_heartbeat_interval(10 * STEP);
+        let broker = broker.start_in_memory().unwrap();
+        let mut consumer = joined(manual(&broker, Protocol::Consumer), 1).await;
+        tokio::time::sleep(STEP).await;
+        let lost = broker.inject(Fault::silence().on(ApiKey::ConsumerGroupHeartbeat).times(1));
+        assert_eq!(seconds_of_delivery(&mut consumer, &broker, 40).await, 40);
+        assert_eq!(broker.fault_hits(lost), 1);
+    });
+}
+
+#[test]
+fn under_kip_848_a_heartbeat_does_not_end_the_slow_commit_before_it() {
+    run(async {
+        let broker = TestBroker::builder().topic("t", 1);
+        let broker = broker.group_consumer_heartbeat_interval(10 * STEP);
+        let broker = broker.start_in_memory().unwrap();
+        let mut consumer = joined(manual(&broker, Protocol::Consumer), 1).await;
+        let slow = broker.inject(Fault::delay(70 * STEP).on(ApiKey::OffsetCommit));
+        assert_reads_and_commits(&mut consumer, &broker).await;
+        assert_eq!(broker.fault_hits(slow), 1);
+    });
+}
+
 #[test]
 fn a_manual_assignment_outlasts_the_session_of_an_earlier_subscription() {
     each(|protocol| async move {

@@ -60,7 +60,6 @@ fn keys_of_the_other_group_protocol_are_conflicts() {
     );
     // As in Java, even the default value conflicts, because a user who sets it expects an effect.
     for given in [
-        ("session.timeout.ms", "45000"),
         ("heartbeat.interval.ms", "3000"),
         ("partition.assignment.strategy", "range"),
     ] {
@@ -71,6 +70,7 @@ fn keys_of_the_other_group_protocol_are_conflicts() {
     let remote = ("group.remote.assignor", "uniform");
     assert_eq!(conflicts(&[remote]), [(remote.0, "group.protocol")]);
     assert_eq!(conflicts(&[consumer, remote]), []);
+    assert_eq!(conflicts(&[consumer, ("session.timeout.ms", "300000")]), []);
 }
 
 #[test]

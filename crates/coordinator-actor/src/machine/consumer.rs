@@ -9,6 +9,7 @@ mod names;
 mod reconcile;
 mod recreation;
 mod sent_fields;
+mod session;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,6 +24,7 @@ use uuid::Uuid;
 use self::names::TopicNames;
 use self::recreation::IdCheck;
 use self::sent_fields::SentFields;
+use self::session::Session;
 use super::context::{Context, Retry};
 use super::finder::rejection_error;
 use super::membership::{Membership, poll_deadline};
@@ -41,13 +43,6 @@ const LEAVE: i32 = -1;
 const LEAVE_STATIC: i32 = -2;
 /// The lower limit for the heartbeat interval that the coordinator specifies.
 const SHORTEST_INTERVAL: Duration = Duration::from_millis(100);
-/// The default of the brokers' `group.consumer.session.timeout.ms`. It equals `HEARTBEATS_PER_SESSION` default
-/// heartbeat intervals.
-const DEFAULT_SESSION: Duration = Duration::from_secs(45);
-const HEARTBEATS_PER_SESSION: u32 = 9;
-/// The estimated session timeout exceeds the heartbeat interval by at least this margin, which allows for two heartbeat
-/// round trips.
-const HEARTBEAT_MARGIN: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
 pub(super) struct Consumer {
@@ -86,6 +81,7 @@ pub(super) struct Consumer {
     heartbeat: Option<RequestId>,
     next_heartbeat: Option<Instant>,
     interval: Duration,
+    session: Session,
     retry: Retry,
     leaving: Option<Leaving>,
     /// The application exceeded `max.poll.interval.ms` and has not polled since.
@@ -135,6 +131,7 @@ impl Consumer {
             heartbeat: None,
             next_heartbeat: None,
             interval: Duration::ZERO,
+            session: Session::Estimated,
             retry: Retry::default(),
             leaving: None,
             is_late: false,
@@ -220,7 +217,13 @@ impl Consumer {
             // have finished. Meanwhile it sends heartbeats without optional fields, only to keep its session alive.
             None => SentFields::empty_heartbeat(&self.member_id, self.epoch),
         };
-        if let Some(id) = context.send(Request::ConsumerHeartbeat(request)) {
+        let mut limit = context.config.request_timeout;
+        // A retry gets the whole timeout, so that a coordinator that is only slow can still respond. So does a heartbeat behind
+        // another request, such as a slow commit, which would be lost with their connection.
+        if self.epoch > JOIN && self.retry.failures() == 0 && context.requests.is_empty() {
+            limit = limit.min(self.session.first_attempt(self.interval));
+        }
+        if let Some(id) = context.send_within(Request::ConsumerHeartbeat(request), limit) {
             self.heartbeat = Some(id);
             self.may_be_known = true;
             self.needs_heartbeat = false;
@@ -400,14 +403,12 @@ impl Membership for Consumer {
         matches!(self.leaving, Some(Leaving::InFlight(_)))
     }
 
-    /// Estimates the session timeout, since the coordinator reports only its heartbeat interval. The estimate errs on
-    /// the short side: an underestimate stops a disconnected member's processing a little early, whereas an
-    /// overestimate lets two members process the same partition.
     fn session_timeout(&self) -> Duration {
-        let scaled = self.interval.saturating_mul(HEARTBEATS_PER_SESSION);
-        scaled
-            .min(DEFAULT_SESSION)
-            .max(self.interval + HEARTBEAT_MARGIN)
+        self.session.timeout(self.interval)
+    }
+
+    fn assume_session_timeout(&mut self, timeout: Duration) {
+        self.session = Session::Stated(timeout);
     }
 
     fn id_and_generation(&self) -> (Arc<str>, i32) {

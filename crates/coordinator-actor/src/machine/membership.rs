@@ -93,6 +93,9 @@ pub(super) trait Membership: fmt::Debug {
     /// How long the coordinator keeps the member after a successful heartbeat, as far as the member can know.
     fn session_timeout(&self) -> Duration;
 
+    /// Replaces the estimate of the broker's session timeout. A classic member has none, because it chooses its own.
+    fn assume_session_timeout(&mut self, _timeout: Duration) {}
+
     /// The member id and the generation or epoch; empty and -1 outside the group.
     fn id_and_generation(&self) -> (Arc<str>, i32);
 

@@ -34,6 +34,10 @@ impl Requests {
         self.in_flight.remove(&id)
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.in_flight.is_empty()
+    }
+
     pub(super) fn is_in_flight(&self, api: ApiKey) -> bool {
         self.in_flight.values().any(|sent| sent.api == api)
     }

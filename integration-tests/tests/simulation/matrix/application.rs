@@ -65,6 +65,7 @@ fn builder(process: &Arc<Process>) -> ConsumerBuilder {
     builder = match scenario.client {
         Client::Plain => builder,
         Client::ClusterCheck => builder.set("metadata.cluster.check.enable", "true"),
+        Client::StatedSession => builder.set("session.timeout.ms", &millis(SESSION_TIMEOUT)),
         Client::Librdkafka => builder.config(&ConsumerConfig::librdkafka()),
         Client::Partitioner => builder.set("partitioner", "consistent"),
     };

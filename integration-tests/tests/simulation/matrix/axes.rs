@@ -79,6 +79,8 @@ axes! {
         /// `ConsumerConfig::librdkafka()` supplies the isolation level and the partitioner.
         Librdkafka,
         ClusterCheck,
+        /// `session.timeout.ms` states the broker's value under KIP-848.
+        StatedSession,
     }
     /// How a poll loop commits.
     caller: Caller {
@@ -341,6 +343,7 @@ pub(super) fn rules() -> Vec<Rule> {
         Rule::meaningless(plain, letters),
         Rule::meaningless(plain, of([Handler::RetryAfter])),
         Rule::meaningless(plain, of([Remedy::Skip, Remedy::DeadLetter])),
+        Rule::meaningless(not([Group::Kip848]), of([Client::StatedSession])),
         // Only a poll loop makes its own commits.
         Rule::meaningless(not([Poll, Recv]), of([Caller::CommitsEachRecord])),
         Rule::meaningless(not([Poll]), not([Commits::EachPoll])),
