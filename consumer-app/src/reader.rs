@@ -232,11 +232,13 @@ impl Reader {
         // The start of a poll marks the previous poll's records as processed.
         self.mark_processed();
         let mut has_sent_take = false;
+        // The session can end during any wait, so each is followed by a read of the clock.
         loop {
             // The listener or another task may have sent more commands. A commit among them must not cover this poll's
             // records.
             if !self.shared.commands().is_idle() {
                 self.shared.commands().done().await;
+                now = actor_kit::now();
             }
             if self.status.is_closed() {
                 self.finish().await;
@@ -253,6 +255,7 @@ impl Reader {
             if self.shared.changes() != self.seen_changes {
                 active.begin_wait();
                 self.apply_changes().await?;
+                now = actor_kit::now();
             }
             if has_events {
                 active.begin_wait();
@@ -264,7 +267,8 @@ impl Reader {
                 if let Some(group) = &mut self.rebalances {
                     group.handle_events().await;
                 }
-                active.end_wait(actor_kit::now());
+                now = actor_kit::now();
+                active.end_wait(now);
                 continue;
             }
             // A group failure is not reported once the application has unsubscribed.

@@ -426,3 +426,26 @@ fn a_callback_can_look_up_the_member_id_and_the_log_ends() {
         assert_eq!(*listener.0.lock().unwrap(), [expected.clone(), expected]);
     });
 }
+
+#[test]
+fn no_record_follows_a_listener_that_outlasts_the_session() {
+    struct Slow(TestBroker);
+    impl RebalanceListener for Slow {
+        async fn assigned(&self, _: &RebalanceContext, _: &[TopicPartition]) {
+            tokio::time::sleep(Duration::from_secs(2)).await;
+            self.0.set_coordinator_loading("g", true);
+            tokio::time::sleep(Duration::from_secs(50)).await;
+        }
+    }
+    each_of(&Protocol::INCREMENTAL, |protocol| async move {
+        let broker = broker_with(&[1000]);
+        let builder = manual(&broker, protocol).rebalance_listener(Slow(broker.clone()));
+        let mut consumer = builder.spawn_local().unwrap();
+        consumer.subscribe(["t"]).await.unwrap();
+        let began = tokio::time::Instant::now();
+        while began.elapsed() < Duration::from_secs(52) {
+            let polled = consumer.poll(Duration::from_secs(1)).await;
+            assert_eq!(polled.map_or(0, |records| records.len()), 0);
+        }
+    });
+}
