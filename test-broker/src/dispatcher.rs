@@ -149,12 +149,7 @@ impl Dispatcher {
         let step = {
             let mut cluster = self.shared.cluster();
             cluster.groups.advance(context.now);
-            cluster.advance_transactions(context.now);
-            let step = api::handle(&mut cluster, client, context, request);
-            if cluster.transactions.has_deadlines() {
-                self.shared.start_transaction_timer();
-            }
-            match step {
+            match api::handle(&mut cluster, client, context, request) {
                 Step::Respond(response) => return Ok(Some(response)),
                 Step::NoResponse => return Ok(None),
                 Step::Close => return Err(Rejected::NoResponse),
@@ -204,6 +199,7 @@ impl Dispatcher {
                 biased;
                 () = waiting.waiter.woken.notified() => true,
                 () = &mut deadline => false,
+                never = self.shared.fire_transaction_timers() => match never {},
             };
             self.thawed().await;
             let mut cluster = self.shared.cluster();
@@ -226,6 +222,7 @@ impl Dispatcher {
                 biased;
                 () = waiting.waiter.woken.notified() => {}
                 () = sleep_until(until) => {}
+                never = self.shared.fire_transaction_timers() => match never {},
             }
             self.thawed().await;
         }

@@ -1,4 +1,5 @@
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -33,6 +34,9 @@ pub(crate) struct NodeTasks {
 }
 
 /// The state shared by all tasks of a broker.
+///
+/// No timer has a task of its own, because an in-memory broker's tasks end with the runtime of their client. A caller that
+/// reads the state or waits for it fires the timers.
 #[derive(Debug)]
 pub(crate) struct Shared {
     cluster: Mutex<Cluster>,
@@ -42,8 +46,6 @@ pub(crate) struct Shared {
     pub(crate) arrived: watch::Sender<u64>,
     connections: Mutex<u64>,
     pub(crate) links: Links,
-    /// The task that ends transactions on time. It belongs to no node, and starts with the first transaction.
-    transaction_timer: Mutex<JoinSet<()>>,
 }
 
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -69,12 +71,16 @@ impl Shared {
             arrived: watch::Sender::new(0),
             connections: Mutex::new(0),
             links: Links::default(),
-            transaction_timer: Mutex::default(),
         })
     }
 
+    /// Locks the cluster, and ends the transactions that are due. Their markers change the logs and the groups' offsets.
     pub(crate) fn cluster(&self) -> MutexGuard<'_, Cluster> {
-        lock(&self.cluster)
+        let mut cluster = lock(&self.cluster);
+        if cluster.transactions.has_deadlines() {
+            cluster.advance_transactions(self.now());
+        }
+        cluster
     }
 
     pub(crate) fn now(&self) -> Duration {
@@ -94,22 +100,13 @@ impl Shared {
         }
     }
 
-    /// Starts the transaction timer unless it runs. Markers must wake waiting fetches even if no request arrives.
-    pub(crate) fn start_transaction_timer(self: &Arc<Self>) {
-        let mut timer = lock(&self.transaction_timer);
-        if !timer.is_empty() {
-            return;
+    /// Ends each transaction on time. A fetch runs this while it waits, because markers must wake it even if no request
+    /// arrives.
+    pub(crate) async fn fire_transaction_timers(&self) -> Infallible {
+        loop {
+            let (first, changed) = self.cluster().transactions.next();
+            self.reaches(first, changed).await;
         }
-        let shared = Arc::clone(self);
-        timer.spawn(async move {
-            loop {
-                let (first, changed) = shared.cluster().transactions.next();
-                if shared.reaches(first, changed).await {
-                    let now = shared.now();
-                    shared.cluster().advance_transactions(now);
-                }
-            }
-        });
     }
 
     /// Waits for a deadline. Returns `false` if it is `changed` first.
@@ -143,7 +140,6 @@ impl Shared {
         for node in self.nodes.values() {
             node.abort();
         }
-        lock(&self.transaction_timer).abort_all();
     }
 
     /// Aborts all tasks and waits until they have released their resources.
@@ -152,8 +148,6 @@ impl Shared {
             node.set_phase(Phase::Down);
             node.shutdown().await;
         }
-        let mut timer = std::mem::take(&mut *lock(&self.transaction_timer));
-        timer.shutdown().await;
     }
 }
 

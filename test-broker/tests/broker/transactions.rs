@@ -286,3 +286,34 @@ async fn without_verification_only_a_marker_with_a_higher_epoch_fences_a_late_wr
     assert_eq!(broker.records("t").unwrap().len(), 1);
     assert_eq!(producer.produce(9).await, Err(InvalidProducerEpoch));
 }
+
+/// An in-memory connection is served on its client's runtime, which ends with that client.
+#[test]
+fn markers_are_written_after_the_runtime_of_their_producer_has_ended() {
+    let runtime = || {
+        tokio::runtime::Builder::new_current_thread()
+            .enable_time()
+            .build()
+            .unwrap()
+    };
+    let own = runtime();
+    let broker = own.block_on(async { start(builder()) });
+    let commit = || {
+        runtime().block_on(async {
+            let mut producer = Producer::start(&broker, Protocol::V2).await;
+            producer.write().await.unwrap();
+            assert_eq!(producer.end(true).await, Ok(()));
+        });
+    };
+    commit();
+    own.block_on(markers());
+    assert_eq!(stable_and_end(&broker), (2, 2));
+
+    commit();
+    let fetch = Fetch::at(&broker, "t", 0, 2).committed().wait(600_000);
+    let read = own.block_on(async {
+        let limit = Duration::from_secs(60);
+        tokio::time::timeout(limit, client(&broker, 1).fetch_one(&fetch)).await
+    });
+    assert_eq!(batches(&read.unwrap()), [(2, 2), (3, 3)]);
+}
