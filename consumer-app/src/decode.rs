@@ -1,10 +1,10 @@
 //! Decodes keys and values on demand, so that a record that cannot be decoded does not block its partition.
 
+use std::cell::Cell;
 use std::error::Error as StdError;
 use std::fmt;
 
 use kafka_types::TopicPartition;
-use ref_cast::RefCast;
 
 use crate::records::Record;
 
@@ -56,16 +56,31 @@ impl fmt::Display for NotDecodable {
 
 impl StdError for NotDecodable {
     fn source(&self) -> Option<&(dyn StdError + 'static)> {
-        Some(DecoderError::ref_cast(&self.source))
+        WAS_VISITED.set(true);
+        Some(&*self.source)
     }
 }
 
-/// Identifies a [`NotDecodable`] in a chain of sources. A boxed `anyhow::Error`, an `Arc` and `#[error(transparent)]` hide the type of
-/// the error that they wrap, but not that of its source. This is a view, so that the public field keeps the decoder's own type.
-#[derive(Debug, thiserror::Error, RefCast)]
-#[error("{0}")]
-#[repr(transparent)]
-pub(crate) struct DecoderError(#[source] Box<dyn StdError + Send + Sync>);
+thread_local! {
+    /// Set by each call of [`NotDecodable::source`].
+    static WAS_VISITED: Cell<bool> = const { Cell::new(false) };
+}
+
+impl NotDecodable {
+    /// Whether `error` or one of its sources is a `NotDecodable`.
+    ///
+    /// A downcast cannot tell. A boxed `anyhow::Error`, an `Arc` and `#[error(transparent)]` hide the type of the error that they
+    /// wrap, and its source is the decoder's error, of any type. But each of them forwards `source`, so this walks the chain and
+    /// observes that call. `Error::provide` can replace this once it is stable.
+    pub(crate) fn is_in_chain_of(error: &(dyn StdError + 'static)) -> bool {
+        WAS_VISITED.set(false);
+        let mut next = Some(error);
+        while let Some(error) = next {
+            next = error.source();
+        }
+        WAS_VISITED.get()
+    }
+}
 
 impl<'a> Record<'a> {
     /// The key as text; `None` is null.

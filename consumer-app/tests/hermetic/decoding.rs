@@ -89,3 +89,15 @@ fn values_are_decoded_by_serde_and_by_custom_decoders() {
         assert_eq!(record.key_json::<u8>().unwrap(), None);
     });
 }
+
+#[test]
+fn the_source_of_a_decoding_error_is_the_decoders_own_error() {
+    let error = NotDecodable {
+        partition: consumer_app::TopicPartition::new("t", 0),
+        offset: 0,
+        field: Field::Value,
+        source: "x".parse::<u8>().unwrap_err().into(),
+    };
+    let source = std::error::Error::source(&error).unwrap();
+    assert!(source.is::<std::num::ParseIntError>());
+}

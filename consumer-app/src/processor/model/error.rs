@@ -9,7 +9,7 @@ use std::time::Duration;
 use processor_machine::{Mark, OverloadSignal};
 
 use super::settings::FOREVER;
-use crate::decode::DecoderError;
+use crate::decode::NotDecodable;
 use crate::{Error, TopicPartition};
 
 /// A server that keeps sending `Retry-After: 0` must not cause a busy loop.
@@ -127,7 +127,7 @@ impl Failure {
         Self::Panicked(text.unwrap_or("no message").to_owned())
     }
 
-    /// Whether the error or one of its sources is [`Permanent`], or a [`NotDecodable`](crate::NotDecodable) without another mark.
+    /// Whether the error or one of its sources is [`Permanent`], or a [`NotDecodable`] without another mark.
     pub fn is_permanent(&self) -> bool {
         self.mark() == Some(Mark::Permanent)
     }
@@ -137,8 +137,12 @@ impl Failure {
         match self.find::<Marked>() {
             Some(marked) => Some(marked.mark),
             None if self.find::<Delayed>().is_some() => None,
-            None => self.find::<DecoderError>().map(|_| Mark::Permanent),
+            None => self.is_undecodable().then_some(Mark::Permanent),
         }
+    }
+
+    fn is_undecodable(&self) -> bool {
+        matches!(self, Self::Error(error) if NotDecodable::is_in_chain_of(&**error))
     }
 
     /// Whether the failure suggests that too many calls are running.
@@ -188,7 +192,7 @@ impl fmt::Display for Failure {
 }
 
 /// Marks an error that a retry cannot resolve, which makes this attempt the record's last. It is also recognised as the source of
-/// another error, and inside `anyhow::Error`. A [`NotDecodable`](crate::NotDecodable) is permanent without it.
+/// another error, and inside `anyhow::Error`. A [`NotDecodable`] is permanent without it.
 ///
 /// ```
 /// use consumer_app::processor::{BoxError, Delivery, Permanent};

@@ -92,3 +92,11 @@ fn a_decoding_error_is_retried_if_the_handler_or_the_decoder_marks_it() {
         record.decode(Field::Value, decoder).unwrap_err().into()
     }));
 }
+
+#[test]
+fn another_error_is_retried_although_the_handler_has_inspected_a_decoding_error() {
+    assert!(is_retried_inside(|error| {
+        assert!(std::error::Error::source(&error).is_some());
+        error.source
+    }));
+}
