@@ -17,6 +17,7 @@ use super::{BufferMachine, Effects, Ticket};
 use crate::fetch_sizes::NodeSize;
 use crate::ids::{Lane, PartitionId, TicketId};
 use crate::model::{Ask, Candidates, Effect, Grant, MaxWait, Origin};
+use crate::policy::Policy;
 
 /// The machine's state for one node.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -259,6 +260,13 @@ impl<D> BufferMachine<D> {
             || self.serve_rooms(effects)
             || self.serve_passed_over(effects);
         self.propagate_changes();
+        // Under this policy, one node's records hold back all nodes, so an empty buffer must release them all.
+        if self.config.policy == Policy::StopWhileBuffered
+            && self.queued_bytes == 0
+            && self.leased_bytes == 0
+        {
+            self.nodes.values_mut().for_each(Node::check);
+        }
         if self.nodes.values().any(Node::is_due) {
             self.settle_lanes(scarce, effects);
         }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use consumer_app::Policy;
 use test_broker::{ApiKey, Fault};
 
-use crate::support::{broker, builder, fill_each, partitions, poll, run};
+use crate::support::{broker, broker_of, builder, fill_each, partitions, poll, run};
 
 const PARTITIONS: i32 = 4;
 const BUFFERS: usize = 20;
@@ -57,4 +57,22 @@ fn with_javas_rule_a_fetch_overlaps_with_the_last_poll_alone() {
     let waits = (FETCH - WORK) * (BUFFERS as u32 - 1);
     let rule = time_to_read(Policy::SkipNode);
     assert!(rule >= work + waits, "{rule:?}");
+}
+
+#[test]
+fn the_stop_policy_resumes_every_broker_once_the_buffer_is_empty() {
+    run(async {
+        let broker = broker_of(2, 2);
+        let mut consumer = builder(&broker)
+            .fetch_policy(Policy::StopWhileBuffered)
+            .spawn_local()
+            .unwrap();
+        consumer.assign(partitions(2)).await.unwrap();
+        fill_each(&broker, 0..1, 1, 1_000);
+        // The other broker's long poll ends while that record is buffered.
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        assert_eq!(poll(&mut consumer).await.len(), 1);
+        fill_each(&broker, 1..2, 1, 1_000);
+        assert_eq!(poll(&mut consumer).await.len(), 1);
+    });
 }
