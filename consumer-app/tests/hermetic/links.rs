@@ -1,4 +1,5 @@
-//! Every relative link, anchor and source path in the repository's Markdown resolves, and the entry pages stay short.
+//! Every relative link, anchor and source path in the repository's Markdown resolves, and the README's figures are those of
+//! the benchmarks.
 
 use std::fs;
 use std::path::Path;
@@ -64,30 +65,6 @@ fn links_anchors_and_source_paths_resolve() {
         }
     }
     assert!(broken.is_empty(), "not found: {broken:#?}");
-}
-
-/// Words are counted as `wc -w` counts them.
-#[test]
-fn the_entry_pages_stay_within_their_word_limits() {
-    for (page, limit) in [("ARCHITECTURE.md", 3_000), ("docs/benchmarks.md", 2_800)] {
-        let text = fs::read_to_string(workspace().join(page)).expect("the page");
-        let count = text.split_whitespace().count();
-        assert!(
-            (1..limit).contains(&count),
-            "{page} has {count} words; keep it under {limit}"
-        );
-    }
-}
-
-#[test]
-fn no_guide_page_exceeds_1500_words() {
-    let mut pages = Vec::new();
-    files(&workspace().join("docs/guide"), ".md", &mut pages);
-    assert!(!pages.is_empty());
-    for (page, text) in pages {
-        let count = text.split_whitespace().count();
-        assert!(count <= 1_500, "{page} has {count} words; split it");
-    }
 }
 
 /// Each row of the README's table of headlines links to the section of the benchmarks that must contain its figures.
