@@ -1,5 +1,11 @@
-//! State that other threads read without a message: each partition's positions and pause flag, and a change counter. It
-//! serves monitoring, and lets the reader check whether its records are stale. Fetch decisions never depend on it.
+//! Each partition's delivered, processed and committed offsets, from which commits are derived.
+//!
+//! The reader, the handles, the partition streams, the buffer, the coordinator, the processor and a producer's
+//! transaction all write them directly, which keeps messages off the path of a poll. The state also lets the reader check
+//! whether its records are stale, and serves monitoring. The fetch positions are not here: the buffer's machine owns them.
+//!
+//! Lock a partition's `progress` before its `end`, and before the `index` of all partitions. `ARCHITECTURE.md` has the
+//! whole lock order.
 
 mod age;
 mod by_partition;
