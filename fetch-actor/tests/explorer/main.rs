@@ -86,6 +86,14 @@ fn fetch_invariants_hold_in_every_event_order_of_the_bounded_scenarios() {
     assert!(never.is_empty(), "never met: {never:?}");
 }
 
+/// The sample that `.ci/run` explores.
+#[test]
+fn fetch_invariants_hold_in_every_event_order_of_a_seek() {
+    let reports = search(ALL.into_iter().filter(|scenario| scenario.name == "seek"));
+    assert_sound(&reports);
+    assert!(matches!(&reports[..], [report] if !report.cut && report.states > 0));
+}
+
 /// A scenario that allows every kind of event has too many states to visit them all, so this test runs random sequences
 /// of events. The environment variable `EXPLORER_STATES` sets how many states it visits.
 #[test]
