@@ -1,4 +1,4 @@
-//! The README's first example is safe to copy: no good order becomes a dead letter, and none waits for good.
+//! The README's processor example is safe to copy: no good order becomes a dead letter, and none waits for good.
 
 use std::ops::Range;
 
@@ -7,7 +7,7 @@ use actor_kit::{Sweep, sweep};
 use super::super::undecodable::undecodable;
 use super::*;
 
-/// Applies the calls to the builder, after checking that the README's first example has exactly these.
+/// Applies the calls to the builder, after checking that the README's processor example has exactly these.
 macro_rules! as_in_readme {
     ($builder:expr, $($calls:tt)+) => {{
         let lines = include_str!("../../../../../README.md").lines();
