@@ -31,7 +31,10 @@ pub struct WriteReport {
     pub total_time: Duration,
     /// `transaction.timeout.ms`.
     pub timeout: Duration,
-    /// Meaningful only if the result is unknown.
+    /// Whether the transaction may have committed, although its result is an error.
+    #[doc(hidden)]
+    pub is_in_doubt: bool,
+    /// Meaningful only if it is in doubt.
     #[doc(hidden)]
     pub verdict: Verdict,
 }

@@ -23,7 +23,7 @@ pub(super) async fn run(
     let mut result = request(&mut open, &mut inputs).await;
     match result {
         Ok(()) => inputs.acknowledge(),
-        Err(TransactionError::Unknown) => {
+        Err(_) if open.is_in_doubt() => {
             let mut resolving = pin!(inputs.resolve(async { verdict.await.unwrap_or_default() }));
             match timeout_at(deadline, &mut resolving).await {
                 Ok(Some(partial)) => {

@@ -225,3 +225,26 @@ fn a_loop_that_continues_from_its_last_commit_looks_up_no_offset() {
         }
     });
 }
+
+#[test]
+fn a_fatal_error_after_a_lost_response_does_not_deliver_committed_inputs_again() {
+    for (fault, repeats) in [(Fault::close().after_applying(), 0), (Fault::close(), 3)] {
+        run(async {
+            let (broker, producer) = cluster(2, 1);
+            let mut consumer = reader(&broker).await;
+            let transaction = with_inputs(&producer, &mut consumer, 3).await;
+            let denial = async {
+                lose_commits(&broker, fault, SECOND).await;
+                let denied = Fault::error(ResponseError::TransactionalIdAuthorizationFailed);
+                broker.inject(denied.on(ApiKey::EndTxn).times(1));
+            };
+            let (result, ()) = tokio::join!(transaction.commit(), denial);
+            assert!(matches!(
+                result,
+                Err(TransactionError::Fatal(FatalError::Unauthorized { .. }))
+            ));
+            drop(producer.begin().await.unwrap());
+            assert_eq!(redelivered(&mut consumer).await, repeats);
+        });
+    }
+}

@@ -36,7 +36,7 @@ pub(crate) enum Command {
     Run(CallId, Job, Reply<Concluded>),
     /// Begins an application's transaction, and reports when it takes records.
     Open(CallId, Reply<()>, Reply<Concluded>),
-    /// The task prepares and ends this transaction's commit. It receives a verdict only after an unknown result.
+    /// The task prepares and ends this transaction's commit. It receives a verdict only if the commit is in doubt.
     Commit(
         CallId,
         Pin<Box<dyn Future<Output = ()> + Send>>,

@@ -19,6 +19,7 @@ pub struct OpenTransaction {
     id: CallId,
     turn: Option<OwnedMutexGuard<u64>>,
     result: oneshot::Receiver<Concluded>,
+    is_in_doubt: bool,
     late_failure: Arc<Mutex<Option<TransactionError>>>,
 }
 
@@ -34,6 +35,7 @@ impl Sender {
             id,
             turn: Some(turn),
             result,
+            is_in_doubt: false,
             late_failure: Arc::clone(&self.core.late_failure),
         };
         let opened = match has_opened.await {
@@ -54,7 +56,7 @@ impl Sender {
 
 impl OpenTransaction {
     /// Runs the commit's task on the actor's thread. From now on, a close waits for the transaction instead of aborting it.
-    /// After an unknown result, the task can await the verdict.
+    /// If it is [in doubt](Self::is_in_doubt), the task can await the verdict.
     pub fn begin_commit<F: Future<Output = ()> + Send + 'static>(
         self,
         task: impl FnOnce(Self, oneshot::Receiver<Verdict>) -> F,
@@ -75,7 +77,14 @@ impl OpenTransaction {
 
     /// Call it once, after a commit or an abort.
     pub async fn result(&mut self) -> Result<(), TransactionError> {
-        or_closed((&mut self.result).await.ok()).0
+        let (result, report) = or_closed((&mut self.result).await.ok());
+        self.is_in_doubt = report.is_in_doubt;
+        result
+    }
+
+    /// Whether it may have committed, although its result is an error.
+    pub const fn is_in_doubt(&self) -> bool {
+        self.is_in_doubt
     }
 
     /// Makes the next `begin` return an error, unless the caller of the commit receives it first.

@@ -462,7 +462,12 @@ impl Transactions {
             (Some(TransactionError::Aborted(AbortCause::Requested)), earlier) => earlier,
             (error, earlier) => error.map(|error| Streak::after(earlier, now, now, error)),
         };
-        if active.feed != Feed::List && matches!(error, Some(TransactionError::Unknown)) {
+        active.report.is_in_doubt = match error {
+            Some(TransactionError::Unknown) => true,
+            Some(TransactionError::Fatal(_)) => active.evidence.may_have_committed,
+            Some(TransactionError::Aborted(_)) | None => false,
+        };
+        if active.feed != Feed::List && active.report.is_in_doubt {
             self.unsettled = Some(active.call);
         }
         active.report.verdict = active.evidence.verdict;
