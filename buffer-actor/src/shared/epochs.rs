@@ -11,7 +11,7 @@ use crate::model::CommittedOffset;
 /// Bounds the memory. An offset before the oldest of these changes gets a later epoch than its own.
 const REMEMBERED_CHANGES: usize = 16;
 
-/// The last position in each epoch before that of the current position, in order.
+/// The last position before each change of the epoch and each seek, in order.
 #[derive(Debug)]
 pub(super) struct Epochs(VecDeque<CommittedOffset>);
 
@@ -29,6 +29,13 @@ impl Epochs {
             }
             self.0.push_back(position);
         }
+    }
+
+    /// Keeps the epochs of the delivered offsets up to `to`. Those after it may come from a truncated log next time.
+    pub(super) fn seek(&mut self, from: CommittedOffset, to: i64) {
+        let last = self.pair(to.min(from.offset), from.leader_epoch);
+        self.0.retain(|end| end.offset < last.offset);
+        self.end_at(last);
     }
 
     /// Pairs an offset with its epoch. `current` is that of the position, which the offset must not exceed.

@@ -136,6 +136,13 @@ impl Progress {
             Some((from, to)) if to <= from => self.dates.rewound(from, to),
             _ => Dates::new(),
         };
+        match (self.position(), offset, leader_epoch) {
+            // A plain seek stays in the same log, and the application may still store the offsets before its target.
+            (Some(from), Some(to), None) if !self.has_foreign_epochs => {
+                self.leader_epochs.seek(from, to)
+            }
+            _ => self.leader_epochs = Epochs::new(),
+        }
         self.epoch = epoch;
         self.offsets = Offsets {
             data_epoch: epoch,
@@ -144,7 +151,6 @@ impl Progress {
             leader_epoch,
         };
 
-        self.leader_epochs = Epochs::new();
         self.undecoded.clear();
         self.is_blocked = false;
         if std::mem::take(&mut self.has_foreign_epochs) {
@@ -175,7 +181,7 @@ impl Progress {
     /// on will be delivered again, so no commit may cover them.
     pub(super) fn rewind(&mut self) {
         self.entry.change();
-        let position = self.position();
+        let position = self.offsets.given.map(|given| self.with_epoch(given));
         let limit = position.map_or(0, |position| position.offset);
         self.uncommitted.end = self.uncommitted.end.min(limit);
         self.next_commit.limit(position);

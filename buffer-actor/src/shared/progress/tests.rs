@@ -25,8 +25,8 @@ struct Model {
     position: Option<i64>,
     /// The target of a seek whose lookup has not ended.
     lookup: Option<i64>,
-    /// The offsets of the records since the last seek, by poll.
-    polls: Vec<Range<i64>>,
+    /// The offset of each delivered record before the position, with the epoch in which its poll ended.
+    delivered: Vec<(i64, i32)>,
     /// The position at the latest request for more records.
     processed: Option<i64>,
     wanted: Option<i64>,
@@ -48,7 +48,7 @@ impl Model {
             data_epoch: FetchEpoch(0),
             position: None,
             lookup: None,
-            polls: Vec::new(),
+            delivered: Vec::new(),
             processed: None,
             wanted: None,
             is_optional: false,
@@ -77,7 +77,8 @@ impl Model {
             self.state
                 .give(self.data_epoch, next, Some(epoch_of(next - 1)))
         );
-        self.polls.push(from..next);
+        self.delivered
+            .extend((from..next).map(|offset| (offset, epoch_of(next - 1))));
         self.position = Some(next);
         if self.mode.0 == Store::Automatic {
             self.want(self.position);
@@ -131,7 +132,9 @@ impl Model {
         self.position = to;
         self.processed = to;
         self.lookup = None;
-        self.polls.clear();
+        // A lookup may lead into another log.
+        let end = to.unwrap_or(0);
+        self.delivered.retain(|(offset, _)| *offset < end);
         if self.mode == (Store::Automatic, CommitRules::Java) {
             self.want(to);
         } else if to.is_some() && to < self.wanted {
@@ -164,8 +167,8 @@ impl Model {
         };
         assert_eq!(Some(commit.offset), expected);
         let record = commit.offset - 1;
-        match self.polls.iter().find(|poll| poll.contains(&record)) {
-            Some(poll) => assert_eq!(commit.leader_epoch, Some(epoch_of(poll.end - 1))),
+        match self.delivered.iter().find(|(offset, _)| *offset == record) {
+            Some((_, epoch)) => assert_eq!(commit.leader_epoch, Some(*epoch)),
             // An earlier epoch would make the log seem truncated.
             None => assert!(commit.leader_epoch.is_none_or(|it| it >= epoch_of(record))),
         }
