@@ -3,11 +3,12 @@
 use std::convert::Infallible;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use actix::{Actor, Context, Supervised, SystemService};
 use consumer_app::processor::Delivery;
 use test_broker::{BatchBuilder, Compression, Error, ProducerRecord};
 use tokio::sync::mpsc;
 
-use crate::support::{broker, builder, poll, produce, reader_of, run};
+use crate::support::{broker, builder, poll, produce, reader_of, run, settle};
 
 #[test]
 fn a_built_delivery_equals_a_received_one() {
@@ -110,4 +111,26 @@ fn the_brokers_records_are_those_of_a_read_committed_consumer() {
         broker.append_raw("t", 0, &corrupt.build()).unwrap();
         assert!(matches!(broker.records("t"), Err(Error::Unreadable { .. })));
     });
+}
+
+#[test]
+fn each_run_has_an_actix_system_with_its_own_services() {
+    #[derive(Default)]
+    struct Registered;
+
+    impl Actor for Registered {
+        type Context = Context<Self>;
+    }
+    impl Supervised for Registered {}
+    impl SystemService for Registered {}
+
+    for _ in 0..2 {
+        let service = run(async {
+            let service = Registered::from_registry();
+            settle().await;
+            assert!(service.connected());
+            service
+        });
+        assert!(!service.connected());
+    }
 }

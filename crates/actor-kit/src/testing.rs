@@ -4,10 +4,9 @@ use std::any::{Any, type_name};
 use std::pin::Pin;
 use std::time::Duration;
 
-use actix::{Actor, Context, Handler, Message, Recipient};
+use actix::{Actor, Context, Handler, Message, Recipient, System};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
-use tokio::task::LocalSet;
 
 /// How long [`Probe::next`] waits: twice the default `metadata.max.age.ms`.
 const TIMEOUT: Duration = Duration::from_secs(600);
@@ -19,7 +18,8 @@ pub fn paused_runtime() -> Runtime {
     builder.build().expect("failed to start the test runtime")
 }
 
-/// Runs `test` in a `LocalSet` on a [`paused_runtime`]. Call it from `#[test]`, not from `#[tokio::test]`.
+/// Runs `test` in an actix `System`, and thus in a `LocalSet`, on a [`paused_runtime`]. Call it from `#[test]`, not from
+/// `#[tokio::test]`.
 pub fn run<F: Future>(test: F) -> F::Output {
     let mut output = None;
     block_on(Box::pin(async { output = Some(test.await) }));
@@ -28,8 +28,7 @@ pub fn run<F: Future>(test: F) -> F::Output {
 
 /// Not generic, so that Tokio's scheduler is compiled once and not for each test.
 fn block_on(test: Pin<Box<dyn Future<Output = ()> + '_>>) {
-    let runtime = paused_runtime();
-    LocalSet::new().block_on(&runtime, test);
+    System::with_tokio_rt(paused_runtime).block_on(test);
 }
 
 /// Records messages of any type in place of an actor. Clones share the messages.
