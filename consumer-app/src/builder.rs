@@ -337,7 +337,8 @@ impl ConsumerBuilder {
         Ok(self.build_with_thread().await?.0)
     }
 
-    /// Like [`build`](Self::build), but runs the actors in an actix service's arbiter.
+    /// Like [`build`](Self::build), but runs the actors in an actix service's arbiter. Await [`Consumer::close`] before
+    /// the arbiter or its system stops, because the actors make the last commit and leave the group.
     ///
     /// ```
     /// # use consumer_app::Consumer;

@@ -333,7 +333,7 @@ impl Consumer {
         self.reader.mark_processed();
         self.handle.begin_close(timeout, option);
         self.reader.finish().await;
-        self.handle.ended().await;
+        self.handle.finish_close().await;
         Ok(())
     }
 }

@@ -173,7 +173,11 @@ pub enum Error {
     #[error("the consumer is closed")]
     Closed,
     /// An actor of the consumer panicked; the log has its name and state. The consumer leaves its group as if it were closed.
-    #[error("a consumer actor panicked (see the log); close the consumer and create a new one")]
+    ///
+    /// It also reports that the actors' arbiter or `LocalSet` has stopped. The consumer can then neither commit nor leave.
+    #[error(
+        "the consumer's arbiter stopped before close, or a consumer actor panicked (see the log); close the consumer and create a new one"
+    )]
     Failed,
     /// The actors could not be started: their thread, arbiter or `LocalSet` is unavailable.
     #[error("cannot start the consumer: {0}")]

@@ -22,9 +22,11 @@ use actix::dev::ToEnvelope;
 use actix::{Actor, Addr, Handler, Message};
 use actor_kit::Command;
 use coordinator_actor::LeaveOption;
+use futures_util::FutureExt;
 use share_actor::messages::ShareCommand;
 use tokio::sync::watch;
 use tokio::task::coop::unconstrained;
+use tracing::warn;
 
 use crate::config::ConsumerConfig;
 use crate::error::Result;
@@ -96,10 +98,19 @@ impl ConsumerHandle {
         timeout: Duration,
     ) -> impl Future<Output = Result<()>> + Send + 'static + use<> {
         self.begin_close(timeout, LeaveOption::Default);
-        let ended = self.ended();
+        self.finish_close().map(Ok)
+    }
+
+    /// Waits for a close that has begun, and warns if the actors did not live to complete it.
+    pub(crate) fn finish_close(&self) -> impl Future<Output = ()> + Send + 'static + use<> {
+        let (ended, status) = (self.ended(), self.ports.status.clone());
         async move {
             ended.await;
-            Ok(())
+            if !status.is_close_completed() {
+                warn!(
+                    "the consumer's arbiter stopped before close completed, so the last commit may be lost and the member may stay in its group; await close before stopping the arbiter, the system or the LocalSet"
+                );
+            }
         }
     }
 

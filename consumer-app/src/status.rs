@@ -22,7 +22,9 @@ struct Inner {
     /// The error that the next poll returns.
     failure: Mutex<Option<Error>>,
     closed: AtomicBool,
-    /// Whether an actor has panicked.
+    /// Whether the actors have taken a close to its end.
+    close_completed: AtomicBool,
+    /// Whether an actor has panicked, or was dropped with its arbiter.
     failed: AtomicBool,
     usage: Mutex<Usage>,
 }
@@ -83,7 +85,15 @@ impl Status {
         self.0.closed.load(Ordering::Acquire)
     }
 
-    /// Marks the consumer as failed, because an actor has panicked.
+    pub(crate) fn complete_close(&self) {
+        self.0.close_completed.store(true, Ordering::Release);
+    }
+
+    pub(crate) fn is_close_completed(&self) -> bool {
+        self.0.close_completed.load(Ordering::Acquire)
+    }
+
+    /// Marks the consumer as failed, because an actor has panicked or was dropped with its arbiter.
     pub(crate) fn fail(&self) {
         self.0.failed.store(true, Ordering::Release);
     }

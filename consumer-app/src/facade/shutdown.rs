@@ -52,6 +52,15 @@ impl Actor for FacadeActor {
     }
 }
 
+impl Drop for FacadeActor {
+    /// A stopped arbiter sends no heartbeats, so polls must not deliver the records that the reader still holds.
+    fn drop(&mut self) {
+        if !self.ports.status.is_closed() {
+            self.ports.status.fail();
+        }
+    }
+}
+
 impl Handler<ActorFailed> for FacadeActor {
     type Result = ();
 
@@ -153,6 +162,7 @@ impl Handler<Close> for FacadeActor {
             actor.ports.metadata.do_send(Stop);
             actor.ports.buffer.do_send(Stop);
             actor.telemetry = None;
+            actor.ports.status.complete_close();
             actor.ended = None;
             ctx.stop();
         }));

@@ -51,7 +51,7 @@ pub struct Problem {
 pub enum ProblemKind {
     /// It was closed or dropped.
     Closed,
-    /// An actor has panicked or does not respond.
+    /// An actor has panicked or does not respond, or its arbiter has stopped.
     Failed,
     /// A fatal error, such as fencing, has ended the group membership.
     GroupFailed,

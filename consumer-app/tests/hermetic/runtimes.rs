@@ -1,6 +1,7 @@
 //! Runs a consumer on its own thread, in a service's arbiter and under a foreign executor, over TCP and in real time.
 
 mod build_blocking;
+mod stopped_arbiter;
 
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
