@@ -1,5 +1,6 @@
 //! One handler call: its start, its timeout and its cancellation. [`failure`] decides what follows an error.
 
+pub(crate) mod actor;
 mod failure;
 pub(crate) mod letters;
 mod named;
@@ -23,8 +24,7 @@ use tokio::task::coop;
 use tracing::{Instrument, Span};
 
 use crate::processor::model::{
-    Assignment, BoxError, Delivery, Failure, Input, Outage, ProcessorError, Received, Task,
-    Unavailable,
+    Assignment, BoxError, Delivery, Failure, Input, Outage, Received, Task,
 };
 use crate::processor::shared::time_slice::TimeSlice;
 use crate::processor::shared::{Shared, State};
@@ -203,9 +203,7 @@ impl Attempt {
             }
             let outputs = match result {
                 Some(Ok(outputs)) => outputs,
-                Some(Err(Failure::Error(error))) if error.is::<Unavailable>() => {
-                    return self.shared.fail(ProcessorError::HandlerUnavailable(error));
-                }
+                Some(Err(Failure::Error(error))) => return self.returned_error(error),
                 Some(Err(failure)) => return self.fail(failure),
                 None => return self.interrupted(),
             };

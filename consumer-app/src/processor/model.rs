@@ -17,7 +17,7 @@ pub(crate) use self::assignment::{Assignment, Task};
 pub(crate) use self::dead_letter::{DeadLetter, DeadLetterSink, Destination, Origin, summary};
 pub(crate) use self::delivery::{Delivery, Input, Received};
 pub(crate) use self::error::{
-    BoxError, Failure, Named, Outage, Permanent, ProcessorError, Unavailable,
+    BoxError, Failure, Named, Outage, Permanent, ProcessorError, ReplyDropped, Unavailable,
 };
 pub(crate) use self::settings::{
     CLOSE_TIMEOUT, CONCURRENCY_RULE, EntryPoint, FOREVER, Guarantee, HandlerKind, LOCK_OVERHEAD,

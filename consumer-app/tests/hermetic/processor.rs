@@ -1,5 +1,6 @@
 //! The processor against the test broker. `docs/decisions/processor.md` defines the hazards P01 to P12.
 
+mod actors;
 mod adaptive;
 mod blocking;
 mod breaker;

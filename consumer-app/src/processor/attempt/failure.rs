@@ -5,7 +5,10 @@ use tracing::{debug, warn};
 
 use super::named::errors_by_index;
 use super::{Attempt, span};
-use crate::processor::model::{Failure, HandlerKind, LastResort, Named, ProcessorError, summary};
+use crate::processor::model::{
+    BoxError, Failure, HandlerKind, LastResort, Named, ProcessorError, ReplyDropped, Unavailable,
+    summary,
+};
 use crate::processor::shared::outage_log::Line;
 
 pub(super) const UNTIL_OUTAGE_ENDS: &str = "retrying with backoff until the outage ends";
@@ -13,6 +16,17 @@ const UNTIL_BREAKER_CLOSES: &str =
     "the circuit breaker is open; retrying with backoff until a call succeeds";
 
 impl Attempt {
+    /// Separates the handler's own errors from those of the adapters for actors and services.
+    pub(super) fn returned_error(self, error: BoxError) {
+        if error.is::<Unavailable>() {
+            self.shared.fail(ProcessorError::HandlerUnavailable(error));
+        } else if error.is::<ReplyDropped>() {
+            self.fail(Failure::Dropped);
+        } else {
+            self.fail(Failure::Error(error));
+        }
+    }
+
     pub(crate) fn fail(mut self, mut failure: Failure) {
         span::failed(&self.span, &failure);
         if self.is_cancelled() && !self.outlasts_deletion() {

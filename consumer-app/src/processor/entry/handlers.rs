@@ -1,14 +1,15 @@
 //! The entry points that call a handler: a function, a batch function, an actor or a service.
 
-#[cfg(feature = "tower")]
 use std::sync::Arc;
 
 use actix::Recipient;
-use futures_util::FutureExt;
 
+use crate::processor::attempt::actor::deliver;
 use crate::processor::driver::start::Processor;
 use crate::processor::driver::workers::Worker;
-use crate::processor::model::{BoxError, Delivery, HandlerKind, ProcessorError, Unavailable};
+#[cfg(feature = "tower")]
+use crate::processor::model::Unavailable;
+use crate::processor::model::{BoxError, Delivery, HandlerKind, ProcessorError};
 use crate::processor::shared::log;
 
 /// Passes a clone of `state` to each call of `handler`, for [`Processor::run`], the batch entry points and [routes](crate::processor::Route). An
@@ -107,6 +108,9 @@ impl<S: Future> Processor<S> {
     /// Like [`run`](Self::run), with an actor whose reply is the acknowledgement. The processor cannot stop a call that the actor has
     /// begun, so an asynchronous handler should watch [`Delivery::cancelled`] and apply its own timeout.
     ///
+    /// If a supervised restart or a panic drops a reply while the mailbox stays open, the attempt fails with
+    /// [`Failure::Dropped`](crate::processor::Failure::Dropped), and the record is retried.
+    ///
     /// ```
     /// use actix::{Actor, Context, Handler};
     /// use consumer_app::processor::{BoxError, Delivery};
@@ -132,14 +136,14 @@ impl<S: Future> Processor<S> {
     /// ```
     ///
     /// # Errors
-    /// As [`run`](Self::run); [`ProcessorError::HandlerUnavailable`] if the actor stops; [`ProcessorError::InvalidSetting`] with a
+    /// As [`run`](Self::run); [`ProcessorError::HandlerUnavailable`] if the mailbox closes; [`ProcessorError::InvalidSetting`] with a
     /// [`handler_timeout`](Self::handler_timeout), whose retry would overlap the call that timed out.
     pub async fn run_actor(self, actor: Recipient<Delivery>) -> Result<(), ProcessorError> {
         self.reject_handler_timeout()?;
+        let actor = Arc::new(actor);
         self.run(move |record| {
-            actor
-                .send(record)
-                .map(|reply| reply.map_err(|error| Unavailable(error.into()))?)
+            let actor = Arc::clone(&actor);
+            async move { deliver(&actor, record).await }
         })
         .await
     }

@@ -116,7 +116,8 @@ pub enum Failure {
     Panicked(String),
     /// The call exceeded this timeout.
     TimedOut(Duration),
-    /// A [`PendingDelivery`](crate::processor::PendingDelivery) was dropped without an acknowledgement.
+    /// A [`PendingDelivery`](crate::processor::PendingDelivery) was dropped without an acknowledgement, or an actor dropped its
+    /// reply because it restarted or its future panicked. The record may not be at fault, so it is never skipped for this.
     Dropped,
 }
 
@@ -329,6 +330,11 @@ struct Delayed(#[source] BoxError, Duration);
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct Unavailable(pub(crate) BoxError);
+
+/// The error of an adapter whose actor still takes records, but will not reply for this one.
+#[derive(Debug, thiserror::Error)]
+#[error("the actor dropped its reply")]
+pub(crate) struct ReplyDropped;
 
 /// The content of `BadRecords`, one level down for the same reason as a mark.
 #[derive(Debug, thiserror::Error)]
