@@ -2,8 +2,10 @@
 
 mod listener;
 mod preparation;
+mod rebalanced;
 mod rebalances;
 
 pub(crate) use self::listener::{Callback, Callbacks};
 pub use self::listener::{RebalanceContext, RebalanceListener};
+pub use self::rebalanced::Rebalanced;
 pub(crate) use self::rebalances::Rebalances;

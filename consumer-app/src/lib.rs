@@ -99,8 +99,8 @@
 //!   [`TopicPartition`]s without joining.
 //! - [`commit`](ConsumerHandle::commit) and [`store_offset`](ConsumerHandle::store_offset) record progress.
 //!   [`OffsetAndMetadata`] is a committed offset, and [`GroupMetadata`] identifies the member to a transactional producer.
-//! - [`RebalanceListener`] reacts to assignment changes through a [`RebalanceContext`]. The module [`assign`] has the
-//!   assignors, and [`LeaveOption`] decides whether closing leaves the group.
+//! - [`RebalanceListener`] reacts to assignment changes through a [`RebalanceContext`], and an actor receives them as
+//!   [`Rebalanced`]. The module [`assign`] has the assignors, and [`LeaveOption`] decides whether closing leaves the group.
 //!
 //! # Seek and look up offsets
 //!
@@ -204,7 +204,7 @@ pub use counters::application::{ListenerMetrics, PollMetrics};
 pub use counters::network::NetworkMetrics;
 pub use decode::{Field, NotDecodable};
 pub use error::{Error, Result};
-pub use group::{RebalanceContext, RebalanceListener};
+pub use group::{RebalanceContext, RebalanceListener, Rebalanced};
 pub use handle::ConsumerHandle;
 pub use kafka_wire::{Address, ApiVersionsMap, ErrorCode, Peer, WireError, connect, sasl};
 #[cfg(feature = "test-util")]

@@ -5,6 +5,7 @@
     reason = "applications supervise their actors"
 )]
 
+mod rebalanced;
 mod supervision;
 
 use actix::{
