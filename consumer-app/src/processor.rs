@@ -42,6 +42,7 @@ use std::time::{Duration, SystemTime};
 pub use self::driver::control::ControlError;
 pub use self::driver::handle::ProcessorHandle;
 pub use self::driver::start::Processor;
+pub use self::entry::actor::{Join, ProcessorActor, Shutdown};
 pub use self::entry::handlers::with_state;
 pub use self::entry::route::Route;
 pub use self::entry::sink::BadRecords;

@@ -2,6 +2,7 @@
 //! poll or a commit.
 
 pub(crate) mod control;
+pub(crate) mod exit_guard;
 pub(crate) mod fence;
 mod first_commit;
 mod gaps;
@@ -65,6 +66,7 @@ pub(crate) async fn drive(shared: &Arc<Shared>, mut member: Member) {
     }
     shared.with(|state| state.awaited_letters.clear());
     log::stopped(shared);
+    shared.exit.driver_ended();
 }
 
 async fn run_group(

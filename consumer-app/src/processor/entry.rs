@@ -1,5 +1,6 @@
 //! The public methods that choose a handler, and the settings that belong to them.
 
+pub(crate) mod actor;
 #[cfg(feature = "metrics")]
 pub(crate) mod export;
 pub(crate) mod flow;

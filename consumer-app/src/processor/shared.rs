@@ -2,6 +2,7 @@
 //! The producer's lock may be taken under it, but never the other way round.
 
 pub(crate) mod commit_state;
+pub(crate) mod exit;
 pub(crate) mod log;
 pub(crate) mod outage_log;
 pub(crate) mod position;
@@ -23,6 +24,7 @@ use tokio::sync::{Notify, OnceCell, Semaphore, SetOnce, oneshot};
 use tracing::error;
 
 use self::commit_state::CommitState;
+use self::exit::Exit;
 use self::outage_log::OutageLog;
 use self::time_slice::Signal;
 use self::transaction_state::Transactions;
@@ -44,6 +46,7 @@ pub(crate) struct Shared {
     pub(crate) runtime: Handle,
     pub(crate) signal: Arc<Signal>,
     pub(crate) stopping: SetOnce<()>,
+    pub(crate) exit: Exit,
     /// More records are wanted, a partition can be resumed, or there are acknowledgements.
     pub(crate) intake_changed: Notify,
     /// The producer has started, or the scheduler has withdrawn writes.
@@ -161,6 +164,7 @@ impl Shared {
             runtime,
             signal: Arc::default(),
             stopping: SetOnce::new(),
+            exit: Exit::default(),
             intake_changed: Notify::new(),
             retry_changed: Notify::new(),
             writes_changed: Notify::new(),

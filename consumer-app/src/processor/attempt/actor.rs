@@ -1,7 +1,13 @@
 //! A call whose handler is an actor.
 
-use actix::Recipient;
+use std::pin::{Pin, pin};
 
+use actix::Recipient;
+use futures_util::FutureExt;
+use processor_machine::Finish;
+use tokio::task::coop::unconstrained;
+
+use super::Attempt;
 use crate::processor::model::{BoxError, Delivery, ReplyDropped, Unavailable};
 
 /// Sends the record, and returns the actor's reply.
@@ -16,6 +22,61 @@ pub(crate) async fn deliver(actor: &Recipient<Delivery>, record: Delivery) -> Re
             let cause =
                 format!("the actor stopped before it replied for {partition} at offset {offset}");
             Err(Unavailable(cause.into()).into())
+        }
+    }
+}
+
+impl Attempt {
+    /// Sends the record to `actor`, and acts on the reply. Only the cancellation of the partition ends the wait. An operator cannot
+    /// interrupt it, because the actor would still be working when the key's next record starts.
+    pub(crate) async fn send_to(mut self, actor: &Recipient<Delivery>) {
+        self.meter = None;
+        if self.is_cancelled() {
+            return;
+        }
+        let record = self.first.clone();
+        let reply = pin!(unconstrained(deliver(actor, record.clone())));
+        let mut call = Call {
+            attempt: Some(self),
+            reply,
+        };
+        tokio::select! {
+            biased;
+            reply = &mut call.reply => call.settle(reply),
+            () = record.cancelled() => {}
+        }
+    }
+}
+
+/// An attempt that awaits its reply.
+struct Call<'a, F: Future<Output = Result<(), BoxError>>> {
+    /// `None` once settled.
+    attempt: Option<Attempt>,
+    reply: Pin<&'a mut F>,
+}
+
+impl<F: Future<Output = Result<(), BoxError>>> Call<'_, F> {
+    fn settle(&mut self, reply: Result<(), BoxError>) {
+        let Some(mut attempt) = self.attempt.take() else {
+            return;
+        };
+        attempt.note_contact(true, |_| true);
+        match reply {
+            Ok(()) => attempt.finish(Finish::Succeeded),
+            Err(error) => attempt.returned_error(error),
+        }
+    }
+}
+
+impl<F: Future<Output = Result<(), BoxError>>> Drop for Call<'_, F> {
+    /// A system that stops does not poll its tasks again, so an acknowledgement may be unread. Without one, the record stays
+    /// unfinished and uses no attempt.
+    fn drop(&mut self) {
+        if self.attempt.is_some()
+            && !std::thread::panicking()
+            && let Some(Ok(())) = self.reply.as_mut().now_or_never()
+        {
+            self.settle(Ok(()));
         }
     }
 }

@@ -46,7 +46,8 @@ pub enum ControlError {
         /// The offset.
         offset: i64,
     },
-    /// The record's call could not be cancelled within 10 s: it blocks its thread, or a stream has yet to acknowledge it.
+    /// The record's call could not be cancelled within 10 s: it blocks its thread, or a stream or the actor of
+    /// [`start_actor`](crate::processor::Processor::start_actor) has yet to acknowledge it.
     #[error(
         "{partition} at offset {offset} is in a call that cannot be cancelled; try again when it has ended"
     )]

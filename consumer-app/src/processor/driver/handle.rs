@@ -48,8 +48,13 @@ impl ProcessorHandle {
     /// # Ok(()) }
     /// ```
     pub async fn consumer(&self) -> Option<ConsumerHandle> {
+        Some(self.await_start().await?.consumer.clone())
+    }
+
+    /// Returns `None` if the start failed.
+    pub(crate) async fn await_start(&self) -> Option<Arc<Shared>> {
         self.started.clone().wait_for(Option::is_some).await.ok()?;
-        Some(self.shared()?.consumer.clone())
+        self.shared()
     }
 
     pub(crate) fn shared(&self) -> Option<Arc<Shared>> {

@@ -163,7 +163,8 @@ async fn drain(shared: &Shared, partitions: &[TopicPartition], limit: Duration) 
             laggards.check_again(&mut is_active) || laggards.check_all(partitions, is_active);
         (!is_any_active).then_some(())
     };
-    timeout(limit, shared.until(is_drained)).await.is_ok()
+    let drained = timeout(limit, shared.until(is_drained));
+    shared.exit.unless_cut_short(drained).await == Some(Ok(()))
 }
 
 pub(crate) fn cancel(shared: &Shared, partitions: &[TopicPartition]) {

@@ -354,10 +354,11 @@ impl Feed<'_> {
             let has_changed = |state: &mut State| {
                 (!is_busy(state) || !state.acknowledgements.is_empty()).then_some(())
             };
-            let _ = timeout_at(deadline, self.shared.until(has_changed)).await;
+            let changed = timeout_at(deadline, self.shared.until(has_changed));
+            let is_cut_short = self.shared.exit.unless_cut_short(changed).await.is_none();
             let is_busy = self.shared.with(is_busy);
             self.acknowledge();
-            if !is_busy || Instant::now() >= deadline {
+            if !is_busy || is_cut_short || Instant::now() >= deadline {
                 return !is_busy;
             }
             self.consumer.commit_async();

@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::Arc;
 
+use actix::Recipient;
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, TryFutureExt};
 use processor_machine::RouteId;
@@ -22,7 +23,15 @@ type Task = BoxFuture<'static, Infallible>;
 /// Makes the tasks of one handler. It hides the handler's type per task, so that a call allocates nothing.
 pub(crate) struct Worker {
     pub(crate) kind: HandlerKind,
+    placement: Placement,
     task: Box<dyn Fn(Arc<Shared>, RouteId) -> Task + Send + Sync>,
+}
+
+/// Where a worker's tasks run.
+enum Placement {
+    Runtime,
+    /// An arbiter drops these tasks before those of its runtime.
+    LocalSet,
 }
 
 impl Worker {
@@ -35,6 +44,7 @@ impl Worker {
         let handler = Arc::new(handler);
         Self {
             kind,
+            placement: Placement::Runtime,
             task: Box::new(move |shared, route| {
                 let handler = Arc::clone(&handler);
                 Box::pin(async move {
@@ -42,6 +52,24 @@ impl Worker {
                     loop {
                         let attempt = Attempt::next(&shared, route, &mut slice).await;
                         attempt.run(&*handler, &mut slice).await;
+                    }
+                })
+            }),
+        }
+    }
+
+    /// Its tasks need a `LocalSet`.
+    pub(crate) fn for_actor(actor: Recipient<Delivery>) -> Self {
+        Self {
+            kind: HandlerKind::Record,
+            placement: Placement::LocalSet,
+            task: Box::new(move |shared, route| {
+                let actor = actor.clone();
+                Box::pin(async move {
+                    let mut slice = TimeSlice::new();
+                    loop {
+                        let attempt = Attempt::next(&shared, route, &mut slice).await;
+                        attempt.send_to(&actor).await;
                     }
                 })
             }),
@@ -109,7 +137,11 @@ impl<S: Future> Processor<S> {
                     let route = RouteId::new(index);
                     let wanted = shared.with(|state| state.scheduler.workers(route));
                     while *spawned < wanted {
-                        tasks.spawn((worker.task)(Arc::clone(&shared), route));
+                        let task = (worker.task)(Arc::clone(&shared), route);
+                        match worker.placement {
+                            Placement::Runtime => tasks.spawn(task),
+                            Placement::LocalSet => tasks.spawn_local(task),
+                        };
                         *spawned += 1;
                     }
                 }

@@ -111,6 +111,9 @@ impl<S: Future> Processor<S> {
     /// If a supervised restart or a panic drops a reply while the mailbox stays open, the attempt fails with
     /// [`Failure::Dropped`](crate::processor::Failure::Dropped), and the record is retried.
     ///
+    /// If `System::stop()` drops this future, the process can exit before the last commit. [`start_actor`](Self::start_actor)
+    /// prevents that.
+    ///
     /// ```
     /// use actix::{Actor, Context, Handler};
     /// use consumer_app::processor::{BoxError, Delivery};

@@ -210,7 +210,7 @@ impl AsRef<[u8]> for Value {
     }
 }
 
-/// The reply is the acknowledgement; see [`Processor::run_actor`](crate::processor::Processor::run_actor).
+/// The reply is the acknowledgement; see [`Processor::start_actor`](crate::processor::Processor::start_actor).
 impl actix::Message for Delivery {
     type Result = Result<(), BoxError>;
 }

@@ -5,13 +5,16 @@
     reason = "applications supervise their actors"
 )]
 
+mod life_cycle;
 mod rebalanced;
 mod supervision;
+mod system_stop;
 
 use actix::{
     Actor, ActorContext, ActorFutureExt, Context, Handler, Recipient, ResponseActFuture,
     Supervised, Supervisor, System, WrapFuture,
 };
+use consumer_app::processor::Join;
 use tokio::runtime::Runtime;
 
 use super::*;
@@ -75,4 +78,8 @@ fn remote_member(broker: &TestBroker) -> ConsumerBuilder {
         .group_id("g")
         .set("auto.offset.reset", "earliest")
         .set("fetch.max.wait.ms", "10")
+}
+
+fn members(broker: &TestBroker) -> usize {
+    broker.group("g").map_or(0, |group| group.members.len())
 }

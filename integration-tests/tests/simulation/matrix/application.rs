@@ -1,5 +1,6 @@
 //! The application, written against the public API as the guide shows it.
 
+mod actor;
 mod loops;
 mod ownership;
 mod processor;

@@ -293,6 +293,12 @@ axes! {
         /// Fetches and lookups return errors or corrupt batches, and partitions lose their leaders or change their epochs.
         Reads,
     }
+    /// What acknowledges the records under `Api::Stream`.
+    receiver: Receiver {
+        Tasks,
+        /// `start_actor` in place of `stream`, with a supervised actor whose restarts drop replies.
+        RestartingActor,
+    }
 }
 
 pub(super) const TROUBLES: [&str; 4] = ["handler", "topic", "broker", "member"];
@@ -344,6 +350,8 @@ pub(super) fn rules() -> Vec<Rule> {
         Rule::meaningless(plain, of([Handler::RetryAfter])),
         Rule::meaningless(plain, of([Remedy::Skip, Remedy::DeadLetter])),
         Rule::meaningless(not([Group::Kip848]), of([Client::StatedSession])),
+        // An actor has the settings of a stream, because the processor cannot cancel the work of either.
+        Rule::meaningless(not([Stream]), of([Receiver::RestartingActor])),
         // Only a poll loop makes its own commits.
         Rule::meaningless(not([Poll, Recv]), of([Caller::CommitsEachRecord])),
         Rule::meaningless(not([Poll]), not([Commits::EachPoll])),

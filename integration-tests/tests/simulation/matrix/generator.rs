@@ -38,6 +38,13 @@ fn has_route_kind(one: Choice, other: Choice) -> bool {
 /// The number of axes before each later group of them. A group gets scenarios of its own, so that adding one changes no other scenario.
 const MAIN_AXES: usize = 23;
 const EARLIER_AXES: usize = 26;
+const AXES_BEFORE_ACTORS: usize = 30;
+
+/// The groups after the earlier axes.
+const LATER_GROUPS: [Range<usize>; 2] = [
+    EARLIER_AXES..AXES_BEFORE_ACTORS,
+    AXES_BEFORE_ACTORS..AXES.len(),
+];
 
 fn has_axis_from(first: usize) -> impl Fn(Choice, Choice) -> bool + Copy {
     move |one, other| {
@@ -74,7 +81,7 @@ pub(super) fn pairs() -> Vec<Scenario> {
     rows.extend(space_of(EARLIER_AXES, has_expensive).pairs(has_axis_from(MAIN_AXES)));
     let mut rows = padded(rows);
     // Some pairs need a kind of route as their third value, such as a pattern route with an output topic that is missing.
-    for axes in [EARLIER_AXES, AXES.len()] {
+    for axes in [EARLIER_AXES, AXES_BEFORE_ACTORS, AXES.len()] {
         let rest = space_of(axes, has_expensive).pairs(|one, other| {
             !rows
                 .iter()
@@ -87,17 +94,22 @@ pub(super) fn pairs() -> Vec<Scenario> {
 
 pub(super) fn expensive_pairs() -> Vec<Scenario> {
     let mut rows = padded(space_of(EARLIER_AXES, |_, _| false).pairs(has_expensive));
-    rows.extend(
-        space(|_, _| false).pairs(|one, other| {
-            has_expensive(one, other) && has_axis_from(EARLIER_AXES)(one, other)
-        }),
-    );
+    for group in LATER_GROUPS {
+        let is_wanted =
+            |one, other| has_expensive(one, other) && has_axis_from(group.start)(one, other);
+        rows.extend(padded(space_of(group.end, |_, _| false).pairs(is_wanted)));
+    }
     Scenario::all(rows)
 }
 
 pub(super) fn triples() -> Vec<Scenario> {
     let mut rows = padded(space_of(EARLIER_AXES, has_expensive).triples(API..API + 1, |_, _| true));
-    rows.extend(space(has_expensive).triples(API..API + 1, has_axis_from(EARLIER_AXES)));
+    for group in LATER_GROUPS {
+        let space = space_of(group.end, has_expensive);
+        rows.extend(padded(
+            space.triples(API..API + 1, has_axis_from(group.start)),
+        ));
+    }
     Scenario::all(rows)
 }
 

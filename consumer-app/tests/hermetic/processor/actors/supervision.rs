@@ -13,8 +13,13 @@ type EntryPoint =
     fn(Processor, Recipient<Delivery>) -> LocalBoxFuture<'static, Result<(), Arc<ProcessorError>>>;
 
 /// Each runs the processor as a job.
-const ENTRY_POINTS: &[EntryPoint] =
-    &[|processor, actor| Box::pin(processor.until_end().run_actor(actor).map_err(Arc::new))];
+const ENTRY_POINTS: &[EntryPoint] = &[
+    |processor, actor| Box::pin(processor.until_end().run_actor(actor).map_err(Arc::new)),
+    |processor, actor| {
+        let kafka = processor.until_end().start_actor(actor);
+        Box::pin(async move { kafka.send(Join).await.unwrap() })
+    },
+];
 
 fn with_each_entry_point(test: impl AsyncFn(EntryPoint, TestBroker, Journal)) {
     for &enter in ENTRY_POINTS {

@@ -10,10 +10,10 @@ use consumer_app::processor::{
 use futures_util::StreamExt;
 use tokio::task::spawn_local;
 
-use super::{pattern, topics};
+use super::{actor, pattern, topics};
 use crate::matrix::axes::{
-    Api, Controls, Handler, LastResort, Life, Metadata, Order, Slots, Subscription, Timing,
-    Unwritable,
+    Api, Controls, Handler, LastResort, Life, Metadata, Order, Receiver, Slots, Subscription,
+    Timing, Unwritable,
 };
 use crate::matrix::handler::{LetterTable, Running, is_filtered};
 use crate::matrix::history::SIDE;
@@ -73,6 +73,9 @@ pub(super) async fn run(
         Api::Transform | Api::ExactlyOnce | Api::ExactlyOnceInOrder => {
             (processor.run_transform(move |record| call(&own, &[record]).transform())).await
         }
+        Api::Stream if scenario.receiver == Receiver::RestartingActor => {
+            actor::run(process, processor).await
+        }
         Api::Stream => {
             let mut deliveries = processor.stream().await?;
             while let Some(delivery) = deliveries.next().await {
@@ -98,7 +101,7 @@ pub(super) async fn run(
     }
 }
 
-fn call(process: &Arc<Process>, records: &[Delivery]) -> Running {
+pub(super) fn call(process: &Arc<Process>, records: &[Delivery]) -> Running {
     let ids: Vec<_> = records.iter().map(|record| id_of(record.value())).collect();
     if process.world.scenario.life == Life::Redrive {
         let wrong = (records.iter().zip(&ids))
