@@ -34,6 +34,7 @@ mod groups {
     pub(crate) mod shared;
     pub(crate) mod slow_polls;
     pub(crate) mod static_members;
+    pub(crate) mod system_stop;
     pub(crate) mod takeover;
     pub(crate) mod telemetry;
 }
