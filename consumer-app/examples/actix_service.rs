@@ -1,36 +1,65 @@
-//! A consumer in an actix system. It sends each batch to an actor, and commits only after the actor has processed it.
+//! A processor in an actix system. A supervised actor books each payment, and its reply lets the processor commit the record.
+
+#![expect(
+    clippy::disallowed_types,
+    reason = "applications supervise their actors"
+)]
 
 mod demo;
 
 use std::collections::HashMap;
-use std::pin::pin;
 use std::time::Duration;
 
-use actix::{Actor, Addr, Arbiter, Context, Handler, Message};
-use anyhow::{Context as _, Result};
-use consumer_app::{Consumer, Error, GroupError, OffsetReset, Records};
+use actix::{
+    Actor, ActorContext, ActorFutureExt, Context, Handler, Message, ResponseActFuture, Supervised,
+    Supervisor, WrapFuture,
+};
+use consumer_app::processor::{BoxError, Delivery, Join, Permanent, Shutdown};
+use consumer_app::{Consumer, OffsetReset, Rebalanced};
+use tokio::time::sleep;
 
-/// Stands in for your database. It is keyed by partition and offset, so a redelivered payment counts once.
 #[derive(Default)]
-struct Ledger(HashMap<(i32, i64), i64>);
+struct Ledger {
+    /// Stands in for your database. It is keyed by partition and offset, so a redelivered payment counts once.
+    payments: HashMap<(i32, i64), i64>,
+    has_restarted: bool,
+}
 
 impl Actor for Ledger {
     type Context = Context<Self>;
 }
 
-#[derive(Message)]
-#[rtype(result = "Result<()>")]
-struct Book(Records);
+impl Supervised for Ledger {
+    fn restarting(&mut self, _: &mut Context<Self>) {
+        println!("the ledger restarts; its unanswered payments will be retried");
+        self.has_restarted = true;
+    }
+}
 
-impl Handler<Book> for Ledger {
-    type Result = Result<()>;
+impl Handler<Delivery> for Ledger {
+    type Result = ResponseActFuture<Self, Result<(), BoxError>>;
 
-    fn handle(&mut self, Book(records): Book, _: &mut Context<Self>) -> Result<()> {
-        for record in &records {
-            let amount: i64 = record.value_str()?.context("null payment")?.parse()?;
-            self.0.insert((record.partition(), record.offset()), amount);
+    fn handle(&mut self, record: Delivery, context: &mut Context<Self>) -> Self::Result {
+        // A real actor might stop because its connection has broken.
+        if record.offset() == 20 && !self.has_restarted {
+            context.stop();
         }
-        Ok(())
+        let round_trip = async { sleep(Duration::from_millis(1)).await };
+        Box::pin(round_trip.into_actor(self).map(move |(), ledger, _| {
+            let text = record.value_str()?.unwrap_or_default();
+            let amount = text.parse().map_err(Permanent::new)?;
+            let id = (record.partition(), record.offset());
+            ledger.payments.insert(id, amount);
+            Ok(())
+        }))
+    }
+}
+
+impl Handler<Rebalanced> for Ledger {
+    type Result = ();
+
+    fn handle(&mut self, change: Rebalanced, _: &mut Context<Self>) {
+        println!("{change:?}");
     }
 }
 
@@ -42,66 +71,41 @@ impl Handler<Total> for Ledger {
     type Result = i64;
 
     fn handle(&mut self, _: Total, _: &mut Context<Self>) -> i64 {
-        self.0.values().sum()
-    }
-}
-
-async fn consume(consumer: &mut Consumer, ledger: &Addr<Ledger>, stop: impl Future) -> Result<()> {
-    consumer.subscribe(["payments"]).await?;
-    let mut stop = pin!(stop);
-    loop {
-        let polled = tokio::select! {
-            _ = &mut stop => return Ok(()),
-            polled = consumer.poll(Duration::from_secs(1)) => polled,
-        };
-        let records = match polled {
-            Ok(records) => records,
-            Err(error) if error.is_retriable() => {
-                eprintln!("poll failed, retrying: {error}");
-                continue;
-            }
-            Err(error) => return Err(error.into()),
-        };
-        // With `do_send`, the commit would cover records that are still in the mailbox.
-        ledger.send(Book(records)).await??;
-        match consumer.commit().await {
-            Err(error) if error.is_retriable() => eprintln!("not committed: {error}"),
-            Err(Error::Group(error)) if matches!(*error, GroupError::CommitFailed { .. }) => {
-                eprintln!("rejoining: {error}");
-            }
-            result => result?,
-        }
+        self.payments.values().sum()
     }
 }
 
 #[actix::main]
-async fn main() -> Result<()> {
+async fn main() -> anyhow::Result<()> {
     let broker = demo::broker().await?;
-    let ledger = Ledger::default().start();
-    // On a separate arbiter, a slow handler cannot delay heartbeats.
-    let arbiter = Arbiter::new();
-    let mut consumer = Consumer::builder()
+    let ledger = Supervisor::start(|_| Ledger::default());
+    let kafka = Consumer::builder()
         .bootstrap_servers(&broker.bootstrap_servers())
         .group_id("billing")
         .auto_offset_reset(OffsetReset::Earliest)
         .set("isolation.level", "read_committed")
-        .set("enable.auto.commit", "false")
-        .spawn_in(&arbiter.handle())
-        .await?;
+        .rebalance_listener(ledger.clone().recipient::<Rebalanced>())
+        .processor(["payments"])
+        .start_actor(ledger.clone().recipient());
 
     // A real service waits for a `ShutdownSignal` here.
     let stop = async {
-        while demo::committed(&broker) < 100 {
-            tokio::time::sleep(Duration::from_millis(20)).await;
+        while ledger
+            .send(Total)
+            .await
+            .is_ok_and(|total| total < demo::TOTAL)
+        {
+            sleep(Duration::from_millis(20)).await;
         }
     };
-    let result = consume(&mut consumer, &ledger, stop).await;
-    consumer.close(Duration::from_secs(10)).await?; // needs the arbiter
-    arbiter.stop();
-    result?;
+    tokio::select! {
+        () = stop => {}
+        _ = kafka.send(Join) => {} // `Shutdown` returns the same error.
+    }
+    kafka.send(Shutdown).await??;
 
     let total = ledger.send(Total).await?;
-    assert_eq!(total, demo::TOTAL);
+    assert_eq!((total, demo::committed(&broker)), (demo::TOTAL, 100));
     println!("booked and committed a total of {total}");
     Ok(())
 }
