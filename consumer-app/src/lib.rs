@@ -236,6 +236,7 @@ pub use gap::GapCheck;
 /// The examples of the README and the guide, as doctests.
 #[cfg(doctest)]
 #[doc = include_str!("../../README.md")]
+#[doc = include_str!("../../docs/guide/actix-services.md")]
 #[doc = include_str!("../../docs/guide/administration.md")]
 #[doc = include_str!("../../docs/guide/authentication.md")]
 #[doc = include_str!("../../docs/guide/configuration-files.md")]

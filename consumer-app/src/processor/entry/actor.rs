@@ -17,7 +17,7 @@ type Outcome = Result<(), Arc<ProcessorError>>;
 impl<S: Future + 'static> Processor<S> {
     /// Starts the processor in the current arbiter, and sends each record to `actor`, whose reply is the acknowledgement. Replies
     /// and restarts have the same effects as under [`run_actor`](Self::run_actor). All errors, including those of the start, arrive
-    /// through [`Join`] and [`Shutdown`].
+    /// through [`Join`] and [`Shutdown`]. The guide is [`crate::guide::actix_services`].
     ///
     /// If the arbiter ends first, its thread waits up to 5 s while the processor commits the acknowledged records and leaves its
     /// group. Call this in the system's own arbiter, because the process does not wait for the others. A [`local`](Self::local)
