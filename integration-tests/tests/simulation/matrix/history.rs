@@ -180,6 +180,7 @@ pub(super) struct Process {
     pub(super) signalled: Option<Duration>,
     pub(super) frozen: Option<Range<Duration>>,
     pub(super) expelled: Option<Duration>,
+    pub(super) actor_restarts: Vec<Duration>,
     pub(super) end: Option<(Duration, End)>,
     /// The partitions that a loop's listener has reported, each with its next offset once that is known.
     pub(super) owned: BTreeMap<TopicPartition, Option<i64>>,

@@ -243,6 +243,7 @@ impl Members {
             signalled: None,
             frozen: None,
             expelled: None,
+            actor_restarts: Vec::new(),
             owned: BTreeMap::new(),
             end: None,
         });

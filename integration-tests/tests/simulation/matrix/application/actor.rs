@@ -54,6 +54,9 @@ impl Supervised for Store {
     fn restarting(&mut self, _: &mut Context<Self>) {
         self.accepted = 0;
         let Process { world, id, .. } = &*self.process;
+        world.history().processes[*id]
+            .actor_restarts
+            .push(world.now());
         world.note(format_args!("the actor of process {id} restarts"));
     }
 }

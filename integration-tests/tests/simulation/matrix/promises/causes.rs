@@ -22,7 +22,9 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
         for sample in &run.samples {
             for view in &sample.views {
                 if let Some(cause) = named(view).find(|cause| {
-                    !is_true(run, sample, *cause) && !quotes_true_error(run, sample, view, *cause)
+                    !is_true(run, sample, *cause)
+                        && !quotes_true_error(run, sample, view, *cause)
+                        && !is_of_actor_restart(run, sample, view, *cause)
                 }) {
                     findings.add(
                         Breach::FalseCause,
@@ -154,6 +156,19 @@ fn quotes_true_error(history: &History, sample: &Sample, view: &View, cause: Cau
         }
         _ => false,
     }
+}
+
+/// A restart fails several calls at once, which opens the process's breaker until a probe has succeeded.
+pub(super) fn is_of_actor_restart(
+    history: &History,
+    sample: &Sample,
+    view: &View,
+    cause: Cause,
+) -> bool {
+    let mut restarts = history.processes[view.process].actor_restarts.iter();
+    matches!(cause, Cause::Problem(ProblemKind::BreakerOpen))
+        && history.scenario.controls.has_breaker()
+        && restarts.any(|at| (*at..*at + 2 * SECOND).contains(&sample.at))
 }
 
 fn is_of_handler(handler: Handler, cause: Cause) -> bool {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use consumer_app::health::{HealthStatus, Problem, ProblemKind};
 use consumer_app::processor::ProcessorError;
 
+use super::causes::{Cause, is_of_actor_restart};
 use super::isolation::{exception, lacks_evidence, needs_the_same_thing};
 use super::{Breach, Findings, is_owed};
 use crate::matrix::axes::{
@@ -404,6 +405,9 @@ fn has_recovered(history: &History, findings: &mut Findings, burst: Duration) {
                 .problems
                 .iter()
                 .filter(|problem| !is_justified(problem))
+                .filter(|problem| {
+                    !is_of_actor_restart(history, sample, view, Cause::Problem(problem.kind))
+                })
             {
                 let limit = match problem.kind {
                     ProblemKind::CommitMetadataFull => Some(Limit::MetadataFull),
