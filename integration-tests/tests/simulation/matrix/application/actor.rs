@@ -17,6 +17,7 @@ use tokio::task::{spawn_local, yield_now};
 
 use super::processor::call;
 use crate::matrix::members::Process;
+use crate::matrix::traffic::id_of;
 
 /// The first attempts between two restarts.
 const LIFETIME: usize = 20;
@@ -88,7 +89,9 @@ impl MessageResponse<Store, Delivery> for Write {
         if process.has_ended() {
             return;
         }
-        let is_retry = record.attempt() > 1;
+        let id = id_of(record.value());
+        // A retry in an outage is still the first attempt.
+        let is_retry = record.attempt() > 1 || process.world.history().records[id].calls > 0;
         let write = async move {
             let store = async { call(&process, std::slice::from_ref(&record)).store().await };
             tokio::select! {
@@ -97,7 +100,8 @@ impl MessageResponse<Store, Delivery> for Write {
                 result = store => drop(reply.unwrap().send(result)),
             }
         };
-        // Restarts cost a record at most one attempt, so the handler's trouble still decides which records are given up.
+        // A restart interrupts no retry, so the handler's trouble alone decides which records are given up, and when the last
+        // long backoff begins.
         if is_retry {
             spawn_local(write);
         } else {
