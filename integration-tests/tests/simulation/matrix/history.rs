@@ -181,6 +181,8 @@ pub(super) struct Process {
     pub(super) frozen: Option<Range<Duration>>,
     pub(super) expelled: Option<Duration>,
     pub(super) actor_restarts: Vec<Duration>,
+    /// When its actor first received each record. If a restart drops that attempt, it has no call.
+    pub(super) received: BTreeMap<RecordId, Duration>,
     pub(super) end: Option<(Duration, End)>,
     /// The partitions that a loop's listener has reported, each with its next offset once that is known.
     pub(super) owned: BTreeMap<TopicPartition, Option<i64>>,

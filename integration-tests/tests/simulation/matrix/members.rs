@@ -244,6 +244,7 @@ impl Members {
             frozen: None,
             expelled: None,
             actor_restarts: Vec::new(),
+            received: BTreeMap::new(),
             owned: BTreeMap::new(),
             end: None,
         });

@@ -90,6 +90,10 @@ impl MessageResponse<Store, Delivery> for Write {
             return;
         }
         let id = id_of(record.value());
+        process.world.history().processes[process.id]
+            .received
+            .entry(id)
+            .or_insert(process.world.now());
         // A retry in an outage is still the first attempt.
         let is_retry = record.attempt() > 1 || process.world.history().records[id].calls > 0;
         let write = async move {

@@ -147,9 +147,13 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
             let first = history
                 .calls
                 .iter()
-                .find(|call| call.failed.contains(&record.id));
+                .find(|call| call.failed.contains(&record.id))
+                .map(|call| {
+                    let received = history.processes[call.process].received.get(&record.id);
+                    received.copied().unwrap_or(call.started)
+                });
             if let (Some((at, Finish::GivenUp)), Some(first)) = (record.finish, first)
-                && at < first.started + RETRY_FOR
+                && at < first + RETRY_FOR
             {
                 broken(&format_args!(
                     "{record} is given up at {at:?}, before its deadline"
