@@ -89,13 +89,7 @@ impl MessageResponse<Store, Delivery> for Write {
         if process.has_ended() {
             return;
         }
-        let id = id_of(record.value());
-        process.world.history().processes[process.id]
-            .received
-            .entry(id)
-            .or_insert(process.world.now());
-        // A retry in an outage is still the first attempt.
-        let is_retry = record.attempt() > 1 || process.world.history().records[id].calls > 0;
+        let is_retry = note_receipt(&process, &record);
         let write = async move {
             let store = async { call(&process, std::slice::from_ref(&record)).store().await };
             tokio::select! {
@@ -112,4 +106,13 @@ impl MessageResponse<Store, Delivery> for Write {
             context.spawn(fut::wrap_future(async { drop(spawn_local(write)) }));
         }
     }
+}
+
+/// Returns whether any process has received the record before. The attempt does not show that in an outage or after a handover.
+fn note_receipt(process: &Process, record: &Delivery) -> bool {
+    let (id, now) = (id_of(record.value()), process.world.now());
+    let processes = &mut process.world.history().processes;
+    let is_retry = processes.iter().any(|any| any.received.contains_key(&id));
+    processes[process.id].received.entry(id).or_insert(now);
+    is_retry
 }
