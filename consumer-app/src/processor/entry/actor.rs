@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use actix::{Actor, Addr, Context, Handler, Message, Recipient, ResponseFuture};
+use actix::dev::{MessageResponse, OneshotSender};
+use actix::{Actor, Addr, Context, Handler, Message, Recipient};
 use processor_machine::Stop;
 use tokio::sync::SetOnce;
 
@@ -96,16 +97,16 @@ impl Message for Shutdown {
 }
 
 impl Handler<Shutdown> for ProcessorActor {
-    type Result = ResponseFuture<Outcome>;
+    type Result = WhenEnded;
 
     fn handle(&mut self, _: Shutdown, context: &mut Context<Self>) -> Self::Result {
-        let (processor, joined) = (self.processor.clone(), self.handle(Join, context));
-        Box::pin(async move {
+        let processor = self.processor.clone();
+        actix_rt::spawn(async move {
             if let Some(shared) = processor.await_start().await {
                 shared.stop(Stop::Requested);
             }
-            joined.await
-        })
+        });
+        self.handle(Join, context)
     }
 }
 
@@ -118,10 +119,28 @@ impl Message for Join {
 }
 
 impl Handler<Join> for ProcessorActor {
-    type Result = ResponseFuture<Outcome>;
+    type Result = WhenEnded;
 
     fn handle(&mut self, _: Join, _: &mut Context<Self>) -> Self::Result {
-        let outcome = Arc::clone(&self.outcome);
-        Box::pin(async move { outcome.wait().await.clone() })
+        WhenEnded(Arc::clone(&self.outcome))
+    }
+}
+
+/// Replies with the outcome, unless the caller stops waiting. A `ResponseFuture` would keep a task for each [`Join`] that a
+/// `select!` loop has dropped.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct WhenEnded(Arc<SetOnce<Outcome>>);
+
+impl<M: Message<Result = Outcome>> MessageResponse<ProcessorActor, M> for WhenEnded {
+    fn handle(self, _: &mut Context<ProcessorActor>, caller: Option<OneshotSender<Outcome>>) {
+        let Some(mut caller) = caller else { return };
+        actix_rt::spawn(async move {
+            tokio::select! {
+                biased;
+                outcome = self.0.wait() => drop(caller.send(outcome.clone())),
+                () = caller.closed() => {}
+            }
+        });
     }
 }
