@@ -131,3 +131,23 @@ fn system_stop_warns_if_the_coordinator_does_not_respond() {
     let (log, ()) = logged(|| serve(|| processor, handler));
     assert!(log.contains("await Shutdown first"), "{log}");
 }
+
+long_test!(several_processors_share_one_wait);
+fn several_processors_share_one_wait() {
+    const PROCESSORS: usize = 8;
+    let ((_runtime, broker), journal) = (remote(1, 1), Journal::default());
+    let service = async {
+        for group in 0..PROCESSORS {
+            remote_member(&broker)
+                .group_id(&format!("g{group}"))
+                .processor(["t"])
+                .commit_interval(SECOND * 3600)
+                .start_actor(Ledger::new(&journal, |_| false).supervised());
+        }
+        until(|| journal.len() == PROCESSORS).await;
+        broker.inject(Fault::delay(SECOND * 3600).on(ApiKey::OffsetCommit));
+    };
+    let (log, ()) = logged(|| System::new().block_on(service));
+    // Consecutive waits would outlast the processors' own timeouts, so the last ones would not warn.
+    assert_eq!(log.matches("await Shutdown first").count(), PROCESSORS);
+}
