@@ -432,6 +432,9 @@ impl BufferActor {
                 }
                 Item::Error(error) => {
                     if let Some(state) = self.shared.get(error.partition()) {
+                        if matches!(error, crate::PartitionError::LogTruncated { .. }) {
+                            state.note_truncation();
+                        }
                         let epoch = state.offsets().data_epoch;
                         leased.push(LeasedItem::Error(LeasedError {
                             state,

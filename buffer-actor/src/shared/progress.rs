@@ -30,6 +30,8 @@ pub(super) struct Progress {
     /// leaves this copy, so that a batch which proves corrupt afterwards can still lower the offset to commit.
     epoch: FetchEpoch,
     leader_epochs: Epochs,
+    /// The leader has rejected the position's epoch, and the application must seek.
+    is_truncated: bool,
     is_revoked: bool,
     /// Delivered records that no acknowledged commit covers.
     uncommitted: Range<i64>,
@@ -97,6 +99,7 @@ impl Progress {
             },
             epoch: FetchEpoch(0),
             leader_epochs: Epochs::new(),
+            is_truncated: false,
             is_revoked: false,
             uncommitted: 0..0,
             store: Store::Automatic,
@@ -136,11 +139,13 @@ impl Progress {
             Some((from, to)) if to <= from => self.dates.rewound(from, to),
             _ => Dates::new(),
         };
+        // Before the first delivery, the epoch is that of a commit, which no leader may have validated.
+        let are_epochs_valid =
+            self.uncommitted.end > 0 && !self.has_foreign_epochs && !self.is_truncated;
+        self.is_truncated = false;
         match (self.position(), offset, leader_epoch) {
             // A plain seek stays in the same log, and the application may still store the offsets before its target.
-            (Some(from), Some(to), None) if !self.has_foreign_epochs => {
-                self.leader_epochs.seek(from, to)
-            }
+            (Some(from), Some(to), None) if are_epochs_valid => self.leader_epochs.seek(from, to),
             _ => self.leader_epochs = Epochs::new(),
         }
         self.epoch = epoch;
@@ -381,6 +386,10 @@ impl PartitionState {
     /// The offset of the last acknowledged commit under this assignment.
     pub fn last_committed(&self) -> Option<i64> {
         self.lock().committed
+    }
+
+    pub(crate) fn note_truncation(&self) {
+        self.lock().is_truncated = true;
     }
 
     pub(crate) fn await_start_commit(&self) {

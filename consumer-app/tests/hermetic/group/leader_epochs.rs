@@ -69,3 +69,23 @@ fn the_next_owner_finds_exactly_the_truncations_below_an_offset_that_was_stored_
         });
     }
 }
+
+#[test]
+fn a_seek_back_keeps_its_epoch_unless_the_leader_has_rejected_that() {
+    for (is_truncated, epoch) in [(false, Some(1)), (true, None)] {
+        run(async {
+            let broker = with_two_epochs();
+            broker.set_committed("g", "t", 0, 0).unwrap();
+            let mut consumer = start(builder(&broker).set("auto.offset.reset", "none")).await;
+            read(&mut consumer, 20).await;
+            if is_truncated {
+                broker.truncate("t", 0, 3).unwrap();
+                broker.move_leader("t", 0, 1).unwrap();
+                produce(&broker, 0, 20);
+                consumer.recv().await.unwrap_err();
+            }
+            consumer.seek(&tp(0), 15).await.unwrap();
+            assert_eq!(next_commit(&consumer).await, (15, epoch));
+        });
+    }
+}
