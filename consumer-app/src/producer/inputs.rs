@@ -69,6 +69,14 @@ fn fatal(reason: impl ToString) -> TransactionError {
     TransactionError::Fatal(FatalError::Inputs(reason.to_string().into()))
 }
 
+fn as_stored(sent: &InputOffset) -> OffsetAndMetadata {
+    OffsetAndMetadata {
+        offset: sent.offset,
+        leader_epoch: sent.leader_epoch,
+        metadata: sent.metadata.clone(),
+    }
+}
+
 impl Inputs {
     pub(super) fn add_records(&mut self, consumer: &ConsumerHandle, records: &Records) {
         match consumer
@@ -142,7 +150,10 @@ impl Inputs {
     /// Looks up the group's offsets that the transaction is not known to change, as after `assign_at` or a seek back. An unknown
     /// outcome could not be decided without them. A loop that continues from its last commit needs no lookup.
     pub(super) async fn look_up_earlier_offsets(&mut self) {
-        let may_stay = |read: &Read| read.state.may_group_have(read.next);
+        let may_stay = |read: &Read| {
+            read.state
+                .may_group_have(self.offsets[read.state.name()].offset)
+        };
         if self.error.is_some() || !self.reads.values().any(may_stay) {
             return;
         }
@@ -152,7 +163,7 @@ impl Inputs {
             Ok(None) | Err(_) => {
                 let unknown = self.reads.iter().filter(|(_, read)| may_stay(read));
                 unknown
-                    .map(|(name, read)| (name.clone(), read.next.into()))
+                    .map(|(name, _)| (name.clone(), as_stored(&self.offsets[name])))
                     .collect()
             }
         };
@@ -213,13 +224,9 @@ impl Inputs {
     async fn has_proof_of_commit(&self) -> bool {
         let after = self.stable_offsets(|_| true).await.unwrap_or_default();
         self.offsets.iter().any(|(name, sent)| {
-            let sent = OffsetAndMetadata {
-                metadata: sent.metadata.clone(),
-                ..sent.offset.into()
-            };
             let change = OffsetChange {
                 before: self.before.get(name),
-                sent: &sent,
+                sent: &as_stored(sent),
                 after: after.get(name),
             };
             change.proves_commit()

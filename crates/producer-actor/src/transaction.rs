@@ -323,7 +323,7 @@ pub enum FatalError {
     /// the next `begin` returns it. A partial commit is not reported at all in these cases:
     ///
     /// - The transaction has no inputs from `add_inputs` or a processor, or they end at offsets that the group had before.
-    /// - The group's earlier offsets were unknown, as after a seek, and the commit could not look them up within 2 s.
+    /// - The group's earlier offsets were unknown, as after a seek or an abort, and no lookup found them within 2 s.
     /// - The offsets are in the aborted part. The inputs are then processed again, which repeats the committed outputs.
     /// - `transaction.version` is below 2.
     /// - Before the coordinator reports its abort, the producer stops, or loses its `transactional.id` or that id's ACL.

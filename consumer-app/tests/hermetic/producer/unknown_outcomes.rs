@@ -248,3 +248,19 @@ fn a_fatal_error_after_a_lost_response_does_not_deliver_committed_inputs_again()
         });
     }
 }
+
+#[test]
+fn an_offset_that_add_offsets_leaves_unchanged_proves_no_commit() {
+    run(async {
+        let (broker, producer) = cluster(2, 1);
+        broker.set_committed("g", "in", 0, 0).unwrap();
+        let mut consumer = reader(&broker).await;
+        let mut transaction = with_inputs(&producer, &mut consumer, 3).await;
+        let unchanged = [(TopicPartition::new("in", 0), 0.into())];
+        transaction.add_offsets(consumer.group_metadata().await.unwrap(), unchanged.into());
+        let outage = lose_commits(&broker, Fault::close(), OUTAGE);
+        tokio::join!(transaction.commit(), outage).0.unwrap_err();
+        drop(producer.begin().await.unwrap());
+        assert_eq!(redelivered(&mut consumer).await, 3);
+    });
+}
