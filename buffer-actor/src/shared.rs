@@ -9,6 +9,7 @@
 
 mod age;
 mod by_partition;
+mod doubt;
 mod end;
 mod epochs;
 mod jump;
@@ -113,6 +114,8 @@ pub struct PartitionState {
     lent: AtomicU64,
     lease: Mutex<Option<Completed<FetchedRecords>>>,
     read_mark: lease::ReadMark,
+    /// The transactions with its records whose outcome is being resolved.
+    doubts: AtomicU64,
 }
 
 impl PartitionState {
@@ -124,6 +127,7 @@ impl PartitionState {
             lease: Mutex::default(),
             read_mark: lease::ReadMark::default(),
             lent: AtomicU64::new(0),
+            doubts: AtomicU64::new(0),
             data_epoch: AtomicU64::new(0),
             paused: AtomicBool::new(false),
             progress: Mutex::new(Progress::new()),

@@ -107,7 +107,8 @@ impl Inputs {
                 next: next.offset,
             };
             // An earlier transaction's abort may have rewound the consumer since this poll. The commit would then pass its inputs.
-            let mut is_stale = read.position() < Some(read.next);
+            // If another producer's transaction is in doubt, that rewind may be yet to come.
+            let mut is_stale = state.is_in_doubt() || read.position() < Some(read.next);
             match self.reads.remove(state.name()) {
                 Some(earlier) if Arc::ptr_eq(&earlier.state, state) => {
                     // The rewind came between two polls, so their records overlap.
@@ -206,10 +207,12 @@ impl Inputs {
         let reads = self.reads.iter().filter(|(_, read)| read.first < read.next);
         let ranges =
             Vec::from_iter(reads.map(|(name, read)| (name.clone(), read.first..=read.next - 1)));
+        let mut doubts = Vec::from_iter(self.reads.values().map(|read| read.state.put_in_doubt()));
         let has_proof = self.has_proof_of_commit().await;
         if has_proof {
             // A close can end the wait for the verdict, and must not rewind the consumer then.
             self.acknowledge();
+            doubts.clear();
         }
         match Resolution::of(has_proof, verdict.await) {
             Resolution::Committed => self.acknowledge(),

@@ -264,3 +264,31 @@ fn an_offset_that_add_offsets_leaves_unchanged_proves_no_commit() {
         assert_eq!(redelivered(&mut consumer).await, 3);
     });
 }
+
+#[test]
+fn another_producer_commits_no_later_input_while_a_commit_is_in_doubt() {
+    run(async {
+        let (broker, other) = cluster(2, 1);
+        let producer = start(
+            &broker,
+            &[("transactional.id", "first"), ("max.block.ms", "5000")],
+        );
+        let mut consumer = reader(&broker).await;
+        let transaction = with_inputs(&producer, &mut consumer, 3).await;
+        // The first producer waits for this response while the other one commits.
+        broker.inject(Fault::silence().on(ApiKey::EndTxn).times(1));
+        transaction.commit().await.unwrap_err();
+        broker.produce("in", 0, ["later"]).unwrap();
+        let result = with_inputs(&other, &mut consumer, 1).await.commit().await;
+        assert!(
+            matches!(result, Err(TransactionError::Aborted(_))),
+            "{result:?}"
+        );
+
+        // The silent request times out, and its retry succeeds.
+        sleep(30 * SECOND).await;
+        drop(producer.begin().await.unwrap());
+        let retry = with_inputs(&other, &mut consumer, 1).await;
+        retry.commit().await.unwrap();
+    });
+}
