@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use buffer_actor::PartitionState;
-use futures_util::future::join_all;
+use futures_util::future::{Either, join_all};
 use producer_actor::{InputOffset, Member, Verdict};
 use tokio::time::{sleep, timeout};
 
@@ -50,6 +50,17 @@ impl Read {
 
     fn position(&self) -> Option<i64> {
         self.state.offsets().given
+    }
+
+    /// A seek discards a pending truncation. With the last record's leader epoch, it finds that truncation again (KIP-320).
+    fn seek_back(&self) -> impl Future<Output = crate::Result<()>> + use<> {
+        let (consumer, name) = (&self.consumer, self.state.name());
+        match self.state.offsets().leader_epoch {
+            Some(epoch) if !self.state.has_foreign_epochs() => {
+                Either::Left(consumer.seek_with_epoch(name, self.first, epoch))
+            }
+            _ => Either::Right(consumer.seek(name, self.first)),
+        }
     }
 }
 
@@ -266,7 +277,7 @@ impl Inputs {
         let reads = std::mem::take(&mut self.reads)
             .into_iter()
             .filter(|(_, read)| read.is_assigned() && read.position() > Some(read.first));
-        let seeks = join_all(reads.map(|(name, read)| read.consumer.seek(&name, read.first)));
+        let seeks = join_all(reads.map(|(_, read)| read.seek_back()));
         async { drop(seeks.await) }
     }
 }

@@ -372,3 +372,27 @@ fn batches_that_are_acknowledged_behind_a_failed_one_keep_their_sequence_numbers
         }
     }
 }
+
+#[test]
+fn the_rewind_of_an_abort_detects_a_truncation() {
+    with_version(2, async |broker, producer| {
+        let mut consumer = reader(&broker).await;
+        poll(&mut consumer).await;
+        for _ in 0..2 {
+            broker.produce("in", 0, ["lost"]).unwrap();
+            poll(&mut consumer).await;
+        }
+        broker.produce("in", 0, ["aborted"]).unwrap();
+        let records = poll(&mut consumer).await;
+        let mut transaction = producer.begin().await.unwrap();
+        transaction.add_inputs(&consumer, &records);
+        broker.remove_leader("in", 0).unwrap();
+        sleep(2 * SECOND).await;
+        transaction.abort().await.unwrap();
+
+        broker.truncate("in", 0, 3).unwrap();
+        broker.move_leader("in", 0, 1).unwrap();
+        broker.produce("in", 0, ["new"; 5]).unwrap();
+        assert_eq!(consumer.recv().await.unwrap().offset(), 3);
+    });
+}
