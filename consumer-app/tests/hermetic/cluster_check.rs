@@ -215,23 +215,51 @@ fn producers_and_an_admin_follow_a_cluster_that_is_replaced_at_its_only_address(
     });
 }
 
+/// The first two addresses are the brokers of `cluster`, and the third is only its bootstrap server.
+fn with_separate_bootstrap_server(cluster: &TestBroker) -> (Arc<Router>, ConsumerBuilder) {
+    let router = Router::new(&broker_of(3, 1));
+    for (address, node) in [(1, 1), (2, 2), (3, 1)] {
+        router.lead(address, cluster, node);
+    }
+    let servers = router.cluster.bootstrap_servers();
+    let builder = router
+        .builder()
+        .bootstrap_servers(servers.rsplit(',').next().unwrap());
+    (router, builder)
+}
+
 #[test]
 fn an_admin_bootstraps_again_if_its_brokers_accept_connections_but_return_no_metadata() {
     run(async {
         let (old, new) = (broker_of(2, 1), other_cluster(1));
-        // The third address is a bootstrap server, and no broker of either cluster.
-        let router = Router::new(&broker_of(3, 1));
-        for (address, node) in [(1, 1), (2, 2), (3, 1)] {
-            router.lead(address, &old, node);
-        }
-        let servers = router.cluster.bootstrap_servers();
-        let admin = router
-            .builder()
-            .bootstrap_servers(servers.rsplit(',').next().unwrap());
-        let admin = admin.spawn_admin_local().unwrap();
+        let (router, builder) = with_separate_bootstrap_server(&old);
+        let admin = builder.spawn_admin_local().unwrap();
         let before = admin.cluster().await.unwrap().id;
         old.inject(test_broker::Fault::close().on(ApiKey::Metadata));
         router.lead(3, &new, 1);
         assert_ne!(admin.cluster().await.unwrap().id, before);
+    });
+}
+
+#[test]
+fn a_producer_whose_brokers_are_only_busy_does_not_bootstrap_again() {
+    run(async {
+        let (cluster, wrong) = (broker_of(2, 2), other_cluster(1));
+        cluster.create_topic("new", 1).unwrap();
+        let (router, builder) = with_separate_bootstrap_server(&cluster);
+        let producer = builder.spawn_producer_local().unwrap();
+        producer.send(Output::to("t")).await.unwrap();
+        router.lead(3, &wrong, 1);
+        cluster.inject(test_broker::Fault::delay(Duration::from_millis(1500)).on(ApiKey::Produce));
+        for partition in 0..2 {
+            drop(
+                producer
+                    .try_enqueue(Output::to("t").partition(partition))
+                    .unwrap(),
+            );
+        }
+        tokio::time::sleep(Duration::from_millis(1200)).await;
+        producer.send(Output::to("new")).await.unwrap();
+        assert_eq!(wrong.counters().requests, 0);
     });
 }

@@ -181,12 +181,14 @@ impl Cluster {
         bootstrap: &[Address],
         is_usable: impl Fn(&Peer) -> bool,
     ) -> Option<Peer> {
-        if self.untried(&[], &is_usable).is_none() {
+        // A broker that is only busy has not been tried.
+        let has_tried_all = self.peers(&[]).all(|peer| self.unanswered.contains(&peer));
+        if !has_tried_all && self.untried(&[], &is_usable).is_none() {
             self.avoided.clone_from(&self.unanswered);
         }
+        let bootstrap = if has_tried_all { bootstrap } else { &[] };
         let peer = self.untried(bootstrap, &is_usable).or_else(|| {
             self.avoided.clear();
-            self.unanswered.clear();
             self.untried(bootstrap, &is_usable)
         })?;
         self.avoid(&peer);
@@ -200,6 +202,7 @@ impl Cluster {
 
     pub(super) fn lookup_succeeded(&mut self) {
         self.unanswered.clear();
+        self.avoided.retain(|peer| peer.node.is_some());
     }
 
     fn untried(&self, bootstrap: &[Address], is_usable: impl Fn(&Peer) -> bool) -> Option<Peer> {
