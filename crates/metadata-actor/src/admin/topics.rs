@@ -121,7 +121,7 @@ impl ClusterClient {
                         Some(ErrorCode::UNKNOWN_TOPIC_ID | ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
                         _,
                     ) => return Ok(false),
-                    // These precede the deletion.
+                    // These precede the deletion. If a KRaft controller resigns later, the forwarding broker retries by itself.
                     (Some(ErrorCode::NOT_CONTROLLER | ErrorCode::THROTTLING_QUOTA_EXCEEDED), _) => {
                         return Err(error);
                     }
