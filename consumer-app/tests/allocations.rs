@@ -15,6 +15,7 @@ use test_broker::{ApiKey, ProducerRecord};
 
 mod allocations {
     mod commits;
+    mod joins;
     mod producer;
     mod recv;
     mod seeks;
