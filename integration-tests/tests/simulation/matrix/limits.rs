@@ -52,6 +52,7 @@ limits! {
     SinkTurns = "sink-turns",
     MetadataWait = "metadata-wait",
     LetterInOrder = "letter-in-order",
+    SilentLookup = "silent-lookup",
 }
 
 const PAGE: &str = include_str!("../../../README.md");

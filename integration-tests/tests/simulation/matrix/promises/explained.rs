@@ -12,7 +12,9 @@ use super::{Breach, Findings};
 use crate::matrix::axes::{Api, Broker, Handler, LastResort, Remedy, Topic};
 use crate::matrix::history::{EXTRA, Finish, History, Input, Sample, Trouble, View};
 use crate::matrix::limits::Limit;
-use crate::matrix::world::{DRAIN_TIMEOUT, LETTERS, MAX_BACKOFF, SECOND, TROUBLED_OUTPUTS};
+use crate::matrix::world::{
+    DRAIN_TIMEOUT, LETTERS, MAX_BACKOFF, REQUEST_TIMEOUT, SECOND, TROUBLED_OUTPUTS,
+};
 
 pub(in crate::matrix) const STALL: Duration = Duration::from_secs(30);
 
@@ -57,7 +59,9 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
                     .then_some(Limit::OwnLoop)
                     .or((!has_held(input, view, since, sample.at)).then_some(Limit::Handover))
                     .or(queues_after_trouble(history, view, input, since..sample.at)
-                        .then_some(Limit::SinkTurns));
+                        .then_some(Limit::SinkTurns))
+                    .or(awaits_lost_request(history, view, input, sample.at)
+                        .then_some(Limit::SilentLookup));
                 let breach = if sample.is_group_stable {
                     Breach::StallUnexplained
                 } else {
@@ -94,6 +98,13 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
     }
     remedies_work(history, findings);
     reports_given_up_records(history, findings);
+}
+
+/// Whether the partition has no position yet, and a lost request has not had the time to fail.
+fn awaits_lost_request(history: &History, view: &View, input: Input, now: Duration) -> bool {
+    view.of(input)
+        .is_some_and(|own| own.status == PartitionStatus::Starting)
+        && history.requests_lost_in(now - REQUEST_TIMEOUT..now) > 0
 }
 
 /// A sink that has recovered writes one batch at a time, so some partition is the last. Promise 7 requires the member to be healthy
