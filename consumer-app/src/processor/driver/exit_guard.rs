@@ -4,55 +4,59 @@
 //! commit. An arbiter drops its actors and local tasks first, and the tasks of its runtime afterwards. The guard is therefore in one
 //! of the latter: when it begins to wait, local workers have reported their last replies and returned their slots.
 //!
-//! The guards of several processors wait one after another. Each counts from the end of the local tasks, so their waits do not add up.
+//! The guards of a runtime wait one after another. The first begins the exit of all their processors, so the waits do not add up.
 
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use futures_util::FutureExt;
 use processor_machine::Stop;
+use tokio::runtime::{Handle, Id};
 use tracing::warn;
 
 use super::handle::ProcessorHandle;
-use crate::processor::shared::Shared;
+use crate::processor::model::lock;
 
 /// An unreachable coordinator delays the exit by no more than this.
 const LONGEST_WAIT: Duration = Duration::from_secs(5);
 
+/// The processors of the armed guards. No other lock is taken under it.
+static GUARDED: Mutex<Vec<(Id, Weak<ProcessorHandle>)>> = Mutex::new(Vec::new());
+
 /// Guards the processor until `ended` completes. Its driver must run on another thread.
 pub(crate) fn spawn(processor: ProcessorHandle, ended: impl Future<Output = ()> + Send + 'static) {
-    let ended = ended.shared();
-    let guard = |on_drop| {
-        let processor = Some(processor.clone());
-        let guard = ExitGuard { processor, on_drop };
-        ended.clone().map(|()| guard.disarm())
-    };
-    actix_rt::spawn(guard(begin_exit));
-    tokio::spawn(guard(await_exit));
+    let guard = ExitGuard::arm(processor);
+    tokio::spawn(async move {
+        ended.await;
+        guard.disarm();
+    });
 }
 
-fn begin_exit(shared: &Shared) {
-    shared.stop(Stop::NoHandler);
-    shared.exit.begin();
-}
-
-fn await_exit(shared: &Shared) {
-    // An application's own `LocalSet` can outlive its runtime.
-    begin_exit(shared);
-    if !shared.exit.wait_for_driver(LONGEST_WAIT) {
-        warn!(
-            group = shared.group(),
-            waited = ?LONGEST_WAIT,
-            "the arbiter has stopped before the processor could commit and leave its group, so finished records may be redelivered; await Shutdown first"
-        );
+fn begin_exits(runtime: Id) {
+    let guarded = lock(&GUARDED).clone();
+    let own = guarded.iter().filter(|(id, _)| *id == runtime);
+    for shared in own.filter_map(|(_, processor)| processor.upgrade()?.shared()) {
+        shared.stop(Stop::NoHandler);
+        shared.exit.begin();
     }
 }
 
 struct ExitGuard {
-    processor: Option<ProcessorHandle>,
-    on_drop: fn(&Shared),
+    runtime: Id,
+    processor: Option<Arc<ProcessorHandle>>,
 }
 
 impl ExitGuard {
+    fn arm(processor: ProcessorHandle) -> Self {
+        let (runtime, processor) = (Handle::current().id(), Arc::new(processor));
+        let mut guarded = lock(&GUARDED);
+        guarded.retain(|(_, processor)| processor.strong_count() > 0);
+        guarded.push((runtime, Arc::downgrade(&processor)));
+        Self {
+            runtime,
+            processor: Some(processor),
+        }
+    }
+
     fn disarm(mut self) {
         self.processor = None;
     }
@@ -60,8 +64,16 @@ impl ExitGuard {
 
 impl Drop for ExitGuard {
     fn drop(&mut self) {
-        if let Some(shared) = self.processor.as_ref().and_then(ProcessorHandle::shared) {
-            (self.on_drop)(&shared);
+        let Some(shared) = self.processor.as_deref().and_then(ProcessorHandle::shared) else {
+            return;
+        };
+        begin_exits(self.runtime);
+        if !shared.exit.wait_for_driver(LONGEST_WAIT) {
+            warn!(
+                group = shared.group(),
+                waited = ?LONGEST_WAIT,
+                "the arbiter has stopped before the processor could commit and leave its group, so finished records may be redelivered; await Shutdown first"
+            );
         }
     }
 }

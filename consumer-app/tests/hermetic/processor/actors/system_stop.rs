@@ -1,5 +1,8 @@
 //! What the broker has received when `System::run` returns, which is when a service exits. These tests use TCP and real threads.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use actix::AsyncContext;
 use actor_kit::long_test;
 use consumer_app::Rebalanced;
 use consumer_app::processor::{DeadLetter, DeadLetterSink, Permanent};
@@ -77,6 +80,55 @@ fn a_return_from_main_leaves_the_running_call_uncommitted() {
         (committed(&broker, 0), members(&broker)),
         (journal.len() as i64, 0)
     );
+}
+
+/// Calls `last` at the end of a `main` that leaves replies unread. The actor owns `state`, and is dropped before the workers.
+fn assert_commits_unread_replies(state: impl Sized + 'static, last: fn()) {
+    let ((_runtime, broker), journal) = (remote(2000, 2000), Journal::default());
+    let service = async {
+        let context = Context::<Immediate>::new();
+        let processor = remote_member(&broker).processor(["t"]).concurrency(100);
+        processor.start_actor(context.address().recipient());
+        let handled = journal.clone();
+        context.run(Immediate(Box::new(move |record| {
+            let _owned = &state;
+            handled.add(record);
+            Ok(())
+        })));
+        while journal.len() < 300 {
+            tokio::task::yield_now().await;
+        }
+        last();
+    };
+    let _ = catch_unwind(AssertUnwindSafe(|| System::new().block_on(service)));
+    assert!(journal.len() >= 300);
+    assert_eq!(members(&broker), 0);
+
+    System::new().block_on(async {
+        let handled = journal.clone();
+        let successor = Immediate(Box::new(move |record| {
+            handled.add(record);
+            Ok(())
+        }));
+        let processor = remote_member(&broker).processor(["t"]);
+        processor.start_actor(successor.start().recipient());
+        until(|| journal.len() >= 2000).await;
+    });
+    journal.assert_once_and_in_key_order(1, 2000, 2000);
+}
+
+long_test!(a_slow_destructor_does_not_shorten_the_wait);
+fn a_slow_destructor_does_not_shorten_the_wait() {
+    struct SlowFlush;
+
+    impl Drop for SlowFlush {
+        #[expect(clippy::disallowed_methods, reason = "it must block the arbiter")]
+        fn drop(&mut self) {
+            std::thread::sleep(2 * SECOND);
+        }
+    }
+
+    assert_commits_unread_replies(SlowFlush, || {});
 }
 
 #[test]
