@@ -73,7 +73,6 @@ impl<F: Future<Output = Result<(), BoxError>>> Drop for Call<'_, F> {
     /// unfinished and uses no attempt.
     fn drop(&mut self) {
         if self.attempt.is_some()
-            && !std::thread::panicking()
             && let Some(Ok(())) = self.reply.as_mut().now_or_never()
         {
             self.settle(Ok(()));

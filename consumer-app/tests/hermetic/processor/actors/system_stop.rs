@@ -132,6 +132,11 @@ fn a_slow_destructor_does_not_shorten_the_wait() {
 }
 
 #[test]
+fn a_panic_in_main_repeats_no_acknowledged_record() {
+    assert_commits_unread_replies((), || panic!("main has failed"));
+}
+
+#[test]
 fn the_end_of_the_system_does_not_wait_for_a_local_processor() {
     let (log, ()) = logged(|| {
         run(async {
