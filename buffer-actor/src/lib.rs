@@ -54,7 +54,7 @@ pub use records::{FetchedRecords, LeasedError, LeasedItem};
 #[doc(hidden)]
 pub use recreation::TOPIC_ID_RETENTION;
 #[doc(hidden)]
-pub use shared::{CommitBinding, Jump, JumpCause, MovedEnds, SharedLease, Stamp};
+pub use shared::{CommitBinding, InputClaim, Jump, JumpCause, MovedEnds, SharedLease, Stamp};
 pub use shared::{EndWatch, Lags, Offsets, PartitionEof, PartitionState, ReadLimit, SharedState};
 #[doc(hidden)]
 pub use take_slot::TakeSlot;

@@ -9,7 +9,7 @@
 
 mod age;
 mod by_partition;
-mod doubt;
+mod claims;
 mod end;
 mod epochs;
 mod jump;
@@ -31,6 +31,7 @@ use std::time::Instant;
 use kafka_types::TopicPartition;
 
 use self::by_partition::ByPartition;
+pub use self::claims::InputClaim;
 use self::end::EndState;
 pub use self::end::{EndWatch, PartitionEof, ReadLimit};
 use actor_kit::{Commands, Sampled, Samples};
@@ -114,8 +115,7 @@ pub struct PartitionState {
     lent: AtomicU64,
     lease: Mutex<Option<Completed<FetchedRecords>>>,
     read_mark: lease::ReadMark,
-    /// The transactions with its records whose outcome is being resolved.
-    doubts: AtomicU64,
+    claims: Mutex<claims::Claims>,
 }
 
 impl PartitionState {
@@ -127,7 +127,7 @@ impl PartitionState {
             lease: Mutex::default(),
             read_mark: lease::ReadMark::default(),
             lent: AtomicU64::new(0),
-            doubts: AtomicU64::new(0),
+            claims: Mutex::default(),
             data_epoch: AtomicU64::new(0),
             paused: AtomicBool::new(false),
             progress: Mutex::new(Progress::new()),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use buffer_actor::PartitionState;
+use buffer_actor::{InputClaim, PartitionState};
 use futures_util::future::{Either, join_all};
 use producer_actor::{InputOffset, Member, Verdict};
 use tokio::time::{sleep, timeout};
@@ -35,7 +35,7 @@ pub(crate) fn member_of(group: GroupMetadata) -> Member {
 struct Read {
     consumer: ConsumerHandle,
     state: Arc<PartitionState>,
-    first: i64,
+    claim: InputClaim,
     next: i64,
 }
 
@@ -48,8 +48,8 @@ impl Read {
             .is_some_and(|current| Arc::ptr_eq(&current, &self.state))
     }
 
-    fn position(&self) -> Option<i64> {
-        self.state.offsets().given
+    const fn first(&self) -> i64 {
+        self.claim.first()
     }
 
     /// A seek discards a pending truncation. With the last record's leader epoch, it finds that truncation again (KIP-320).
@@ -57,9 +57,9 @@ impl Read {
         let (consumer, name) = (&self.consumer, self.state.name());
         match self.state.offsets().leader_epoch {
             Some(epoch) if !self.state.has_foreign_epochs() => {
-                Either::Left(consumer.seek_with_epoch(name, self.first, epoch))
+                Either::Left(consumer.seek_with_epoch(name, self.first(), epoch))
             }
-            _ => Either::Right(consumer.seek(name, self.first)),
+            _ => Either::Right(consumer.seek(name, self.first())),
         }
     }
 }
@@ -114,18 +114,20 @@ impl Inputs {
             let mut read = Read {
                 consumer: consumer.clone(),
                 state: Arc::clone(state),
-                first: first.unwrap_or(next.offset),
+                claim: InputClaim::new(state, first.unwrap_or(next.offset)),
                 next: next.offset,
             };
             // An earlier transaction's abort may have rewound the consumer since this poll. The commit would then pass its inputs.
-            // If another producer's transaction is in doubt, that rewind may be yet to come.
-            let mut is_stale = state.is_in_doubt() || read.position() < Some(read.next);
+            let mut is_stale = state.position_after_rewinds() < Some(read.next);
             match self.reads.remove(state.name()) {
-                Some(earlier) if Arc::ptr_eq(&earlier.state, state) => {
-                    // The rewind came between two polls, so their records overlap.
-                    is_stale |= read.first < earlier.first;
-                    read.first = read.first.min(earlier.first);
+                Some(earlier)
+                    if Arc::ptr_eq(&earlier.state, state)
+                        && !earlier.claim.is_superseded()
+                        && earlier.first() <= read.first() =>
+                {
+                    read.claim = earlier.claim;
                 }
+                // A rewind or a new assignment came between two polls.
                 Some(_) => is_stale = true,
                 None => {}
             }
@@ -196,7 +198,8 @@ impl Inputs {
                 .reads
                 .values()
                 .any(|read| read.consumer.ports.status.subscription().is_some());
-        if is_unfenced || !self.reads.values().all(Read::is_assigned) {
+        let may_commit = |read: &Read| read.is_assigned() && read.claim.may_commit();
+        if is_unfenced || !self.reads.values().all(may_commit) {
             return Err(REVOKED);
         }
         Ok(Some((member_of(member), self.offsets.clone())))
@@ -215,15 +218,16 @@ impl Inputs {
         &mut self,
         verdict: impl Future<Output = Verdict>,
     ) -> Option<TransactionError> {
-        let reads = self.reads.iter().filter(|(_, read)| read.first < read.next);
+        let reads = self
+            .reads
+            .iter()
+            .filter(|(_, read)| read.first() < read.next);
         let ranges =
-            Vec::from_iter(reads.map(|(name, read)| (name.clone(), read.first..=read.next - 1)));
-        let mut doubts = Vec::from_iter(self.reads.values().map(|read| read.state.put_in_doubt()));
+            Vec::from_iter(reads.map(|(name, read)| (name.clone(), read.first()..=read.next - 1)));
         let has_proof = self.has_proof_of_commit().await;
         if has_proof {
             // A close can end the wait for the verdict, and must not rewind the consumer then.
             self.acknowledge();
-            doubts.clear();
         }
         match Resolution::of(has_proof, verdict.await) {
             Resolution::Committed => self.acknowledge(),
@@ -275,9 +279,9 @@ impl Inputs {
     /// The seeks take effect before the next poll, also if the future is dropped. One fails only for a partition that has gone.
     pub(super) fn rewind(&mut self) -> impl Future<Output = ()> + use<> {
         let reads = std::mem::take(&mut self.reads)
-            .into_iter()
-            .filter(|(_, read)| read.is_assigned() && read.position() > Some(read.first));
-        let seeks = join_all(reads.map(|(_, read)| read.seek_back()));
+            .into_values()
+            .filter(Read::is_assigned);
+        let seeks = join_all(reads.filter_map(|read| read.claim.rewind(|| read.seek_back())));
         async { drop(seeks.await) }
     }
 }

@@ -12,7 +12,7 @@ use crate::support::poll;
 const OUTAGE: Duration = Duration::from_secs(70);
 
 /// Each partition of `in` has three records.
-fn cluster(version: i16, partitions: i32) -> (TestBroker, Producer) {
+pub(super) fn cluster(version: i16, partitions: i32) -> (TestBroker, Producer) {
     let broker = TestBroker::builder().transaction_version(version);
     let broker = broker.topic("t", 1).topic("in", partitions);
     let broker = broker.start_in_memory().unwrap();
@@ -34,7 +34,11 @@ async fn replaying(broker: &TestBroker, partitions: i32) -> Consumer {
     consumer
 }
 
-async fn with_inputs(producer: &Producer, consumer: &mut Consumer, count: usize) -> Transaction {
+pub(super) async fn with_inputs(
+    producer: &Producer,
+    consumer: &mut Consumer,
+    count: usize,
+) -> Transaction {
     let (mut transaction, mut added) = (with_record(producer, 0).await, 0);
     while added < count {
         let records = poll(consumer).await;
@@ -44,7 +48,7 @@ async fn with_inputs(producer: &Producer, consumer: &mut Consumer, count: usize)
     transaction
 }
 
-async fn redelivered(consumer: &mut Consumer) -> usize {
+pub(super) async fn redelivered(consumer: &mut Consumer) -> usize {
     let mut count = 0;
     while let Ok(received) = tokio::time::timeout(2 * SECOND, consumer.recv()).await {
         received.unwrap();

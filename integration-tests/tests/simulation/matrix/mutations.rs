@@ -146,8 +146,8 @@ const MUTATIONS: [Mutation; 17] = [
     Mutation {
         breaks: Guarantee(8),
         file: "consumer-app/src/producer/inputs.rs",
-        original: "read.position() > Some(read.first)",
-        replacement: "read.position() > Some(read.first) && !MUTATED",
+        original: ".filter(Read::is_assigned)",
+        replacement: ".filter(|read| read.is_assigned() && !MUTATED)",
     },
     // The health names no problem.
     Mutation {

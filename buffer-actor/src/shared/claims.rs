@@ -1,0 +1,92 @@
+//! Keeps a transaction from committing past the inputs of another, which may still abort.
+
+use std::sync::{Arc, MutexGuard, PoisonError};
+
+use super::PartitionState;
+
+#[derive(Debug, Default)]
+pub(super) struct Claims {
+    next_id: u64,
+    /// The claims that no rewind has superseded.
+    valid: Vec<Key>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Key {
+    id: u64,
+    first: i64,
+}
+
+/// A partition's delivered records from one offset on, while their transaction has no outcome.
+#[derive(Debug)]
+pub struct InputClaim {
+    state: Arc<PartitionState>,
+    key: Key,
+}
+
+impl InputClaim {
+    /// Claims the records from `first` on.
+    pub fn new(state: &Arc<PartitionState>, first: i64) -> Self {
+        let mut claims = state.claims();
+        let key = Key {
+            id: claims.next_id,
+            first,
+        };
+        claims.next_id += 1;
+        claims.valid.push(key);
+        Self {
+            state: Arc::clone(state),
+            key,
+        }
+    }
+
+    /// The offset of the first record.
+    pub const fn first(&self) -> i64 {
+        self.key.first
+    }
+
+    /// Whether the rewind for an earlier claim delivers these records again.
+    pub fn is_superseded(&self) -> bool {
+        !self.state.claims().valid.contains(&self.key)
+    }
+
+    /// Whether the transactions with earlier records have all committed.
+    pub fn may_commit(&self) -> bool {
+        let valid = &self.state.claims().valid;
+        valid.contains(&self.key) && valid.iter().all(|other| other.first >= self.first())
+    }
+
+    /// Supersedes the later claims, and calls `seek_back` unless the records will be delivered again anyway. That function must
+    /// request a seek to the first record. It runs under the lock, so that concurrent rewinds reach the buffer in order.
+    pub fn rewind<T>(&self, seek_back: impl FnOnce() -> T) -> Option<T> {
+        let mut claims = self.state.claims();
+        if !claims.valid.contains(&self.key) {
+            return None;
+        }
+        claims.valid.retain(|other| other.first <= self.first());
+        if self.state.position_after_rewinds() <= Some(self.first()) {
+            return None;
+        }
+        self.state.lock().rewinding_to = Some(self.first());
+        Some(seek_back())
+    }
+}
+
+impl Drop for InputClaim {
+    fn drop(&mut self) {
+        self.state.claims().valid.retain(|key| *key != self.key);
+    }
+}
+
+impl PartitionState {
+    fn claims(&self) -> MutexGuard<'_, Claims> {
+        self.claims.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The position once the buffer has handled the seeks of aborted transactions.
+    #[doc(hidden)]
+    pub fn position_after_rewinds(&self) -> Option<i64> {
+        let progress = self.lock();
+        progress.rewinding_to.or(progress.offsets.given)
+    }
+}
