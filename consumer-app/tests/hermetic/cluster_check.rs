@@ -263,3 +263,35 @@ fn a_producer_whose_brokers_are_only_busy_does_not_bootstrap_again() {
         assert_eq!(wrong.counters().requests, 0);
     });
 }
+
+#[test]
+fn a_producer_finds_a_topic_while_one_broker_is_down_and_the_other_is_busy() {
+    for (down, busy) in [(1, 2), (2, 1)] {
+        run(async {
+            let cluster = TestBroker::builder().nodes(2).replication_factor(2);
+            let cluster = cluster
+                .topic("t", 1)
+                .topic("new", 1)
+                .start_in_memory()
+                .unwrap();
+            for topic in ["t", "new"] {
+                cluster.move_leader(topic, 0, busy).unwrap();
+            }
+            let producer = builder(&cluster).spawn_producer_local().unwrap();
+            producer.send(Output::to("t")).await.unwrap();
+            cluster.inject(test_broker::Fault::close().node(down));
+            cluster.inject(test_broker::Fault::delay(Duration::from_secs(3)).on(ApiKey::Produce));
+            let load = async |records| {
+                for _ in 0..records {
+                    drop(producer.try_enqueue(Output::to("t")).unwrap());
+                    tokio::time::sleep(Duration::from_millis(100)).await;
+                }
+            };
+            load(100).await;
+            tokio::select! {
+                () = load(1200) => panic!("the record has no result"),
+                sent = producer.send(Output::to("new")) => assert!(sent.is_ok(), "{sent:?}"),
+            }
+        });
+    }
+}

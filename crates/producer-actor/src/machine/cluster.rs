@@ -185,6 +185,8 @@ impl Cluster {
         let has_tried_all = self.peers(&[]).all(|peer| self.unanswered.contains(&peer));
         if !has_tried_all && self.untried(&[], &is_usable).is_none() {
             self.avoided.clone_from(&self.unanswered);
+            // Retrying a dead broker would keep a busy one from its turn.
+            self.untried(&[], &is_usable)?;
         }
         let bootstrap = if has_tried_all { bootstrap } else { &[] };
         let peer = self.untried(bootstrap, &is_usable).or_else(|| {
@@ -198,6 +200,11 @@ impl Cluster {
 
     pub(super) fn avoid(&mut self, peer: &Peer) {
         self.avoided.insert(peer.clone());
+    }
+
+    /// Whether a broker has been tried since the last successful lookup.
+    pub(super) fn awaits_lookup(&self) -> bool {
+        !self.unanswered.is_empty()
     }
 
     pub(super) fn lookup_succeeded(&mut self) {

@@ -23,6 +23,8 @@ pub(super) struct Lookups {
     /// The request whose response counts, and when another one replaces it.
     current: Option<(RequestId, Instant)>,
     failovers: u32,
+    /// How long a response took that came after its failover, while no other broker had responded. That broker may be the only one.
+    late_response: Duration,
     /// The topics to refresh. Their known leaders stay in use meanwhile.
     stale: BTreeSet<Arc<str>>,
     /// Those of them that the current request includes.
@@ -86,7 +88,7 @@ impl Writer {
         }
         lookups.failovers = lookups.current.map_or(0, |_| lookups.failovers + 1);
         let timeout = lookups.failover_time() * (1 << lookups.failovers.min(6));
-        lookups.current = Some((id, self.now + timeout));
+        lookups.current = Some((id, self.now + timeout.max(2 * lookups.late_response)));
         (lookups.in_flight).insert(id, (peer.address.clone(), self.now));
         self.effects.push(Effect::RequestMetadata(id, peer, topics));
     }
@@ -127,6 +129,9 @@ impl Writer {
         let lookups = &mut self.lookups;
         if let (Some((_, sent)), Ok(_)) = (lookups.in_flight.remove(&id), &response) {
             lookups.round_trip.observe(self.now - sent);
+            if self.cluster.awaits_lookup() {
+                lookups.late_response = self.now - sent;
+            }
         }
         if lookups.current.take_if(|(it, _)| *it == id).is_none() {
             return;
@@ -137,6 +142,7 @@ impl Writer {
             Ok(metadata) => metadata,
             Err(error) => return self.lookup_failed(&waiting, &error),
         };
+        self.lookups.late_response = Duration::ZERO;
         // A broker that is starting lists no brokers.
         if !brokers.is_empty() {
             self.cluster.lookup_succeeded();
