@@ -56,7 +56,7 @@ pub(crate) struct Round {
 }
 
 impl Intake {
-    pub(super) fn new(machine: ProducerMachine) -> Self {
+    pub(crate) fn new(machine: ProducerMachine) -> Self {
         Self {
             machine,
             is_closed: false,
@@ -73,7 +73,7 @@ impl Intake {
     }
 
     /// Admits a record, unless its partition lacks memory or has a sender that began to wait before `ticket`.
-    pub(super) fn admit(
+    pub(crate) fn admit(
         &mut self,
         record: &View<'_>,
         ticket: Option<Ticket>,
@@ -135,7 +135,7 @@ impl Intake {
     }
 
     /// Whether the caller must wake the actor.
-    pub(super) fn take_call(&mut self) -> bool {
+    pub(crate) fn take_call(&mut self) -> bool {
         let is_due = self.call == ActorCall::Due;
         if is_due {
             self.call = ActorCall::Made;

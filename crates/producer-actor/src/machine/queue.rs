@@ -190,7 +190,7 @@ struct Topic {
 }
 
 /// The queues that are in use.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(super) struct Queues {
     topics: BTreeMap<Arc<str>, Topic>,
     all: Slab<Queue>,
@@ -260,6 +260,16 @@ impl Queues {
             });
             !topic.ids.is_empty()
         });
+    }
+}
+
+/// A slab's own output omits its entries.
+impl std::fmt::Debug for Queues {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Queues")
+            .field("topics", &self.topics)
+            .field("all", &Vec::from_iter(&self.all))
+            .finish()
     }
 }
 

@@ -11,7 +11,7 @@ use crate::machine::{Cluster, Destination};
 use crate::{Cause, Placement, View};
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::intake) struct Ticket(u64);
+pub(crate) struct Ticket(u64);
 
 struct Waiter {
     line: Destination,
