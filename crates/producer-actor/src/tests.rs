@@ -1,6 +1,9 @@
 //! The producer against the in-memory broker, on the paused clock.
 
 mod copies;
+// It reads the times in the machine's `Debug` output, whose format depends on the platform.
+#[cfg(unix)]
+mod explorer;
 mod machine;
 mod sends;
 mod transactions;
