@@ -44,6 +44,7 @@ use kafka_types::{Address, ErrorCode, NodeId, Peer, TopicPartition};
 use kafka_wire::WireError;
 use record_batch::encode::BatchFields;
 
+use self::batch::BatchId;
 #[cfg(feature = "test-fuzz")]
 pub use self::batch::rebuilds::check_rebuild;
 pub(crate) use self::cluster::{Cluster, Leaders};
@@ -85,7 +86,7 @@ pub(crate) struct RequestId(u64);
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct CompressionJob {
     queue: QueueId,
-    id: RequestId,
+    batch: BatchId,
 }
 
 /// The time, and the wall clock in milliseconds since 1970.

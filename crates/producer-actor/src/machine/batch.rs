@@ -18,10 +18,10 @@ use record_batch::encode::{BatchFields, HEADER_BYTES, write_record};
 use record_batch::{Compression, DecodeOptions, Decoder, FreshBuffers, entries};
 use uuid::Uuid;
 
+use super::CallId;
 use super::chunks::{Chunks, Pool};
 use super::queue::Queue;
 use super::sequences::Sequence;
-use super::{CallId, RequestId};
 use crate::intake::results::Promise;
 use crate::{Placement, Ticket, View};
 
@@ -138,8 +138,19 @@ pub(super) enum Fate {
     Written,
 }
 
+/// Identifies a batch. A rebuild creates batches with new ids, so an id always stands for the same records once its batch is closed.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct BatchId(u64);
+
+impl BatchId {
+    pub(super) const fn successor(self) -> Self {
+        Self(self.0 + 1)
+    }
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Batch {
+    id: BatchId,
     /// The records without a result, in order. The others stay in the bytes until the batch is rebuilt.
     runs: VecDeque<Run>,
     /// One for each of a processor's outputs, so that they need no run each.
@@ -151,8 +162,6 @@ pub(super) struct Batch {
     overhead: usize,
     /// It takes no further record.
     pub(super) is_closed: bool,
-    /// The job that has received these bytes to compress them.
-    pub(super) compression: Option<RequestId>,
     pub(super) fate: Fate,
     /// Whether these bytes have been in a request. Those of a part of a batch in doubt have not.
     pub(super) was_transmitted: bool,
@@ -164,12 +173,23 @@ pub(super) struct Batch {
 }
 
 impl Batch {
+    pub(super) fn new(pool: &mut Pool) -> Self {
+        Self {
+            id: pool.next_id(),
+            ..Self::default()
+        }
+    }
+
     /// Stands in for the batch of a record that fails before it is encoded.
     pub(super) fn without_records(ticket: Option<Ticket>) -> Self {
         Self {
             tickets: Vec::from_iter(ticket),
             ..Self::default()
         }
+    }
+
+    pub(super) const fn id(&self) -> BatchId {
+        self.id
     }
 
     pub(super) const fn runs(&self) -> &VecDeque<Run> {
@@ -335,11 +355,11 @@ impl Batch {
 
     /// Puts the records that have no result into closed batches of at most `limit` bytes. The first gets at most `first` records.
     pub(super) fn rebuild(self, pool: &mut Pool, limit: usize, first: usize) -> Vec<Self> {
-        let (mut batches, mut last) = (Vec::new(), Self::default());
+        let (mut batches, mut last) = (Vec::new(), Self::new(pool));
         self.read(&Arc::default(), &self.runs, |entry| {
             let is_first_full = batches.is_empty() && last.len() == first;
             if last.len() > 0 && (is_first_full || !last.has_room(entry.record.size(), limit)) {
-                batches.push(std::mem::take(&mut last));
+                batches.push(std::mem::replace(&mut last, Self::new(pool)));
             }
             last.push(pool, entry);
         });

@@ -2,6 +2,8 @@
 
 use bytes::Bytes;
 
+use super::batch::BatchId;
+
 /// The size of the buffers of a large batch. Only these are reused.
 const CHUNK: usize = 64 << 10;
 /// A small batch grows in multiples of this size.
@@ -9,18 +11,27 @@ const STEP: usize = 4 << 10;
 /// A batch has fewer buffers than this until they have grown to [`CHUNK`].
 const GROWING_BUFFERS: usize = 8;
 
-/// The buffers of acknowledged batches. The allocator would return them to the system, and the next batch would fault their pages in.
+/// Supplies new batches with their ids and buffers.
 #[derive(Debug, Default)]
-pub(super) struct Pool(Vec<Vec<u8>>);
+pub(super) struct Pool {
+    /// Those of acknowledged batches. The allocator would return them to the system, and the next batch would fault their pages in.
+    buffers: Vec<Vec<u8>>,
+    latest_id: BatchId,
+}
 
 impl Pool {
+    pub(super) const fn next_id(&mut self) -> BatchId {
+        self.latest_id = self.latest_id.successor();
+        self.latest_id
+    }
+
     /// Keeps at most `bytes`.
     pub(super) fn limit(&mut self, bytes: usize) {
-        self.0.truncate(bytes / CHUNK);
+        self.buffers.truncate(bytes / CHUNK);
     }
 
     fn take(&mut self, capacity: usize) -> Vec<u8> {
-        (self.0.pop_if(|_| capacity == CHUNK)).unwrap_or_else(|| Vec::with_capacity(capacity))
+        (self.buffers.pop_if(|_| capacity == CHUNK)).unwrap_or_else(|| Vec::with_capacity(capacity))
     }
 }
 
@@ -97,8 +108,9 @@ impl Chunks {
         let unshared = self.full.into_iter().flat_map(Bytes::try_into_mut);
         for mut buffer in unshared.map(Vec::from).chain([self.last]) {
             buffer.clear();
-            pool.0
-                .extend(Some(buffer).filter(|buffer| buffer.capacity() == CHUNK));
+            if buffer.capacity() == CHUNK {
+                pool.buffers.push(buffer);
+            }
         }
     }
 
@@ -152,6 +164,6 @@ mod tests {
             assert!(chunks.share().concat() == expected);
             chunks.recycle(&mut pool);
         }
-        assert!(!pool.0.is_empty());
+        assert!(!pool.buffers.is_empty());
     }
 }

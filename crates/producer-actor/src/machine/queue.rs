@@ -114,7 +114,7 @@ impl Queue {
             if let Some(full) = self.batches.back_mut() {
                 full.is_closed = true;
             }
-            self.batches.push_back(Batch::default());
+            self.batches.push_back(Batch::new(pool));
         }
         let before = self.memory;
         self.change(self.batches.len() - 1, |batch| {

@@ -109,7 +109,7 @@ pub fn check_rebuild(choices: &[u8]) {
 }
 
 fn fill(choices: &mut Choices<'_>, pool: &mut Pool) -> (Batch, Vec<Pending>) {
-    let (mut batch, time) = (Batch::default(), (actor_kit::now(), WALL_CLOCK));
+    let (mut batch, time) = (Batch::new(pool), (actor_kit::now(), WALL_CLOCK));
     let pending = (0..=choices.below(64)).map(|index| {
         let (message, set) = (
             choices.message(),

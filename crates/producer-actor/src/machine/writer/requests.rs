@@ -186,15 +186,10 @@ impl Writer {
             }
         }
         for id in ids.iter().filter(|_| chosen.is_empty()) {
-            let job = CompressionJob {
-                queue: *id,
-                id: self.request_id(),
-            };
             let queue = &mut self.queues[*id];
-            let (_, records) = queue.change(queue.round.transmitted, |batch| {
-                batch.compression = Some(job.id);
-                batch.share()
-            });
+            let share = |batch: &mut Batch| (batch.id(), batch.share());
+            let (batch, (_, records)) = queue.change(queue.round.transmitted, share);
+            let job = CompressionJob { queue: *id, batch };
             self.effects.push(Effect::Compress(job, records));
         }
         (chosen, bytes)
@@ -254,10 +249,7 @@ impl Writer {
     /// Discards the result if its batch has been withdrawn meanwhile.
     pub(crate) fn compressed(&mut self, job: CompressionJob, bytes: Vec<u8>) {
         let (queue, codec) = (&mut self.queues[job.queue], self.config.compression);
-        if queue
-            .next()
-            .is_some_and(|it| it.compression == Some(job.id))
-        {
+        if queue.next().is_some_and(|it| it.id() == job.batch) {
             let compress = |batch: &mut Batch| batch.set_compressed(&mut self.pool, codec, bytes);
             queue.change(queue.round.transmitted, compress);
         }
