@@ -27,10 +27,11 @@ mod batch;
 mod brokers;
 mod chunks;
 mod cluster;
+mod identity;
 mod lists;
+mod pipeline;
 mod queue;
 mod refusals;
-mod sequences;
 mod transactions;
 mod writer;
 
@@ -48,10 +49,10 @@ use self::batch::BatchId;
 #[cfg(feature = "test-fuzz")]
 pub use self::batch::rebuilds::check_rebuild;
 pub(crate) use self::cluster::{Cluster, Leaders};
+pub(crate) use self::identity::{ProducerId, Protocol, Session};
 use self::lists::Lists;
 pub(crate) use self::queue::{Destination, QueueId};
 pub use self::refusals::Refusal;
-pub(crate) use self::sequences::{ProducerId, Protocol, Session};
 use self::transactions::Transactions;
 pub(crate) use self::transactions::{Call, Ending, Job, Request, Response};
 use self::writer::Event;

@@ -16,18 +16,18 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use record_batch::encode::{BatchFields, HEADER_BYTES, write_record};
 use record_batch::{Compression, DecodeOptions, Decoder, FreshBuffers, entries};
-use uuid::Uuid;
 
 use super::CallId;
 use super::chunks::{Chunks, Pool};
+use super::pipeline::Sent;
 use super::queue::Queue;
-use super::sequences::Sequence;
 use crate::intake::results::Promise;
 use crate::{Placement, Ticket, View};
 
 /// The memory of a batch, of a run and of a set's receipts, apart from the records. It includes the spare room in their lists,
-/// which start with room for four, and the queue that a batch may have to itself.
-const BATCH_OVERHEAD: usize = 4 * (size_of::<Batch>() + size_of::<Run>()) + size_of::<Queue>();
+/// and the queue that a batch may have to itself. A list of runs starts with room for four.
+const BATCH_OVERHEAD: usize =
+    size_of::<Batch>() + size_of::<Sent>() + 4 * size_of::<Run>() + size_of::<Queue>();
 const RUN_OVERHEAD: usize = 2 * size_of::<Run>();
 const RECEIPTS_OVERHEAD: usize = 256;
 
@@ -123,21 +123,6 @@ impl<'a> Entry<'a> {
     }
 }
 
-/// What the attempts for a batch have shown.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) enum Fate {
-    #[default]
-    Unsent,
-    /// The first attempt awaits its response.
-    InFlight,
-    /// The broker has rejected it before the append.
-    Rejected,
-    /// An attempt may have reached the log, or may still reach it.
-    InDoubt,
-    /// It was acknowledged after an earlier batch had failed, and only keeps its place in the sequence.
-    Written,
-}
-
 /// Identifies a batch. A rebuild creates batches with new ids, so an id always stands for the same records once its batch is closed.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct BatchId(u64);
@@ -162,14 +147,6 @@ pub(super) struct Batch {
     overhead: usize,
     /// It takes no further record.
     pub(super) is_closed: bool,
-    pub(super) fate: Fate,
-    /// Whether these bytes have been in a request. Those of a part of a batch in doubt have not.
-    pub(super) was_transmitted: bool,
-    /// These are fixed when it is transmitted.
-    pub(super) sequence: Option<Sequence>,
-    pub(super) topic_id: Option<Uuid>,
-    /// How often the broker has closed the connection at a request that had only this batch, and was its largest.
-    pub(super) closes: u32,
 }
 
 impl Batch {
@@ -363,7 +340,9 @@ impl Batch {
             }
             last.push(pool, entry);
         });
-        batches.push(last);
+        if last.len() > 0 {
+            batches.push(last);
+        }
         batches.iter_mut().for_each(|batch| batch.is_closed = true);
         self.recycle(pool);
         batches
@@ -382,15 +361,7 @@ impl Batch {
     /// Closes the batch, and returns the fields of its header and the buffers of its records.
     pub(super) fn share(&mut self) -> (BatchFields, Vec<Bytes>) {
         self.is_closed = true;
-        let mut fields = self.fields.clone();
-        if let Some(Sequence { producer, first }) = self.sequence {
-            fields.producer = (producer.id, producer.epoch, first);
-        }
-        (fields, self.chunks.share())
-    }
-
-    pub(super) fn next_sequence(&self) -> Option<Sequence> {
-        Some(self.sequence?.after(self.len()))
+        (self.fields.clone(), self.chunks.share())
     }
 
     pub(super) fn recycle(self, pool: &mut Pool) {

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use kafka_wire::WireError;
 
+use super::batch::BatchId;
 use super::queue::QueueId;
 use super::{Produced, RequestId};
 
@@ -32,7 +33,7 @@ const LONGEST_GATHERING: Duration = Duration::from_millis(25);
 #[derive(Debug)]
 pub(super) struct InFlight {
     pub(super) id: RequestId,
-    pub(super) queues: Vec<QueueId>,
+    pub(super) batches: Vec<(QueueId, BatchId)>,
     pub(super) sent: Instant,
     pub(super) bytes: usize,
     /// The shell may report it before that of an earlier request.

@@ -6,11 +6,14 @@ use std::time::Instant;
 
 use kafka_types::TopicPartition;
 use slab::Slab;
+use uuid::Uuid;
 
-use super::batch::{Batch, Entry, Fate, Run};
+use super::CallId;
+use super::batch::{Batch, BatchId, Entry, Run};
 use super::chunks::Pool;
-use super::{CallId, Rejection};
-use crate::ProduceError;
+use super::identity::{Epochs, Mode};
+use super::pipeline::{Numbering, Pipeline, Sent, Transmission};
+use crate::{Outcome, ProduceError};
 
 /// A partition, or a topic whose partition count is not known yet.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,23 +38,13 @@ impl Destination {
     }
 }
 
+/// What a queue waits for, apart from the responses for its batches.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub(super) enum State {
     #[default]
     Ready,
     AwaitingMetadata,
-    /// At least one batch is.
-    InFlight,
     BackingOff(Instant),
-}
-
-/// The attempts for the first batches of a queue. After a failure, the round ends when all of them have their responses.
-#[derive(Debug, Default)]
-pub(super) struct Round {
-    pub(super) transmitted: usize,
-    /// The responses from the first failure on.
-    pub(super) responded: usize,
-    pub(super) first_failure: Option<Box<Rejection>>,
 }
 
 /// Consecutive failures.
@@ -66,103 +59,143 @@ pub(super) struct Failing {
 #[derive(Debug)]
 pub(super) struct Queue {
     pub(super) destination: Destination,
-    /// First those that have been sent and must stay unchanged, then the [unsent](Fate::Unsent) ones. Only the last can be open.
-    batches: VecDeque<Batch>,
-    memory: usize,
-    pub(super) round: Round,
+    /// The batches that are in flight or in doubt. They precede the others.
+    pub(super) pipeline: Pipeline,
+    /// The batches that are not in the log, and have no sequence numbers. Only the last can be open.
+    unsent: VecDeque<Batch>,
+    unsent_memory: usize,
     pub(super) state: State,
     pub(super) failures: u32,
     pub(super) failing: Option<Failing>,
 }
 
 impl Queue {
-    pub(super) const fn batches(&self) -> &VecDeque<Batch> {
-        &self.batches
-    }
-
     pub(super) const fn memory(&self) -> usize {
-        self.memory
+        self.pipeline.memory() + self.unsent_memory
     }
 
-    /// The batches that are in flight, or in doubt and to be sent again.
-    pub(super) fn sent(&self) -> impl Iterator<Item = &Batch> {
-        self.batches.iter().take_while(|it| it.fate != Fate::Unsent)
+    pub(super) fn is_empty(&self) -> bool {
+        self.pipeline.is_empty() && self.unsent.is_empty()
+    }
+
+    /// Whether it waits neither for a response nor for the end of a backoff.
+    pub(super) fn is_ready(&self) -> bool {
+        self.state == State::Ready && !self.pipeline.is_in_flight()
     }
 
     pub(super) fn has_unsent(&self) -> bool {
-        (self.batches.back()).is_some_and(|last| last.fate == Fate::Unsent)
+        !self.unsent.is_empty()
     }
 
     /// The oldest records without a result.
     pub(super) fn oldest(&self) -> Option<&Run> {
-        self.batches.iter().find_map(|batch| batch.runs().front())
+        let mut batches = self.pipeline.iter().map(Sent::batch).chain(&self.unsent);
+        batches.find_map(|batch| batch.runs().front())
     }
 
     /// The batch of the next attempt.
     pub(super) fn next(&self) -> Option<&Batch> {
-        self.batches.get(self.round.transmitted)
+        self.pipeline.next_retry().or(self.unsent.front())
     }
 
     /// The batch to which a record of `size` bytes would be appended.
     pub(super) fn open_for(&self, size: usize, limit: usize) -> Option<&Batch> {
-        self.batches.back().filter(|it| it.has_room(size, limit))
+        self.unsent.back().filter(|it| it.has_room(size, limit))
     }
 
     /// Appends a record, and returns the memory that this has added.
     pub(super) fn push(&mut self, pool: &mut Pool, entry: Entry<'_>, limit: usize) -> usize {
         if self.open_for(entry.record.size(), limit).is_none() {
-            if let Some(full) = self.batches.back_mut() {
-                full.is_closed = true;
+            match self.unsent.back_mut() {
+                Some(full) => full.is_closed = true,
+                None => self.unsent.reserve_exact(1),
             }
-            self.batches.push_back(Batch::new(pool));
+            self.unsent.push_back(Batch::new(pool));
         }
-        let before = self.memory;
-        self.change(self.batches.len() - 1, |batch| {
-            batch.push(pool, entry);
-            batch.is_closed = batch.size() >= limit;
-        });
-        self.memory - before
+        let last = self.unsent.len() - 1;
+        let batch = &mut self.unsent[last];
+        let before = batch.memory();
+        batch.push(pool, entry);
+        batch.is_closed = batch.size() >= limit;
+        let added = batch.memory() - before;
+        self.unsent_memory += added;
+        added
     }
 
-    pub(super) fn change<R>(&mut self, index: usize, change: impl FnOnce(&mut Batch) -> R) -> R {
-        let batch = &mut self.batches[index];
-        self.memory -= batch.memory();
+    /// Begins the attempt for the [next](Self::next) batch.
+    pub(super) fn transmit(&mut self, mode: Mode, topic_id: Option<Uuid>) -> Option<Transmission> {
+        self.pipeline.retransmit().or_else(|| {
+            let batch = self.unsent.pop_front()?;
+            self.unsent_memory -= batch.memory();
+            Some(self.pipeline.transmit(batch, mode, topic_id))
+        })
+    }
+
+    /// Makes the batches that `release` removes from the pipeline wait again, unless all their records have results.
+    pub(super) fn requeue(&mut self, release: impl FnOnce(&mut Pipeline) -> Vec<Batch>) {
+        for batch in release(&mut self.pipeline).into_iter().rev() {
+            if !batch.runs().is_empty() {
+                self.unsent_memory += batch.memory();
+                self.unsent.push_front(batch);
+            }
+        }
+    }
+
+    pub(super) fn take_unsent(&mut self) -> VecDeque<Batch> {
+        self.unsent_memory = 0;
+        std::mem::take(&mut self.unsent)
+    }
+
+    /// Lets `change` close or compress a batch, if that still exists.
+    pub(super) fn change<R>(
+        &mut self,
+        id: BatchId,
+        change: impl FnOnce(&mut Batch) -> R,
+    ) -> Option<R> {
+        if self.pipeline.get(id).is_some() {
+            return self.pipeline.change(id, |batch, _| change(batch));
+        }
+        let batch = self.unsent.iter_mut().find(|batch| batch.id() == id)?;
+        self.unsent_memory -= batch.memory();
         let result = change(batch);
-        self.memory += batch.memory();
-        result
+        self.unsent_memory += batch.memory();
+        Some(result)
     }
 
-    /// Lets `change` remove runs from each batch, and drops the unsent batches that have none left.
-    pub(super) fn change_each(&mut self, mut change: impl FnMut(&mut Batch)) {
-        self.batches.retain_mut(|batch| {
-            change(batch);
-            let is_kept = batch.fate != Fate::Unsent || !batch.runs().is_empty();
-            self.memory -= if is_kept { 0 } else { batch.memory() };
-            is_kept
+    /// Lets `take` remove runs from each batch, and drops the unsent batches that have none left. It also gets their outcome.
+    pub(super) fn take_runs(&mut self, mut take: impl FnMut(&mut Batch, Outcome)) {
+        (self.pipeline.batches_mut()).for_each(|(batch, outcome)| take(batch, outcome));
+        self.unsent.retain_mut(|batch| {
+            take(batch, Outcome::NotWritten);
+            if batch.runs().is_empty() {
+                self.unsent_memory -= batch.memory();
+            }
+            !batch.runs().is_empty()
         });
     }
 
-    pub(super) fn remove(&mut self, index: usize) -> Option<Batch> {
-        let removed = self.batches.remove(index);
-        removed.inspect(|batch| self.memory -= batch.memory())
-    }
-
-    /// Replaces a batch with the result of its [rebuild](Batch::rebuild). If it is in doubt, it keeps its first sequence number.
-    pub(super) fn rebuild(&mut self, pool: &mut Pool, index: usize, limit: usize, first: usize) {
-        let Some(old) = self.remove(index) else {
+    /// Replaces an unsent batch with the result of its [rebuild](Batch::rebuild), if it still exists.
+    pub(super) fn rebuild(&mut self, pool: &mut Pool, id: BatchId, limit: usize, first: usize) {
+        let index = self.unsent.iter().position(|batch| batch.id() == id);
+        let Some((index, old)) = index.and_then(|at| Some((at, self.unsent.remove(at)?))) else {
             return;
         };
-        let (mut sequence, kept) = (old.sequence, (old.fate, old.topic_id, old.closes));
-        for (index, mut new) in (index..).zip(old.rebuild(pool, limit, first)) {
-            (new.sequence, (new.fate, new.topic_id, new.closes)) = (sequence, kept);
-            // The closes at a larger batch justify further halving, but not the failure of one of its records.
-            if new.len() == 1 {
-                new.closes = 0;
-            }
-            sequence = new.next_sequence();
-            self.memory += new.memory();
-            self.batches.insert(index, new);
+        self.unsent_memory -= old.memory();
+        for (index, new) in (index..).zip(old.rebuild(pool, limit, first)) {
+            self.unsent_memory += new.memory();
+            self.unsent.insert(index, new);
         }
+    }
+
+    /// Rebuilds the unsent batches that exceed `limit`, so that only single records still do.
+    pub(super) fn rebuild_above(&mut self, pool: &mut Pool, limit: usize) {
+        for batch in self.take_unsent() {
+            match batch.size() > limit && batch.len() > 1 {
+                true => self.unsent.extend(batch.rebuild(pool, limit, usize::MAX)),
+                false => self.unsent.push_back(batch),
+            }
+        }
+        self.unsent_memory = self.unsent.iter().map(Batch::memory).sum();
     }
 
     pub(super) fn last_error(&self) -> Option<&ProduceError> {
@@ -190,13 +223,24 @@ struct Topic {
 }
 
 /// The queues that are in use.
-#[derive(Default)]
 pub(super) struct Queues {
     topics: BTreeMap<Arc<str>, Topic>,
     all: Slab<Queue>,
+    epochs: Epochs,
+    /// Those of the partitions that have no queue at present.
+    numberings: BTreeMap<Destination, Numbering>,
 }
 
 impl Queues {
+    pub(super) const fn new(epochs: Epochs) -> Self {
+        Self {
+            topics: BTreeMap::new(),
+            all: Slab::new(),
+            epochs,
+            numberings: BTreeMap::new(),
+        }
+    }
+
     /// In the order of their destinations.
     pub(super) fn ids(&self) -> impl Iterator<Item = QueueId> {
         self.topics.values().flat_map(|it| it.ids.values().copied())
@@ -233,11 +277,13 @@ impl Queues {
             topic.latest = partition.zip(Some(unused));
         }
         *topic.ids.entry(partition).or_insert_with(|| {
+            let destination = Destination::new(name, partition);
+            let numbering = self.numberings.remove(&destination).unwrap_or_default();
             QueueId(self.all.insert(Queue {
-                destination: Destination::new(name, partition),
-                batches: VecDeque::new(),
-                memory: 0,
-                round: Round::default(),
+                destination,
+                pipeline: Pipeline::new(self.epochs, numbering),
+                unsent: VecDeque::new(),
+                unsent_memory: 0,
                 state: State::Ready,
                 failures: 0,
                 failing: None,
@@ -256,7 +302,15 @@ impl Queues {
         self.topics.retain(|_, topic| {
             topic.ids.retain(|_, QueueId(key)| {
                 visit(&mut self.all[*key]);
-                !self.all[*key].batches.is_empty() || self.all.try_remove(*key).is_none()
+                if !self.all[*key].is_empty() {
+                    return true;
+                }
+                let queue = self.all.remove(*key);
+                let numbering = queue.pipeline.numbering();
+                if numbering != Numbering::default() {
+                    self.numberings.insert(queue.destination, numbering);
+                }
+                false
             });
             !topic.ids.is_empty()
         });
@@ -269,7 +323,8 @@ impl std::fmt::Debug for Queues {
         f.debug_struct("Queues")
             .field("topics", &self.topics)
             .field("all", &Vec::from_iter(&self.all))
-            .finish()
+            .field("numberings", &self.numberings)
+            .finish_non_exhaustive()
     }
 }
 

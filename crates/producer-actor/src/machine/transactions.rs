@@ -37,7 +37,7 @@ use self::blocking::Caller;
 pub(crate) use self::open::Ending;
 pub(crate) use self::requests::{Call, Request, Response};
 use self::watch::Watch;
-use super::sequences::Mode;
+use super::identity::Mode;
 use super::writer::Writer;
 use super::{CallId, Effect, Protocol, Session};
 use crate::streak::Streak;
@@ -275,7 +275,7 @@ impl Transactions {
     fn fail(&mut self, writer: &mut Writer, error: TransactionError) {
         if let Some(active) = &mut self.active {
             writer.fail_where(|_| true, &Cause::Aborted);
-            writer.sequences.mode = Mode::Transactional(None);
+            writer.identity.mode = Mode::Transactional(None);
             active.error.get_or_insert(match error {
                 TransactionError::Aborted(_) if active.evidence.may_have_committed => {
                     TransactionError::Unknown
@@ -415,7 +415,7 @@ impl Transactions {
 
     /// Lets the writer send the transaction's records.
     fn open(&mut self, writer: &mut Writer) -> bool {
-        writer.sequences.mode = Mode::Transactional(self.session);
+        writer.identity.mode = Mode::Transactional(self.session);
         writer.announced = self.is_v1().then(BTreeSet::new);
         if let Some(active) = &mut self.active {
             active.started = writer.now;
@@ -426,7 +426,7 @@ impl Transactions {
 
     /// Ends the current transaction.
     fn finish(&mut self, writer: &mut Writer) {
-        writer.sequences.mode = Mode::Transactional(None);
+        writer.identity.mode = Mode::Transactional(None);
         if let Some(active) = &mut self.active
             && let Some(watch) = active.watch.take()
         {

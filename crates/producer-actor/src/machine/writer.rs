@@ -7,6 +7,7 @@ mod admission;
 mod failures;
 mod idempotence;
 mod lookups;
+mod recovery;
 mod requests;
 mod responses;
 mod results;
@@ -25,8 +26,8 @@ pub(crate) use self::results::{Event, Settled};
 use super::brokers::Broker;
 use super::chunks::Pool;
 use super::cluster::Cluster;
+use super::identity::Identity;
 use super::queue::{Destination, Queue, Queues, State};
-use super::sequences::Sequences;
 use super::{CallId, Effect, ProducerId, RequestId, Time};
 use crate::intake::{Status, Totals};
 use crate::{ProduceError, ProducerConfig, Ticket, Unavailable};
@@ -53,7 +54,7 @@ pub(crate) struct Writer {
     pub(super) failed_outputs: BTreeSet<Ticket>,
     pub(super) queues: Queues,
     pub(super) brokers: BTreeMap<NodeId, Broker>,
-    pub(super) sequences: Sequences,
+    pub(super) identity: Identity,
     pub(super) results: Results,
     /// The memory of all batches. It is counted again before each round of requests.
     held: usize,
@@ -75,8 +76,10 @@ pub(crate) struct Writer {
 
 impl Writer {
     pub(super) fn new((now, wall): Time, config: ProducerConfig, seed: u64) -> Self {
+        let identity = Identity::new(&config);
         Self {
-            sequences: Sequences::new(&config),
+            queues: Queues::new(identity.epochs()),
+            identity,
             config,
             now,
             wall,
@@ -86,7 +89,6 @@ impl Writer {
             announced: None,
             suspects: BTreeMap::new(),
             failed_outputs: BTreeSet::new(),
-            queues: Queues::default(),
             brokers: BTreeMap::new(),
             results: Results::default(),
             held: 0,
@@ -128,9 +130,9 @@ impl Writer {
 
     /// Whether a batch with this producer id and epoch awaits its response.
     pub(super) fn has_batch_in_flight(&self, producer: ProducerId) -> bool {
-        let queues = self.queues.iter().filter(|it| it.state == State::InFlight);
-        let mut sequences = queues.filter_map(|queue| queue.sent().last()?.sequence);
-        sequences.any(|sequence| sequence.producer == producer)
+        let pipelines = self.queues.iter().map(|queue| &queue.pipeline);
+        let mut busy = pipelines.filter(|pipeline| pipeline.is_in_flight());
+        busy.any(|pipeline| pipeline.iter().any(|it| it.producer() == Some(producer)))
     }
 
     /// The latest failure of a partition whose records are being retried.
@@ -168,7 +170,7 @@ impl Writer {
             failing: failing.map(|it| (self.now - it.since, it.last.clone())),
             silent: busy.max().filter(|_| self.has_records()),
             throttle: self.throttle().map(|(_, time)| time),
-            refusal: self.sequences.refusals.first().cloned(),
+            refusal: self.identity.refusals.first().cloned(),
             ..Status::default()
         }
     }

@@ -6,7 +6,6 @@ use kafka_protocol::messages::ApiKey;
 use kafka_types::{ErrorCode, TopicPartition};
 
 use super::{Active, Transactions, failure};
-use crate::machine::queue::State;
 use crate::machine::writer::{Event, Settled, Writer};
 use crate::{AbortCause, Cause, ProduceError, SendFailure, TransactionError, TransientCause};
 
@@ -91,7 +90,7 @@ impl Transactions {
         }
         for (id, error) in denied {
             // A request of an earlier transaction still owns the queue, and its response will report the same.
-            if let Some(id) = id.filter(|id| writer.queues[*id].state != State::InFlight) {
+            if let Some(id) = id.filter(|id| !writer.queues[*id].pipeline.is_in_flight()) {
                 writer.retry_or_fail(id, error);
             }
         }

@@ -85,10 +85,10 @@ impl Watch {
     /// Whether a request that the queue waits for has had no response for half of the transaction timeout.
     fn is_silent(&self, writer: &Writer, queue: &Queue) -> bool {
         writer.brokers.iter().any(|(node, broker)| {
-            let mut served = broker.in_flight.iter().flat_map(|request| &request.queues);
+            let mut served = broker.in_flight.iter().flat_map(|request| &request.batches);
             (broker.busy_since()).is_some_and(|since| writer.now - since >= self.timeout / 2)
                 && (writer.leader(queue) == Some(*node)
-                    || served.any(|id| writer.queues[*id].destination == queue.destination))
+                    || served.any(|(id, _)| writer.queues[*id].destination == queue.destination))
         })
     }
 

@@ -15,8 +15,8 @@ use crate::intake::results::Promise;
 use crate::machine::CallId;
 use crate::machine::batch::{Batch, Entry};
 use crate::machine::brokers::Standing;
-use crate::machine::queue::{Destination, Queue, QueueId, State};
-use crate::{Cause, Message, PackedMessages, ProduceError, Ticket, View};
+use crate::machine::queue::{Destination, Queue, QueueId};
+use crate::{Cause, Message, Outcome, PackedMessages, ProduceError, Ticket, View};
 
 /// The batches of a topic without a partition count are never sent, and are decoded one at a time.
 const UNPLACED_BATCH_BYTES: usize = 1 << 20;
@@ -97,7 +97,7 @@ impl Writer {
             _ if self.results.pending == 1 => Some(self.now),
             Some(node) if self.has_batch(queue, node) => self.due(node, [queue].into_iter()),
             Some(_) => None,
-            None => (queue.state == State::Ready).then_some(self.now),
+            None => queue.is_ready().then_some(self.now),
         };
         actor_kit::earlier(request, self.expiry(queue))
     }
@@ -129,7 +129,8 @@ impl Writer {
         let error = ProduceError::from_code(entry.record.topic, code, None);
         let to = Destination::new(entry.record.topic, None);
         let batch = Batch::without_records(entry.ticket);
-        (self.results).failed(&to, &batch, vec![entry.run], |_| (&error).into());
+        let runs = vec![entry.run];
+        (self.results).failed(&to, &batch, runs, Outcome::NotWritten, |_| (&error).into());
         Some(self.now)
     }
 

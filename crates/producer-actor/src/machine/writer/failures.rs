@@ -2,11 +2,15 @@
 
 use std::sync::Arc;
 
+use kafka_types::ErrorCode;
+
 use super::{Event, Writer};
 use crate::machine::Effect;
-use crate::machine::batch::{Batch, Fate, Run};
+use crate::machine::batch::Run;
+use crate::machine::identity::Epochs;
+use crate::machine::pipeline::{Lack, Pipeline};
 use crate::machine::queue::{Failing, Queue, QueueId, State};
-use crate::{Cause, ProduceError, UnwritableTopic};
+use crate::{Cause, Outcome, ProduceError, UnwritableTopic};
 
 impl Writer {
     /// `None` if the error does not report an unwritable topic.
@@ -75,29 +79,33 @@ impl Writer {
             (self.missing_topics).extend(until.map(|until| (Arc::clone(topic), until)));
         }
         self.queues[id].state = State::Ready;
-        self.fail(id, &error.into(), Batch::take_all);
+        self.fail(id, &error.into(), |batch, _| batch.take_all());
     }
 
     /// Makes the partition's transmitted batches wait again, because they cannot be sent unchanged. An application's records in doubt
     /// fail instead, since the broker would not recognize them in another batch.
     pub(super) fn dissolve(&mut self, id: QueueId, error: &ProduceError) {
         let cause = Cause::InDoubt(Box::new(error.clone()));
-        self.fail(id, &cause, |batch| match batch.fate {
-            Fate::InDoubt => batch.take_where(Run::is_at_most_once),
-            _ => Vec::new(),
+        self.fail(id, &cause, |batch, outcome| match outcome {
+            Outcome::Unknown => batch.take_where(Run::is_at_most_once),
+            Outcome::NotWritten => Vec::new(),
         });
-        self.requeue(id, 0);
+        self.queues[id].requeue(Pipeline::release_all);
     }
 
-    /// Makes the partition's transmitted batches unsent, except the first `kept`.
-    pub(super) fn requeue(&mut self, id: QueueId, kept: usize) {
-        let (to, mut index) = (self.queues[id].destination.clone(), 0);
-        self.queues[id].change_each(|batch| {
-            index += 1;
-            if index > kept {
-                let (fate, sequence) = (std::mem::take(&mut batch.fate), batch.sequence.take());
-                (self.sequences).abandon(&to, sequence.filter(|_| fate != Fate::Rejected));
-            }
-        });
+    /// Fails the records that a transaction cannot number any more, which aborts it.
+    pub(super) fn fail_spent_epochs(&mut self) {
+        if self.identity.epochs() == Epochs::Producer {
+            return;
+        }
+        let is_stuck = |queue: &Queue| {
+            queue.has_unsent() && queue.pipeline.is_empty() && self.lack(queue) == Some(Lack::Epoch)
+        };
+        for id in self.queues.select(is_stuck) {
+            let code = ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER;
+            let reason = Some("an earlier batch of the transaction has an unknown outcome");
+            let error = ProduceError::from_code(&self.queues[id].destination.topic, code, reason);
+            self.fail_queue(id, &error);
+        }
     }
 }

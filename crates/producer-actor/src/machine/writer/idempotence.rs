@@ -9,8 +9,9 @@ use kafka_wire::WireError;
 
 use super::Writer;
 use crate::ProduceError;
-use crate::machine::queue::{Queue, QueueId, State};
-use crate::machine::sequences::Mode;
+use crate::machine::identity::Mode;
+use crate::machine::pipeline::Lack;
+use crate::machine::queue::{Queue, QueueId};
 use crate::machine::{Effect, ProducerId, Refusal, Wire};
 
 /// How often InitProducerId may fail without a stated cause before the producer writes without idempotence. Some
@@ -38,15 +39,14 @@ impl IdRequests {
 }
 
 impl Writer {
-    pub(super) fn lacks_producer_id(
-        &self,
-        Queue {
-            destination: to, ..
-        }: &Queue,
-    ) -> bool {
-        self.sequences.mode == Mode::Idempotent(None)
-            && self.sequences.next(to).is_none()
-            && !self.sequences.refusals.are_valid_for(&to.topic)
+    pub(super) fn lacks_producer_id(&self, queue: &Queue) -> bool {
+        self.lack(queue) == Some(Lack::ProducerId)
+    }
+
+    /// Why the queue could not number a new batch.
+    pub(super) fn lack(&self, queue: &Queue) -> Option<Lack> {
+        let mode = self.identity.mode_for(&queue.destination.topic);
+        queue.pipeline.lack(mode)
     }
 
     /// The first request goes to `leader`, whose connection is open.
@@ -72,18 +72,18 @@ impl Writer {
         response: Wire<Result<ProducerId, ErrorCode>>,
     ) {
         self.id_requests.in_flight.remove(&node);
-        if self.sequences.mode != Mode::Idempotent(None) {
+        if self.identity.mode != Mode::Idempotent(None) {
             return;
         }
         let is_needed = self.config.intake.needs_idempotence;
-        let is_waiting = |it: &Queue| it.state == State::Ready && self.lacks_producer_id(it);
+        let is_waiting = |it: &Queue| it.is_ready() && self.lacks_producer_id(it);
         let waiting = self.queues.select(is_waiting);
         let code = match response {
             Ok(Ok(producer)) => {
-                self.sequences.mode = Mode::Idempotent(Some(producer));
+                self.identity.mode = Mode::Idempotent(Some(producer));
                 self.id_requests.unexplained = 0;
-                self.sequences.refusals.producer_id_assigned();
-                let idle = self.queues.select(|queue| queue.state != State::InFlight);
+                self.identity.refusals.producer_id_assigned();
+                let idle = self.queues.select(|queue| !queue.pipeline.is_in_flight());
                 return idle.iter().for_each(|id| self.withdraw_plain_retry(*id));
             }
             Ok(Err(code)) => code,
@@ -114,7 +114,7 @@ impl Writer {
 
     pub(super) fn refused(&mut self, topic: Option<Arc<str>>, code: ErrorCode) {
         let refusal = Refusal { topic, code };
-        if self.sequences.refusals.insert(self.now, refusal.clone()) {
+        if self.identity.refusals.insert(self.now, refusal.clone()) {
             self.effects.push(Effect::IdempotenceUnavailable(refusal));
         }
     }
@@ -122,9 +122,9 @@ impl Writer {
     /// Dissolves a batch in doubt that has no sequence number, if its refusal has ended. The broker could not recognize its retry.
     pub(super) fn withdraw_plain_retry(&mut self, id: QueueId) {
         let queue = &self.queues[id];
-        if self.sequences.mode != Mode::Plain
-            && !self.sequences.refusals.concern(&queue.destination.topic)
-            && queue.sent().next().is_some_and(|it| it.sequence.is_none())
+        if self.identity.mode != Mode::Plain
+            && !self.identity.refusals.concern(&queue.destination.topic)
+            && (queue.pipeline.first()).is_some_and(|it| it.producer().is_none())
             && let Some(error) = queue.last_error().cloned()
         {
             self.dissolve(id, &error);

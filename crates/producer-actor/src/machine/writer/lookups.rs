@@ -9,10 +9,10 @@ use kafka_types::{Address, ErrorCode, NodeId, Peer};
 use kafka_wire::WireError;
 
 use super::Writer;
-use crate::machine::batch::{Batch, Fate, Run};
+use crate::machine::batch::Run;
 use crate::machine::queue::{Queue, QueueId, State};
 use crate::machine::{Effect, Leaders, Metadata, RequestId, Wire};
-use crate::{Placement, ProduceError, UnwritableTopic};
+use crate::{Outcome, Placement, ProduceError, UnwritableTopic};
 
 /// After this time without a Metadata response, another broker is tried too. It doubles each time, for the sake of slow links.
 const FAILOVER: Duration = Duration::from_secs(1);
@@ -63,12 +63,12 @@ impl Writer {
             has_records || now - topic.used < max_age
         });
         let is_in_use = |topic: &str| self.cluster.topics.contains_key(topic);
-        self.sequences.refusals.expire(now, is_in_use);
+        self.identity.refusals.expire(now, is_in_use);
     }
 
     pub(super) fn request_metadata(&mut self) {
         let waiting = self.queues.select(|queue| match queue.state {
-            State::Ready => self.leader(queue).is_none(),
+            State::Ready => queue.is_ready() && self.leader(queue).is_none(),
             state => state == State::AwaitingMetadata,
         });
         let is_free = |peer: &Peer| !self.lookups.awaits(peer);
@@ -117,7 +117,7 @@ impl Writer {
             return self.lookups.round_trip.observe(self.now - since);
         };
         broker.failed_at = Some(self.now);
-        let is_its = |it: &Queue| it.state == State::Ready && self.leader(it) == Some(node);
+        let is_its = |it: &Queue| it.is_ready() && self.leader(it) == Some(node);
         for id in self.queues.select(is_its) {
             let to = &self.queues[id].destination;
             self.cluster.replace_leader(to, None);
@@ -157,12 +157,12 @@ impl Writer {
         for id in waiting {
             let (queue, to) = (&self.queues[id], &self.queues[id].destination);
             let code = match (topics.get(&to.topic), self.missing_partition(queue)) {
-                _ if self.leader(queue).is_some() || queue.batches().is_empty() => {
+                _ if self.leader(queue).is_some() || queue.is_empty() => {
                     self.queues[id].state = State::Ready;
                     continue;
                 }
                 (Some(Err(code)), _) => *code,
-                (_, Some(error)) if queue.sent().next().is_none() => {
+                (_, Some(error)) if queue.pipeline.is_empty() => {
                     self.back_off(id, error);
                     continue;
                 }
@@ -210,7 +210,7 @@ impl Writer {
         let count = self.cluster.count(topic);
         // The ACL that has made a topic visible may also permit a producer id.
         if count.is_none() {
-            self.sequences.refusals.invalidate(topic);
+            self.identity.refusals.invalidate(topic);
         }
         let (batch_size, random) = (self.config.batch_size, self.jitter.next());
         (self.cluster).set_leaders(self.now, topic, leaders, batch_size, random);
@@ -218,27 +218,21 @@ impl Writer {
             self.effects.push(Effect::Repartitioned(Arc::clone(topic)));
         }
         let strays = |writer: &Self| {
-            writer.queues.select(
-                |Queue {
-                     destination: to,
-                     state,
-                     ..
-                 }| {
-                    to.topic == *topic && *state != State::InFlight && !writer.cluster.has(to)
-                },
-            )
+            writer.queues.select(|queue| {
+                let to = &queue.destination;
+                to.topic == *topic && !queue.pipeline.is_in_flight() && !writer.cluster.has(to)
+            })
         };
         // The records without a partition are the latest, so they come last.
         for id in strays(self).into_iter().rev() {
             // Only a new topic id shows that a batch in doubt has gone with its partition, and cannot be written twice.
-            let is_current = |it: &&Batch| leaders.id.is_none() || it.topic_id == leaders.id;
-            let in_doubt = self.queues[id].sent().take_while(is_current).count();
-            self.requeue(id, in_doubt);
+            if let Some(topic_id) = leaders.id {
+                self.queues[id].requeue(|pipeline| pipeline.release_unless_sent_to(topic_id));
+            }
             self.fail_overtaken(id);
             // The time for which a list has waited for its topic does not count against it.
             let has_waited = self.policy_of(&self.queues[id]) == Some(UnwritableTopic::Wait);
-            let unsent = std::iter::from_fn(|| self.queues[id].remove(in_doubt));
-            for batch in Vec::from_iter(unsent) {
+            for batch in self.queues[id].take_unsent() {
                 batch.read(topic, batch.runs(), |mut entry| {
                     if has_waited {
                         entry.run.admitted = self.now;
@@ -276,9 +270,9 @@ impl Writer {
     }
 
     fn fail_unsent(&mut self, id: QueueId, error: &ProduceError, is_failed: impl Fn(&Run) -> bool) {
-        self.fail(id, &error.into(), |batch| match batch.fate {
-            Fate::Unsent => batch.take_where(&is_failed),
-            _ => Vec::new(),
+        self.fail(id, &error.into(), |batch, outcome| match outcome {
+            Outcome::NotWritten => batch.take_where(&is_failed),
+            Outcome::Unknown => Vec::new(),
         });
     }
 }

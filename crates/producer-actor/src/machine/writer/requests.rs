@@ -9,10 +9,11 @@ use record_batch::Compression;
 use record_batch::encode::TRANSACTIONAL_FLAG;
 
 use super::{MAX_REQUEST_BYTES, Writer};
-use crate::machine::batch::{Batch, Fate};
+use crate::machine::batch::{Batch, BatchId};
 use crate::machine::brokers::{Backlog, InFlight, MAX_IN_FLIGHT};
+use crate::machine::identity::Mode;
+use crate::machine::pipeline::{Lack, Pipeline, Transmission};
 use crate::machine::queue::{Queue, QueueId, State};
-use crate::machine::sequences::Mode;
 use crate::machine::{CompressionJob, Effect, Outgoing};
 
 impl Writer {
@@ -45,25 +46,13 @@ impl Writer {
             if matches!(queue.state, State::BackingOff(until) if until <= self.now) {
                 queue.state = State::Ready;
             }
-            if queue.state != State::InFlight {
-                // A written batch has no runs either, but must not be abandoned. A transaction gets no new epoch, so its next
-                // batch would reuse those sequence numbers, and the broker would acknowledge it as a duplicate.
-                while queue
-                    .sent()
-                    .next()
-                    .is_some_and(|it| it.fate == Fate::Written)
-                {
-                    let next = queue.remove(0).and_then(|batch| batch.next_sequence());
-                    self.sequences.acknowledged(&queue.destination, next, None);
-                }
-                // A later batch can be written only after the earlier ones, so they are abandoned together.
-                if queue.sent().all(|it| it.runs().is_empty()) {
-                    for _ in 0..queue.sent().count() {
-                        let sequence = queue.remove(0).and_then(|batch| batch.sequence);
-                        self.sequences.abandon(&queue.destination, sequence);
-                    }
-                    self.sequences.bump_abandoned(&queue.destination);
-                }
+            // A later batch can be written only after the earlier ones, so they are abandoned together.
+            let pipeline = &queue.pipeline;
+            if !pipeline.is_in_flight() && pipeline.iter().all(|it| it.batch().runs().is_empty()) {
+                queue.requeue(Pipeline::release_all);
+            }
+            if let Some(exhausted) = queue.pipeline.exhausted_producer() {
+                self.identity.retire(exhausted);
             }
             self.held += queue.memory();
         });
@@ -75,19 +64,19 @@ impl Writer {
 
     /// Whether the queue's next batch may go to `leader`.
     pub(super) fn has_batch(&self, queue: &Queue, leader: NodeId) -> bool {
-        let may_send = queue.next().is_some_and(|next| match queue.state {
-            State::Ready => true,
-            State::InFlight => {
-                next.fate == Fate::Unsent
-                    && queue.sent().all(|batch| batch.sequence.is_some())
-                    && (self.sequences).is_proven(self.now, &queue.destination, leader)
-            }
-            State::AwaitingMetadata | State::BackingOff(_) => false,
-        });
-        may_send
-            && self.failed_outputs.is_empty()
-            && self.sequences.mode != Mode::Transactional(None)
-            && self.may_write(queue)
+        if queue.state != State::Ready || queue.next().is_none() {
+            return false;
+        }
+        let (pipeline, mode) = (
+            &queue.pipeline,
+            self.identity.mode_for(&queue.destination.topic),
+        );
+        let may_send = match pipeline.lack(mode) {
+            Some(Lack::Transaction | Lack::Epoch) => false,
+            _ if pipeline.is_in_flight() => pipeline.accepts_more(self.now, mode, leader),
+            Some(Lack::ProducerId) | None => true,
+        };
+        may_send && self.failed_outputs.is_empty() && self.may_write(queue)
     }
 
     /// When the broker should get the next batches of `queues`; `None` if they wait for a response, and fill meanwhile.
@@ -114,7 +103,7 @@ impl Writer {
             return lingers_until;
         };
         let in_flight = self.brokers.values().flat_map(|broker| &broker.in_flight);
-        let most = match self.sequences.mode {
+        let most = match self.identity.mode {
             _ if in_flight.map(|it| it.bytes).sum::<usize>() >= config.max_in_flight_bytes => 1,
             Mode::Plain | Mode::Idempotent(None) => 1,
             _ => config.max_in_flight.clamp(1, MAX_IN_FLIGHT),
@@ -153,17 +142,19 @@ impl Writer {
             if ids.is_empty() {
                 return false;
             }
-            let batches = Vec::from_iter(ids.iter().filter_map(|id| self.transmit(*id)));
+            let mut lists = (Vec::with_capacity(ids.len()), Vec::with_capacity(ids.len()));
+            lists.extend(ids.into_iter().filter_map(|id| self.transmit(id)));
+            let (named, batches) = lists;
             self.totals.batches += batches.len() as u64;
             self.totals.batch_bytes += bytes as u64;
             let request = InFlight {
                 id: self.request_id(),
-                queues: ids,
+                batches: named,
                 sent: self.now,
                 bytes,
                 response: None,
             };
-            let protocol = self.sequences.protocol();
+            let protocol = self.identity.protocol();
             (self.effects).push(Effect::Produce(request.id, node, peer, batches, protocol));
             (self.brokers.entry(node).or_default().in_flight).push_back(request);
             return true;
@@ -187,10 +178,12 @@ impl Writer {
         }
         for id in ids.iter().filter(|_| chosen.is_empty()) {
             let queue = &mut self.queues[*id];
-            let share = |batch: &mut Batch| (batch.id(), batch.share());
-            let (batch, (_, records)) = queue.change(queue.round.transmitted, share);
-            let job = CompressionJob { queue: *id, batch };
-            self.effects.push(Effect::Compress(job, records));
+            if let Some(batch) = queue.next().map(Batch::id)
+                && let Some((_, records)) = queue.change(batch, Batch::share)
+            {
+                let job = CompressionJob { queue: *id, batch };
+                self.effects.push(Effect::Compress(job, records));
+            }
         }
         (chosen, bytes)
     }
@@ -205,53 +198,44 @@ impl Writer {
         let is_too_large = batch.uncompressed_size() > topic_limit
             || batch.size() > request_limit
             || batch.len() > most;
-        let is_rebuilt = match batch.fate {
-            Fate::Unsent => batch.has_gaps() || (is_too_large && batch.len() > 1),
-            _ if batch.was_transmitted || batch.has_gaps() => false,
-            _ => batch.size() > request_limit && batch.len() > 1,
+        let limit = topic_limit.min(request_limit);
+        // A rebuild splits by the uncompressed size. It would return the same batch if only the compressed one is too large.
+        let has_outgrown = batch.size() > request_limit && batch.uncompressed_size() <= limit;
+        let first = match has_outgrown {
+            true => most.min(batch.len().div_ceil(2)),
+            false => most,
         };
-        if is_rebuilt {
-            let limit = topic_limit.min(request_limit);
-            // A rebuild splits by the uncompressed size. It would return the same batch if only the compressed one is too large.
-            let has_outgrown = batch.size() > request_limit && batch.uncompressed_size() <= limit;
-            let most = match has_outgrown {
-                true => most.min(batch.len().div_ceil(2)),
-                false => most,
-            };
-            queue.rebuild(&mut self.pool, queue.round.transmitted, limit, most);
+        if queue.pipeline.next_retry().is_none() {
+            if batch.has_gaps() || (is_too_large && batch.len() > 1) {
+                queue.rebuild(&mut self.pool, batch.id(), limit, first);
+            }
+        } else if batch.size() > request_limit {
+            queue.pipeline.shrink_part(&mut self.pool, limit, first);
         }
         queue.next()
     }
 
-    fn transmit(&mut self, id: QueueId) -> Option<Outgoing> {
+    fn transmit(&mut self, id: QueueId) -> Option<((QueueId, BatchId), Outgoing)> {
         let queue = &mut self.queues[id];
-        let (to, index) = (&queue.destination, queue.round.transmitted);
-        let (partition, topic) = (
-            to.topic_partition()?,
-            self.cluster.topics.get_mut(&to.topic)?,
-        );
-        let sequence = (queue.sent().last()).map_or(self.sequences.next(to), Batch::next_sequence);
+        let to = &queue.destination;
+        let (partition, mode) = (to.topic_partition()?, self.identity.mode_for(&to.topic));
+        let topic = self.cluster.topics.get_mut(&to.topic)?;
         topic.batch_sent(to);
-        (queue.state, queue.round.transmitted) = (State::InFlight, index + 1);
-        let (mut fields, records) = queue.change(index, |batch| {
-            if batch.fate == Fate::Unsent {
-                (batch.fate, batch.sequence, batch.topic_id) = (Fate::InFlight, sequence, topic.id);
-            }
-            batch.was_transmitted = true;
-            batch.share()
-        });
+        let Transmission {
+            batch,
+            mut fields,
+            records,
+        } = queue.transmit(mode, topic.id)?;
         if self.config.transactions.is_some() {
             fields.attributes |= TRANSACTIONAL_FLAG;
         }
-        Some((partition, fields, records))
+        Some(((id, batch), (partition, fields, records)))
     }
 
     /// Discards the result if its batch has been withdrawn meanwhile.
     pub(crate) fn compressed(&mut self, job: CompressionJob, bytes: Vec<u8>) {
-        let (queue, codec) = (&mut self.queues[job.queue], self.config.compression);
-        if queue.next().is_some_and(|it| it.id() == job.batch) {
-            let compress = |batch: &mut Batch| batch.set_compressed(&mut self.pool, codec, bytes);
-            queue.change(queue.round.transmitted, compress);
-        }
+        let codec = self.config.compression;
+        let compress = |batch: &mut Batch| batch.set_compressed(&mut self.pool, codec, bytes);
+        self.queues[job.queue].change(job.batch, compress);
     }
 }

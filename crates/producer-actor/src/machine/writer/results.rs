@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::Writer;
-use crate::machine::batch::{Batch, Fate, Run};
-use crate::machine::queue::{Destination, Queue, QueueId, State};
-use crate::machine::sequences::Mode;
+use crate::machine::batch::{Batch, Run};
+use crate::machine::identity::Mode;
+use crate::machine::queue::{Destination, Queue, QueueId};
 use crate::{Cause, Failure, Message, Outcome, ProduceError, Ticket, UnwritableTopic, Written};
 
 /// What has happened in the writer.
@@ -69,12 +69,9 @@ impl Results {
         to: &Destination,
         batch: &Batch,
         runs: Vec<Run>,
+        outcome: Outcome,
         cause: impl Fn(&Run) -> Cause,
     ) {
-        let outcome = match batch.fate {
-            Fate::Unsent | Fate::Rejected => Outcome::NotWritten,
-            Fate::InFlight | Fate::InDoubt | Fate::Written => Outcome::Unknown,
-        };
         let mut records = Vec::new();
         if (runs.iter().flat_map(|run| &run.receipts)).any(|promise| promise.has_receipts()) {
             batch.read(&to.topic, &runs, |entry| records.push(entry.original()));
@@ -111,7 +108,7 @@ impl Writer {
     /// Fails the selected records at once. Those that have been transmitted stay in their batches, and may still be written.
     pub(crate) fn fail_where(&mut self, is_failed: impl Fn(&Run) -> bool, cause: &Cause) {
         for id in self.queues.select(|queue| queue.oldest().is_some()) {
-            self.fail(id, cause, |batch| batch.take_where(&is_failed));
+            self.fail(id, cause, |batch, _| batch.take_where(&is_failed));
         }
     }
 
@@ -119,21 +116,22 @@ impl Writer {
     pub(crate) fn withdraw(&mut self, tickets: &BTreeSet<Ticket>) {
         self.failed_outputs.retain(|it| !tickets.contains(it));
         for id in self.queues.select(|queue| queue.oldest().is_some()) {
-            self.fail(id, &Cause::Aborted, |batch| batch.take_outputs(tickets));
+            self.fail(id, &Cause::Aborted, |batch, _| batch.take_outputs(tickets));
         }
     }
 
-    /// Fails the runs that `take` removes from each of the queue's batches.
+    /// Fails the runs that `take` removes from each of the queue's batches. It also gets the outcome of their records.
     pub(super) fn fail(
         &mut self,
         id: QueueId,
         cause: &Cause,
-        take: impl Fn(&mut Batch) -> Vec<Run>,
+        take: impl Fn(&mut Batch, Outcome) -> Vec<Run>,
     ) {
         let to = self.queues[id].destination.clone();
-        self.queues[id].change_each(|batch| {
-            let runs = take(batch);
-            self.results.failed(&to, batch, runs, |_| cause.clone());
+        self.queues[id].take_runs(|batch, outcome| {
+            let runs = take(batch, outcome);
+            self.results
+                .failed(&to, batch, runs, outcome, |_| cause.clone());
         });
     }
 
@@ -146,22 +144,23 @@ impl Writer {
     /// When the queue's ambiguous error, such as a missing topic, becomes final. If idempotence is off, any error does so for a list or an output.
     /// A request in flight runs to its own timeout, because the broker may be about to acknowledge it.
     pub(in crate::machine) fn retries_end(&self, queue: &Queue) -> Option<Instant> {
-        let oldest = queue.oldest().filter(|_| queue.state != State::InFlight)?;
+        let oldest = queue.oldest().filter(|_| !queue.pipeline.is_in_flight())?;
         let since = match self.policy_of(queue) {
             Some(UnwritableTopic::Wait) => return None,
-            _ if self.sequences.mode == Mode::Plain && !oldest.is_at_most_once() => oldest.admitted,
+            _ if self.identity.mode == Mode::Plain && !oldest.is_at_most_once() => oldest.admitted,
             _ => queue.ambiguous_since()?.max(oldest.admitted),
         };
         since.checked_add(self.config.delivery_timeout)
     }
 
     pub(in crate::machine) fn expire(&mut self) {
+        self.fail_spent_epochs();
         let (now, timeout) = (self.now, self.config.delivery_timeout);
         let is_due = |at: Option<Instant>| at.is_some_and(|at| at <= now);
         for id in self.queues.select(|queue| is_due(self.expiry(queue))) {
             let deadline = self.config.intake.deadline.unwrap_or_default();
             let cause = Cause::Expired(self.queues[id].last_error().cloned().map(Box::new));
-            self.fail(id, &cause, |it| {
+            self.fail(id, &cause, |it, _| {
                 it.take_while(|run| now - run.admitted >= deadline)
             });
         }
@@ -177,7 +176,7 @@ impl Writer {
             let is_old = |run: &Run| now - run.admitted >= timeout;
             match self.is_rejection(&error) {
                 true => self.fail_queue(id, &error),
-                false => self.fail(id, &(&error).into(), |batch| batch.take_while(is_old)),
+                false => self.fail(id, &(&error).into(), |batch, _| batch.take_while(is_old)),
             }
         }
     }

@@ -1,0 +1,402 @@
+//! A partition's transmitted batches, and their sequence numbers.
+//!
+//! A broker recognizes a duplicate by its first and last sequence number alone. If other records ever had the numbers of a batch in
+//! its log, it would acknowledge them and drop them. Only this module assigns numbers, and it keeps three rules:
+//!
+//! 1. The counter advances at a batch's first transmission, as in Java.
+//! 2. It moves back only over batches that the broker has rejected before their append, in every transmission.
+//! 3. If any other batch leaves the pipeline without an acknowledgement, the epoch is spent.
+//!
+//! [`search`] describes the one case in which a batch is sent under the first number of another.
+//!
+//! # Rounds
+//!
+//! Several batches can be in flight. Once one has failed, no further one is sent, and the *round* ends when all have their responses.
+//! The batches that are known not to be in the log then leave the pipeline, so between rounds it has only batches in doubt. Those
+//! are sent again one at a time.
+
+mod counter;
+mod search;
+
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use kafka_types::NodeId;
+use record_batch::encode::BatchFields;
+use smallvec::SmallVec;
+use uuid::Uuid;
+
+pub(super) use self::counter::Lack;
+use self::counter::{Counter, Sequence};
+use self::search::Search;
+use super::Rejection;
+use super::batch::{Batch, BatchId};
+use super::identity::{Epochs, Mode, ProducerId};
+use crate::Outcome;
+
+/// For how long an acknowledgement shows that the leader knows the producer. A leader forgets it with its records.
+const PROOF_LIFETIME: Duration = Duration::from_secs(1);
+
+/// What the responses have shown about a batch.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Fate {
+    /// No attempt that has ended is in the log, or can still reach it.
+    NotAppended,
+    /// Likewise, but a later batch is in the log. Only a broker that has lost the producer's state permits that.
+    Overtaken,
+    /// An attempt may have reached the log, or may still reach it.
+    InDoubt,
+    /// That is true only of a larger batch that had these records.
+    PartInDoubt,
+}
+
+/// A batch's attempt in the current round.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Attempt {
+    Due,
+    InFlight,
+    Failed,
+}
+
+/// A batch in the pipeline.
+#[derive(Debug)]
+pub(super) struct Sent {
+    batch: Batch,
+    /// That of its first record; `None` without idempotence.
+    sequence: Option<Sequence>,
+    topic_id: Option<Uuid>,
+    fate: Fate,
+    attempt: Attempt,
+    /// How often the broker has closed the connection at a request that had only this batch, and was its largest.
+    closes: u32,
+}
+
+impl Sent {
+    pub(super) const fn batch(&self) -> &Batch {
+        &self.batch
+    }
+
+    /// The producer id and epoch in its header.
+    pub(super) fn producer(&self) -> Option<ProducerId> {
+        Some(self.sequence?.producer)
+    }
+
+    pub(super) const fn is_overtaken(&self) -> bool {
+        matches!(self.fate, Fate::Overtaken)
+    }
+
+    /// The outcome of its records, if they fail now.
+    const fn outcome(&self) -> Outcome {
+        match (self.fate, self.attempt) {
+            (Fate::InDoubt | Fate::PartInDoubt, _) | (_, Attempt::InFlight) => Outcome::Unknown,
+            (Fate::NotAppended | Fate::Overtaken, _) => Outcome::NotWritten,
+        }
+    }
+
+    /// The sequence after its last record.
+    fn end(&self) -> Option<Sequence> {
+        Some(self.sequence?.after(self.batch.len()))
+    }
+
+    fn transmit(&mut self) -> Transmission {
+        self.attempt = Attempt::InFlight;
+        let (mut fields, records) = self.batch.share();
+        if let Some(Sequence { producer, number }) = self.sequence {
+            fields.producer = (producer.id, producer.epoch, number);
+        }
+        Transmission {
+            batch: self.batch.id(),
+            fields,
+            records,
+        }
+    }
+}
+
+/// What a request needs of a batch.
+pub(super) struct Transmission {
+    pub(super) batch: BatchId,
+    pub(super) fields: BatchFields,
+    pub(super) records: Vec<Bytes>,
+}
+
+/// What a pipeline keeps while its partition has no batch.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Numbering {
+    counter: Counter,
+    /// The broker and the time of the latest acknowledgement in the counter's epoch, unless a failure has followed it.
+    proof: Option<(NodeId, Instant)>,
+}
+
+#[derive(Debug)]
+pub(super) struct Pipeline {
+    /// In the order of their sequence numbers. Those whose attempt is due come last. Most partitions never have a second.
+    sent: SmallVec<[Sent; 1]>,
+    memory: usize,
+    epochs: Epochs,
+    numbering: Numbering,
+    /// The first failure of the current round, which is that of the first batch.
+    failure: Option<Box<Rejection>>,
+    search: Option<Box<Search>>,
+}
+
+impl Pipeline {
+    pub(super) const fn new(epochs: Epochs, numbering: Numbering) -> Self {
+        Self {
+            sent: SmallVec::new_const(),
+            memory: 0,
+            epochs,
+            numbering,
+            failure: None,
+            search: None,
+        }
+    }
+
+    /// What the next pipeline of the partition continues with, once this one is empty.
+    pub(super) const fn numbering(&self) -> Numbering {
+        self.numbering
+    }
+
+    pub(super) const fn memory(&self) -> usize {
+        self.memory
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.sent.is_empty()
+    }
+
+    pub(super) fn first(&self) -> Option<&Sent> {
+        self.sent.first()
+    }
+
+    pub(super) fn get(&self, id: BatchId) -> Option<&Sent> {
+        self.sent.iter().find(|sent| sent.batch.id() == id)
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Sent> {
+        self.sent.iter()
+    }
+
+    /// Whether a round is under way.
+    pub(super) fn is_in_flight(&self) -> bool {
+        self.first().is_some_and(|it| it.attempt != Attempt::Due)
+    }
+
+    /// Whether the current round has a failure.
+    pub(super) const fn has_failed(&self) -> bool {
+        self.failure.is_some()
+    }
+
+    /// The batch in doubt that is sent again next.
+    pub(super) fn next_retry(&self) -> Option<&Batch> {
+        self.sent.last().filter(|it| it.attempt == Attempt::Due)?;
+        let mut due = self.sent.iter().filter(|it| it.attempt == Attempt::Due);
+        due.next().map(Sent::batch)
+    }
+
+    /// Why a new batch could not be numbered.
+    pub(super) fn lack(&self, mode: Mode) -> Option<Lack> {
+        self.numbering.counter.next(mode).err()
+    }
+
+    /// The producer id, if this partition has used up its epochs.
+    pub(super) const fn exhausted_producer(&self) -> Option<ProducerId> {
+        self.numbering.counter.exhausted()
+    }
+
+    /// Whether a new batch may follow those in flight to `leader`. A broker that does not know the producer accepts any sequence
+    /// number, so a later batch could overtake a rejected one (KAFKA-15591).
+    pub(super) fn accepts_more(&self, now: Instant, mode: Mode, leader: NodeId) -> bool {
+        let Numbering { counter, proof } = self.numbering;
+        let last = self
+            .sent
+            .last()
+            .filter(|it| it.attempt == Attempt::InFlight);
+        last.and_then(Sent::end).is_some_and(|end| {
+            counter.next(mode) == Ok(Some(end))
+                && proof.is_some_and(|(node, at)| node == leader && now < at + PROOF_LIFETIME)
+        })
+    }
+
+    /// Numbers a new batch, and begins its first attempt.
+    ///
+    /// # Panics
+    /// If the batch could not get numbers of its own. The producer then stops with an error, which is better than a silent loss.
+    pub(super) fn transmit(
+        &mut self,
+        batch: Batch,
+        mode: Mode,
+        topic_id: Option<Uuid>,
+    ) -> Transmission {
+        let Numbering { counter, proof } = &mut self.numbering;
+        let sequence = counter.next(mode).expect("the partition has an epoch");
+        let follows = |last: &Sent| last.attempt == Attempt::InFlight && last.end() == sequence;
+        assert!(
+            self.sent.last().is_none_or(follows),
+            "a new batch must directly follow those in flight"
+        );
+        if let Some(sequence) = sequence {
+            if *counter != Counter::Next(sequence) {
+                *proof = None;
+            }
+            *counter = Counter::Next(sequence.after(batch.len()));
+        }
+        self.memory += batch.memory();
+        let mut sent = Sent {
+            batch,
+            sequence,
+            topic_id,
+            fate: Fate::NotAppended,
+            attempt: Attempt::Due,
+            closes: 0,
+        };
+        let transmission = sent.transmit();
+        self.sent.push(sent);
+        transmission
+    }
+
+    /// Begins a round with the first batch in doubt, if there is one.
+    pub(super) fn retransmit(&mut self) -> Option<Transmission> {
+        let first = self.sent.first_mut();
+        (first.filter(|it| it.attempt == Attempt::Due)).map(Sent::transmit)
+    }
+
+    /// Removes a batch that `node` has acknowledged, and returns it with the producer id that it had.
+    pub(super) fn acknowledged(
+        &mut self,
+        id: BatchId,
+        node: NodeId,
+        now: Instant,
+    ) -> Option<(Batch, Option<ProducerId>)> {
+        let index = self.sent.iter().position(|it| it.batch.id() == id)?;
+        let written = self.sent.remove(index);
+        self.memory -= written.batch.memory();
+        for earlier in &mut self.sent[..index] {
+            if earlier.fate == Fate::NotAppended {
+                earlier.fate = Fate::Overtaken;
+            }
+        }
+        if index == 0 {
+            self.numbering.proof = written.sequence.map(|_| (node, now));
+            self.end_search(&written);
+        }
+        let producer = written.producer();
+        Some((written.batch, producer))
+    }
+
+    /// Counts a close that the batch's size may have caused. Returns the batch, and its closes so far.
+    pub(super) fn count_close(&mut self, id: BatchId) -> Option<(&Batch, u32)> {
+        let sent = self.sent.iter_mut().find(|it| it.batch.id() == id)?;
+        sent.closes += 1;
+        Some((&sent.batch, sent.closes))
+    }
+
+    /// Ends a batch's attempt without an acknowledgement, and returns the batch.
+    pub(super) fn failed(&mut self, id: BatchId, rejection: Box<Rejection>) -> Option<&Sent> {
+        let index = self.sent.iter().position(|it| it.batch.id() == id)?;
+        let sent = &mut self.sent[index];
+        sent.attempt = Attempt::Failed;
+        if !rejection.error.precedes_append() {
+            sent.fate = Fate::InDoubt;
+        }
+        self.numbering.proof = None;
+        self.failure.get_or_insert(rejection);
+        self.sent.get(index)
+    }
+
+    /// Ends a round that has a failure, once all its batches have their responses. Returns that failure.
+    pub(super) fn end_round(&mut self) -> Option<Box<Rejection>> {
+        self.failure.as_ref()?;
+        if self.sent.iter().any(|it| it.attempt == Attempt::InFlight) {
+            return None;
+        }
+        (self.sent.iter_mut()).for_each(|it| it.attempt = Attempt::Due);
+        self.failure.take()
+    }
+
+    /// Between rounds, removes the batches that are known not to be in the log. The gap that a rejected batch leaves in the sequence
+    /// has kept all later ones out too.
+    #[must_use]
+    pub(super) fn release_unwritten(&mut self) -> Vec<Batch> {
+        if self.is_in_flight() {
+            return Vec::new();
+        }
+        let is_rejected = |sent: &Sent| sent.fate == Fate::NotAppended;
+        let kept = match self.epochs {
+            Epochs::Producer => self.sent.iter().take_while(|it| !is_rejected(it)).count(),
+            // A late copy of such a batch could follow the retry of the rejected one, and no new epoch would prevent that.
+            Epochs::Coordinator => {
+                let last_in_doubt = self.sent.iter().rposition(|it| !is_rejected(it));
+                last_in_doubt.map_or(0, |index| index + 1)
+            }
+        };
+        for sent in self.sent[..kept].iter_mut().filter(|it| is_rejected(it)) {
+            sent.fate = Fate::InDoubt;
+        }
+        self.release_after(kept)
+    }
+
+    /// Between rounds, removes all batches. Their records may be in the log.
+    #[must_use]
+    pub(super) fn release_all(&mut self) -> Vec<Batch> {
+        self.release_after(0)
+    }
+
+    /// Between rounds, removes the batches that were sent to an earlier topic of this name, and all that follow them.
+    #[must_use]
+    pub(super) fn release_unless_sent_to(&mut self, topic_id: Uuid) -> Vec<Batch> {
+        let current = self
+            .sent
+            .iter()
+            .take_while(|it| it.topic_id == Some(topic_id));
+        self.release_after(current.count())
+    }
+
+    fn release_after(&mut self, kept: usize) -> Vec<Batch> {
+        assert!(!self.is_in_flight(), "a batch in flight keeps its numbers");
+        if kept == 0 && self.search.take().is_some() {
+            self.numbering.counter.spend();
+        }
+        let mut batches = Vec::new();
+        for sent in self.sent.drain(kept..).rev() {
+            let counter = &mut self.numbering.counter;
+            if let Some((first, end)) = sent.sequence.zip(sent.end()) {
+                match sent.fate == Fate::NotAppended && *counter == Counter::Next(end) {
+                    true => *counter = Counter::Next(first),
+                    false => counter.spend(),
+                }
+            }
+            self.memory -= sent.batch.memory();
+            batches.push(sent.batch);
+        }
+        batches.reverse();
+        batches
+    }
+
+    /// Makes an idempotent producer's next new batch start an epoch, with which the broker forgets the partition's numbers.
+    pub(super) fn renew_epoch(&mut self) {
+        if self.epochs == Epochs::Producer {
+            self.numbering.counter.spend();
+        }
+    }
+
+    /// Lets `change` compress a batch or remove its runs. It also gets the outcome of the batch's records.
+    pub(super) fn change<R>(
+        &mut self,
+        id: BatchId,
+        change: impl FnOnce(&mut Batch, Outcome) -> R,
+    ) -> Option<R> {
+        let sent = self.sent.iter_mut().find(|it| it.batch.id() == id)?;
+        let (outcome, before) = (sent.outcome(), sent.batch.memory());
+        let result = change(&mut sent.batch, outcome);
+        self.memory = self.memory - before + sent.batch.memory();
+        Some(result)
+    }
+
+    /// The batches whose runs are to be removed, with the outcome of their records.
+    pub(super) fn batches_mut(&mut self) -> impl Iterator<Item = (&mut Batch, Outcome)> {
+        self.sent.iter_mut().map(|sent| {
+            let outcome = sent.outcome();
+            (&mut sent.batch, outcome)
+        })
+    }
+}

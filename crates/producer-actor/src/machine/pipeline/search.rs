@@ -1,0 +1,128 @@
+//! Finds out whether a batch in doubt is in the log, although it cannot be sent again unchanged.
+//!
+//! A broker checks a batch's size and records before its sequence numbers, and a limit or a timestamp's age can change between two
+//! attempts. The rejection of a retry therefore does not show that an earlier attempt has failed.
+//!
+//! A *part* of the batch is sent under the batch's first number. It ends where no transmission in doubt ends, so the broker cannot
+//! take it for a duplicate. If the broker has any of those transmissions, it rejects the part as out of order. If it accepts the
+//! part, it has none of them, and rejects their late copies.
+
+use super::counter::Sequence;
+use super::{Attempt, Fate, Pipeline, Sent};
+use crate::machine::chunks::Pool;
+use crate::machine::identity::Epochs;
+
+#[derive(Debug)]
+pub(super) struct Search {
+    /// The first number that the broker has not acknowledged.
+    start: Sequence,
+    /// Where the transmissions in doubt end that will not be repeated.
+    ends: Vec<Sequence>,
+}
+
+/// No request can show whether the batches in doubt are in the log.
+#[derive(Debug)]
+pub(in crate::machine) struct Undecidable;
+
+impl Pipeline {
+    /// Divides the first batch further if it is a part that awaits its attempt, and has smaller parts that can be sent.
+    pub(in crate::machine) fn shrink_part(
+        &mut self,
+        pool: &mut Pool,
+        limit: usize,
+        first_records: usize,
+    ) {
+        let is_divisible = self.first().is_some_and(|first| {
+            (first.fate, first.attempt) == (Fate::PartInDoubt, Attempt::Due)
+                && first.batch.len() > 1
+                && !first.batch.has_gaps()
+        });
+        let is_safe = |search: &Search| search.ends.iter().all(|end| *end != search.start.after(1));
+        if is_divisible && self.search.as_deref().is_none_or(is_safe) {
+            self.divide_first(pool, limit, first_records)
+                .expect("a part of one record can be sent");
+        }
+    }
+
+    /// Between rounds, replaces the first batch with the result of its [rebuild](super::Batch::rebuild).
+    pub(in crate::machine) fn divide_first(
+        &mut self,
+        pool: &mut Pool,
+        limit: usize,
+        first_records: usize,
+    ) -> Result<(), Undecidable> {
+        assert!(!self.is_in_flight(), "a batch in flight keeps its numbers");
+        let Some(first) = self.first() else {
+            return Ok(());
+        };
+        // Omitted records leave a gap in the sequence, which only a new epoch closes.
+        let has_epochs = first.sequence.is_some() && self.epochs == Epochs::Producer;
+        if first.batch.has_gaps() && !has_epochs {
+            return Err(Undecidable);
+        }
+        self.replace_first(pool, limit, first_records);
+        match self.first().map(|first| first.fate) {
+            Some(Fate::PartInDoubt) => self.move_first_to_start(pool),
+            _ => Err(Undecidable),
+        }
+    }
+
+    fn replace_first(&mut self, pool: &mut Pool, limit: usize, first_records: usize) {
+        let whole = self.sent.remove(0);
+        if let Some((start, end)) = whole.sequence.zip(whole.end()) {
+            let ends = Vec::new();
+            let search = self.search.get_or_insert(Box::new(Search { start, ends }));
+            if whole.fate == Fate::InDoubt {
+                search.ends.push(end);
+            }
+        }
+        self.memory -= whole.batch.memory();
+        let mut sequence = whole.sequence;
+        for (index, batch) in (0..).zip(whole.batch.rebuild(pool, limit, first_records)) {
+            self.memory += batch.memory();
+            let part = Sent {
+                // The closes at a larger batch justify further halving, but not the failure of one of its records.
+                closes: if batch.len() > 1 { whole.closes } else { 0 },
+                batch,
+                sequence,
+                topic_id: whole.topic_id,
+                fate: Fate::PartInDoubt,
+                attempt: Attempt::Due,
+            };
+            sequence = part.end();
+            self.sent.insert(index, part);
+        }
+    }
+
+    /// Gives the first part the first unacknowledged number, which it has already unless records before it were omitted.
+    fn move_first_to_start(&mut self, pool: &mut Pool) -> Result<(), Undecidable> {
+        while let (Some(search), Some(part)) = (&self.search, self.sent.first_mut()) {
+            part.sequence = Some(search.start);
+            let records = part.batch.len();
+            if !search.ends.contains(&search.start.after(records)) {
+                break;
+            }
+            if records == 1 {
+                return Err(Undecidable);
+            }
+            self.replace_first(pool, usize::MAX, records - 1);
+        }
+        Ok(())
+    }
+
+    /// Draws the conclusion from the acknowledgement of the first batch. A transaction's parts omit no record, so they and the
+    /// later batches continue under their own numbers.
+    pub(super) fn end_search(&mut self, written: &Sent) {
+        let search = self.search.take();
+        let is_part = search.is_some_and(|search| written.sequence == Some(search.start));
+        if is_part && self.epochs == Epochs::Producer {
+            self.rule_out_all();
+        }
+    }
+
+    /// Notes that no batch is in the log. The new epoch keeps out the late copies that could follow the next batch.
+    fn rule_out_all(&mut self) {
+        (self.sent.iter_mut()).for_each(|sent| sent.fate = Fate::NotAppended);
+        self.numbering.counter.spend();
+    }
+}
