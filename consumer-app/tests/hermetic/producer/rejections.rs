@@ -261,3 +261,87 @@ fn splitting_ends_although_the_batch_size_far_exceeds_the_topics_limit() {
         assert!(broker.requests_of(ApiKey::Produce).len() < 60);
     });
 }
+
+/// The first attempts for `sizes` end in doubt, and are not written. Returns the numbers of the records that fail.
+async fn failures_after_doubt(
+    doubt: Option<Fault>,
+    keys: &[(&str, &str)],
+    sizes: &[usize],
+) -> Vec<i32> {
+    let builder = TestBroker::builder().nodes(2).replication_factor(2);
+    let broker = broker_with(builder, &[("max.message.bytes", "5000")]);
+    broker.move_leader("t", 0, 1).unwrap();
+    let producer = start(&broker, keys);
+    producer.send(numbered(-1)).await.unwrap();
+    match doubt {
+        Some(fault) => drop(broker.inject(next_write(fault))),
+        None => broker.move_leader("t", 0, 2).unwrap(),
+    }
+    let sends = (0..)
+        .zip(sizes)
+        .map(|(number, size)| enqueue(&producer, sized(number, *size)));
+    let (mut written, mut failed) = (vec![-1], Vec::new());
+    for (number, result) in (0..).zip(join_all(sends).await) {
+        match result {
+            Ok(_) => written.push(number),
+            Err(_) => failed.push(number),
+        }
+    }
+    assert_eq!(numbers(&broker), written);
+    failed
+}
+
+#[test]
+fn an_oversized_record_fails_alone_after_a_leader_change_or_a_lost_connection() {
+    let cases: [(&[usize], &[i32]); 5] = [
+        (&[6_000, 10, 10, 10, 10, 10], &[0]),
+        (&[10, 10, 6_000, 10, 10, 10], &[2]),
+        (&[6_000, 3_000, 3_000, 3_000, 3_000], &[0]),
+        (&[6_000, 12_000, 12_000, 10, 10], &[0, 1, 2]),
+        (&[12_000, 1_400, 1_400, 1_400, 1_400, 1_400], &[0]),
+    ];
+    for doubt in [None, Some(Fault::close())] {
+        for batch_size in ["0", "4000", "10000", "1000000"] {
+            for (sizes, oversized) in cases {
+                let keys = [("batch.size", batch_size)];
+                let failed = run(failures_after_doubt(doubt.clone(), &keys, sizes));
+                assert_eq!(failed, oversized, "{doubt:?}, {batch_size}, {sizes:?}");
+            }
+        }
+    }
+}
+
+/// The broker would take the second record alone for a duplicate of the first, if it had that one.
+#[test]
+fn a_single_record_never_takes_the_sequence_number_of_one_in_doubt() {
+    let (keys, sizes) = ([("batch.size", "7000")], [8_000, 3_000, 3_000]);
+    assert_eq!(run(failures_after_doubt(None, &keys, &sizes)), [0, 1, 2]);
+}
+
+#[test]
+fn the_batches_behind_a_written_record_that_has_become_too_old_are_written_once() {
+    const NOW: i64 = 1_700_000_000_000;
+    run(async {
+        let builder = TestBroker::builder().clock(test_broker::Clock::starting_at(NOW));
+        let broker = broker_with(builder, &[("message.timestamp.before.max.ms", "10000")]);
+        let producer = start(
+            &broker,
+            &[("retry.backoff.ms", "1000"), ("batch.size", "0")],
+        );
+        let aged = |number, age: i64| numbered(number).timestamp(NOW - age);
+        producer.send(aged(0, 0)).await.unwrap();
+        let timed_out = Fault::error(ResponseError::RequestTimedOut).after_applying();
+        broker.inject(timed_out.on(ApiKey::Produce).times(3));
+        let outputs = [aged(1, 9_500), aged(2, 0), aged(3, 0)];
+        let results = join_all(outputs.map(|output| producer.send(output))).await;
+        let offsets = results.into_iter().map(|result| match result {
+            Ok(written) => Ok(written.offset),
+            Err(error) => Err(error.outcome()),
+        });
+        assert_eq!(
+            Vec::from_iter(offsets),
+            [Err(Outcome::Unknown), Ok(Some(2)), Ok(Some(3))]
+        );
+        assert_eq!(numbers(&broker), [0, 1, 2, 3]);
+    });
+}

@@ -299,6 +299,9 @@ impl Pipeline {
             sent.fate = Fate::InDoubt;
         }
         self.numbering.proof = None;
+        if index == 0 {
+            self.end_probe(&rejection.error);
+        }
         self.failure.get_or_insert(rejection);
         self.sent.get(index)
     }

@@ -6,9 +6,16 @@
 //! A *part* of the batch is sent under the batch's first number. It ends where no transmission in doubt ends, so the broker cannot
 //! take it for a duplicate. If the broker has any of those transmissions, it rejects the part as out of order. If it accepts the
 //! part, it has none of them, and rejects their late copies.
+//!
+//! If the broker has rejected every record of the batch, the next batch in doubt is sent unchanged, as a *probe*. The broker
+//! acknowledges it only if it has the batch before it. Otherwise the probe is out of order, and the gap has kept it and all later
+//! batches out of the log. This assumes that the broker does not accept a late copy of a record that it has just rejected.
+
+use kafka_types::ErrorCode;
 
 use super::counter::Sequence;
 use super::{Attempt, Fate, Pipeline, Sent};
+use crate::ProduceError;
 use crate::machine::chunks::Pool;
 use crate::machine::identity::Epochs;
 
@@ -63,7 +70,8 @@ impl Pipeline {
         self.replace_first(pool, limit, first_records);
         match self.first().map(|first| first.fate) {
             Some(Fate::PartInDoubt) => self.move_first_to_start(pool),
-            _ => Err(Undecidable),
+            // The next batch becomes the probe, if there is one.
+            _ => Ok(()),
         }
     }
 
@@ -116,6 +124,18 @@ impl Pipeline {
         let search = self.search.take();
         let is_part = search.is_some_and(|search| written.sequence == Some(search.start));
         if is_part && self.epochs == Epochs::Producer {
+            self.rule_out_all();
+        }
+    }
+
+    /// Draws the conclusion from the failure of the first batch, if that is a probe.
+    pub(super) fn end_probe(&mut self, error: &ProduceError) {
+        let sequences = self
+            .search
+            .as_ref()
+            .zip(self.first().and_then(|it| it.sequence));
+        let is_probe = sequences.is_some_and(|(search, first)| first != search.start);
+        if is_probe && error.rejection() == Some(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER) {
             self.rule_out_all();
         }
     }
