@@ -46,6 +46,7 @@ use kafka_wire::WireError;
 use record_batch::encode::BatchFields;
 
 use self::batch::BatchId;
+pub(crate) use self::batch::Run;
 #[cfg(feature = "test-fuzz")]
 pub use self::batch::rebuilds::check_rebuild;
 pub(crate) use self::cluster::{Cluster, Leaders};
@@ -269,18 +270,17 @@ impl ProducerMachine {
             if let Some(transactions) = &mut self.transactions {
                 transactions.observe(writer, &event);
             }
-            if let Event::Settled(settled) = &event
-                && settled.has_failed()
-            {
+            let Event::Settled(settled) = event else {
+                continue;
+            };
+            if settled.has_failed() {
                 writer.failed_outputs.extend(&settled.tickets);
             }
-            writer.effects.extend(match event {
-                Event::Settled(it) if it.run.receipts.is_some() || !it.tickets.is_empty() => {
-                    Some(Effect::Settle(it))
-                }
-                Event::Settled(settled) => self.lists.settled(settled),
-                _ => None,
-            });
+            self.lists.settled(writer, &settled);
+            if !settled.tickets.is_empty() || settled.runs.iter().any(|run| run.receipts.is_some())
+            {
+                writer.effects.push(Effect::Settle(settled));
+            }
         }
     }
 

@@ -15,7 +15,7 @@ pub(super) use self::waiters::Ticket;
 use self::waiters::Waiters;
 use super::results::{Promise, Unreported};
 use super::{Counts, Receipt, Status, Tally, lock};
-use crate::machine::{CallId, Effect, Ending, ProducerMachine, Settled};
+use crate::machine::{CallId, Effect, Ending, ProducerMachine, Run, Settled};
 use crate::streak::Streak;
 use crate::{Cause, Failure, Outcome, OutputResults, RetriedError, View};
 
@@ -184,36 +184,51 @@ impl Intake {
     fn settle(
         &mut self,
         Settled {
-            run, to, result, ..
+            runs, to, result, ..
         }: Settled,
     ) {
-        let (now, count) = (self.machine.writer.now, run.count as u64);
-        match &result {
-            Ok(_) => {
-                self.counts.written += count;
+        match result {
+            Ok(first) => {
                 self.failing.remove(&to.topic);
-            }
-            Err((failure, _)) => {
-                match failure.outcome {
-                    Outcome::NotWritten => self.counts.not_written += count,
-                    Outcome::Unknown => self.counts.unknown += count,
-                }
-                if self.tallies_failures {
-                    lock(&self.unreported).add(run.set, failure, count);
-                }
-                if !matches!(failure.cause, Cause::Aborted | Cause::Closed) {
-                    let earlier = self.failing.remove(&to.topic);
-                    // The data may name any number of topics.
-                    if earlier.is_none() && self.failing.len().is_power_of_two() {
-                        (self.failing).retain(|_, streak| streak.duration(now, false).is_some());
+                for run in runs {
+                    self.counts.written += run.count as u64;
+                    if let Some(promise) = &run.receipts {
+                        let result = Ok(first.advanced(run.position));
+                        promise.fulfil(run.indices(), result, &mut self.woken);
                     }
-                    let streak = Streak::after(earlier, run.admitted, now, failure.clone());
-                    self.failing.insert(to.topic, streak);
+                }
+            }
+            Err((failure, records)) => {
+                let mut records = records.into_iter();
+                for run in runs {
+                    self.count_failure(&run, &failure);
+                    if let Some(promise) = &run.receipts {
+                        let own = records.by_ref().take(run.count).collect();
+                        promise.fulfil(run.indices(), Err((failure.clone(), own)), &mut self.woken);
+                    }
                 }
             }
         }
-        if let Some(promise) = &run.receipts {
-            promise.fulfil(run.indices(), result, &mut self.woken);
+    }
+
+    /// Notes a failure for the metrics, the flushes and the health.
+    fn count_failure(&mut self, run: &Run, failure: &Failure) {
+        let (now, count) = (self.machine.writer.now, run.count as u64);
+        match failure.outcome {
+            Outcome::NotWritten => self.counts.not_written += count,
+            Outcome::Unknown => self.counts.unknown += count,
+        }
+        if self.tallies_failures {
+            lock(&self.unreported).add(run.set, failure, count);
+        }
+        if !matches!(failure.cause, Cause::Aborted | Cause::Closed) {
+            let earlier = self.failing.remove(&failure.topic);
+            // The data may name any number of topics.
+            if earlier.is_none() && self.failing.len().is_power_of_two() {
+                (self.failing).retain(|_, streak| streak.duration(now, false).is_some());
+            }
+            let streak = Streak::after(earlier, run.admitted, now, failure.clone());
+            self.failing.insert(Arc::clone(&failure.topic), streak);
         }
     }
 

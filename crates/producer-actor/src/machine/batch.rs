@@ -42,7 +42,7 @@ pub(crate) struct Run {
     pub(crate) receipts: Option<Arc<Promise>>,
     /// The index of the first record in the set, and in the batch. An output's index is that of its ticket in the batch.
     pub(crate) first: usize,
-    pub(super) position: usize,
+    pub(crate) position: usize,
     pub(crate) count: usize,
     pub(crate) admitted: Instant,
     pub(super) placement: Placement,

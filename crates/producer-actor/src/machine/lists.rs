@@ -32,18 +32,22 @@ impl Lists {
         }
     }
 
-    /// Returns the list's result, once it has one.
-    pub(super) fn settled(&mut self, Settled { run, result, .. }: Settled) -> Option<Effect> {
-        let left = self.pending.get_mut(&run.set)?;
-        *left -= run.count;
-        let result = match result.map_err(|(failure, _)| failure.cause) {
-            Ok(_) if *left > 0 => return None,
-            Ok(_) => Ok(()),
-            Err(Cause::Write(error)) => Err(SendFailure::new(run.first, *error)),
-            Err(_) => Err(SendFailure::new(run.first, ProduceError::Closed)),
-        };
-        self.end(run.set);
-        Some(Effect::CompleteSend(run.set, result))
+    /// Completes the lists that have their result now.
+    pub(super) fn settled(&mut self, writer: &mut Writer, settled: &Settled) {
+        for run in &settled.runs {
+            let Some(left) = self.pending.get_mut(&run.set) else {
+                continue;
+            };
+            *left -= run.count;
+            let result = match settled.cause() {
+                None if *left > 0 => continue,
+                None => Ok(()),
+                Some(Cause::Write(error)) => Err(SendFailure::new(run.first, *error.clone())),
+                Some(_) => Err(SendFailure::new(run.first, ProduceError::Closed)),
+            };
+            self.end(run.set);
+            writer.effects.push(Effect::CompleteSend(run.set, result));
+        }
     }
 
     /// Withdraws the records of all lists that have ended, in one pass.

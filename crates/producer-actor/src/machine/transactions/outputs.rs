@@ -47,13 +47,14 @@ impl Transactions {
             active.evidence.opened = true;
             active.caller.note_progress(writer.now);
         }
-        let error = match settled.result.as_ref().map_err(|(it, _)| &it.cause) {
+        let error = match settled.cause() {
             _ if active.error.is_some() => return,
-            Err(Cause::Write(error) | Cause::InDoubt(error)) if !is_rejected => {
-                let index = (settled.run.receipts.as_ref()).map_or(settled.run.first, |_| 0);
+            Some(Cause::Write(error) | Cause::InDoubt(error)) if !is_rejected => {
+                let listed = settled.runs.first().filter(|run| run.receipts.is_none());
+                let index = listed.map_or(0, |run| run.first);
                 failure::of_output(&self.config.id, SendFailure::new(index, *error.clone()))
             }
-            Err(_) if !is_rejected => {
+            Some(_) if !is_rejected => {
                 TransactionError::Aborted(AbortCause::Incomplete(EXPIRED.into()))
             }
             _ => match active.rejection().filter(|_| !writer.has_records()) {

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use crate::machine::batch::Run;
 use crate::machine::queue::{Destination, Queue, State};
 use crate::machine::writer::{Settled, Writer};
 use crate::{Cause, SendFailure, TransientCause, Unavailable, UnwritableTopic, WriteReport};
@@ -57,10 +58,10 @@ impl Watch {
             report.write_time = Some(writer.now - since);
             report.throttle_left = writer.throttle().map_or(since, |it| it.0) - writer.now;
         }
-        let indices = settled.run.indices();
-        match settled.result.as_ref().map_err(|(it, _)| &it.cause) {
-            Ok(_) => {}
-            Err(Cause::Write(error)) if writer.is_rejection(error) => {
+        let indices = settled.runs.iter().flat_map(Run::indices);
+        match settled.cause() {
+            None => {}
+            Some(Cause::Write(error)) if writer.is_rejection(error) => {
                 (report.rejected).extend(indices.map(|at| SendFailure::new(at, *error.clone())));
                 // The caller then collects the further records for such a topic. A steady stream of them would abort every transaction.
                 if error.unwritable_topic().is_some() {
@@ -70,7 +71,7 @@ impl Watch {
                 }
                 return true;
             }
-            Err(_) => report.unwritten.extend(indices),
+            Some(_) => report.unwritten.extend(indices),
         }
         false
     }

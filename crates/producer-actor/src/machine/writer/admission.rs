@@ -130,7 +130,7 @@ impl Writer {
         let to = Destination::new(entry.record.topic, None);
         let batch = Batch::without_records(entry.ticket);
         let runs = vec![entry.run];
-        (self.results).failed(&to, &batch, runs, Outcome::NotWritten, |_| (&error).into());
+        (self.results).failed(&to, &batch, runs, Outcome::NotWritten, &(&error).into());
         Some(self.now)
     }
 

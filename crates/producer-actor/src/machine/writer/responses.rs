@@ -131,8 +131,10 @@ impl Writer {
             pipeline.change(batch, |batch, outcome| {
                 batch.separate();
                 let runs = batch.take_where(|run| named.contains_key(&run.position));
-                let cause = |run: &Run| (&named[&run.position]).into();
-                self.results.failed(to, batch, runs, outcome, cause);
+                for run in runs {
+                    let cause = (&named[&run.position]).into();
+                    self.results.failed(to, batch, vec![run], outcome, &cause);
+                }
             });
         }
         self.recover(id);

@@ -26,23 +26,29 @@ pub(crate) enum Event {
     Retried,
 }
 
-/// Written records have consecutive offsets. Failed ones come with copies, if a receipt can still return them.
-type RunResult = Result<Written, (Failure, Vec<Message>)>;
-
-/// A run with its result.
+/// Runs of one batch that have the same result.
 #[derive(Debug)]
 pub(crate) struct Settled {
-    pub(crate) run: Run,
-    /// One for each record, if they are a processor's outputs.
+    pub(crate) runs: Vec<Run>,
+    /// One for each record that is a processor's output.
     pub(crate) tickets: Vec<Ticket>,
     pub(crate) to: Destination,
-    pub(crate) result: RunResult,
+    /// The place of the batch's first record; or else the failure, with copies of the records if a receipt can still return them.
+    pub(crate) result: Result<Written, (Failure, Vec<Message>)>,
 }
 
 impl Settled {
+    /// Why the records have failed.
+    pub(crate) fn cause(&self) -> Option<&Cause> {
+        self.result
+            .as_ref()
+            .err()
+            .map(|(failure, _)| &failure.cause)
+    }
+
     /// Whether the records have failed by themselves, and were not withdrawn.
     pub(crate) fn has_failed(&self) -> bool {
-        (self.result.as_ref()).is_err_and(|(failure, _)| !matches!(failure.cause, Cause::Aborted))
+        (self.cause()).is_some_and(|cause| !matches!(cause, Cause::Aborted))
     }
 }
 
@@ -56,11 +62,8 @@ pub(in crate::machine) struct Results {
 impl Results {
     /// `first` is the place of the batch's first record.
     pub(super) fn written(&mut self, to: &Destination, batch: &mut Batch, first: Written) {
-        self.events.reserve(batch.runs().len());
-        for run in batch.take_all() {
-            let result = Ok(first.advanced(run.position));
-            self.settle(to, batch, run, result);
-        }
+        let runs = batch.take_all();
+        self.settle(to, batch, runs, Ok(first));
     }
 
     /// Fails `runs`, which have been taken from `batch`.
@@ -70,25 +73,32 @@ impl Results {
         batch: &Batch,
         runs: Vec<Run>,
         outcome: Outcome,
-        cause: impl Fn(&Run) -> Cause,
+        cause: &Cause,
     ) {
         let mut records = Vec::new();
         if (runs.iter().flat_map(|run| &run.receipts)).any(|promise| promise.has_receipts()) {
             batch.read(&to.topic, &runs, |entry| records.push(entry.original()));
         }
-        let mut records = records.into_iter();
-        for run in runs {
-            let failure = Failure::new(&to.topic, cause(&run), outcome);
-            let own = records.by_ref().take(run.count).collect();
-            self.settle(to, batch, run, Err((failure, own)));
-        }
+        let failure = Failure::new(&to.topic, cause.clone(), outcome);
+        self.settle(to, batch, runs, Err((failure, records)));
     }
 
-    fn settle(&mut self, to: &Destination, batch: &Batch, run: Run, result: RunResult) {
-        self.pending -= run.count;
+    fn settle(
+        &mut self,
+        to: &Destination,
+        batch: &Batch,
+        runs: Vec<Run>,
+        result: Result<Written, (Failure, Vec<Message>)>,
+    ) {
+        if runs.is_empty() {
+            return;
+        }
+        self.pending -= runs.iter().map(|run| run.count).sum::<usize>();
+        let mut tickets = Vec::new();
+        (runs.iter()).for_each(|run| tickets.extend_from_slice(batch.tickets(run)));
         self.events.push(Event::Settled(Settled {
-            tickets: batch.tickets(&run).to_vec(),
-            run,
+            runs,
+            tickets,
             to: to.clone(),
             result,
         }));
@@ -130,8 +140,7 @@ impl Writer {
         let to = self.queues[id].destination.clone();
         self.queues[id].take_runs(|batch, outcome| {
             let runs = take(batch, outcome);
-            self.results
-                .failed(&to, batch, runs, outcome, |_| cause.clone());
+            self.results.failed(&to, batch, runs, outcome, cause);
         });
     }
 
