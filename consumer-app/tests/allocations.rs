@@ -17,6 +17,7 @@ mod allocations {
     mod commits;
     mod joins;
     mod producer;
+    mod producer_heap;
     mod recv;
     mod seeks;
 }

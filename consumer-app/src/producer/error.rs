@@ -6,7 +6,7 @@ use std::sync::Arc;
 use kafka_types::ErrorCode;
 use kafka_wire::WireError;
 use producer_actor::intake::Tally;
-use producer_actor::{Cause, Failure, ProduceError};
+use producer_actor::{Cause, FailedRecord, Failure, ProduceError};
 
 use super::{Outcome, Output};
 use crate::output::InvalidOutput;
@@ -18,7 +18,14 @@ pub struct SendError {
     topic: Arc<str>,
     reason: Reason,
     outcome: Outcome,
-    output: Option<Box<Output>>,
+    record: Option<Record>,
+}
+
+#[derive(Debug, Clone)]
+enum Record {
+    Unadmitted(Box<Output>),
+    /// Most callers never ask for it, so it stays encoded.
+    Admitted(FailedRecord),
 }
 
 #[derive(Debug, Clone)]
@@ -136,8 +143,13 @@ impl SendError {
     }
 
     /// The record. Every error of a send or a receipt has it, unless the producer has panicked; [`FlushError::first`] does not.
+    ///
+    /// Until then, the error of an admitted record can retain the record's whole batch, so do not keep many such errors for long.
     pub fn into_output(self) -> Option<Output> {
-        self.output.map(|output| *output)
+        match self.record? {
+            Record::Unadmitted(output) => Some(*output),
+            Record::Admitted(record) => Some(Output::of(record.decode(self.topic)?.view())),
+        }
     }
 
     pub(super) fn unadmitted(output: Output, reason: Reason) -> Self {
@@ -147,7 +159,7 @@ impl SendError {
             topic,
             reason,
             outcome: Outcome::NotWritten,
-            output: Some(Box::new(output)),
+            record: Some(Record::Unadmitted(Box::new(output))),
         }
     }
 
@@ -163,7 +175,7 @@ impl SendError {
             topic,
             reason: cause.into(),
             outcome,
-            output: record.map(|record| Box::new(Output::of(record.view()))),
+            record: record.map(Record::Admitted),
         }
     }
 }

@@ -38,6 +38,7 @@ pub use actor::ProducerActor;
 pub use config::{IntakeConfig, ProducerConfig, TransactionConfig, UnwritableTopic};
 pub use error::{ProduceError, RetriedError, SendFailure};
 pub use handle::Producer;
+pub use machine::FailedRecord;
 #[cfg(feature = "test-fuzz")]
 pub use machine::check_rebuild;
 pub use message::{Message, Placement, View};

@@ -46,6 +46,7 @@ use kafka_wire::WireError;
 use record_batch::encode::BatchFields;
 
 use self::batch::BatchId;
+pub use self::batch::FailedRecord;
 pub(crate) use self::batch::Run;
 #[cfg(feature = "test-fuzz")]
 pub use self::batch::rebuilds::check_rebuild;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::{Message, ProduceError};
+use crate::{FailedRecord, ProduceError};
 
 /// Where a record is in its topic. All in-sync replicas have it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -80,7 +80,7 @@ pub struct Failure {
     pub cause: Cause,
     pub outcome: Outcome,
     /// Only a receipt returns it.
-    pub record: Option<Box<Message>>,
+    pub record: Option<FailedRecord>,
 }
 
 impl Failure {

@@ -17,7 +17,7 @@ use super::results::{Promise, Unreported};
 use super::{Counts, Receipt, Status, Tally, lock};
 use crate::machine::{CallId, Effect, Ending, ProducerMachine, Run, Settled};
 use crate::streak::Streak;
-use crate::{Cause, Failure, Outcome, OutputResults, RetriedError, View};
+use crate::{Cause, FailedRecord, Failure, Outcome, OutputResults, RetriedError, View};
 
 pub(crate) struct Intake {
     pub(crate) machine: ProducerMachine,
@@ -199,12 +199,13 @@ impl Intake {
                 }
             }
             Err((failure, records)) => {
-                let mut records = records.into_iter();
+                let failure = Arc::new(failure);
                 for run in runs {
                     self.count_failure(&run, &failure);
                     if let Some(promise) = &run.receipts {
-                        let own = records.by_ref().take(run.count).collect();
-                        promise.fulfil(run.indices(), Err((failure.clone(), own)), &mut self.woken);
+                        let first = records.as_ref().map(|it| FailedRecord::first_of(&run, it));
+                        let result = Err((Arc::clone(&failure), first));
+                        promise.fulfil(run.indices(), result, &mut self.woken);
                     }
                 }
             }

@@ -8,7 +8,7 @@ use std::task::{Context, Poll, Waker};
 
 use super::lock;
 use crate::machine::CallId;
-use crate::{Cause, Failure, Message, Outcome, Written};
+use crate::{Cause, FailedRecord, Failure, Outcome, Written};
 
 /// Failures that no receipt has returned.
 #[derive(Debug, Clone, Default)]
@@ -143,13 +143,12 @@ struct Results {
     state: Mutex<State>,
 }
 
-/// A failure of some records, with copies of them.
-type Failed = (Failure, Vec<Message>);
-type Stored = Result<Written, Box<Failed>>;
+/// The place of a run's first record; or else the run's failure, with that record.
+type Stored = Result<Written, (Arc<Failure>, Option<FailedRecord>)>;
 
 #[derive(Default)]
 struct State {
-    /// Ascending. A success has the place of its first record.
+    /// Ascending.
     ranges: Vec<(Range<usize>, Stored)>,
     /// By record.
     wakers: Vec<Option<Waker>>,
@@ -183,20 +182,19 @@ impl Promise {
         Arc::strong_count(&self.0) > 1
     }
 
-    pub(super) fn fulfil(
-        &self,
-        range: Range<usize>,
-        result: Result<Written, Failed>,
-        woken: &mut Vec<Waker>,
-    ) {
+    pub(super) fn fulfil(&self, range: Range<usize>, result: Stored, woken: &mut Vec<Waker>) {
         if !self.has_receipts() {
             return;
         }
         let mut state = lock(&self.0.state);
         let wakers = state.wakers.iter_mut().skip(range.start).take(range.len());
         woken.extend(wakers.filter_map(Option::take));
+        // Nearly every set gets one result.
+        if state.ranges.is_empty() {
+            state.ranges.reserve_exact(1);
+        }
         let at = (state.ranges).partition_point(|(it, _)| it.start < range.start);
-        state.ranges.insert(at, (range, result.map_err(Box::new)));
+        state.ranges.insert(at, (range, result));
     }
 }
 
@@ -245,9 +243,9 @@ impl Future for Receipt {
                 }
                 return Poll::Ready(Ok(written));
             }
-            Some((skipped, Err(failed))) => Failure {
-                record: failed.1.get(skipped).cloned().map(Box::new),
-                ..failed.0.clone()
+            Some((skipped, Err((failure, first)))) => Failure {
+                record: first.as_ref().map(|first| first.advanced(skipped)),
+                ..Failure::clone(failure)
             },
             None if state.is_final => Failure::new(&results.topic, Cause::Closed, Outcome::Unknown),
             None => {

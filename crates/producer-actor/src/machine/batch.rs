@@ -2,6 +2,7 @@
 //!
 //! A record is encoded when it is appended. Each attempt adds only the header, so a retry sends the same bytes.
 
+mod encoded;
 #[cfg(any(test, feature = "test-fuzz"))]
 #[cfg_attr(
     not(feature = "test-fuzz"),
@@ -14,9 +15,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use record_batch::Compression;
 use record_batch::encode::{BatchFields, HEADER_BYTES, write_record};
-use record_batch::{Compression, DecodeOptions, Decoder, FreshBuffers, entries};
 
+pub(crate) use self::encoded::Encoded;
+pub use self::encoded::FailedRecord;
 use super::CallId;
 use super::chunks::{Chunks, Pool};
 use super::pipeline::Sent;
@@ -115,12 +118,6 @@ impl<'a> Entry<'a> {
             ticket: None,
         }
     }
-
-    /// The record as the caller has passed it.
-    pub(super) fn original(mut self) -> crate::Message {
-        self.record.timestamp.take_if(|_| !self.run.is_timestamped);
-        self.record.to_message()
-    }
 }
 
 /// Identifies a batch. A rebuild creates batches with new ids, so an id always stands for the same records once its batch is closed.
@@ -145,6 +142,8 @@ pub(super) struct Batch {
     fields: BatchFields,
     uncompressed_bytes: usize,
     overhead: usize,
+    /// These bytes, as the errors of its failed records share them.
+    shared_with_errors: Option<Arc<Encoded>>,
     /// It takes no further record.
     pub(super) is_closed: bool,
 }
@@ -293,30 +292,18 @@ impl Batch {
         runs: impl IntoIterator<Item = &'a Run>,
         mut visit: impl FnMut(Entry<'_>),
     ) {
-        const VALID: &str = "the producer has encoded this batch";
-        let parts = self.chunks.parts();
-        let header = self.fields.header(&parts);
-        let bytes = Bytes::from([&[&header[..]], &*parts].concat().concat());
-        let entry = entries(&bytes).next().and_then(Result::ok).expect(VALID);
-        let mut decoder = Decoder::new(DecodeOptions {
-            check_crcs: false,
-            max_decompressed_bytes: usize::MAX,
-        });
-        let decoded = decoder.decode(&bytes, &entry, &mut FreshBuffers);
-        let (decoded, copy) = (decoded.expect(VALID), Bytes::copy_from_slice);
+        let decoded = encoded::decode(&self.fields, &self.chunks.parts());
         let (mut records, mut position) = (decoded.records(), 0);
         for run in runs {
             let own = records.by_ref().skip(run.position - position);
             for (index, stored) in (0..run.count).zip(own) {
-                let headers = stored.headers().iter();
-                let headers = headers.map(|header| (copy(header.key()), header.value().map(copy)));
                 let record = View {
                     topic,
                     placement: run.placement,
                     timestamp: Some(stored.timestamp()),
                     key: stored.key(),
                     value: stored.value(),
-                    headers: &Vec::from_iter(headers),
+                    headers: &encoded::headers(&stored),
                 };
                 let run = run.part(index, 1);
                 let ticket = self.tickets(&run).first().copied();
@@ -348,6 +335,22 @@ impl Batch {
         batches
     }
 
+    /// A batch with only the records of `runs`, which have been taken from this one.
+    pub(super) fn copy(&self, pool: &mut Pool, runs: &[Run]) -> Self {
+        let mut copy = Self::new(pool);
+        self.read(&Arc::default(), runs, |entry| copy.push(pool, entry));
+        copy
+    }
+
+    /// Closes the batch, and returns its bytes without copying them.
+    pub(super) fn encoded(&mut self) -> Arc<Encoded> {
+        let encoded = self.shared_with_errors.take().unwrap_or_else(|| {
+            let (fields, records) = self.share();
+            Arc::new(Encoded::new(fields, records))
+        });
+        Arc::clone(self.shared_with_errors.insert(encoded))
+    }
+
     pub(super) const fn is_compressed(&self) -> bool {
         self.fields.attributes != 0
     }
@@ -355,6 +358,7 @@ impl Batch {
     /// Replaces the records with their compressed form.
     pub(super) fn set_compressed(&mut self, pool: &mut Pool, codec: Compression, bytes: Vec<u8>) {
         self.fields.attributes = codec.id().into();
+        self.shared_with_errors = None;
         std::mem::replace(&mut self.chunks, bytes.into()).recycle(pool);
     }
 
@@ -365,6 +369,7 @@ impl Batch {
     }
 
     pub(super) fn recycle(self, pool: &mut Pool) {
+        drop(self.shared_with_errors);
         self.chunks.recycle(pool);
     }
 }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use record_batch::encode::compress_parts;
 use record_batch::{Compression, DecodeOptions, Decoder, FreshBuffers, entries};
 
-use super::{Batch, CallId, Entry, Pool, Run};
+use super::{Batch, CallId, Entry, FailedRecord, Pool, Run};
 use crate::{Message, Placement, Ticket};
 
 const WALL_CLOCK: i64 = 1_800_000_000_000;
@@ -193,17 +193,16 @@ fn compare(batch: &mut Batch, expected: &[Pending]) {
         Some(fields.max_timestamp)
     );
 
-    let mut expected = expected
-        .iter()
-        .map(|it| (it.message.timestamp, it.message.placement));
-    batch.read(&Arc::default(), batch.runs(), |entry| {
-        let message = entry.original();
-        assert_eq!(
-            Some((message.timestamp, message.placement)),
-            expected.next()
-        );
-    });
-    assert_eq!(expected.next(), None);
+    let (encoded, mut expected) = (batch.encoded(), expected.iter());
+    for run in batch.runs() {
+        let first = FailedRecord::first_of(run, &encoded);
+        for (skipped, Pending { message, .. }) in (0..run.count).zip(&mut expected) {
+            let returned = first.advanced(skipped).decode(Arc::default()).unwrap();
+            let fields = |it: Message| (it.timestamp, it.placement, it.key, it.value, it.headers);
+            assert!(fields(returned) == fields(message.clone()));
+        }
+    }
+    assert!(expected.next().is_none());
 }
 
 #[test]

@@ -128,9 +128,9 @@ impl Writer {
         };
         let error = ProduceError::from_code(entry.record.topic, code, None);
         let to = Destination::new(entry.record.topic, None);
-        let batch = Batch::without_records(entry.ticket);
+        let mut batch = Batch::without_records(entry.ticket);
         let runs = vec![entry.run];
-        (self.results).failed(&to, &batch, runs, Outcome::NotWritten, &(&error).into());
+        (self.results).failed(&to, &mut batch, runs, Outcome::NotWritten, &(&error).into());
         Some(self.now)
     }
 

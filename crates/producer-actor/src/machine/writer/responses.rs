@@ -131,9 +131,12 @@ impl Writer {
             pipeline.change(batch, |batch, outcome| {
                 batch.separate();
                 let runs = batch.take_where(|run| named.contains_key(&run.position));
-                for run in runs {
+                // The batch is sent again, so an error that retained it would cost a batch for each invalid record.
+                let mut invalid = batch.copy(&mut self.pool, &runs);
+                invalid.separate();
+                for (run, copied) in runs.iter().zip(invalid.take_all()) {
                     let cause = (&named[&run.position]).into();
-                    self.results.failed(to, batch, vec![run], outcome, &cause);
+                    (self.results).failed(to, &mut invalid, vec![copied], outcome, &cause);
                 }
             });
         }

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::Writer;
-use crate::machine::batch::{Batch, Run};
+use crate::machine::batch::{Batch, Encoded, Run};
 use crate::machine::identity::Mode;
 use crate::machine::queue::{Destination, Queue, QueueId};
-use crate::{Cause, Failure, Message, Outcome, ProduceError, Ticket, UnwritableTopic, Written};
+use crate::{Cause, Failure, Outcome, ProduceError, Ticket, UnwritableTopic, Written};
 
 /// What has happened in the writer.
 #[derive(Debug)]
@@ -26,6 +26,8 @@ pub(crate) enum Event {
     Retried,
 }
 
+type Failed = (Failure, Option<Arc<Encoded>>);
+
 /// Runs of one batch that have the same result.
 #[derive(Debug)]
 pub(crate) struct Settled {
@@ -33,8 +35,8 @@ pub(crate) struct Settled {
     /// One for each record that is a processor's output.
     pub(crate) tickets: Vec<Ticket>,
     pub(crate) to: Destination,
-    /// The place of the batch's first record; or else the failure, with copies of the records if a receipt can still return them.
-    pub(crate) result: Result<Written, (Failure, Vec<Message>)>,
+    /// The place of the batch's first record; or else the failure, with the batch if a receipt can still return a record.
+    pub(crate) result: Result<Written, Failed>,
 }
 
 impl Settled {
@@ -70,15 +72,13 @@ impl Results {
     pub(super) fn failed(
         &mut self,
         to: &Destination,
-        batch: &Batch,
+        batch: &mut Batch,
         runs: Vec<Run>,
         outcome: Outcome,
         cause: &Cause,
     ) {
-        let mut records = Vec::new();
-        if (runs.iter().flat_map(|run| &run.receipts)).any(|promise| promise.has_receipts()) {
-            batch.read(&to.topic, &runs, |entry| records.push(entry.original()));
-        }
+        let mut promises = runs.iter().flat_map(|run| &run.receipts);
+        let records = (promises.any(|promise| promise.has_receipts())).then(|| batch.encoded());
         let failure = Failure::new(&to.topic, cause.clone(), outcome);
         self.settle(to, batch, runs, Err((failure, records)));
     }
@@ -88,7 +88,7 @@ impl Results {
         to: &Destination,
         batch: &Batch,
         runs: Vec<Run>,
-        result: Result<Written, (Failure, Vec<Message>)>,
+        result: Result<Written, Failed>,
     ) {
         if runs.is_empty() {
             return;
