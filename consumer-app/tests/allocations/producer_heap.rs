@@ -63,6 +63,16 @@ const CASES: [(i32, Traffic); 3] = [
     (1_000, Traffic::Trickle),
 ];
 
+actor_kit::long_test!(records_that_precede_their_topics_metadata_stay_within_the_memory);
+fn records_that_precede_their_topics_metadata_stay_within_the_memory() {
+    for case in CASES {
+        assert_within_limit(case, &[], async |_, producer, receipts| {
+            fill(&producer, case.1, receipts);
+            producer.flush().await.unwrap();
+        });
+    }
+}
+
 actor_kit::long_test!(records_that_expire_in_an_outage_stay_within_the_memory);
 fn records_that_expire_in_an_outage_stay_within_the_memory() {
     for case in CASES {

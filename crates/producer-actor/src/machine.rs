@@ -47,9 +47,9 @@ use record_batch::encode::BatchFields;
 
 use self::batch::BatchId;
 pub use self::batch::FailedRecord;
-pub(crate) use self::batch::Run;
 #[cfg(feature = "test-fuzz")]
 pub use self::batch::rebuilds::check_rebuild;
+pub(crate) use self::batch::{Indices, Run};
 pub(crate) use self::cluster::{Cluster, Leaders};
 pub(crate) use self::identity::{ProducerId, Protocol, Session};
 use self::lists::Lists;

@@ -191,10 +191,10 @@ impl Intake {
             Ok(first) => {
                 self.failing.remove(&to.topic);
                 for run in runs {
-                    self.counts.written += run.count as u64;
+                    self.counts.written += run.count() as u64;
                     if let Some(promise) = &run.receipts {
                         let result = Ok(first.advanced(run.position));
-                        promise.fulfil(run.indices(), result, &mut self.woken);
+                        promise.fulfil(run.indices, result, &mut self.woken);
                     }
                 }
             }
@@ -205,7 +205,7 @@ impl Intake {
                     if let Some(promise) = &run.receipts {
                         let first = records.as_ref().map(|it| FailedRecord::first_of(&run, it));
                         let result = Err((Arc::clone(&failure), first));
-                        promise.fulfil(run.indices(), result, &mut self.woken);
+                        promise.fulfil(run.indices, result, &mut self.woken);
                     }
                 }
             }
@@ -214,7 +214,7 @@ impl Intake {
 
     /// Notes a failure for the metrics, the flushes and the health.
     fn count_failure(&mut self, run: &Run, failure: &Failure) {
-        let (now, count) = (self.machine.writer.now, run.count as u64);
+        let (now, count) = (self.machine.writer.now, run.count() as u64);
         match failure.outcome {
             Outcome::NotWritten => self.counts.not_written += count,
             Outcome::Unknown => self.counts.unknown += count,

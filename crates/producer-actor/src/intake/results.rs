@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
 
 use super::lock;
-use crate::machine::CallId;
+use crate::machine::{CallId, Indices};
 use crate::{Cause, FailedRecord, Failure, Outcome, Written};
 
 /// Failures that no receipt has returned.
@@ -148,12 +148,34 @@ type Stored = Result<Written, (Arc<Failure>, Option<FailedRecord>)>;
 
 #[derive(Default)]
 struct State {
-    /// Ascending.
-    ranges: Vec<(Range<usize>, Stored)>,
+    runs: Vec<(Indices, Stored)>,
+    /// By record, the only entry of `runs` that can have it. That is the first for the records beyond this list.
+    entries: Vec<u32>,
     /// By record.
     wakers: Vec<Option<Waker>>,
     /// No further result will come.
     is_final: bool,
+}
+
+impl State {
+    fn insert(&mut self, indices: Indices, result: Stored) {
+        let entry = self.runs.len() as u32;
+        if entry == 0 {
+            // Nearly every set gets one result.
+            self.runs.reserve_exact(1);
+        } else {
+            (self.entries).resize(self.entries.len().max(indices.last() + 1), 0);
+            indices.iter().for_each(|index| self.entries[index] = entry);
+        }
+        self.runs.push((indices, result));
+    }
+
+    /// The result of a record's run, and how many records precede it there.
+    fn find(&self, index: usize) -> Option<(usize, &Stored)> {
+        let entry = self.entries.get(index).copied().unwrap_or(0);
+        let (indices, result) = self.runs.get(entry as usize)?;
+        Some((indices.position(index)?, result))
+    }
 }
 
 /// The writer's side of a set's results.
@@ -182,19 +204,16 @@ impl Promise {
         Arc::strong_count(&self.0) > 1
     }
 
-    pub(super) fn fulfil(&self, range: Range<usize>, result: Stored, woken: &mut Vec<Waker>) {
+    pub(super) fn fulfil(&self, indices: Indices, result: Stored, woken: &mut Vec<Waker>) {
         if !self.has_receipts() {
             return;
         }
         let mut state = lock(&self.0.state);
-        let wakers = state.wakers.iter_mut().skip(range.start).take(range.len());
-        woken.extend(wakers.filter_map(Option::take));
-        // Nearly every set gets one result.
-        if state.ranges.is_empty() {
-            state.ranges.reserve_exact(1);
+        let waiting = state.wakers.len();
+        for index in indices.iter().take_while(|index| *index < waiting) {
+            woken.extend(state.wakers[index].take());
         }
-        let at = (state.ranges).partition_point(|(it, _)| it.start < range.start);
-        state.ranges.insert(at, (range, result));
+        state.insert(indices, result);
     }
 }
 
@@ -232,10 +251,7 @@ impl Future for Receipt {
         let own = self.get_mut();
         let (results, index) = (&own.results, own.index);
         let mut state = lock(&results.state);
-        let at = state.ranges.partition_point(|(it, _)| it.end <= index);
-        let found = (state.ranges.get(at))
-            .and_then(|(range, result)| Some((index.checked_sub(range.start)?, result)));
-        let failure = match found {
+        let failure = match state.find(index) {
             Some((skipped, Ok(first))) => {
                 let mut written = first.advanced(skipped);
                 if written.timestamp < 0 {

@@ -3,6 +3,7 @@
 //! A record is encoded when it is appended. Each attempt adds only the header, so a retry sends the same bytes.
 
 mod encoded;
+mod indices;
 #[cfg(any(test, feature = "test-fuzz"))]
 #[cfg_attr(
     not(feature = "test-fuzz"),
@@ -20,6 +21,7 @@ use record_batch::encode::{BatchFields, HEADER_BYTES, write_record};
 
 pub(crate) use self::encoded::Encoded;
 pub use self::encoded::FailedRecord;
+pub(crate) use self::indices::Indices;
 use super::CallId;
 use super::chunks::{Chunks, Pool};
 use super::pipeline::Sent;
@@ -31,22 +33,22 @@ use crate::{Placement, Ticket, View};
 /// and the queue that a batch may have to itself. A list of runs starts with room for four.
 const BATCH_OVERHEAD: usize =
     size_of::<Batch>() + size_of::<Sent>() + 4 * size_of::<Run>() + size_of::<Queue>();
-const RUN_OVERHEAD: usize = 2 * size_of::<Run>();
+pub(super) const RUN_OVERHEAD: usize = 2 * size_of::<Run>();
 const RECEIPTS_OVERHEAD: usize = 256;
 
 /// The records of a run share the deadline of the first, so they expire at most this much too early.
 const RUN_TIME: Duration = Duration::from_millis(10);
 
-/// Consecutive records of one set that have no result yet, and that are consecutive in their batch too.
+/// Records of one set that have no result yet, and that are consecutive in their batch.
 #[derive(Debug, Clone)]
 pub(crate) struct Run {
     pub(crate) set: CallId,
     /// An application's receipts. Without them, the set is a list or a processor's outputs.
     pub(crate) receipts: Option<Arc<Promise>>,
-    /// The index of the first record in the set, and in the batch. An output's index is that of its ticket in the batch.
-    pub(crate) first: usize,
+    /// The indices of the records in the set. An output's index is that of its ticket in the batch.
+    pub(crate) indices: Indices,
+    /// The index of the first record in the batch.
     pub(crate) position: usize,
-    pub(crate) count: usize,
     pub(crate) admitted: Instant,
     pub(super) placement: Placement,
     /// Whether the caller has set the timestamps.
@@ -56,8 +58,8 @@ pub(crate) struct Run {
 }
 
 impl Run {
-    pub(crate) const fn indices(&self) -> std::ops::Range<usize> {
-        self.first..self.first + self.count
+    pub(crate) const fn count(&self) -> usize {
+        self.indices.len()
     }
 
     /// An application's record is written at most once. Any other may be repeated, because its caller promises at-least-once delivery.
@@ -71,14 +73,14 @@ impl Run {
             && next.admitted < self.admitted + RUN_TIME
     }
 
-    /// The `count` records after the first `skipped`.
-    fn part(&self, skipped: usize, count: usize) -> Self {
+    /// The record after the first `skipped`.
+    fn single(&self, skipped: usize) -> Self {
         Self {
-            first: self.first + skipped,
+            indices: Indices::single(self.indices.at(skipped)),
             position: self.position + skipped,
-            count,
+            receipts: self.receipts.clone(),
             ends_set: false,
-            ..self.clone()
+            ..*self
         }
     }
 }
@@ -103,9 +105,8 @@ impl<'a> Entry<'a> {
         let run = Run {
             set,
             receipts: None,
-            first: index,
+            indices: Indices::single(index),
             position: 0,
-            count: 1,
             admitted: now,
             placement: record.placement,
             is_timestamped: record.timestamp.is_some(),
@@ -206,6 +207,11 @@ impl Batch {
             + usize::from(starts_set) * (RUN_OVERHEAD + RECEIPTS_OVERHEAD)
     }
 
+    /// Counts a run that one of its records will need in another batch.
+    pub(super) const fn reserve_run(&mut self) {
+        self.overhead += RUN_OVERHEAD;
+    }
+
     pub(super) fn push(&mut self, pool: &mut Pool, entry: Entry<'_>) {
         let (record, mut run) = (entry.record, entry.run);
         let (fields, timestamp) = (&mut self.fields, record.timestamp.unwrap_or_default());
@@ -222,14 +228,16 @@ impl Batch {
         self.uncompressed_bytes = self.chunks.len();
 
         if let Some(ticket) = entry.ticket {
-            run.first = self.tickets.len();
+            run.indices = Indices::single(self.tickets.len());
             self.tickets.push(ticket);
         }
-        let is_before = |last: &&mut Run| (last.set, last.indices().end) == (run.set, run.first);
-        if let Some(last) = self.runs.back_mut().filter(is_before)
+        let index = run.indices.first();
+        if let Some(last) = self.runs.back_mut()
+            && last.set == run.set
+            && last.indices.last() < index
             && last.takes(&run)
         {
-            return last.count += 1;
+            return self.overhead += last.indices.push(index);
         }
         self.overhead += RUN_OVERHEAD + usize::from(run.ends_set) * RECEIPTS_OVERHEAD;
         run.position = at as usize;
@@ -262,20 +270,20 @@ impl Batch {
             return Vec::new();
         }
         self.separate();
-        self.take_where(|run| run.set == CallId::OUTPUTS && is_wanted[run.first])
+        self.take_where(|run| run.set == CallId::OUTPUTS && is_wanted[run.indices.first()])
     }
 
     /// The tickets of a run that is or was in this batch; none unless it has a processor's outputs.
     pub(super) fn tickets(&self, run: &Run) -> &[Ticket] {
         match run.set {
-            CallId::OUTPUTS => &self.tickets[run.indices()],
+            CallId::OUTPUTS => &self.tickets[run.indices.first()..=run.indices.last()],
             _ => &[],
         }
     }
 
     /// Gives each record a run of its own, so that any of them can be taken.
     pub(super) fn separate(&mut self) {
-        let parts = |run: Run| (0..run.count).map(move |index| run.part(index, 1));
+        let parts = |run: Run| (0..run.count()).map(move |skipped| run.single(skipped));
         self.runs = self.runs.drain(..).flat_map(parts).collect();
     }
 
@@ -296,7 +304,7 @@ impl Batch {
         let (mut records, mut position) = (decoded.records(), 0);
         for run in runs {
             let own = records.by_ref().skip(run.position - position);
-            for (index, stored) in (0..run.count).zip(own) {
+            for (index, stored) in (0..run.count()).zip(own) {
                 let record = View {
                     topic,
                     placement: run.placement,
@@ -305,7 +313,7 @@ impl Batch {
                     value: stored.value(),
                     headers: &encoded::headers(&stored),
                 };
-                let run = run.part(index, 1);
+                let run = run.single(index);
                 let ticket = self.tickets(&run).first().copied();
                 visit(Entry {
                     record,
@@ -313,7 +321,7 @@ impl Batch {
                     ticket,
                 });
             }
-            position = run.position + run.count;
+            position = run.position + run.count();
         }
     }
 

@@ -38,12 +38,14 @@ impl Lists {
             let Some(left) = self.pending.get_mut(&run.set) else {
                 continue;
             };
-            *left -= run.count;
+            *left -= run.count();
             let result = match settled.cause() {
                 None if *left > 0 => continue,
                 None => Ok(()),
-                Some(Cause::Write(error)) => Err(SendFailure::new(run.first, *error.clone())),
-                Some(_) => Err(SendFailure::new(run.first, ProduceError::Closed)),
+                Some(Cause::Write(error)) => {
+                    Err(SendFailure::new(run.indices.first(), *error.clone()))
+                }
+                Some(_) => Err(SendFailure::new(run.indices.first(), ProduceError::Closed)),
             };
             self.end(run.set);
             writer.effects.push(Effect::CompleteSend(run.set, result));

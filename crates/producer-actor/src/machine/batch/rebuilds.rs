@@ -59,7 +59,7 @@ enum Owner {
 
 fn owners<'a>(batch: &Batch, runs: impl IntoIterator<Item = &'a Run>) -> Vec<Owner> {
     let of = |run: &Run| match batch.tickets(run) {
-        [] => Vec::from_iter(run.indices().map(|index| Owner::Set(run.set, index))),
+        [] => Vec::from_iter(run.indices.iter().map(|index| Owner::Set(run.set, index))),
         tickets => Vec::from_iter(tickets.iter().copied().map(Owner::Output)),
     };
     runs.into_iter().flat_map(of).collect()
@@ -115,6 +115,8 @@ fn fill(choices: &mut Choices<'_>, pool: &mut Pool) -> (Batch, Vec<Pending>) {
             choices.message(),
             choices.of(&[CallId::OUTPUTS, CallId(1), CallId(2)]),
         );
+        // The records in between may have gone to another partition.
+        let index = 2 * index + choices.below(2);
         let mut entry = Entry::new(message.view(), set, index, time);
         entry.ticket = (set == CallId::OUTPUTS).then_some(Ticket {
             partition: 0,
@@ -196,7 +198,7 @@ fn compare(batch: &mut Batch, expected: &[Pending]) {
     let (encoded, mut expected) = (batch.encoded(), expected.iter());
     for run in batch.runs() {
         let first = FailedRecord::first_of(run, &encoded);
-        for (skipped, Pending { message, .. }) in (0..run.count).zip(&mut expected) {
+        for (skipped, Pending { message, .. }) in (0..run.count()).zip(&mut expected) {
             let returned = first.advanced(skipped).decode(Arc::default()).unwrap();
             let fields = |it: Message| (it.timestamp, it.placement, it.key, it.value, it.headers);
             assert!(fields(returned) == fields(message.clone()));

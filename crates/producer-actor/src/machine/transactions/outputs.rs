@@ -51,7 +51,7 @@ impl Transactions {
             _ if active.error.is_some() => return,
             Some(Cause::Write(error) | Cause::InDoubt(error)) if !is_rejected => {
                 let listed = settled.runs.first().filter(|run| run.receipts.is_none());
-                let index = listed.map_or(0, |run| run.first);
+                let index = listed.map_or(0, |run| run.indices.first());
                 failure::of_output(&self.config.id, SendFailure::new(index, *error.clone()))
             }
             Some(_) if !is_rejected => {

@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crate::machine::batch::Run;
 use crate::machine::queue::{Destination, Queue, State};
 use crate::machine::writer::{Settled, Writer};
 use crate::{Cause, SendFailure, TransientCause, Unavailable, UnwritableTopic, WriteReport};
@@ -58,7 +57,7 @@ impl Watch {
             report.write_time = Some(writer.now - since);
             report.throttle_left = writer.throttle().map_or(since, |it| it.0) - writer.now;
         }
-        let indices = settled.runs.iter().flat_map(Run::indices);
+        let indices = settled.runs.iter().flat_map(|run| run.indices.iter());
         match settled.cause() {
             None => {}
             Some(Cause::Write(error)) if writer.is_rejection(error) => {

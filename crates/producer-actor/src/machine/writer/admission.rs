@@ -13,13 +13,17 @@ use super::{MAX_REQUEST_BYTES, Writer};
 use crate::intake::Receipt;
 use crate::intake::results::Promise;
 use crate::machine::CallId;
-use crate::machine::batch::{Batch, Entry};
+use crate::machine::batch::{Batch, Entry, Indices};
 use crate::machine::brokers::Standing;
 use crate::machine::queue::{Destination, Queue, QueueId};
 use crate::{Cause, Message, Outcome, PackedMessages, ProduceError, Ticket, View};
 
 /// The batches of a topic without a partition count are never sent, and are decoded one at a time.
 const UNPLACED_BATCH_BYTES: usize = 1 << 20;
+
+/// Once the partition count is known, a set needs a run in each partition that gets one of its records. The memory of this many
+/// runs is counted from the admission on, because the records cannot wait for it later.
+const ASSUMED_PARTITIONS: usize = 1_000;
 
 /// The timestamp of a record that has none.
 const NO_TIMESTAMP: i64 = -1;
@@ -61,7 +65,7 @@ impl Writer {
 
         let promise = match continued.and_then(|last| Some((last, last.receipts.as_ref()?))) {
             Some((last, promise)) => {
-                (run.set, run.first) = (last.set, last.indices().end);
+                (run.set, run.indices) = (last.set, Indices::single(last.indices.last() + 1));
                 promise
             }
             None => {
@@ -69,9 +73,15 @@ impl Writer {
                 run.receipts.insert(Arc::new(promise(run.set)))
             }
         };
-        let receipt = promise.receipt(run.first, record.timestamp.unwrap_or(self.wall));
+        let index = run.indices.first();
+        let receipt = promise.receipt(index, record.timestamp.unwrap_or(self.wall));
         self.results.pending += 1;
-        Ok((receipt, self.push(id, entry, limit)))
+        let due = self.push(id, entry, limit);
+        let queue = &mut self.queues[id];
+        if queue.destination.partition.is_none() && (1..ASSUMED_PARTITIONS).contains(&index) {
+            self.held += queue.reserve_run();
+        }
+        Ok((receipt, due))
     }
 
     /// Like [`admit`](Self::admit), for a processor's output.

@@ -93,7 +93,7 @@ impl Results {
         if runs.is_empty() {
             return;
         }
-        self.pending -= runs.iter().map(|run| run.count).sum::<usize>();
+        self.pending -= runs.iter().map(Run::count).sum::<usize>();
         let mut tickets = Vec::new();
         (runs.iter()).for_each(|run| tickets.extend_from_slice(batch.tickets(run)));
         self.events.push(Event::Settled(Settled {
