@@ -10,6 +10,7 @@ mod health;
 mod idempotence;
 mod keys;
 mod lookups;
+mod metadata;
 mod overlapping;
 mod partitions;
 mod queue;

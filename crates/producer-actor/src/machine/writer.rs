@@ -151,7 +151,11 @@ impl Writer {
         });
         let of_brokers = self.brokers.values().map(|it| it.next_timeout(now));
         let of_topics = (self.cluster.topics.values()).map(|it| it.used.checked_add(max_age));
-        let lookups = [self.lookups.failover(), self.id_requests.failover()];
+        let lookups = [
+            self.lookups.failover(),
+            self.lookups.due,
+            self.id_requests.failover(),
+        ];
         let optional = of_topics.chain(lookups).flatten().filter(|at| now < *at);
         let required = of_queues.chain(of_brokers).chain([self.next_request]);
         required.flatten().chain(optional).min()

@@ -1,6 +1,7 @@
 //! Decides whether a partition backs off or fails, and applies [`UnwritableTopic`] to a topic that is missing or denied.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use kafka_types::ErrorCode;
 
@@ -50,11 +51,16 @@ impl Writer {
         }
     }
 
+    /// The wait after an attempt that has followed this many failures.
+    pub(super) fn backoff(&self, failures: u32) -> Duration {
+        self.config.retry.delay(failures, self.lookups.jitter)
+    }
+
     pub(super) fn back_off(&mut self, id: QueueId, error: ProduceError) {
+        let backoff = self.backoff(self.queues[id].failures);
         let (queue, now) = (&mut self.queues[id], self.now);
         self.cluster.replace_leader(&queue.destination, None);
         self.results.events.push(Event::Retried);
-        let backoff = self.config.retry.delay(queue.failures, self.jitter.next());
         queue.state = State::BackingOff(now + backoff);
         queue.failures = queue.failures.saturating_add(1);
         let earlier = queue.failing.take();

@@ -29,6 +29,12 @@ pub(super) struct Lookups {
     stale: BTreeSet<Arc<str>>,
     /// Those of them that the current request includes.
     refreshing: BTreeSet<Arc<str>>,
+    /// When the latest lookup ended.
+    ended: Option<Instant>,
+    /// The jitter of every backoff until the next lookup ends, so that partitions that fail together are retried together.
+    pub(super) jitter: u64,
+    /// When the next lookup may be sent, while one waits for that.
+    pub(super) due: Option<Instant>,
     /// Lookups and new connections provide the samples, so the shortest is an upper bound on the network's round trip.
     pub(super) round_trip: RoundTrip,
 }
@@ -71,9 +77,15 @@ impl Writer {
             State::Ready => queue.is_ready() && self.leader(queue).is_none(),
             state => state == State::AwaitingMetadata,
         });
+        let due = waiting
+            .iter()
+            .map(|id| self.lookup_due(&self.queues[*id]))
+            .min();
+        self.lookups.due = due.filter(|due| self.now < *due);
+        let is_due = due.is_some_and(|due| due <= self.now) || !self.lookups.stale.is_empty();
         let is_free = |peer: &Peer| !self.lookups.awaits(peer);
         let peer = match self.lookups.current {
-            None if waiting.is_empty() && self.lookups.stale.is_empty() => None,
+            None if !is_due => None,
             None => self.next_peer(),
             Some((_, failover)) if self.now < failover => None,
             Some(_) => self.cluster.next_peer(&self.config.bootstrap, is_free),
@@ -91,6 +103,16 @@ impl Writer {
         lookups.current = Some((id, self.now + timeout.max(2 * lookups.late_response)));
         (lookups.in_flight).insert(id, (peer.address.clone(), self.now));
         self.effects.push(Effect::RequestMetadata(id, peer, topics));
+    }
+
+    /// When a lookup may be sent for this queue. As in Java, all backoffs count from the latest lookup, so that the number of
+    /// requests does not grow with the number of failing partitions. The first lookup of a topic does not wait.
+    fn lookup_due(&self, queue: &Queue) -> Instant {
+        let is_new = queue.failures == 0 && self.cluster.count(&queue.destination.topic).is_none();
+        match self.lookups.ended {
+            Some(ended) if !is_new => ended + self.backoff(queue.failures.saturating_sub(1)),
+            _ => self.now,
+        }
     }
 
     /// The broker for the next lookup. One that seems silent is chosen only if there is no other.
@@ -117,11 +139,17 @@ impl Writer {
             return self.lookups.round_trip.observe(self.now - since);
         };
         broker.failed_at = Some(self.now);
-        let is_its = |it: &Queue| it.is_ready() && self.leader(it) == Some(node);
+        let is_its = |it: &Queue| !it.pipeline.is_in_flight() && self.leader(it) == Some(node);
         for id in self.queues.select(is_its) {
-            let to = &self.queues[id].destination;
-            self.cluster.replace_leader(to, None);
-            self.retry_or_fail(id, ProduceError::from_wire(&to.topic, &source));
+            let queue = &self.queues[id];
+            // A queue that is backing off then joins the next lookup, instead of opening another connection at its own time.
+            self.cluster.replace_leader(&queue.destination, None);
+            if queue.is_ready() {
+                self.retry_or_fail(
+                    id,
+                    ProduceError::from_wire(&queue.destination.topic, &source),
+                );
+            }
         }
     }
 
@@ -137,6 +165,7 @@ impl Writer {
             return;
         }
         lookups.refreshing.clear();
+        (lookups.ended, lookups.jitter) = (Some(self.now), self.jitter.next());
         let waiting = self.queues.select(|it| it.state == State::AwaitingMetadata);
         let Metadata { brokers, topics } = match response {
             Ok(metadata) => metadata,
