@@ -257,6 +257,11 @@ impl Queues {
         self.topics.values().flat_map(|it| it.ids.values().copied())
     }
 
+    pub(super) fn of_topic(&self, topic: &str) -> impl Iterator<Item = QueueId> {
+        let topic = self.topics.get(topic).into_iter();
+        topic.flat_map(|it| it.ids.values().copied())
+    }
+
     pub(super) fn iter(&self) -> impl Iterator<Item = &Queue> {
         self.ids().map(|id| &self[id])
     }

@@ -247,10 +247,10 @@ impl Writer {
             self.effects.push(Effect::Repartitioned(Arc::clone(topic)));
         }
         let strays = |writer: &Self| {
-            writer.queues.select(|queue| {
-                let to = &queue.destination;
-                to.topic == *topic && !queue.pipeline.is_in_flight() && !writer.cluster.has(to)
-            })
+            Vec::from_iter(writer.queues.of_topic(topic).filter(|id| {
+                let queue = &writer.queues[*id];
+                !queue.pipeline.is_in_flight() && !writer.cluster.has(&queue.destination)
+            }))
         };
         // The records without a partition are the latest, so they come last.
         for id in strays(self).into_iter().rev() {
