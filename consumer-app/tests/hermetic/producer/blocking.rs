@@ -87,3 +87,39 @@ fn a_commit_that_makes_progress_succeeds_even_if_enqueue_may_not_block() {
         assert_eq!(visible(&broker).await, Vec::from_iter(0..20));
     });
 }
+
+#[test]
+fn concurrent_transactions_time_out_together_in_an_outage() {
+    with_transactions(async |broker, producer| {
+        with_record(&producer, 0).await.commit().await.unwrap();
+        broker.inject(Fault::close());
+        let results = blocked(join_all((1..50).map(async |number| {
+            let transaction = producer.begin().await?;
+            transaction.enqueue(numbered(number)).await.unwrap();
+            transaction.commit().await
+        })));
+        let results = results.await;
+        assert!(matches!(results[0], Err(Aborted(_))), "{results:?}");
+        assert!(results[1..].iter().all(|it| matches!(it, Err(Fatal(_)))));
+    });
+}
+
+#[test]
+fn the_wait_for_other_tasks_transactions_does_not_count_against_max_block() {
+    with_transactions(async |broker, producer| {
+        broker.set_link(Link::default().round_trip(SECOND / 10));
+        join_all((0..6).map(async |number| {
+            let transaction = producer.begin().await.unwrap();
+            sleep(70 * SECOND).await;
+            let receipt = transaction.enqueue_with_receipt(numbered(number)).await;
+            receipt.unwrap().await.unwrap();
+            match number % 3 {
+                0 => transaction.commit().await.unwrap(),
+                1 => drop(transaction),
+                _ => transaction.abort().await.unwrap(),
+            }
+        }))
+        .await;
+        assert_eq!(visible(&broker).await, [0, 3]);
+    });
+}

@@ -3,7 +3,7 @@
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use actix::fut::{ActorFutureExt, wrap_future};
 use actix::{ActorContext, AsyncContext, Context, Handler};
@@ -34,8 +34,8 @@ pub(crate) enum Command {
     /// The caller has dropped its future.
     Cancel(CallId),
     Run(CallId, Job, Reply<Concluded>),
-    /// Begins an application's transaction, and reports when it takes records.
-    Open(CallId, Reply<()>, Reply<Concluded>),
+    /// Begins an application's transaction, and reports when it takes records. It has the time of the call.
+    Open(CallId, Instant, Reply<()>, Reply<Concluded>),
     /// The task prepares and ends this transaction's commit. It receives a verdict only if the commit is in doubt.
     Commit(
         CallId,
@@ -71,9 +71,9 @@ impl Handler<Command> for ProducerActor {
                 self.update(ctx, |intake| intake.machine.begin(id, job));
             }
             Command::Open(..) if self.close_at.is_some() => {}
-            Command::Open(id, opened, reply) => {
+            Command::Open(id, called, opened, reply) => {
                 self.opening = Some((id, opened));
-                self.handle(Command::Run(id, Job::Open(now()), reply), ctx);
+                self.handle(Command::Run(id, Job::Open(called), reply), ctx);
             }
             Command::Commit(id, task, verdict) => {
                 self.committing.insert(id);

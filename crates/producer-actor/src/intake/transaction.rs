@@ -25,11 +25,12 @@ pub struct OpenTransaction {
 
 impl Sender {
     pub async fn begin(&self) -> Result<OpenTransaction, TransactionError> {
+        let called = actor_kit::now();
         let mut turn = Arc::clone(&self.core.turn).lock_owned().await;
         *turn += 1;
         let ((opened, has_opened), (reply, result)) = (oneshot::channel(), oneshot::channel());
         let (actor, id) = (self.core.actor.clone(), CallId(*turn));
-        actor.do_send(Command::Open(id, opened, reply));
+        actor.do_send(Command::Open(id, called, opened, reply));
         let mut transaction = OpenTransaction {
             actor,
             id,

@@ -185,6 +185,8 @@ pub(super) struct Transactions {
     /// An application's transaction whose outcome is unknown, until its handle is dropped. The handle's owner may still have to rewind
     /// the inputs, and a transaction that began earlier could commit offsets beyond them.
     unsettled: Option<CallId>,
+    /// Since when the producer has waited for the brokers without progress; `None` while it is idle or waits for the application.
+    stalled_since: Option<Instant>,
     step: Step,
     session: Option<Session>,
     /// Whether the session needs a new epoch before the next transaction.
@@ -212,6 +214,7 @@ impl Transactions {
             calls: VecDeque::new(),
             active: None,
             unsettled: None,
+            stalled_since: None,
             step: Step::Idle,
             session: None,
             needs_init: true,

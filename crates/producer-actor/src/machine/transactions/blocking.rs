@@ -32,9 +32,10 @@ impl Caller {
 }
 
 impl Transactions {
-    /// When the next call has waited for too long. An application makes one call at a time.
+    /// When the next call has waited for too long. The calls of `begin` arrive one at a time.
     pub(super) fn blocked_until(&self, writer: &Writer) -> Option<Instant> {
         let caller = self.active.as_ref().map(|active| active.caller);
+        let limit = writer.config.intake.max_transaction_block();
         match (caller, self.calls.back()) {
             // A slow link or a quota is no failure. The transaction's own timeout limits those writes.
             (Some(Caller::BlockedSince(_)), _)
@@ -44,14 +45,26 @@ impl Transactions {
             {
                 None
             }
-            (Some(Caller::BlockedSince(since)), _) | (_, Some(&(_, Job::Open(since)))) => {
-                since.checked_add(writer.config.intake.max_transaction_block())
+            (Some(Caller::BlockedSince(since)), _) => since.checked_add(limit),
+            // The call may have waited for other tasks' transactions. That time counts only if they have made no progress.
+            (_, Some(&(_, Job::Open(called)))) => {
+                called.max(self.stalled_since?).checked_add(limit)
             }
             _ => None,
         }
     }
 
+    fn note_stall(&mut self, now: Instant) {
+        self.stalled_since = match self.active.as_ref().map(|active| active.caller) {
+            Some(Caller::BlockedSince(since)) => Some(since),
+            Some(Caller::WithoutDeadline) => None,
+            None if self.calls.is_empty() && self.unsettled.is_none() => None,
+            Some(Caller::Returned) | None => self.stalled_since.or(Some(now)),
+        };
+    }
+
     pub(super) fn unblock(&mut self, writer: &mut Writer) {
+        self.note_stall(writer.now);
         if (self.blocked_until(writer)).is_none_or(|until| writer.now < until) {
             return;
         }
