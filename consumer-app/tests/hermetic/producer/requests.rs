@@ -129,3 +129,27 @@ fn no_record_times_out_with_a_full_buffer_on_a_slow_link_to_a_thousand_partition
         assert_eq!(producer.metrics().await.unwrap().record_send_total, 3_000);
     });
 }
+
+/// KAFKA-13834.
+#[test]
+fn a_quiet_partition_does_not_wait_for_its_brokers_backlog() {
+    for codec in ["none", "lz4"] {
+        run(async {
+            let (broker, round_trip) = (broker(4), SECOND / 50);
+            broker.set_link(Link::default().round_trip(round_trip));
+            let keys = [("max.request.size", "2000"), ("compression.type", codec)];
+            let producer = start(&broker, &keys);
+            producer.send(numbered(0)).await.unwrap();
+            let output = |partition| {
+                let value = Vec::from_iter(std::iter::repeat_with(|| fastrand::u8(..)).take(1_200));
+                Output::to("t").partition(partition).value(value)
+            };
+            (0..300).for_each(|number| drop(enqueue(&producer, output(number % 3))));
+            for _ in 0..5 {
+                let began = Instant::now();
+                producer.send(output(3)).await.unwrap();
+                assert!(began.elapsed() <= 4 * round_trip, "{:?}", began.elapsed());
+            }
+        });
+    }
+}

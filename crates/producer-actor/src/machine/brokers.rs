@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use kafka_wire::WireError;
 
 use super::batch::BatchId;
-use super::queue::QueueId;
+use super::queue::{Destination, QueueId};
 use super::{Produced, RequestId};
 
 /// A broker recognizes a retry only among a partition's last five batches.
@@ -71,6 +71,8 @@ pub(super) struct Broker {
     gathers_until: Option<Instant>,
     /// The latest response that has released memory for waiting senders.
     pub(super) refilled_from: Option<Instant>,
+    /// The latest partition for which a request had no room. The next request begins there.
+    pub(super) next_turn: Option<Destination>,
     largest_accepted: usize,
     limit: Option<usize>,
     cautious_until: Option<Instant>,

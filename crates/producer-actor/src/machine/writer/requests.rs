@@ -32,7 +32,7 @@ impl Writer {
         }
         self.next_request = None;
         for (node, mut ids) in by_leader {
-            while self.serve(node, &mut ids, is_open) {
+            while self.serve(node, &ids, is_open) {
                 ids.retain(|id| self.has_batch(&self.queues[*id], node));
             }
         }
@@ -115,12 +115,7 @@ impl Writer {
     }
 
     /// Sends the broker a Produce request if one is due, or else requests what that needs first. Returns whether it has sent one.
-    fn serve(
-        &mut self,
-        node: NodeId,
-        ids: &mut [QueueId],
-        is_open: &dyn Fn(&Address) -> bool,
-    ) -> bool {
+    fn serve(&mut self, node: NodeId, ids: &[QueueId], is_open: &dyn Fn(&Address) -> bool) -> bool {
         let due = self.due(node, ids.iter().map(|id| &self.queues[*id]));
         let lacks_id = (ids.iter()).any(|id| self.lacks_producer_id(&self.queues[*id]));
         let (Some(peer), broker) = (self.cluster.peer(node), self.brokers.entry(node)) else {
@@ -138,7 +133,7 @@ impl Writer {
             self.request_producer_id(node);
         } else {
             let limit = broker.request_limit().min(self.config.max_request_size);
-            let (ids, bytes) = self.choose(ids, limit.min(MAX_REQUEST_BYTES));
+            let (ids, bytes) = self.choose(node, ids, limit.min(MAX_REQUEST_BYTES));
             if ids.is_empty() {
                 return false;
             }
@@ -163,18 +158,28 @@ impl Writer {
     }
 
     /// The queues whose next batches form a request, and its size. If none is ready, the batches are compressed first.
-    fn choose(&mut self, ids: &mut [QueueId], limit: usize) -> (Vec<QueueId>, usize) {
-        // Oldest first, so that a busy partition cannot fill every request.
-        ids.sort_by_cached_key(|id| self.queues[*id].oldest().map(|run| (run.admitted, run.set)));
+    /// As in Java, the partitions take turns, so that none waits for the others' backlog (KAFKA-13834).
+    fn choose(&mut self, node: NodeId, ids: &[QueueId], limit: usize) -> (Vec<QueueId>, usize) {
+        let turn = self.brokers.get(&node).and_then(|it| it.next_turn.as_ref());
+        let first = ids.partition_point(|id| Some(&self.queues[*id].destination) < turn);
         let (mut chosen, mut bytes, codec) = (Vec::new(), 0, self.config.compression);
-        for id in ids.iter().copied() {
-            if let Some(batch) = self.prepare(id, limit)
-                && (codec == Compression::None || batch.is_compressed())
-                && (chosen.is_empty() || bytes + batch.size() <= limit)
-            {
+        let mut omitted = None;
+        for id in ids[first..].iter().chain(&ids[..first]).copied() {
+            let batch = self.prepare(id, limit);
+            let Some(batch) = batch.filter(|it| codec == Compression::None || it.is_compressed())
+            else {
+                continue;
+            };
+            if chosen.is_empty() || bytes + batch.size() <= limit {
                 bytes += batch.size();
                 chosen.push(id);
+            } else {
+                omitted.get_or_insert(id);
             }
+        }
+        if let Some(id) = omitted {
+            let broker = self.brokers.entry(node).or_default();
+            broker.next_turn = Some(self.queues[id].destination.clone());
         }
         for id in ids.iter().filter(|_| chosen.is_empty()) {
             let queue = &mut self.queues[*id];
