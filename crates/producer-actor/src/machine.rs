@@ -32,6 +32,7 @@ mod lists;
 mod pipeline;
 mod queue;
 mod refusals;
+mod spread;
 mod transactions;
 mod writer;
 

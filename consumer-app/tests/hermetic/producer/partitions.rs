@@ -163,3 +163,35 @@ fn a_slow_or_silent_broker_attracts_no_extra_keyless_records() {
         });
     }
 }
+
+#[test]
+fn keyless_records_reach_a_broker_that_another_topic_keeps_busy() {
+    for interval in [SECOND / 50, SECOND / 1000] {
+        run(async {
+            let broker = three_brokers();
+            broker.create_topic("other", 1).unwrap();
+            broker.move_leader("other", 0, 1).unwrap();
+            broker.set_link(Link::default().round_trip(SECOND / 250));
+            let producer = start(&broker, &[]);
+            let other = async {
+                loop {
+                    drop(enqueue(&producer, Output::to("other")));
+                    sleep(3 * SECOND / 1000).await;
+                }
+            };
+            let keyless = async {
+                for _ in 0..90 {
+                    sleep(interval).await;
+                    producer
+                        .enqueue(Output::to("t").value(vec![0; 1_000]))
+                        .await
+                        .unwrap();
+                }
+            };
+            tokio::select! { () = keyless => {}, () = other => {} }
+            producer.flush().await.unwrap();
+            let counts = [0, 1, 2].map(|it| broker.offsets("t", it).unwrap().high_watermark);
+            assert!(counts.iter().all(|count| *count >= 20), "{counts:?}");
+        });
+    }
+}

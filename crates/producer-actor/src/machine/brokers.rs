@@ -40,14 +40,6 @@ pub(super) struct InFlight {
     pub(super) response: Option<Result<Produced, WireError>>,
 }
 
-/// How well a broker would serve another record. The greatest is the best.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Standing {
-    Failing,
-    BusySince(Instant),
-    Idle,
-}
-
 /// What waits for a broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Backlog {
@@ -67,7 +59,7 @@ pub(super) struct Broker {
     /// The end and the length of its latest throttle (KIP-219).
     throttle: Option<(Instant, Duration)>,
     /// That of the latest response.
-    latency: Duration,
+    pub(super) latency: Option<Duration>,
     gathers_until: Option<Instant>,
     /// The latest response that has released memory for waiting senders.
     pub(super) refilled_from: Option<Instant>,
@@ -79,12 +71,9 @@ pub(super) struct Broker {
 }
 
 impl Broker {
-    /// A failure counts for `memory`, after which records without a key try the broker again.
-    pub(super) fn standing(&self, now: Instant, memory: Duration) -> Standing {
-        match self.failed_at.is_some_and(|at| now < at + memory) || self.throttle(now).is_some() {
-            true => Standing::Failing,
-            false => (self.busy_since()).map_or(Standing::Idle, Standing::BusySince),
-        }
+    /// Whether it has failed within `memory`, after which records without a key try it again, or throttles the producer.
+    pub(super) fn is_unavailable(&self, now: Instant, memory: Duration) -> bool {
+        self.failed_at.is_some_and(|at| now < at + memory) || self.throttle(now).is_some()
     }
 
     pub(super) fn busy_since(&self) -> Option<Instant> {
@@ -108,15 +97,16 @@ impl Broker {
         round_trip: Duration,
         timeout: Duration,
     ) -> Option<Instant> {
+        let latency = self.latency.unwrap_or_default();
         // A broker serves one request of a connection at a time. Where its own work causes the latency, five small requests would
         // take five times as long as one large one.
-        let is_distant = (DISTANT..2 * round_trip).contains(&self.latency);
+        let is_distant = (DISTANT..2 * round_trip).contains(&latency);
         let due = match (self.spaced(), backlog) {
             _ if self.connecting_since.is_some() => return None,
             (None, Backlog::Small) => self.gathers_until.unwrap_or(now),
             (None, _) => now,
             // An abort cannot withdraw requests, so a long queue at the broker would use up the next transaction's time too.
-            _ if self.latency * MAX_IN_FLIGHT as u32 > timeout / 4 => return None,
+            _ if latency * MAX_IN_FLIGHT as u32 > timeout / 4 => return None,
             (_, Backlog::Closed) => now,
             (spaced, _) => spaced.filter(|_| is_distant || backlog == Backlog::Large)?,
         };
@@ -127,27 +117,31 @@ impl Broker {
     /// for their responses, and take two round trips.
     fn spaced(&self) -> Option<Instant> {
         let latest = self.refilled_from.max(Some(self.in_flight.back()?.sent));
-        Some(latest? + self.latency / MAX_IN_FLIGHT as u32)
+        Some(latest? + self.latency.unwrap_or_default() / MAX_IN_FLIGHT as u32)
     }
 
     /// When a throttle ends, or a backlog may have grown enough for another request.
     pub(super) fn next_timeout(&self, now: Instant) -> Option<Instant> {
         let spaced = self
             .spaced()
-            .filter(|at| now < *at && self.latency >= DISTANT);
+            .filter(|at| now < *at && self.latency >= Some(DISTANT));
         self.throttle(now).map(|(until, _)| until).or(spaced)
     }
 
     /// Lets the senders that a slow response has released join the records that already wait. Otherwise the two groups would take turns,
     /// and each would wait for the other's write.
     pub(super) fn gather(&mut self, now: Instant, round_trip: Duration) {
-        let own = self.latency.saturating_sub(2 * round_trip);
+        let own = self
+            .latency
+            .unwrap_or_default()
+            .saturating_sub(2 * round_trip);
         self.gathers_until =
             (own >= SLOW).then(|| now + LONGEST_GATHERING.min(own / GATHERING_DIVISOR));
     }
 
     pub(super) fn responded(&mut self, now: Instant, request: &InFlight, throttle: Duration) {
-        (self.failed_at, self.latency) = (None, now - request.sent);
+        let latency = now - request.sent;
+        (self.failed_at, self.latency) = (None, Some(latency));
         if !throttle.is_zero() {
             self.throttle = Some((now + throttle, throttle));
         }
@@ -158,7 +152,7 @@ impl Broker {
             GROWTH
         };
         let limit = self.request_limit().max(request.bytes * growth);
-        self.limit = Some(match self.latency.max(throttle) <= PROMPT {
+        self.limit = Some(match latency.max(throttle) <= PROMPT {
             true => limit,
             false => self.request_limit().min(FIRST_LIMIT),
         });

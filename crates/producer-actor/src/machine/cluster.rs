@@ -1,15 +1,14 @@
 //! The brokers and leaders that the producer knows, and the choice of a record's partition.
 
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use kafka_types::{Address, NodeId, Peer};
 use uuid::Uuid;
 
-use super::brokers::Standing;
 use super::queue::Destination;
+use super::spread::{Spread, Standing};
 
 #[derive(Debug)]
 pub(crate) struct Leaders {
@@ -30,10 +29,7 @@ pub(super) struct Topic {
     pub(super) used: Instant,
     /// The most bytes in a batch of several records. It shrinks when a broker rejects a batch as too large.
     pub(super) batch_size: usize,
-    /// The partition for records without a key, and the bytes placed there since it was chosen.
-    sticky: (usize, usize),
-    /// Whether that choice has considered the latest state of the brokers.
-    pub(super) is_sticky_current: bool,
+    pub(super) spread: Spread,
 }
 
 impl Topic {
@@ -43,39 +39,26 @@ impl Topic {
             .filter(|count| *count > 0)
     }
 
-    /// The partition for `bytes` of records without a key. It changes after a batch, or as soon as another leader has a better
-    /// standing. Otherwise the slowest broker would collect the most records (KAFKA-10888).
+    /// The partition for a record of `bytes` without a key. `standing` gets a partition, its leader, and the shortest of the
+    /// latencies that `latency` returns for the topic's leaders.
     pub(super) fn spread(
         &mut self,
         bytes: usize,
-        standing: impl Fn(NodeId) -> Standing,
-        is_avoided: impl Fn(i32) -> bool,
+        latency: impl Fn(&NodeId) -> Option<Duration>,
+        standing: impl Fn(i32, Option<NodeId>, Duration) -> Standing,
     ) -> i32 {
-        let ((current, placed), count) = (self.sticky, self.leaders.len());
-        if std::mem::replace(&mut self.is_sticky_current, true) && placed < self.batch_size {
-            self.sticky.1 += bytes;
-            return current as i32;
+        if let Some(partition) = self.spread.continue_turn(bytes, self.batch_size) {
+            return partition;
         }
-        let standing_of = |index: usize| self.leaders[index].0.map(&standing);
-        let rank = |index: usize| (!is_avoided(index as i32), standing_of(index));
-        let standings = self.distinct_leaders.iter().map(|node| standing(*node));
-        let best = (true, standings.max());
-        let first = current + usize::from(placed >= self.batch_size);
-        let candidates = || (first..first + count).map(|index| index % count);
-        let chosen = candidates()
-            .find(|index| rank(*index) == best)
-            .or_else(|| candidates().min_by_key(|index| Reverse(rank(*index))))
-            .unwrap_or(0);
-        let stays = (chosen, first) == (current, current);
-        self.sticky = (chosen, if stays { placed + bytes } else { bytes });
-        chosen as i32
-    }
-
-    /// Moves records without a key on to the next partition, if their batch has just been sent.
-    pub(super) fn batch_sent(&mut self, to: &Destination) {
-        if to.index() == Some(self.sticky.0) {
-            self.sticky.1 = usize::MAX;
-        }
+        let fastest = self.distinct_leaders.iter().filter_map(latency).min();
+        let standing = |index: usize| {
+            standing(
+                index as i32,
+                self.leaders[index].0,
+                fastest.unwrap_or_default(),
+            )
+        };
+        (self.spread).choose(bytes, (self.leaders.len(), self.batch_size), standing)
     }
 }
 
@@ -100,16 +83,19 @@ impl Cluster {
         random: u64,
     ) {
         let (id, mut leaders) = (*id, nodes.clone());
-        let first = (random as usize).checked_rem(leaders.len()).unwrap_or(0);
-        let known = self.topics.get(name);
+        let known = self.topics.remove(name);
         // A topic never loses partitions, but a broker with stale metadata omits new ones.
-        if let Some(known) = known.filter(|known| id.is_some() && known.id == id) {
+        if let Some(known) = known
+            .as_ref()
+            .filter(|known| id.is_some() && known.id == id)
+        {
             leaders.extend(known.leaders.iter().skip(leaders.len()));
         }
-        let used = known.map_or(now, |known| known.used);
-        let (batch_size, sticky) = known.map_or((batch_size, (first, 0)), |topic| {
-            (topic.batch_size, topic.sticky)
-        });
+        let (used, batch_size, mut spread) = match known {
+            Some(known) => (known.used, known.batch_size, known.spread),
+            None => (now, batch_size, Spread::new(random as usize)),
+        };
+        spread.doubt_turn();
         self.topics.insert(
             Arc::clone(name),
             Topic {
@@ -119,8 +105,7 @@ impl Cluster {
                 used,
                 updated: now,
                 batch_size,
-                sticky,
-                is_sticky_current: false,
+                spread,
             },
         );
     }

@@ -4,18 +4,19 @@
 //! memory. A topic's records whose partitions are not known yet count as one partition. A processor and the caller of a list bound their memory themselves.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use kafka_types::ErrorCode;
+use kafka_types::{ErrorCode, NodeId};
 use record_batch::encode::HEADER_BYTES;
 
 use super::{MAX_REQUEST_BYTES, Writer};
 use crate::intake::Receipt;
 use crate::intake::results::Promise;
 use crate::machine::CallId;
-use crate::machine::batch::{Batch, Entry, Indices};
-use crate::machine::brokers::Standing;
+use crate::machine::batch::{Batch, Entry, Indices, Run};
+use crate::machine::brokers::Broker;
 use crate::machine::queue::{Destination, Queue, QueueId};
+use crate::machine::spread::Standing;
 use crate::{Cause, Message, Outcome, PackedMessages, ProduceError, Ticket, View};
 
 /// The batches of a topic without a partition count are never sent, and are decoded one at a time.
@@ -24,6 +25,9 @@ const UNPLACED_BATCH_BYTES: usize = 1 << 20;
 /// Once the partition count is known, a set needs a run in each partition that gets one of its records. The memory of this many
 /// runs is counted from the admission on, because the records cannot wait for it later.
 const ASSUMED_PARTITIONS: usize = 1_000;
+
+/// A record may wait for one request and then for its own. It is late only if it has waited for this much longer.
+const LATENCY_NOISE: Duration = Duration::from_millis(5);
 
 /// The timestamp of a record that has none.
 const NO_TIMESTAMP: i64 = -1;
@@ -60,6 +64,10 @@ impl Writer {
         let needed = self.held + queue.memory() + Batch::cost(batch, size, continued.is_none());
         if is_behind || needed > limits.memory || self.results.pending >= limits.max_records {
             self.is_full = true;
+            // The next record without a key may find room in another partition.
+            if let Some(topic) = self.cluster.topics.get_mut(record.topic) {
+                topic.spread.end_turn(queue.destination.index());
+            }
             return Err(Cause::Full);
         }
 
@@ -157,17 +165,35 @@ impl Writer {
             return (self.queues.open(name, None, unused), UNPLACED_BATCH_BYTES);
         };
         topic.used = now;
-        let standing = |node| match self.brokers.get(&node) {
-            Some(broker) => broker.standing(now, self.config.request_timeout),
-            None => Standing::Idle,
-        };
-        let is_avoided = |partition| {
-            let queue = self.queues.find(name, partition);
-            queue.is_some_and(|id| self.queues[id].failing.is_some())
+        let latency = |node: &NodeId| self.brokers.get(node)?.latency;
+        let standing = |partition, leader: Option<NodeId>, fastest| {
+            let queue = self.queues.find(name, partition).map(|id| &self.queues[id]);
+            let broker = leader.and_then(|node| self.brokers.get(&node));
+            if queue.is_some_and(|queue| queue.failing.is_some())
                 || (self.suspects).contains_key(&Destination::new(name, Some(partition)))
+            {
+                return Standing::Failing;
+            }
+            if leader.is_none()
+                || broker.is_some_and(|it| it.is_unavailable(now, self.config.request_timeout))
+            {
+                return Standing::Unavailable;
+            }
+            let is_late = |since: Instant, usual: Duration| now > since + 2 * usual + LATENCY_NOISE;
+            let is_silent = |it: &Broker| {
+                (it.busy_since()).is_some_and(|since| is_late(since, it.latency.unwrap_or(fastest)))
+            };
+            let is_behind = |run: &Run| is_late(run.admitted + self.config.intake.linger, fastest);
+            if broker.is_some_and(is_silent) {
+                Standing::Silent
+            } else if queue.and_then(Queue::oldest).is_some_and(is_behind) {
+                Standing::Behind
+            } else {
+                Standing::Prompt
+            }
         };
         let partition = record.placement.partition(record.key, count);
-        let partition = partition.or_else(|| Some(topic.spread(size, standing, is_avoided)));
+        let partition = partition.or_else(|| Some(topic.spread(size, latency, standing)));
         (self.queues.open(name, partition, unused), topic.batch_size)
     }
 

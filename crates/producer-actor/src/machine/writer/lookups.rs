@@ -65,7 +65,7 @@ impl Writer {
                 topic.updated = now;
                 self.lookups.stale.insert(Arc::clone(name));
             }
-            topic.is_sticky_current = false;
+            topic.spread.doubt_turn();
             has_records || now - topic.used < max_age
         });
         let is_in_use = |topic: &str| self.cluster.topics.contains_key(topic);

@@ -225,7 +225,7 @@ impl Writer {
         let to = &queue.destination;
         let (partition, mode) = (to.topic_partition()?, self.identity.mode_for(&to.topic));
         let topic = self.cluster.topics.get_mut(&to.topic)?;
-        topic.batch_sent(to);
+        topic.spread.end_turn(to.index());
         let Transmission {
             batch,
             mut fields,

@@ -1,0 +1,126 @@
+//! Chooses the partitions of a topic's records without a key.
+//!
+//! They stick to one partition for a *turn*, so that they form large batches. As in Java (KIP-794), the partitions get equal numbers
+//! of bytes, and one that falls behind gets fewer. Equal numbers of turns would give the slowest broker the most (KAFKA-10888).
+
+use std::cmp::Reverse;
+
+/// How well a partition would serve another record. The greatest is the best.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Standing {
+    /// Its own latest attempt has failed.
+    Failing,
+    /// It has no leader, or its leader is failing or throttles the producer.
+    Unavailable,
+    /// Its leader's response is overdue.
+    Silent,
+    /// Its oldest record has waited for much longer than the topic's fastest leader needs.
+    Behind,
+    Prompt,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Turn {
+    /// With the bytes that it has received.
+    Running(usize),
+    /// Likewise, but the partition's standing may have changed.
+    Unconfirmed(usize),
+    Ended,
+}
+
+#[derive(Debug)]
+pub(super) struct Spread {
+    /// The partition of the latest turn.
+    current: usize,
+    turn: Turn,
+    /// How many more bytes each partition has received than the one that was chosen last had. It is empty until the first record.
+    leads: Vec<usize>,
+}
+
+impl Spread {
+    /// The first turn is that of the partition after `random`.
+    pub(super) const fn new(random: usize) -> Self {
+        Self {
+            current: random,
+            turn: Turn::Ended,
+            leads: Vec::new(),
+        }
+    }
+
+    /// Places a record of `bytes` in the current turn, unless the turn has ended or needs a decision.
+    pub(super) fn continue_turn(&mut self, bytes: usize, batch_size: usize) -> Option<i32> {
+        match self.turn {
+            Turn::Running(placed) if placed < batch_size => Some(self.place(placed, bytes)),
+            _ => None,
+        }
+    }
+
+    /// Places a record of `bytes` in one of `count` partitions. The turn continues unless another partition has a better standing.
+    pub(super) fn choose(
+        &mut self,
+        bytes: usize,
+        (count, batch_size): (usize, usize),
+        standing: impl Fn(usize) -> Standing,
+    ) -> i32 {
+        self.leads.resize(count, 0);
+        let unfinished = match self.turn {
+            Turn::Unconfirmed(placed) if placed < batch_size && self.current < count => {
+                Some((placed, standing(self.current)))
+            }
+            _ => None,
+        };
+        if let Some((placed, Standing::Prompt)) = unfinished {
+            return self.place(placed, bytes);
+        }
+        let (best, its_standing) = self.best(standing);
+        if let Some((placed, _)) = unfinished.filter(|(_, own)| *own >= its_standing) {
+            return self.place(placed, bytes);
+        }
+        // A partition that is passed over loses its share, so that it is not flooded when it recovers.
+        if let level @ 1.. = self.leads[best] {
+            (self.leads.iter_mut()).for_each(|lead| *lead = lead.saturating_sub(level));
+        }
+        self.current = best;
+        self.place(0, bytes)
+    }
+
+    /// Among the partitions with the best standing, the next one with the fewest bytes.
+    fn best(&self, standing: impl Fn(usize) -> Standing) -> (usize, Standing) {
+        let count = self.leads.len();
+        let first = (self.current % count + 1) % count;
+        let rank = |index: usize| (standing(index), Reverse(self.leads[index]));
+        let (mut best, mut best_rank) = (first, rank(first));
+        for index in (first + 1..count).chain(0..first) {
+            if best_rank == (Standing::Prompt, Reverse(0)) {
+                break;
+            }
+            if (Standing::Prompt, Reverse(self.leads[index])) > best_rank
+                && let own = rank(index)
+                && own > best_rank
+            {
+                (best, best_rank) = (index, own);
+            }
+        }
+        (best, best_rank.0)
+    }
+
+    fn place(&mut self, placed: usize, bytes: usize) -> i32 {
+        self.turn = Turn::Running(placed + bytes);
+        self.leads[self.current] += bytes;
+        self.current as i32
+    }
+
+    /// Makes the next record check the standing of its partition.
+    pub(super) const fn doubt_turn(&mut self) {
+        if let Turn::Running(placed) = self.turn {
+            self.turn = Turn::Unconfirmed(placed);
+        }
+    }
+
+    /// Ends the turn of this partition, whose batch has been sent or has no room.
+    pub(super) fn end_turn(&mut self, partition: Option<usize>) {
+        if partition == Some(self.current) {
+            self.turn = Turn::Ended;
+        }
+    }
+}
