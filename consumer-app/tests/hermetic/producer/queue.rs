@@ -80,3 +80,85 @@ fn one_acknowledgement_admits_all_waiting_records_that_fit() {
         assert_eq!(waits.await, [1; 10]);
     });
 }
+
+#[test]
+fn a_sender_that_is_not_polled_blocks_no_other_and_keeps_its_order() {
+    use futures_util::StreamExt;
+    for partitions in [1, 40] {
+        run(async {
+            let broker = broker(partitions);
+            broker.set_link(Link::default().round_trip(SECOND / 50));
+            let producer = start(&broker, &[("buffer.memory", "1048576")]);
+            let output = |number| sized(number, 50_000).partition(number % partitions);
+            let sends = (0..120).map(|number| producer.send(output(number)));
+            let (mut sends, began) = (
+                futures_util::stream::iter(sends).buffered(80),
+                Instant::now(),
+            );
+            while let Some(result) = sends.next().await {
+                result.unwrap();
+                producer.send(sized(-1, 50_000)).await.unwrap();
+            }
+            assert!(began.elapsed() < 40 * SECOND, "{:?}", began.elapsed());
+            let buffered = numbers(&broker).into_iter().filter(|number| *number >= 0);
+            assert!(buffered.eq((0..120).step_by(partitions as usize)));
+        });
+    }
+}
+
+/// Keeps the producer full with records for all partitions of `t`.
+fn flood(producer: &Producer, partitions: i32) {
+    let producer = producer.clone();
+    tokio::task::spawn_local(async move {
+        for partition in (0..partitions).cycle() {
+            let output = sized(0, 2_000).partition(partition);
+            drop(producer.enqueue(output).await.unwrap());
+        }
+    });
+}
+
+#[test]
+fn released_memory_goes_to_the_sender_that_has_waited_longest() {
+    let small_requests = ("max.request.size", "250000");
+    for (limit, size) in [
+        (("buffer.memory", "1048576"), 240_000),
+        ((MAX_RECORDS, "100"), 0),
+    ] {
+        run(async {
+            let broker = broker(40);
+            broker.create_topic("uploads", 1).unwrap();
+            let link = Link::default().round_trip(SECOND / 50);
+            broker.set_link(link.bytes_per_second(500_000));
+            let producer = start(&broker, &[limit, small_requests]);
+            let upload = |size| Output::to("uploads").value(vec![0; size]);
+            producer.send(upload(0)).await.unwrap();
+            flood(&producer, 40);
+            sleep(SECOND).await;
+            let began = Instant::now();
+            drop(producer.enqueue(upload(size)).await.unwrap());
+            assert!(began.elapsed() < 2 * SECOND, "{:?}", began.elapsed());
+        });
+    }
+}
+
+#[test]
+fn a_sender_that_needs_a_stalled_brokers_memory_blocks_no_smaller_record() {
+    run(async {
+        let broker = three_brokers();
+        let producer = start(&broker, &[("buffer.memory", "1048576")]);
+        producer.send(numbered(0)).await.unwrap();
+        broker.kill_node(3).await.unwrap();
+        while producer.try_enqueue(sized(0, 10_000).partition(2)).is_ok() {}
+        let large = producer.enqueue(sized(0, 800_000).partition(1));
+        let small = async {
+            for number in 1..20 {
+                sleep(SECOND).await;
+                let began = Instant::now();
+                producer.send(numbered(number)).await.unwrap();
+                assert_eq!(began.elapsed(), Duration::ZERO);
+            }
+        };
+        let (large, ()) = tokio::join!(large, small);
+        assert_eq!(failure(large).0, SendErrorKind::Full);
+    });
+}

@@ -72,7 +72,7 @@ impl Intake {
         }
     }
 
-    /// Admits a record, unless its partition lacks memory or has a sender that began to wait before `ticket`.
+    /// Admits a record, if it has room after the senders that began to wait before `ticket`.
     pub(crate) fn admit(
         &mut self,
         record: &View<'_>,
@@ -84,9 +84,9 @@ impl Intake {
             (false, true) => {}
         }
         let writer = &mut self.machine.writer;
-        let is_behind = self.waiters.has_earlier(&writer.cluster, record, ticket);
+        let precedence = self.waiters.precedence(writer, record, ticket);
         let promise = |set| Promise::new(set, record.topic, &self.unreported);
-        let admitted = writer.admit(record, is_behind, promise);
+        let admitted = writer.admit(record, precedence, promise);
         if matches!(admitted, Err(Cause::Full)) {
             self.hurry();
         }
@@ -147,13 +147,10 @@ impl Intake {
     pub(crate) fn advance(&mut self, is_open: &dyn Fn(&Address) -> bool) -> Round {
         let effects = self.machine.advance(is_open).into_iter();
         let effects = effects.filter_map(|effect| self.apply(effect)).collect();
+        let hurried = self.serve_waiters().then_some(self.machine.writer.now);
         let machine = &self.machine;
-        self.waiters.expire(machine.writer.now, &mut self.woken);
-        match machine.takes_records() {
-            true => self.waiters.wake_first_of_each_line(&mut self.woken),
-            false => self.waiters.wake_all(&mut self.woken),
-        }
-        self.alarm = earlier(machine.next_timeout(), self.waiters.next_timeout());
+        let timeout = earlier(machine.next_timeout(), self.waiters.next_timeout());
+        self.alarm = earlier(timeout, hurried);
         self.call = ActorCall::Needless;
         Round {
             effects,
@@ -162,6 +159,18 @@ impl Intake {
             retried_error: machine.retried_error(),
             is_idle: !machine.writer.has_records() && !machine.is_transaction_active(),
         }
+    }
+
+    /// Returns whether a sender that still lacks memory has ended the linger of other records.
+    fn serve_waiters(&mut self) -> bool {
+        self.waiters
+            .expire(self.machine.writer.now, &mut self.woken);
+        if !self.machine.takes_records() {
+            self.waiters.wake_all(&mut self.woken);
+            return false;
+        }
+        let writer = &mut self.machine.writer;
+        self.waiters.serve(writer, &mut self.woken) && writer.note_shortage()
     }
 
     /// Returns the effect, unless it is only the intake's.

@@ -60,6 +60,7 @@ pub(super) struct Broker {
     throttle: Option<(Instant, Duration)>,
     /// That of the latest response.
     pub(super) latency: Option<Duration>,
+    responded_at: Option<Instant>,
     gathers_until: Option<Instant>,
     /// The latest response that has released memory for waiting senders.
     pub(super) refilled_from: Option<Instant>,
@@ -78,6 +79,11 @@ impl Broker {
 
     pub(super) fn busy_since(&self) -> Option<Instant> {
         (self.in_flight.front().map(|request| request.sent)).or(self.connecting_since)
+    }
+
+    /// Since when it has been busy without any response.
+    pub(super) fn silent_since(&self) -> Option<Instant> {
+        self.responded_at.max(Some(self.busy_since()?))
     }
 
     /// The end and the length of a throttle that is in force.
@@ -142,6 +148,7 @@ impl Broker {
     pub(super) fn responded(&mut self, now: Instant, request: &InFlight, throttle: Duration) {
         let latency = now - request.sent;
         (self.failed_at, self.latency) = (None, Some(latency));
+        self.responded_at = Some(now);
         if !throttle.is_zero() {
             self.throttle = Some((now + throttle, throttle));
         }

@@ -274,6 +274,10 @@ impl Queues {
         self.topics.get(topic)?.ids.get(&Some(partition)).copied()
     }
 
+    pub(super) fn get(&self, to: &Destination) -> Option<&Queue> {
+        Some(&self[*self.topics.get(&to.topic)?.ids.get(&to.partition)?])
+    }
+
     pub(crate) fn has_topic(&self, topic: &str) -> bool {
         self.topics.contains_key(topic)
     }

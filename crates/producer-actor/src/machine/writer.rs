@@ -7,6 +7,7 @@ mod admission;
 mod failures;
 mod idempotence;
 mod lookups;
+mod memory;
 mod recovery;
 mod requests;
 mod responses;
@@ -21,6 +22,7 @@ use kafka_types::{NodeId, TopicPartition};
 
 use self::idempotence::IdRequests;
 use self::lookups::Lookups;
+pub(crate) use self::memory::{Precedence, Reserved, Room};
 use self::results::Results;
 pub(crate) use self::results::{Event, Settled};
 use super::brokers::Broker;
@@ -58,6 +60,8 @@ pub(crate) struct Writer {
     pub(super) results: Results,
     /// The memory of all batches. It is counted again before each round of requests.
     held: usize,
+    /// The part of it that is not being written, once a sender has needed to know since then.
+    stalled: Option<usize>,
     /// Whether a record has found no room since the latest response.
     is_full: bool,
     pool: Pool,
@@ -92,6 +96,7 @@ impl Writer {
             brokers: BTreeMap::new(),
             results: Results::default(),
             held: 0,
+            stalled: None,
             is_full: false,
             pool: Pool::default(),
             open_sets: CallId(0)..CallId(0),

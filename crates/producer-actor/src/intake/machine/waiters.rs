@@ -1,14 +1,30 @@
-//! The senders that wait for memory, in the order of their first attempts within each partition.
+//! The senders that wait for memory.
+//!
+//! Each partition has a *line*, in the order of the senders' first attempts. Released memory is *granted* to the first sender of each
+//! line, oldest first, and no other record can take it until that sender is polled. A sender whose partition holds its share delays
+//! only its own line.
+//!
+//! A future need not be polled when it is woken, as when its task awaits another send in the meantime. Its record cannot be admitted
+//! for it, because dropping the future must still withdraw the record. So a grant lapses, and later senders may then pass.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::task::{Poll, Waker};
-use std::time::Instant;
+use std::time::{Duration, Instant};
+
+use actor_kit::earlier;
 
 use super::Intake;
 use crate::intake::Receipt;
-use crate::machine::{Cluster, Destination};
+use crate::machine::{Cluster, Destination, Precedence, Reserved, Room, Writer};
 use crate::{Cause, Placement, View};
+
+/// For how long a sender that has been woken keeps its grant, and how long a later one waits before it passes such a sender. The
+/// second wait lets one task poll its futures in their order.
+const PATIENCE: Duration = Duration::from_millis(100);
+
+/// How often the producer checks that the memory for which all senders wait is still being released.
+const RECHECK: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Ticket(u64);
@@ -17,15 +33,59 @@ struct Waiter {
     line: Destination,
     placement: Placement,
     key: Option<Box<[u8]>>,
+    size: usize,
     since: Instant,
     until: Option<Instant>,
     waker: Waker,
 }
 
 #[derive(Default)]
+struct Line {
+    /// With the time at which each has joined or returned.
+    present: BTreeMap<Ticket, Instant>,
+    /// Those that have not been polled since a grant lapsed.
+    absent: BTreeSet<Ticket>,
+    grant: Option<Grant>,
+}
+
+struct Grant {
+    ticket: Ticket,
+    bytes: usize,
+    lapses: Instant,
+}
+
+impl Line {
+    /// The sender that is admitted next, and from when on.
+    fn next(&self) -> Option<(Ticket, Instant)> {
+        let (&ticket, &joined) = self.present.first_key_value()?;
+        match self.absent.first().is_some_and(|absent| *absent < ticket) {
+            true => Some((ticket, joined + PATIENCE)),
+            false => Some((ticket, joined)),
+        }
+    }
+
+    fn is_granted_to(&self, ticket: Ticket) -> bool {
+        self.grant.as_ref().is_some_and(|it| it.ticket == ticket)
+    }
+
+    fn end_grant(&mut self, reserved: &mut Reserved) {
+        if let Some(grant) = self.grant.take() {
+            reserved.bytes -= grant.bytes;
+            reserved.records -= 1;
+        }
+    }
+}
+
+#[derive(Default)]
 pub(super) struct Waiters {
     all: BTreeMap<Ticket, Waiter>,
-    lines: BTreeMap<Destination, BTreeSet<Ticket>>,
+    lines: BTreeMap<Destination, Line>,
+    /// The sum of the grants.
+    reserved: Reserved,
+    /// The oldest sender that [awaits released memory](Room::Coming). No later one is admitted, or a large record could wait forever.
+    foremost: Option<Ticket>,
+    /// When a grant lapses or a sender may pass, at the earliest.
+    alarm: Option<Instant>,
     last: Ticket,
 }
 
@@ -36,15 +96,33 @@ fn line(cluster: &Cluster, topic: &Arc<str>, how: Placement, key: Option<&[u8]>)
 }
 
 impl Waiters {
-    pub(super) fn has_earlier(
+    /// What the waiting senders leave for a record. `own` is its sender's ticket, if that waits too.
+    pub(super) fn precedence(
         &self,
-        cluster: &Cluster,
+        writer: &Writer,
         record: &View<'_>,
         own: Option<Ticket>,
-    ) -> bool {
-        let line = || line(cluster, record.topic, record.placement, record.key);
-        let first = || self.lines.get(&line())?.first().copied();
-        !self.lines.is_empty() && first().is_some_and(|first| own.is_none_or(|own| first < own))
+    ) -> Precedence {
+        if self.lines.is_empty() {
+            return Precedence::After(Reserved::default());
+        }
+        let key = line(&writer.cluster, record.topic, record.placement, record.key);
+        let is_next = |line: &Line, own| {
+            (line.next()).is_some_and(|(next, from)| next == own && from <= writer.now)
+        };
+        match (self.lines.get(&key), own) {
+            (Some(_), None) => Precedence::Behind,
+            (Some(line), Some(own)) if !is_next(line, own) => Precedence::Behind,
+            (Some(line), Some(own)) if line.is_granted_to(own) => {
+                Precedence::After(Reserved::default())
+            }
+            _ if self.is_behind_foremost(own) => Precedence::Behind,
+            _ => Precedence::After(self.reserved),
+        }
+    }
+
+    fn is_behind_foremost(&self, own: Option<Ticket>) -> bool {
+        (self.foremost).is_some_and(|foremost| own.is_none_or(|own| foremost < own))
     }
 
     pub(super) fn oldest(&self) -> Option<Instant> {
@@ -52,47 +130,174 @@ impl Waiters {
     }
 
     pub(super) fn next_timeout(&self) -> Option<Instant> {
-        self.all.values().next()?.until
-    }
-
-    pub(super) fn wake_first_of_each_line(&self, woken: &mut Vec<Waker>) {
-        let firsts = self.lines.values().filter_map(BTreeSet::first);
-        woken.extend(firsts.map(|first| self.all[first].waker.clone()));
+        earlier(self.all.values().next()?.until, self.alarm)
     }
 
     pub(super) fn wake_all(&self, woken: &mut Vec<Waker>) {
         woken.extend(self.all.values().map(|waiter| waiter.waker.clone()));
     }
 
-    /// Removes those that have waited for `max.block.ms`. Each finds its ticket gone.
+    /// Ends the waits and the grants whose time is over. A sender that has waited for `max.block.ms` finds its ticket gone.
     pub(super) fn expire(&mut self, now: Instant, woken: &mut Vec<Waker>) {
         while let Some((&ticket, first)) = self.all.first_key_value()
             && first.until.is_some_and(|until| until <= now)
         {
-            woken.push(first.waker.clone());
-            self.remove(ticket, woken);
+            woken.extend(self.remove(ticket).map(|waiter| waiter.waker));
+        }
+        self.alarm = None;
+        for line in self.lines.values_mut() {
+            let Some(lapses) = line.grant.as_ref().map(|grant| grant.lapses) else {
+                continue;
+            };
+            if now < lapses {
+                self.alarm = earlier(self.alarm, Some(lapses));
+                continue;
+            }
+            // The same task may own most of the line, and a grant for each in turn would take too long to find the others.
+            line.end_grant(&mut self.reserved);
+            for ticket in std::mem::take(&mut line.present).into_keys() {
+                line.absent.insert(ticket);
+                woken.push(self.all[&ticket].waker.clone());
+            }
+        }
+    }
+
+    /// Grants the free memory. Returns whether a line has got none.
+    pub(super) fn serve(&mut self, writer: &mut Writer, woken: &mut Vec<Waker>) -> bool {
+        self.foremost = None;
+        let firsts = self.lines.values().filter_map(|line| Some(line.next()?.0));
+        for ticket in BTreeSet::from_iter(firsts) {
+            self.offer(&self.all[&ticket].line.clone(), writer, woken);
+        }
+        let is_blocked = |line: &Line| line.grant.is_none() && !line.present.is_empty();
+        self.lines.values().any(is_blocked)
+    }
+
+    /// Gives the line's next sender a grant, if there is room for it.
+    fn offer(&mut self, to: &Destination, writer: &mut Writer, woken: &mut Vec<Waker>) {
+        let without_grant = self.lines.get(to).filter(|line| line.grant.is_none());
+        let Some((ticket, from)) = without_grant.and_then(Line::next) else {
+            return;
+        };
+        if writer.now < from {
+            return self.alarm = earlier(self.alarm, Some(from));
+        }
+        if self.is_behind_foremost(Some(ticket)) {
+            return;
+        }
+        let waiter = &self.all[&ticket];
+        match writer.room(to, waiter.size, self.reserved) {
+            Room::Free(bytes) => {
+                let lapses = writer.now + PATIENCE;
+                self.reserved.bytes += bytes;
+                self.reserved.records += 1;
+                self.alarm = earlier(self.alarm, Some(lapses));
+                woken.push(waiter.waker.clone());
+                if let Some(line) = self.lines.get_mut(to) {
+                    line.grant = Some(Grant {
+                        ticket,
+                        bytes,
+                        lapses,
+                    });
+                }
+            }
+            Room::Coming => {
+                self.foremost = Some(ticket);
+                self.alarm = earlier(self.alarm, Some(writer.now + RECHECK));
+            }
+            Room::Withheld => {}
         }
     }
 
     /// Moves a topic's waiters to their partitions, after its partition count has changed.
     pub(super) fn regroup(&mut self, cluster: &Cluster, topic: &Arc<str>) {
-        self.lines.retain(|line, _| line.topic != *topic);
-        for (ticket, waiter) in (self.all.iter_mut()).filter(|(_, it)| it.line.topic == *topic) {
-            waiter.line = line(cluster, topic, waiter.placement, waiter.key.as_deref());
-            (self.lines.entry(waiter.line.clone()).or_default()).insert(*ticket);
+        let lines = self.lines.range(Destination::new(topic, None)..);
+        let own = lines.map(|(to, _)| to).take_while(|to| to.topic == *topic);
+        let former = Vec::from_iter(own.cloned()).into_iter();
+        let former = Vec::from_iter(former.filter_map(|to| self.lines.remove(&to)));
+        for mut old in former {
+            old.end_grant(&mut self.reserved);
+            for (ticket, joined) in old.present {
+                self.place(cluster, ticket).present.insert(ticket, joined);
+            }
+            for ticket in old.absent {
+                self.place(cluster, ticket).absent.insert(ticket);
+            }
         }
     }
 
-    fn remove(&mut self, ticket: Ticket, woken: &mut Vec<Waker>) {
-        if let Some(waiter) = self.all.remove(&ticket)
-            && let Some(line) = self.lines.get_mut(&waiter.line)
+    /// Returns the line to which a waiter belongs now.
+    fn place(&mut self, cluster: &Cluster, ticket: Ticket) -> &mut Line {
+        let waiter = self.all.get_mut(&ticket).expect("a line has only waiters");
+        let (topic, key) = (&waiter.line.topic, waiter.key.as_deref());
+        waiter.line = line(cluster, topic, waiter.placement, key);
+        self.lines.entry(waiter.line.clone()).or_default()
+    }
+
+    fn join(&mut self, writer: &Writer, record: &View<'_>, waker: &Waker) -> Ticket {
+        self.last.0 += 1;
+        let waiter = Waiter {
+            line: Destination::new(record.topic, None),
+            placement: record.placement,
+            key: record.key.map(Box::from),
+            size: record.size(),
+            since: writer.now,
+            until: writer.now.checked_add(writer.config.intake.max_block),
+            waker: waker.clone(),
+        };
+        let ticket = self.last;
+        self.all.insert(ticket, waiter);
+        (self.place(&writer.cluster, ticket).present).insert(ticket, writer.now);
+        ticket
+    }
+
+    /// Notes that a sender is being polled. Returns `false` if its time is over.
+    fn polled(&mut self, now: Instant, ticket: Ticket, waker: &Waker) -> bool {
+        let Some(waiter) = self.all.get_mut(&ticket) else {
+            return false;
+        };
+        waiter.waker.clone_from(waker);
+        if let Some(line) = self.lines.get_mut(&waiter.line)
+            && line.absent.remove(&ticket)
         {
-            line.remove(&ticket);
-            match line.first() {
-                Some(next) => woken.push(self.all[next].waker.clone()),
-                None => drop(self.lines.remove(&waiter.line)),
+            line.present.insert(ticket, now);
+        }
+        true
+    }
+
+    /// Lets a sender continue to wait, after an attempt that has found no room.
+    fn stay(&mut self, ticket: Ticket, writer: &mut Writer, woken: &mut Vec<Waker>) {
+        let to = self.all[&ticket].line.clone();
+        if let Some(line) = self
+            .lines
+            .get_mut(&to)
+            .filter(|it| it.is_granted_to(ticket))
+        {
+            line.end_grant(&mut self.reserved);
+            // The grant was an estimate that did not suffice, so another one would not either.
+            if line
+                .next()
+                .is_some_and(|(next, from)| next == ticket && from <= writer.now)
+            {
+                return;
             }
         }
+        self.offer(&to, writer, woken);
+    }
+
+    fn remove(&mut self, ticket: Ticket) -> Option<Waiter> {
+        let waiter = self.all.remove(&ticket)?;
+        self.foremost.take_if(|foremost| *foremost == ticket);
+        let line = self.lines.get_mut(&waiter.line)?;
+        if line.is_granted_to(ticket) {
+            line.end_grant(&mut self.reserved);
+        }
+        line.present.remove(&ticket);
+        line.absent.remove(&ticket);
+        if line.present.is_empty() && line.absent.is_empty() {
+            self.lines.remove(&waiter.line);
+        }
+        Some(waiter)
     }
 }
 
@@ -104,38 +309,39 @@ impl Intake {
         ticket: &mut Option<Ticket>,
         waker: &Waker,
     ) -> Poll<Result<Receipt, Cause>> {
-        if ticket.is_some_and(|own| !self.waiters.all.contains_key(&own)) {
+        let now = self.machine.writer.now;
+        if ticket.is_some_and(|own| !self.waiters.polled(now, own, waker)) {
             return Poll::Ready(Err(Cause::Full));
         }
-        let (result, writer) = (self.admit(record, *ticket), &self.machine.writer);
-        let max_block = writer.config.intake.max_block;
-        if !matches!(result, Err(Cause::Full)) || max_block.is_zero() {
-            ticket.take().into_iter().for_each(|own| self.leave(own));
+        let (result, writer) = (self.admit(record, *ticket), &mut self.machine.writer);
+        if !matches!(result, Err(Cause::Full)) || writer.config.intake.max_block.is_zero() {
+            ticket.take().into_iter().for_each(|own| self.pass_on(own));
             return Poll::Ready(result);
         }
-        let waiters = &mut self.waiters;
-        if let Some(waiter) = ticket.and_then(|own| waiters.all.get_mut(&own)) {
-            waiter.waker.clone_from(waker);
-            return Poll::Pending;
-        }
-        let waiter = Waiter {
-            line: line(&writer.cluster, record.topic, record.placement, record.key),
-            placement: record.placement,
-            key: record.key.map(Box::from),
-            since: writer.now,
-            until: writer.now.checked_add(max_block),
-            waker: waker.clone(),
-        };
-        waiters.last.0 += 1;
-        let (own, until) = (*ticket.insert(waiters.last), waiter.until);
-        (waiters.lines.entry(waiter.line.clone()).or_default()).insert(own);
-        waiters.all.insert(own, waiter);
+        let own = *ticket.get_or_insert_with(|| self.waiters.join(writer, record, waker));
+        self.waiters.stay(own, writer, &mut self.woken);
         // The actor keeps the time, because the caller may have no runtime.
-        self.needs_actor(until);
+        self.needs_actor(self.waiters.next_timeout());
         Poll::Pending
     }
 
     pub(in crate::intake) fn leave(&mut self, ticket: Ticket) {
-        self.waiters.remove(ticket, &mut self.woken);
+        self.pass_on(ticket);
+        // Its grant may be what another line waits for.
+        self.needs_actor(self.waiters.oldest().map(|_| self.machine.writer.now));
+    }
+
+    /// Removes a sender, and offers the memory to the next one of its line.
+    fn pass_on(&mut self, ticket: Ticket) {
+        let was_foremost = self.waiters.foremost == Some(ticket);
+        let Some(waiter) = self.waiters.remove(ticket) else {
+            return;
+        };
+        let writer = &mut self.machine.writer;
+        match was_foremost {
+            true => drop(self.waiters.serve(writer, &mut self.woken)),
+            false => self.waiters.offer(&waiter.line, writer, &mut self.woken),
+        }
+        self.needs_actor(self.waiters.next_timeout());
     }
 }

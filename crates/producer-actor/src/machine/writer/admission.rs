@@ -1,7 +1,6 @@
 //! Appends each record to the open batch of its partition.
 //!
-//! A partition admits an application's record if it then holds no more than was free before, so a stalled one takes about half of the
-//! memory. A topic's records whose partitions are not known yet count as one partition. A processor and the caller of a list bound their memory themselves.
+//! An application's record needs [room](super::memory). A processor and the caller of a list bound their memory themselves.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -9,7 +8,7 @@ use std::time::{Duration, Instant};
 use kafka_types::{ErrorCode, NodeId};
 use record_batch::encode::HEADER_BYTES;
 
-use super::{MAX_REQUEST_BYTES, Writer};
+use super::{MAX_REQUEST_BYTES, Precedence, Writer};
 use crate::intake::Receipt;
 use crate::intake::results::Promise;
 use crate::machine::CallId;
@@ -33,12 +32,12 @@ const LATENCY_NOISE: Duration = Duration::from_millis(5);
 const NO_TIMESTAMP: i64 = -1;
 
 impl Writer {
-    /// Admits an application's record, if there is room. A valid record that `is_behind` other senders finds none. Also returns when
+    /// Admits an application's record, if there is room. Also returns when
     /// the machine must advance for the record's sake, unless it knows that already.
     pub(crate) fn admit(
         &mut self,
         record: &View<'_>,
-        is_behind: bool,
+        precedence: Precedence,
         promise: impl FnOnce(CallId) -> Promise,
     ) -> Result<(Receipt, Option<Instant>), Cause> {
         let (size, limits) = (record.size(), self.config.intake);
@@ -56,13 +55,14 @@ impl Writer {
 
         let mut entry = Entry::new(*record, self.open_sets.end, 0, (self.now, self.wall));
         let (id, limit) = self.place(record, size);
-        let (queue, run) = (&mut self.queues[id], &mut entry.run);
+        let (queue, run) = (&self.queues[id], &mut entry.run);
         let batch = queue.open_for(size, limit);
         let continued = batch
             .and_then(|batch| batch.runs().back())
             .filter(|last| last.ends_set && self.open_sets.contains(&last.set) && last.takes(run));
-        let needed = self.held + queue.memory() + Batch::cost(batch, size, continued.is_none());
-        if is_behind || needed > limits.memory || self.results.pending >= limits.max_records {
+        let cost = Batch::cost(batch, size, continued.is_none());
+        if !matches!(precedence, Precedence::After(reserved) if self.fits(queue.memory(), cost, reserved))
+        {
             self.is_full = true;
             // The next record without a key may find room in another partition.
             if let Some(topic) = self.cluster.topics.get_mut(record.topic) {
@@ -155,6 +155,12 @@ impl Writer {
     pub(super) fn append(&mut self, entry: Entry<'_>) -> Option<Instant> {
         let (id, limit) = self.place(&entry.record, entry.record.size());
         self.push(id, entry, limit)
+    }
+
+    /// The size limit of the next batch there.
+    pub(super) fn batch_limit(&self, to: &Destination) -> usize {
+        let topic = to.partition.and(self.cluster.topics.get(&to.topic));
+        topic.map_or(UNPLACED_BATCH_BYTES, |topic| topic.batch_size)
     }
 
     /// The record's queue, and the size limit of its batch.

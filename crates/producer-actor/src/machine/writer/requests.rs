@@ -41,7 +41,7 @@ impl Writer {
 
     /// Ends backoffs, abandons the batches that no caller waits for, drops empty queues, and counts the memory.
     fn tidy(&mut self) {
-        self.held = 0;
+        (self.held, self.stalled) = (0, None);
         self.queues.tidy(|queue| {
             if matches!(queue.state, State::BackingOff(until) if until <= self.now) {
                 queue.state = State::Ready;
