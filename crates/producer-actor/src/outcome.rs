@@ -35,6 +35,9 @@ pub enum Outcome {
     Unknown,
 }
 
+/// The remedy for a deadline that has passed although no attempt has failed.
+const SLOW_LINK: &str = " without a broker's response; if the link cannot carry all of buffer.memory in that time, lower buffer.memory or raise delivery.timeout.ms";
+
 /// Why a record was not admitted or not acknowledged.
 #[derive(Debug, Clone, thiserror::Error)]
 #[doc(hidden)]
@@ -50,7 +53,7 @@ pub enum Cause {
         key: &'static str,
     },
     /// With the latest error.
-    #[error("delivery.timeout.ms has passed{}", .0.as_ref().map_or(" without a broker's response".into(), |last| format!("; last error: {last}")))]
+    #[error("delivery.timeout.ms has passed{}", .0.as_ref().map_or(SLOW_LINK.into(), |last| format!("; last error: {last}")))]
     Expired(Option<Box<ProduceError>>),
     #[error("an attempt got no result, and its batch cannot be sent again unchanged: {0}")]
     InDoubt(Box<ProduceError>),

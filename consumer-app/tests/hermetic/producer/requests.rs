@@ -106,6 +106,8 @@ fn a_slow_link_gets_requests_that_arrive_within_a_short_deadline() {
         let outputs = (0..20).map(|partition| sized(0, 800_000).partition(partition));
         let tally = super::tally::Tally::of(&producer, outputs).await;
         assert_eq!(tally.written, 10, "{tally:?}");
+        let (_, error) = tally.failed.unwrap();
+        assert!(error.contains("lower buffer.memory"), "{error}");
     });
 }
 
