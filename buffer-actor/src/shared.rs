@@ -17,6 +17,7 @@ mod lease;
 mod moved_ends;
 mod next_commit;
 mod progress;
+mod rewinds;
 mod settled;
 mod topic_id;
 mod unbuffered;

@@ -5,7 +5,7 @@ mod held;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use buffer_actor::{CommittedOffset, PartitionEof, PartitionState};
+use buffer_actor::{CommittedOffset, FetchEpoch, PartitionEof, PartitionState};
 use bytes::Bytes;
 use coordinator_actor::OffsetAndMetadata;
 use kafka_types::TopicPartition;
@@ -135,6 +135,15 @@ impl Chunk {
     }
 }
 
+/// A poll's move of one partition's position.
+#[derive(Debug, Clone)]
+pub(crate) struct Advance {
+    pub(crate) state: Arc<PartitionState>,
+    /// Shows whether a seek has followed the delivery.
+    pub(crate) epoch: FetchEpoch,
+    pub(crate) next: CommittedOffset,
+}
+
 /// A saved length of [`Records`], for counting or removing later additions.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Mark {
@@ -153,7 +162,7 @@ pub struct Records {
     chunks: SmallVec<[Chunk; 1]>,
     len: usize,
     bytes: usize,
-    next_offsets: SmallVec<[(Arc<PartitionState>, CommittedOffset); 1]>,
+    next_offsets: SmallVec<[Advance; 1]>,
     pub(crate) eofs: Vec<PartitionEof>,
     pub(crate) held: Option<HeldToken>,
 }
@@ -205,6 +214,7 @@ impl Records {
     pub(crate) fn moved(
         &mut self,
         state: &Arc<PartitionState>,
+        epoch: FetchEpoch,
         next: i64,
         leader_epoch: Option<i32>,
     ) {
@@ -212,7 +222,8 @@ impl Records {
             offset: next,
             leader_epoch,
         };
-        self.next_offsets.push((Arc::clone(state), next));
+        let state = Arc::clone(state);
+        self.next_offsets.push(Advance { state, epoch, next });
     }
 
     /// Whether this poll moved a position, even without a record: past control batches, or batches emptied by
@@ -241,7 +252,7 @@ impl Records {
     pub fn next_offsets(&self) -> BTreeMap<TopicPartition, OffsetAndMetadata> {
         let moved = self.next_offsets.iter();
         moved
-            .map(|(state, next)| {
+            .map(|Advance { state, next, .. }| {
                 let next = OffsetAndMetadata {
                     leader_epoch: next.leader_epoch,
                     ..next.offset.into()
@@ -251,10 +262,8 @@ impl Records {
             .collect()
     }
 
-    /// For each partition that this poll has advanced: its assignment, its first record if it has one, and its next offset.
-    pub(crate) fn advances(
-        &self,
-    ) -> impl Iterator<Item = (&Arc<PartitionState>, Option<i64>, CommittedOffset)> {
+    /// Each partition that this poll has advanced, with the offset of its first record if it has one.
+    pub(crate) fn advances(&self) -> impl Iterator<Item = (&Advance, Option<i64>)> {
         let firsts = self
             .chunks
             .chunks(1)
@@ -264,7 +273,7 @@ impl Records {
         first_offsets.extend(firsts.map(|record| (record.topic_partition(), record.offset())));
         self.next_offsets
             .iter()
-            .map(move |(state, next)| (state, first_offsets.get(state.name()).copied(), *next))
+            .map(move |advance| (advance, first_offsets.get(advance.state.name()).copied()))
     }
 
     /// With `enable.partition.eof=true`, the partitions whose position has reached the high watermark (the last stable offset under

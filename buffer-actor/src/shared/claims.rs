@@ -3,6 +3,7 @@
 use std::sync::{Arc, MutexGuard, PoisonError};
 
 use super::PartitionState;
+use crate::ids::FetchEpoch;
 
 #[derive(Debug, Default)]
 pub(super) struct Claims {
@@ -25,15 +26,17 @@ pub struct InputClaim {
 }
 
 impl InputClaim {
-    /// Claims the records from `first` on.
-    pub fn new(state: &Arc<PartitionState>, first: i64) -> Self {
+    /// Claims the records from `first` on, which were delivered under `epoch`. A rewind may have superseded them already.
+    pub fn new(state: &Arc<PartitionState>, epoch: FetchEpoch, first: i64) -> Self {
         let mut claims = state.claims();
         let key = Key {
             id: claims.next_id,
             first,
         };
         claims.next_id += 1;
-        claims.valid.push(key);
+        if !state.lock().rewinds.repeat(epoch, first) {
+            claims.valid.push(key);
+        }
         Self {
             state: Arc::clone(state),
             key,
@@ -67,7 +70,7 @@ impl InputClaim {
         if self.state.position_after_rewinds() <= Some(self.first()) {
             return None;
         }
-        self.state.lock().rewinding_to = Some(self.first());
+        self.state.lock().rewinds.request(self.first());
         Some(seek_back())
     }
 }
@@ -87,6 +90,6 @@ impl PartitionState {
     #[doc(hidden)]
     pub fn position_after_rewinds(&self) -> Option<i64> {
         let progress = self.lock();
-        progress.rewinding_to.or(progress.offsets.given)
+        progress.rewinds.pending().or(progress.offsets.given)
     }
 }

@@ -13,6 +13,7 @@ use std::ops::Range;
 use super::age::Dates;
 use super::epochs::Epochs;
 use super::next_commit::NextCommit;
+use super::rewinds::Rewinds;
 use super::settled::Entry;
 use super::topic_id::TopicIds;
 use super::unstored::Unstored;
@@ -44,8 +45,7 @@ pub(super) struct Progress {
     has_later_store: bool,
     /// Whether the coming jump is a seek to the end of the log.
     seeks_end: bool,
-    /// The target of an aborted transaction's seek, until the position has moved there.
-    pub(super) rewinding_to: Option<i64>,
+    pub(super) rewinds: Rewinds,
     pub(super) unstored: Unstored,
     pub(super) dates: Dates,
     /// The first offsets of batches that the application received undecoded and has not finished decoding. Automatic
@@ -109,7 +109,7 @@ impl Progress {
             next_commit: NextCommit::None,
             has_later_store: false,
             seeks_end: false,
-            rewinding_to: None,
+            rewinds: Rewinds::new(),
             unstored: Unstored::NONE,
             dates: Dates::new(),
             undecoded: Vec::new(),
@@ -137,7 +137,7 @@ impl Progress {
         offset: Option<i64>,
         leader_epoch: Option<i32>,
     ) {
-        self.rewinding_to.take_if(|target| offset == Some(*target));
+        self.rewinds.jump(epoch, offset);
         self.unstored.jump(self.offsets.given, offset);
         self.dates = match self.offsets.given.zip(offset) {
             Some((from, to)) if to <= from => self.dates.rewound(from, to),

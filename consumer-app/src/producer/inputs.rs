@@ -11,6 +11,7 @@ use tokio::time::{sleep, timeout};
 
 use super::unknown_outcome::{OffsetChange, Resolution};
 use super::{AbortCause, FatalError, TransactionError};
+use crate::records::Advance;
 use crate::{ConsumerHandle, GroupMetadata, OffsetAndMetadata, Offsets, Records, TopicPartition};
 
 type InputOffsets = BTreeMap<TopicPartition, InputOffset>;
@@ -110,20 +111,21 @@ impl Inputs {
         {
             self.error = Some(fatal("its inputs must come from one consumer"));
         }
-        for (state, first, next) in records.advances() {
+        for (Advance { state, epoch, next }, first) in records.advances() {
             let mut read = Read {
                 consumer: consumer.clone(),
                 state: Arc::clone(state),
-                claim: InputClaim::new(state, first.unwrap_or(next.offset)),
+                claim: InputClaim::new(state, *epoch, first.unwrap_or(next.offset)),
                 next: next.offset,
             };
-            // An earlier transaction's abort may have rewound the consumer since this poll. The commit would then pass its inputs.
-            let mut is_stale = state.position_after_rewinds() < Some(read.next);
+            // An abort or a seek may have rewound the consumer since this poll. The commit would then pass the repeated inputs.
+            let is_repeated = read.claim.is_superseded();
+            let mut is_stale = is_repeated || state.position_after_rewinds() < Some(read.next);
             match self.reads.remove(state.name()) {
                 Some(earlier)
                     if Arc::ptr_eq(&earlier.state, state)
                         && !earlier.claim.is_superseded()
-                        && earlier.first() <= read.first() =>
+                        && (is_repeated || earlier.first() <= read.first()) =>
                 {
                     read.claim = earlier.claim;
                 }

@@ -236,7 +236,12 @@ impl Part {
                 *allowance = allowed;
                 return Step::Finished;
             }
-            records.moved(&self.state, self.position, self.leader_epoch);
+            records.moved(
+                &self.state,
+                self.completed.epoch,
+                self.position,
+                self.leader_epoch,
+            );
             self.count(now, records, mark, at);
             self.state
                 .mark_read(self.completed.origin.ticket, self.at.max(self.counted));

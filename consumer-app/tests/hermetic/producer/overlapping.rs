@@ -94,3 +94,39 @@ fn a_drop_counts_before_the_buffer_has_handled_its_seek() {
         assert_eq!(redelivered(&mut consumer).await, 4);
     });
 }
+
+/// A task that polls into a queue continues after the rewind, while its earlier polls still wait for their transactions.
+#[test]
+fn a_poll_from_before_an_abort_neither_commits_nor_rewinds() {
+    run(async {
+        let (_broker, mut consumer, first, mut second, [producer, _other]) = overlapping().await;
+        let queued = poll(&mut consumer).await;
+        first.abort().await.unwrap();
+        let repeated = poll(&mut consumer).await;
+        assert_eq!((queued.len(), repeated.len()), (1, 4));
+
+        second.add_inputs(&consumer, &queued);
+        assert_aborts(second).await;
+        let mut third = with_record(&producer, 2).await;
+        third.add_inputs(&consumer, &repeated);
+        third.commit().await.unwrap();
+        assert_eq!(redelivered(&mut consumer).await, 0);
+    });
+}
+
+#[test]
+fn a_poll_that_precedes_the_aborted_inputs_still_commits() {
+    run(async {
+        let (broker, producer) = cluster(2, 1);
+        let mut consumer = reader(&broker).await;
+        let earlier = poll(&mut consumer).await;
+        broker.produce("in", 0, ["later"]).unwrap();
+        let later = with_inputs(&producer, &mut consumer, 1).await;
+        later.abort().await.unwrap();
+
+        let mut transaction = with_record(&producer, 1).await;
+        transaction.add_inputs(&consumer, &earlier);
+        transaction.commit().await.unwrap();
+        assert_eq!(redelivered(&mut consumer).await, 1);
+    });
+}

@@ -1,0 +1,52 @@
+//! The seeks of aborted transactions, which deliver again the records that the application may still hold from earlier polls.
+//!
+//! The position cannot identify those records, because a task that polls ahead soon moves it past them again.
+
+use crate::ids::FetchEpoch;
+
+/// Bounds the memory. Records that wait through more aborts than this are compared with only the latest ones.
+const REMEMBERED: usize = 16;
+
+#[derive(Debug)]
+pub(super) struct Rewinds {
+    /// The target of a seek that the buffer has yet to handle.
+    pending: Option<i64>,
+    /// The data epoch that each seek has begun, and its target. Both ascend.
+    done: Vec<(FetchEpoch, i64)>,
+}
+
+impl Rewinds {
+    pub(super) const fn new() -> Self {
+        Self {
+            pending: None,
+            done: Vec::new(),
+        }
+    }
+
+    pub(super) const fn request(&mut self, target: i64) {
+        self.pending = Some(target);
+    }
+
+    pub(super) const fn pending(&self) -> Option<i64> {
+        self.pending
+    }
+
+    /// Notes a jump of the position, which may have another cause.
+    pub(super) fn jump(&mut self, epoch: FetchEpoch, offset: Option<i64>) {
+        let Some(target) = self.pending.take_if(|target| offset == Some(*target)) else {
+            return;
+        };
+        self.done.retain(|(_, earlier)| *earlier < target);
+        if self.done.len() == REMEMBERED {
+            self.done.remove(0);
+        }
+        self.done.push((epoch, target));
+    }
+
+    /// Whether a rewind has followed the delivery of `offset` under `epoch`, and delivers it again.
+    pub(super) fn repeat(&self, epoch: FetchEpoch, offset: i64) -> bool {
+        let later = self.done.iter().filter(|(began, _)| *began > epoch);
+        let mut targets = later.map(|(_, target)| *target).chain(self.pending);
+        targets.any(|target| target <= offset)
+    }
+}
