@@ -46,8 +46,8 @@ need_postgres() {
     compgen -G '/usr/lib/postgresql/*/bin/pg_ctl' >/dev/null || need pg_ctl postgresql
 }
 
-# The sweeps of which .ci/run runs all cases. `.ci/full sweeps` runs all cases of the others.
-scenarios=(matrix::{every_pair,scenarios_that})
+# The simulation's long tests that .ci/run runs in full. `.ci/full sweeps` runs all cases of the other sweeps.
+scenarios=(matrix::{every_pair,scenarios_that} random::many_seeds)
 
 # The tests against Apache Kafka that .ci/run selects, one line per suite. `.ci/full kafka` runs all others.
 quick=(

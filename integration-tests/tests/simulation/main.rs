@@ -1,5 +1,7 @@
-//! Runs the real actors and the test broker with faults. A run uses one thread and simulated time, and its scenario
-//! determines it. See the README of this crate.
+//! Runs the real actors and the test broker with faults. Most runs use one thread and simulated time, so that their
+//! scenario or seed determines them. See the README of this crate.
 
 mod matrix;
+mod random;
 mod seeds;
+mod watchdog;

@@ -30,10 +30,10 @@ mod producer;
 mod promises;
 mod scenario;
 mod space;
-mod traffic;
+pub(crate) mod traffic;
 mod trouble;
 mod twin;
-mod world;
+pub(crate) mod world;
 
 use std::collections::BTreeMap;
 use std::io::{Write, stderr};

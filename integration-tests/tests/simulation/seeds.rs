@@ -50,6 +50,16 @@ thread_local! {
     static PANICS: Cell<u32> = const { Cell::new(0) };
 }
 
+/// The name of the threads of a run's own runtime. Those of the clients have the same prefix.
+pub(crate) const WORKER_THREAD: &str = "kafka-application";
+
+static BACKGROUND_PANICS: AtomicU64 = AtomicU64::new(0);
+
+/// The panics on the threads of clients and runtimes so far, which no caller of [`catching_panics`] sees.
+pub(crate) fn panics_in_background() -> u64 {
+    BACKGROUND_PANICS.load(Ordering::Relaxed)
+}
+
 /// Counts panics in the panic hook, because the tasks of the actors and the broker swallow them.
 fn count_panics() {
     static ONCE: Once = Once::new();
@@ -57,6 +67,9 @@ fn count_panics() {
         let previous_hook = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |panic| {
             PANICS.set(PANICS.get() + 1);
+            if (std::thread::current().name()).is_some_and(|name| name.starts_with("kafka-")) {
+                BACKGROUND_PANICS.fetch_add(1, Ordering::Relaxed);
+            }
             previous_hook(panic);
         }));
     });

@@ -24,7 +24,7 @@ const KEYS: u32 = 12;
 const SMALL: usize = 20;
 
 /// A record's value begins with its id.
-pub(super) fn id_of(value: Option<&[u8]>) -> RecordId {
+pub(crate) fn id_of(value: Option<&[u8]>) -> RecordId {
     usize::from_be_bytes(*value.unwrap().first_chunk().unwrap())
 }
 

@@ -23,7 +23,7 @@ pub(super) const TROUBLED_OUTPUTS: &str = "out-troubled";
 pub(super) const OUTPUTS: &str = "out-others";
 pub(super) const LETTERS: &str = "letters";
 
-pub(super) const SECOND: Duration = Duration::from_secs(1);
+pub(crate) const SECOND: Duration = Duration::from_secs(1);
 pub(super) const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(2);
 /// Under KIP-848 a processor assumes nine heartbeat intervals.
 pub(super) const SESSION_TIMEOUT: Duration = Duration::from_secs(18);
@@ -289,6 +289,6 @@ pub(super) fn millis(range: std::ops::Range<u64>) -> Duration {
     Duration::from_millis(fastrand::u64(range))
 }
 
-pub(super) fn one_of<T: Copy, const N: usize>(choices: [T; N]) -> T {
+pub(crate) fn one_of<T: Copy, const N: usize>(choices: [T; N]) -> T {
     choices[fastrand::usize(..N)]
 }

@@ -1,0 +1,147 @@
+//! Random runs meet what a deployment meets: any sizes, the default settings, and faults that repeat at any request.
+//!
+//! A seed selects a workload, and draws everything else. A few rules judge the run from outside, without a twin.
+//!
+//! | file | job |
+//! |---|---|
+//! | [`producer`], [`transactions`], [`copies`], [`loops`], [`processor`] | the workloads, each with its rules at the top |
+//! | [`world`] | the broker and the clock of a run, and the rules that all workloads share |
+//! | [`draw`], [`settings`], [`outputs`], [`inputs`] | the sizes, the settings and the records |
+//! | [`sends`] | what a producer has reported, and its comparison with the log |
+//! | [`faults`], [`members`] | what goes wrong, and the processes that join, leave and crash |
+//! | [`wire`], [`pipeline`], [`states`] | what the connections show, and the rare states that a suite must reach |
+//! | [`suite`] | runs many seeds, and reports on them |
+
+mod copies;
+mod draw;
+mod faults;
+mod inputs;
+mod loops;
+mod members;
+mod outputs;
+mod pipeline;
+mod processor;
+mod producer;
+mod sends;
+mod settings;
+mod states;
+mod suite;
+mod transactions;
+mod wire;
+mod world;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use actor_kit::{Sweep, long_test, sweep};
+
+use self::suite::Suite;
+use self::world::Clock;
+use crate::seeds;
+
+/// The seeds of `.ci/run`.
+const SAMPLE: u64 = 600;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Workload {
+    Producer,
+    Transactions,
+    Copies,
+    Loops,
+    Processor,
+}
+
+impl Workload {
+    /// Successive seeds take these in turn. The expensive ones have fewer turns.
+    const TURNS: [Self; 12] = [
+        Self::Producer,
+        Self::Transactions,
+        Self::Loops,
+        Self::Processor,
+        Self::Copies,
+        Self::Transactions,
+        Self::Producer,
+        Self::Loops,
+        Self::Processor,
+        Self::Producer,
+        Self::Transactions,
+        Self::Loops,
+    ];
+
+    /// Those that `WORKLOADS` names, as in `Producer,Transactions`, or else all.
+    fn from_environment() -> BTreeSet<Self> {
+        let Ok(names) = std::env::var("WORKLOADS") else {
+            return Self::TURNS.into();
+        };
+        let find = |name| {
+            let found = Self::TURNS.into_iter().find(|it| format!("{it:?}") == name);
+            found.unwrap_or_else(|| panic!("{name:?} in WORKLOADS is not a workload"))
+        };
+        names.split(',').map(find).collect()
+    }
+
+    const fn of(seed: u64) -> Self {
+        Self::TURNS[(seed % Self::TURNS.len() as u64) as usize]
+    }
+}
+
+fn number_from_environment(name: &str) -> Option<u64> {
+    let text = std::env::var(name).ok()?;
+    let number = text.parse();
+    Some(number.unwrap_or_else(|_| panic!("{text:?} in {name} is not a number")))
+}
+
+/// With `SEED=number`, runs only that seed, and logs as `RUST_LOG` selects.
+#[test]
+fn each_workload_keeps_the_rules() {
+    let suite = Suite::new(Clock::Paused);
+    match number_from_environment("SEED") {
+        Some(seed) => {
+            seeds::log_to_stderr();
+            suite.run(seed..seed + 1);
+        }
+        None => suite.run(0..12),
+    }
+    suite.assert_no_failure();
+}
+
+#[test]
+#[ignore = "long; .ci/run runs the usual seeds, and .ci/full random new ones"]
+fn many_seeds_keep_the_rules_and_reach_the_rare_states() {
+    let suite = Suite::new(Clock::Paused);
+    suite.run(seeds::from_environment(SAMPLE));
+    suite.assert_no_failure();
+    suite.assert_rare_states();
+}
+
+long_test!(each_workload_keeps_the_rules_on_threads);
+fn each_workload_keeps_the_rules_on_threads() {
+    let suite = Suite::new(Clock::Real);
+    suite.run(0..12);
+    suite.assert_no_failure();
+}
+
+/// Begins at the first of `SEEDS`, and starts runs for `THREAD_SECONDS`. With `SEED=number`, it repeats that seed instead,
+/// because a seed does not determine the timing of threads.
+#[test]
+#[ignore = "long; .ci/full threads runs it"]
+fn racing_threads_keep_the_rules_and_reach_the_rare_states() {
+    let time = Duration::from_secs(number_from_environment("THREAD_SECONDS").unwrap_or(300));
+    let suite = Suite::new(Clock::Real);
+    if let Some(seed) = number_from_environment("SEED") {
+        seeds::log_to_stderr();
+        suite.run_for(time, std::iter::repeat(seed));
+        return suite.assert_no_failure();
+    }
+    suite.run_for(time, seeds::from_environment(0).start..);
+    suite.assert_no_failure();
+    suite.assert_rare_states();
+}
+
+sweep!(a_seed_runs_the_same_way_twice);
+fn a_seed_runs_the_same_way_twice(sweep: &Sweep) {
+    for seed in 0..sweep.size(5, 120) {
+        let [first, second] = [(); 2].map(|()| world::run(seed, Clock::Paused).trace);
+        assert_eq!(first, second, "the requests of seed {seed} differ");
+    }
+}

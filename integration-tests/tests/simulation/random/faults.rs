@@ -1,0 +1,380 @@
+//! The faults of a run. It enables a few kinds, and each request may set one off.
+//!
+//! Requests set the faults off, and not a timer, so that they meet the clients at work whatever the sizes and the round
+//! trip are. A fault hits the next request that its broker reads, which can be any of those in flight.
+
+use std::sync::Mutex;
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use test_broker::{ApiKey, Fault, ResponseError};
+use tokio::sync::mpsc;
+use tokio::time::sleep;
+
+use super::Workload;
+use super::draw::{self, Rate, one_in, one_of};
+use super::world::{GROUP, World};
+
+/// A fault of one request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum RequestFault {
+    /// The broker returns a retriable error, and changes nothing.
+    Rejection,
+    /// The broker applies the request but returns an error, as it does when a follower is slow.
+    ErrorAfterApplying,
+    Disconnect,
+    Silence,
+    /// The request or its response is slow, but within the timeout.
+    Slow,
+    /// The broker applies the request after the client has given up on it.
+    Late,
+    Throttle,
+}
+
+/// A change of the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ClusterFault {
+    LeaderMove,
+    NoLeader,
+    BrokerRestart,
+    BrokerFreeze,
+    CoordinatorMove,
+}
+
+/// An event that the workload carries out, because it concerns its processes or its inputs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Event {
+    /// A process starts or stops gracefully.
+    Churn,
+    Crash,
+    /// The coordinator removes a member from the group.
+    Expulsion,
+    UncleanElection,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    Request(RequestFault),
+    Cluster(ClusterFault),
+    Event(Event),
+}
+
+impl Kind {
+    fn draw(workload: Workload) -> Self {
+        use self::{ClusterFault::*, Event::*, RequestFault::*};
+        let events: &[Event] = match workload {
+            Workload::Producer => &[],
+            Workload::Transactions => &[Churn, Crash],
+            Workload::Copies => &[Churn, Churn, Crash, Expulsion],
+            Workload::Loops => &[Churn, Churn, Crash, Expulsion, UncleanElection],
+            Workload::Processor => &[Churn, Churn, Churn, Crash, Expulsion, UncleanElection],
+        };
+        match fastrand::usize(..12 + 2 * events.len()) {
+            0..3 => Self::Request(ErrorAfterApplying),
+            3..9 => Self::Request(one_of([
+                Rejection, Disconnect, Silence, Slow, Late, Throttle,
+            ])),
+            9..12 => Self::Cluster(one_of([
+                LeaderMove,
+                NoLeader,
+                BrokerRestart,
+                BrokerFreeze,
+                CoordinatorMove,
+            ])),
+            _ => Self::Event(*fastrand::choice(events).unwrap()),
+        }
+    }
+
+    /// Whether the fault tends to cost a timeout, during which the clients keep sending heartbeats and fetches.
+    const fn is_expensive(self) -> bool {
+        matches!(
+            self,
+            Self::Request(RequestFault::Silence | RequestFault::Late)
+                | Self::Cluster(ClusterFault::BrokerFreeze)
+                | Self::Event(Event::Crash)
+        )
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Plan {
+    kinds: Vec<Kind>,
+    rate: Rate,
+    /// Whether the faults spare the requests that only prepare the work, such as Metadata and Heartbeat.
+    is_aimed: bool,
+    /// The faults stop when they have used this up. An expensive one counts several times.
+    budget: usize,
+}
+
+impl Plan {
+    pub(super) fn has(&self, kind: Kind) -> bool {
+        self.kinds.contains(&kind)
+    }
+
+    /// Whether the run has no other faults than these.
+    pub(super) fn has_only(&self, kinds: &[Kind]) -> bool {
+        self.kinds.iter().all(|kind| kinds.contains(kind))
+    }
+}
+
+struct State {
+    budget: usize,
+    /// The longest delay of a request so far.
+    longest_delay: Duration,
+    /// `None` once the faults have stopped.
+    changes: Option<mpsc::UnboundedSender<Change>>,
+}
+
+/// What [`Faults::inflict`] does on behalf of a connection, which cannot wait.
+enum Change {
+    Cluster(ClusterFault),
+    Event(Event),
+}
+
+pub(super) struct Faults {
+    pub(super) plan: Plan,
+    expensive_cost: usize,
+    state: Mutex<State>,
+    changes: Mutex<Option<mpsc::UnboundedReceiver<Change>>>,
+}
+
+impl Faults {
+    pub(super) fn draw(workload: Workload) -> Self {
+        let count = one_of([0, 1, 1, 1, 2, 2, 2, 3, 3, 5]);
+        let plan = Plan {
+            kinds: Vec::from_iter((0..count).map(|_| Kind::draw(workload))),
+            rate: Rate::OneIn(draw::size(2..=30)),
+            is_aimed: !one_in(3),
+            budget: draw::size(3..=60),
+        };
+        let (sender, receiver) = mpsc::unbounded_channel();
+        Self {
+            state: Mutex::new(State {
+                budget: plan.budget,
+                longest_delay: Duration::ZERO,
+                changes: Some(sender),
+            }),
+            plan,
+            expensive_cost: match workload {
+                Workload::Producer => 2,
+                Workload::Transactions => 5,
+                Workload::Copies | Workload::Loops | Workload::Processor => 15,
+            },
+            changes: Mutex::new(Some(receiver)),
+        }
+    }
+
+    pub(super) fn on_request(&self, world: &World, node: i32, api: ApiKey) {
+        let is_work = matches!(
+            api,
+            ApiKey::Produce
+                | ApiKey::Fetch
+                | ApiKey::OffsetCommit
+                | ApiKey::TxnOffsetCommit
+                | ApiKey::EndTxn
+        );
+        if self.plan.is_aimed && !is_work || !self.plan.rate.occurs() {
+            return;
+        }
+        let mut state = self.state.lock().unwrap();
+        let (Some(changes), Some(&kind), 1..) = (
+            &state.changes,
+            fastrand::choice(&self.plan.kinds),
+            state.budget,
+        ) else {
+            return;
+        };
+        match kind {
+            Kind::Cluster(fault) => drop(changes.send(Change::Cluster(fault))),
+            Kind::Event(event) => drop(changes.send(Change::Event(event))),
+            Kind::Request(kind) => {
+                let Some(fault) = request_fault(world, kind, api, &mut state.longest_delay) else {
+                    return;
+                };
+                let fault = fault.on(api).node(node).times(one_of([1, 1, 1, 2]));
+                world.note(format_args!("{fault:?}"));
+                world.broker.inject(fault);
+            }
+        }
+        world.progress();
+        let cost = match kind.is_expensive() {
+            true => self.expensive_cost,
+            false => 1,
+        };
+        state.budget = state.budget.saturating_sub(cost);
+    }
+
+    /// Runs `work` among the faults. Returns once the cluster has recovered, and the late requests have arrived.
+    pub(super) async fn during<T>(
+        &self,
+        world: &World,
+        on_event: impl FnMut(Event),
+        work: impl Future<Output = T>,
+    ) -> T {
+        let work = async {
+            let output = work.await;
+            self.state.lock().unwrap().changes = None;
+            world.broker.clear_faults();
+            output
+        };
+        let (output, ()) = tokio::join!(biased; work, self.inflict(world, on_event));
+        let longest_delay = self.state.lock().unwrap().longest_delay;
+        sleep(longest_delay).await;
+        world.note("the faults have stopped");
+        world.progress();
+        output
+    }
+
+    async fn inflict(&self, world: &World, mut on_event: impl FnMut(Event)) {
+        let mut changes = self.changes.lock().unwrap().take().unwrap();
+        let mut lasting = FuturesUnordered::new();
+        loop {
+            tokio::select! {
+                biased;
+                Some(()) = lasting.next() => {}
+                Some(change) = changes.recv() => match change {
+                    Change::Cluster(fault) => lasting.push(change_cluster(world, fault)),
+                    Change::Event(event) => on_event(event),
+                },
+                else => return,
+            }
+        }
+    }
+}
+
+/// Returns `None` if Kafka has no such fault for the API.
+fn request_fault(
+    world: &World,
+    kind: RequestFault,
+    api: ApiKey,
+    longest_delay: &mut Duration,
+) -> Option<Fault> {
+    let timeout = world.settings.request_timeout();
+    let at_either_stage = |fault: Fault| match one_in(2) {
+        true => fault.after_applying(),
+        false => fault,
+    };
+    let mut delay = |time: Duration| {
+        *longest_delay = time.max(*longest_delay);
+        Fault::delay(time)
+    };
+    let brief = draw::millis(1..=timeout.as_millis() as usize / 8);
+    Some(match kind {
+        RequestFault::Rejection => error(world, api, rejections(api))?,
+        RequestFault::ErrorAfterApplying => {
+            error(world, api, errors_after_applying(api))?.after_applying()
+        }
+        RequestFault::Disconnect => at_either_stage(Fault::close()),
+        RequestFault::Silence => at_either_stage(Fault::silence()),
+        RequestFault::Slow => at_either_stage(delay(brief)),
+        RequestFault::Late => delay(timeout + brief),
+        RequestFault::Throttle => Fault::throttle(brief),
+    })
+}
+
+fn error(world: &World, api: ApiKey, errors: &[ResponseError]) -> Option<Fault> {
+    let fault = Fault::error(*fastrand::choice(errors)?);
+    // The errors of a Fetch belong to a partition. Those of a Produce request can hit all of its partitions.
+    if api == ApiKey::Fetch || api == ApiKey::Produce && one_in(3) {
+        let (topic, partition) = world.any_partition();
+        return Some(fault.partition(&topic, partition));
+    }
+    Some(fault)
+}
+
+const fn rejections(api: ApiKey) -> &'static [ResponseError] {
+    use ResponseError::*;
+    match api {
+        ApiKey::Produce => &[
+            NotLeaderOrFollower,
+            NotEnoughReplicas,
+            RequestTimedOut,
+            KafkaStorageError,
+        ],
+        ApiKey::Fetch | ApiKey::ListOffsets | ApiKey::OffsetForLeaderEpoch => {
+            &[NotLeaderOrFollower, UnknownLeaderEpoch, KafkaStorageError]
+        }
+        ApiKey::FindCoordinator => &[CoordinatorNotAvailable],
+        ApiKey::AddPartitionsToTxn | ApiKey::AddOffsetsToTxn | ApiKey::EndTxn => &[
+            NotCoordinator,
+            CoordinatorLoadInProgress,
+            ConcurrentTransactions,
+        ],
+        ApiKey::InitProducerId
+        | ApiKey::JoinGroup
+        | ApiKey::ConsumerGroupHeartbeat
+        | ApiKey::OffsetFetch
+        | ApiKey::OffsetCommit
+        | ApiKey::TxnOffsetCommit => &[
+            NotCoordinator,
+            CoordinatorNotAvailable,
+            CoordinatorLoadInProgress,
+        ],
+        ApiKey::SyncGroup | ApiKey::Heartbeat | ApiKey::LeaveGroup => {
+            &[NotCoordinator, CoordinatorNotAvailable]
+        }
+        _ => &[],
+    }
+}
+
+/// The errors with which a broker reports that its write was not replicated in time.
+const fn errors_after_applying(api: ApiKey) -> &'static [ResponseError] {
+    use ResponseError::*;
+    match api {
+        ApiKey::Produce => &[
+            RequestTimedOut,
+            NotEnoughReplicasAfterAppend,
+            NotLeaderOrFollower,
+        ],
+        ApiKey::InitProducerId
+        | ApiKey::AddPartitionsToTxn
+        | ApiKey::AddOffsetsToTxn
+        | ApiKey::EndTxn
+        | ApiKey::OffsetCommit
+        | ApiKey::TxnOffsetCommit => &[NotCoordinator, CoordinatorNotAvailable],
+        _ => &[],
+    }
+}
+
+/// The broker rejects a change that involves a node which another fault has killed. That change then has nothing to add.
+async fn change_cluster(world: &World, fault: ClusterFault) {
+    let (broker, node) = (&world.broker, world.any_node());
+    let (topic, partition) = world.any_partition();
+    // A few outages outlast the deadline of the records.
+    let longest = match one_in(8) {
+        true => world.settings.delivery_timeout() * 3 / 2,
+        false => world.settings.request_timeout() / 4,
+    };
+    let longest = longest.as_millis() as usize;
+    let time = draw::millis(longest / 50..=longest);
+    world.note(format_args!(
+        "{fault:?} with node {node}, {topic}-{partition} or {time:?}"
+    ));
+    world.excuse_stall(time);
+    match fault {
+        ClusterFault::LeaderMove => drop(broker.move_leader(&topic, partition, node)),
+        ClusterFault::NoLeader => {
+            broker.remove_leader(&topic, partition).unwrap();
+            sleep(time).await;
+            let elect = || broker.move_leader(&topic, partition, node).is_ok();
+            world.until(elect).await;
+        }
+        ClusterFault::BrokerRestart => {
+            drop(broker.kill_node(node).await);
+            sleep(time).await;
+            broker.restart_node(node).await.unwrap();
+        }
+        ClusterFault::BrokerFreeze => {
+            drop(broker.freeze_node(node));
+            sleep(time).await;
+            drop(broker.unfreeze_node(node));
+        }
+        ClusterFault::CoordinatorMove => {
+            drop(broker.move_coordinator(GROUP, node));
+            for transaction in broker.transactions() {
+                drop(broker.move_transaction_coordinator(&transaction.transactional_id, node));
+            }
+        }
+    }
+}

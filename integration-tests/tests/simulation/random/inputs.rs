@@ -1,0 +1,327 @@
+//! The topic that a group reads, and the rules for handling its records:
+//!
+//! - A record is handled only after the one that it must follow.
+//! - No commit passes a record before it is handled.
+//! - In the end, the commits have passed all records.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use anyhow::{Result, anyhow, bail, ensure};
+use test_broker::{BatchBuilder, Compression, ProducerRecord};
+
+use super::draw::{self, Pace, Rate, one_of};
+use super::faults::{ClusterFault, Event, Kind, RequestFault};
+use super::members::Members;
+use super::outputs::DEFAULT_TOPIC_LIMIT;
+use super::states::RareState;
+use super::world::{GROUP, World};
+use crate::matrix::traffic::id_of;
+
+pub(super) const TOPIC: &str = "in";
+/// The id in a record of an aborted transaction.
+const ABORTED: InputId = InputId::MAX;
+
+pub(super) type InputId = usize;
+
+/// Which records the application handles one after another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Order {
+    Partition,
+    Key,
+    Unordered,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Input {
+    pub(super) partition: i32,
+    pub(super) offset: i64,
+    leader_epoch: i32,
+    /// The records with the same partition and lane are ordered.
+    pub(super) lane: usize,
+    previous: Option<InputId>,
+    /// How often the application has finished its work on the record.
+    pub(super) handled: u32,
+    /// The calls of `skip` that have not failed.
+    pub(super) skips: u32,
+    /// An unclean election has removed it.
+    pub(super) is_truncated: bool,
+}
+
+impl Input {
+    const fn is_finished(&self) -> bool {
+        self.handled > 0 || self.skips > 0
+    }
+}
+
+#[derive(Default)]
+struct Log {
+    records: Vec<InputId>,
+    /// The offsets at which no batch and no transaction is cut.
+    boundaries: Vec<i64>,
+    last_of_lane: BTreeMap<usize, InputId>,
+}
+
+#[derive(Debug)]
+struct Plan {
+    count: usize,
+    partitions: i32,
+    keys: usize,
+    order: Order,
+    batch_records: usize,
+    value_bytes: usize,
+    codec: Compression,
+    transactions: Rate,
+}
+
+pub(super) struct Inputs {
+    world: Arc<World>,
+    plan: Plan,
+    inputs: Mutex<Vec<Input>>,
+    logs: Mutex<Vec<Log>>,
+}
+
+impl Inputs {
+    pub(super) fn create(world: &Arc<World>, count: usize, order: Order) -> Self {
+        let plan = Plan {
+            count,
+            partitions: draw::size(1..=world.scale.partitions) as i32,
+            keys: one_of([count, draw::size(1..=count)]),
+            order,
+            batch_records: draw::size(count.div_ceil(50)..=count.div_ceil(4)),
+            value_bytes: draw::size(8..=(world.scale.bytes / count).clamp(8, 5_000)),
+            codec: one_of([Compression::None, Compression::None, Compression::Lz4]),
+            transactions: Rate::in_one_run_of(3, 1..=4),
+        };
+        world.note(format_args!("{plan:?}"));
+        world.create_topic(TOPIC, plan.partitions, DEFAULT_TOPIC_LIMIT);
+        Self {
+            world: Arc::clone(world),
+            inputs: Mutex::default(),
+            logs: Mutex::new(Vec::from_iter((0..plan.partitions).map(|_| Log::default()))),
+            plan,
+        }
+    }
+
+    pub(super) fn all(&self) -> MutexGuard<'_, Vec<Input>> {
+        self.inputs.lock().unwrap()
+    }
+
+    fn end_of(&self, partition: i32) -> i64 {
+        let offsets = self.world.broker.offsets(TOPIC, partition).unwrap();
+        offsets.log_end_offset
+    }
+
+    /// Appends a batch, which some runs put in a transaction and follow with an aborted one.
+    fn append(&self, partition: i32, count: usize) {
+        let broker = &self.world.broker;
+        let (mut logs, mut inputs) = (self.logs.lock().unwrap(), self.all());
+        let log = &mut logs[partition as usize];
+        let (_, leader_epoch) = broker.leader(TOPIC, partition).unwrap();
+        let start = self.end_of(partition);
+        log.boundaries.push(start);
+        let mut batch = BatchBuilder::new().compression(self.plan.codec);
+        for offset in (start..).take(count) {
+            let (id, key) = (inputs.len(), fastrand::usize(..self.plan.keys));
+            let lane = match self.plan.order {
+                Order::Partition => 0,
+                Order::Key => key,
+                Order::Unordered => id,
+            };
+            inputs.push(Input {
+                partition,
+                offset,
+                leader_epoch,
+                lane,
+                previous: log.last_of_lane.insert(lane, id),
+                handled: 0,
+                skips: 0,
+                is_truncated: false,
+            });
+            log.records.push(id);
+            batch = batch.record(self.record(id).key(key.to_string()));
+        }
+        let append = |batch: BatchBuilder| {
+            let batch = batch.base_offset(self.end_of(partition));
+            let bytes = batch.leader_epoch(leader_epoch).build();
+            broker.append_raw(TOPIC, partition, &bytes).unwrap();
+        };
+        if !self.plan.transactions.occurs() {
+            return append(batch);
+        }
+        let aborted = BatchBuilder::new().record(self.record(ABORTED));
+        for (batch, commits) in [(batch, true), (aborted, false)] {
+            append(batch.producer(i64::MAX, 0, 0).transactional());
+            append(BatchBuilder::end_transaction(i64::MAX, 0, commits));
+        }
+    }
+
+    fn record(&self, id: InputId) -> ProducerRecord {
+        let mut value = vec![0; self.plan.value_bytes];
+        value[..size_of::<InputId>()].copy_from_slice(&id.to_be_bytes());
+        ProducerRecord::new(value)
+    }
+
+    async fn feed(&self) {
+        let batches = 2 * self.plan.count / (self.plan.batch_records + 1);
+        let pace = Pace::draw(batches, self.world.scale.time);
+        let mut left = self.plan.count;
+        while left > 0 {
+            let count = fastrand::usize(1..=self.plan.batch_records).min(left);
+            self.append(fastrand::i32(0..self.plan.partitions), count);
+            left -= count;
+            self.world.progress();
+            pace.step().await;
+        }
+    }
+
+    /// Elects a leader that lacks the last batches of a partition, and appends others in their place.
+    fn elect_uncleanly(&self) {
+        let (world, partition) = (&self.world, fastrand::i32(0..self.plan.partitions));
+        {
+            let (mut logs, mut inputs) = (self.logs.lock().unwrap(), self.all());
+            let log = &mut logs[partition as usize];
+            // The chosen node may be down.
+            if log.boundaries.is_empty()
+                || (world.broker.move_leader(TOPIC, partition, world.any_node())).is_err()
+            {
+                return;
+            }
+            let kept = log.boundaries.len() - draw::size(1..=log.boundaries.len());
+            let end = log.boundaries[kept];
+            log.boundaries.truncate(kept);
+            world.note(format_args!("{TOPIC}-{partition} is truncated to {end}"));
+            world.broker.truncate(TOPIC, partition, end).unwrap();
+            world.broker.bump_leader_epoch(TOPIC, partition).unwrap();
+            while let Some(id) = log.records.pop_if(|id| inputs[*id].offset >= end) {
+                inputs[id].is_truncated = true;
+            }
+            log.last_of_lane = (log.records.iter().map(|id| (inputs[*id].lane, *id))).collect();
+            let committed = world.broker.committed(GROUP, TOPIC, partition);
+            if committed.is_some_and(|committed| committed.offset > end) {
+                world.reach(RareState::TruncatedCommit);
+            }
+        }
+        for _ in 0..draw::size(1..=4) {
+            self.append(partition, fastrand::usize(1..=self.plan.batch_records));
+        }
+    }
+
+    /// Checks a record that the application has received, and returns its id.
+    pub(super) fn identify(
+        &self,
+        partition: i32,
+        offset: i64,
+        value: Option<&[u8]>,
+    ) -> Result<InputId> {
+        let (id, inputs) = (id_of(value), self.all());
+        let Some(input) = inputs.get(id) else {
+            bail!("the aborted record at {TOPIC}-{partition}@{offset} is delivered");
+        };
+        ensure!(
+            (input.partition, input.offset) == (partition, offset),
+            "{input:?} is delivered as {TOPIC}-{partition}@{offset}"
+        );
+        if let Some(previous) = input.previous.map(|id| &inputs[id]) {
+            ensure!(
+                previous.is_finished() || input.is_truncated,
+                "{input:?} is delivered before {previous:?}"
+            );
+        }
+        Ok(id)
+    }
+
+    /// Notes that the application has finished its work on a record.
+    pub(super) fn handled(&self, id: InputId) {
+        let mut inputs = self.all();
+        let input = &mut inputs[id];
+        if input.handled > 0 {
+            self.world.reach(RareState::RepeatedRecord);
+        } else {
+            self.world.progress();
+        }
+        if !input.is_finished() && !input.is_truncated && self.is_committed(input) {
+            let committed = self.world.broker.committed(GROUP, TOPIC, input.partition);
+            let breach = anyhow!("{committed:?} has passed {input:?}");
+            self.world.check(Err(breach));
+        }
+        input.handled += 1;
+    }
+
+    /// Whether the partition's next owner would begin after the record. With an earlier leader epoch in the commit, it
+    /// would detect the truncation that has made room for the record (KIP-320).
+    fn is_committed(&self, input: &Input) -> bool {
+        let committed = self.world.broker.committed(GROUP, TOPIC, input.partition);
+        committed.is_some_and(|committed| {
+            committed.offset > input.offset
+                && !(0..input.leader_epoch).contains(&committed.leader_epoch)
+        })
+    }
+
+    /// One of the last records of a partition that have been handled.
+    pub(super) fn recently_handled(&self) -> Option<Input> {
+        let (logs, inputs) = (self.logs.lock().unwrap(), self.all());
+        let records = &fastrand::choice(&*logs)?.records;
+        let handled = records.partition_point(|id| inputs[*id].handled > 0);
+        let index = handled.checked_sub(draw::size(1..=30))?;
+        Some(inputs[records[index]].clone())
+    }
+
+    fn are_committed(&self) -> bool {
+        let (logs, inputs) = (self.logs.lock().unwrap(), self.all());
+        let mut last_records = logs.iter().filter_map(|log| log.records.last());
+        last_records.all(|id| self.is_committed(&inputs[*id]))
+    }
+
+    /// Feeds the members among the faults, and stops them once they have committed everything. `meanwhile` is what the
+    /// workload does after the last input, before the faults stop.
+    pub(super) async fn consume(
+        &self,
+        members: Members,
+        meanwhile: impl Future<Output = ()>,
+    ) -> Result<()> {
+        let (world, faults) = (&self.world, &self.world.faults);
+        let on_event = |event| match event {
+            Event::UncleanElection => self.elect_uncleanly(),
+            event => members.on_event(event),
+        };
+        let work = async {
+            self.feed().await;
+            meanwhile.await;
+            world.note("waiting for the last record of each partition");
+            world.until(|| self.have_ended()).await;
+        };
+        faults.during(world, on_event, work).await;
+        // A commit that has timed out can overwrite a later one, with any client. Only another record repairs that.
+        if faults.plan.has(Kind::Request(RequestFault::Late))
+            || faults.plan.has(Kind::Cluster(ClusterFault::BrokerFreeze))
+        {
+            (0..self.plan.partitions).for_each(|partition| self.append(partition, 1));
+        }
+        world.note("waiting for the commits");
+        world.until(|| self.are_committed()).await;
+        members.stop().await?;
+        for input in self.all().iter() {
+            ensure!(
+                input.is_finished() || input.is_truncated,
+                "{input:?} is committed, and was never handled"
+            );
+        }
+        Ok(())
+    }
+
+    /// Whether the application has finished the last record of each partition, or has passed it with a commit.
+    fn have_ended(&self) -> bool {
+        let (logs, inputs) = (self.logs.lock().unwrap(), self.all());
+        let mut last_records = logs.iter().filter_map(|log| log.records.last());
+        last_records.all(|id| inputs[*id].is_finished() || self.is_committed(&inputs[*id]))
+    }
+
+    /// For a run in which nothing gives a reason to repeat a record.
+    pub(super) fn check_no_repeat(&self) -> Result<()> {
+        match self.all().iter().find(|input| input.handled > 1) {
+            Some(input) => bail!("{input:?} is repeated without a fault"),
+            None => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! The rare states in which faults have hidden. A suite that no longer reaches one has stopped testing it, and fails.
+
+use super::Workload;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum RareState {
+    /// One partition has five batches on a connection.
+    FiveBatchesInFlight,
+    /// The broker acknowledges a batch that was in flight when an earlier one of its partition failed.
+    SuccessBehindFailure,
+    /// A sequence number is sent again with another number of records.
+    RebuiltBatch,
+    /// A record waits for the producer's memory, or is rejected for the lack of it.
+    FullMemory,
+    ExpiredRecord,
+    /// A record or a commit ends with an unknown outcome.
+    UnknownOutcome,
+    /// A commit returns `Aborted`.
+    AbortedCommit,
+    /// A process is killed.
+    Crash,
+    /// An unclean election removes records that the group has committed.
+    TruncatedCommit,
+    RepeatedRecord,
+    /// The application stores the offset of a record after its partition was revoked.
+    StoreAfterRevocation,
+    /// The application stores the offset of a record after a seek has moved the position before it.
+    StoreAfterSeek,
+    /// The health reports that the commit metadata is full.
+    FullMetadata,
+    /// The operator skips a record whose handler has already returned its outputs.
+    WithdrawnOutputs,
+    /// The processor drops the future of a handler.
+    CancelledCall,
+    DeadLetter,
+}
+
+impl RareState {
+    pub(super) const fn expected_of(workload: Workload) -> &'static [Self] {
+        match workload {
+            Workload::Producer => &[
+                Self::FiveBatchesInFlight,
+                Self::SuccessBehindFailure,
+                Self::RebuiltBatch,
+                Self::FullMemory,
+                Self::ExpiredRecord,
+                Self::UnknownOutcome,
+            ],
+            Workload::Transactions => &[
+                Self::FiveBatchesInFlight,
+                Self::SuccessBehindFailure,
+                Self::FullMemory,
+                Self::UnknownOutcome,
+                Self::AbortedCommit,
+                Self::Crash,
+            ],
+            Workload::Copies => &[Self::AbortedCommit, Self::Crash, Self::RepeatedRecord],
+            Workload::Loops => &[
+                Self::Crash,
+                Self::TruncatedCommit,
+                Self::RepeatedRecord,
+                Self::StoreAfterRevocation,
+                Self::StoreAfterSeek,
+            ],
+            Workload::Processor => &[
+                Self::FiveBatchesInFlight,
+                Self::SuccessBehindFailure,
+                Self::Crash,
+                Self::RepeatedRecord,
+                Self::FullMetadata,
+                Self::WithdrawnOutputs,
+                Self::CancelledCall,
+                Self::DeadLetter,
+            ],
+        }
+    }
+}

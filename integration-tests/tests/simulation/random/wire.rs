@@ -1,0 +1,150 @@
+//! The connections of one process. They report each request, so that a fault can hit it, and a crash cuts them.
+
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll, ready};
+
+use bytes::{Buf, Bytes, BytesMut};
+use consumer_app::connect::{Connect, ConnectFuture, Stream};
+use consumer_app::{Consumer, ConsumerBuilder};
+use test_broker::ApiKey;
+use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf};
+
+use super::pipeline::{Pipeline, Sequences};
+use super::world::World;
+
+#[derive(Clone)]
+pub(super) struct Wire {
+    world: Arc<World>,
+    /// The default has a counter of the whole test program, which would make a run depend on the earlier ones.
+    client_id: String,
+    sequences: Sequences,
+    is_cut: Arc<AtomicBool>,
+}
+
+impl Wire {
+    pub(super) fn new(world: &Arc<World>, process: usize) -> Self {
+        Self {
+            client_id: format!("process-{process}"),
+            world: Arc::clone(world),
+            sequences: Sequences::default(),
+            is_cut: Arc::default(),
+        }
+    }
+
+    /// Begins the settings of a client that connects through this wire.
+    pub(super) fn builder(&self) -> ConsumerBuilder {
+        Consumer::builder()
+            .bootstrap_servers(&self.world.broker.bootstrap_servers())
+            .client_id(&self.client_id)
+            .connector(Arc::new(self.clone()))
+    }
+
+    /// A client's own thread cannot be killed, but from now on the brokers receive nothing from it.
+    pub(super) fn cut(&self) {
+        self.is_cut.store(true, Ordering::SeqCst);
+    }
+
+    fn check_intact(&self) -> io::Result<()> {
+        match self.is_cut.load(Ordering::SeqCst) {
+            true => Err(io::ErrorKind::ConnectionReset.into()),
+            false => Ok(()),
+        }
+    }
+}
+
+impl Connect for Wire {
+    fn connect<'a>(&'a self, host: &'a str, port: u16) -> ConnectFuture<'a> {
+        Box::pin(async move {
+            self.check_intact()?;
+            let (broker, refused) = (&self.world.broker, io::ErrorKind::ConnectionRefused);
+            let node = broker.node_at(host, port).ok_or(refused)?;
+            Ok(Box::new(Connection {
+                inner: broker.connect(node).map_err(|_| refused)?,
+                node,
+                wire: self.clone(),
+                requests: Frames::default(),
+                responses: Frames::default(),
+                pipeline: Pipeline::new(self.sequences.clone()),
+            }) as Stream)
+        })
+    }
+}
+
+/// Divides the bytes of one direction into Kafka's frames.
+#[derive(Default)]
+struct Frames(BytesMut);
+
+impl Frames {
+    fn push(&mut self, bytes: &[u8]) {
+        self.0.extend_from_slice(bytes);
+    }
+
+    fn pop(&mut self) -> Option<Bytes> {
+        let (prefix, rest) = self.0.split_first_chunk()?;
+        let length = u32::from_be_bytes(*prefix) as usize;
+        if rest.len() < length {
+            return None;
+        }
+        self.0.advance(size_of::<u32>());
+        Some(self.0.split_to(length).freeze())
+    }
+}
+
+struct Connection {
+    inner: DuplexStream,
+    node: i32,
+    wire: Wire,
+    requests: Frames,
+    responses: Frames,
+    pipeline: Pipeline,
+}
+
+impl AsyncRead for Connection {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let this = self.get_mut();
+        this.wire.check_intact()?;
+        let start = buffer.filled().len();
+        ready!(Pin::new(&mut this.inner).poll_read(context, buffer))?;
+        this.responses.push(&buffer.filled()[start..]);
+        while let Some(frame) = this.responses.pop() {
+            this.pipeline.on_response(&this.wire.world, frame);
+        }
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl AsyncWrite for Connection {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let this = self.get_mut();
+        this.wire.check_intact()?;
+        let written = ready!(Pin::new(&mut this.inner).poll_write(context, bytes))?;
+        this.requests.push(&bytes[..written]);
+        while let Some(frame) = this.requests.pop() {
+            let api = ApiKey::try_from((&frame[..]).get_i16()).unwrap();
+            this.wire.world.on_request(this.node, api, frame.len());
+            if api == ApiKey::Produce {
+                this.pipeline.on_produce(&this.wire.world, frame);
+            }
+        }
+        Poll::Ready(Ok(written))
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.inner).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.inner).poll_shutdown(context)
+    }
+}
