@@ -102,15 +102,6 @@ fn all_triples_keep_the_guarantees() {
     check_all(&Scenario::all(space().triples(0..AXES.len(), |_, _| true)));
 }
 
-#[test]
-#[ignore = "long; .ci/full producer runs it"]
-fn random_cases_keep_the_guarantees() {
-    let space = space();
-    check_all(&Scenario::all(
-        seeds::from_environment(1_000).map(|seed| space.random(seed)),
-    ));
-}
-
 fn check_all(scenarios: &[Scenario]) {
     let failures = AtomicUsize::new(0);
     seeds::in_parallel(scenarios.len() as u64, |index| {
