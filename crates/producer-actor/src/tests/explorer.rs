@@ -29,44 +29,51 @@ use self::scenario::Scenario;
 use self::search::{Report, explore};
 use self::world::Event;
 
-/// Explores the scenarios on two threads, and fails after the last one if any has broken a rule.
-fn explore_all(scenarios: &[Scenario]) -> Vec<Report> {
+/// Explores a scenario, and checks that it still reaches each of its known limits.
+fn check(scenario: &Scenario) -> Result<Report, String> {
+    let (name, report) = (scenario.name, explore(scenario));
+    println!("{name}: {report}");
+    if let Some(violation) = &report.violation {
+        return Err(format!("{name}: {violation}"));
+    }
+    for limit in scenario.known_limits {
+        let others = scenario.known_limits.iter().filter(|it| *it != limit);
+        let stricter = explore(&Scenario {
+            known_limits: Vec::from_iter(others.copied()).leak(),
+            ..*scenario
+        });
+        if !(stricter.violation).is_some_and(|it| it.starts_with(limit.violation())) {
+            return Err(format!("{name}: {limit:?} is no longer reached; remove it"));
+        }
+    }
+    Ok(report)
+}
+
+/// Checks the scenarios on two threads, and fails after the last one if any has failed.
+fn check_all(scenarios: &[Scenario]) -> Vec<Report> {
     let queue = Mutex::new(scenarios.iter());
     let next = || queue.lock().unwrap().next();
-    let work = || {
-        let reports = std::iter::from_fn(next).map(|scenario| (scenario, explore(scenario)));
-        Vec::from_iter(
-            reports.inspect(|(scenario, report)| println!("{}: {report}", scenario.name)),
-        )
-    };
-    let reports = std::thread::scope(|scope| {
+    let work = || Vec::from_iter(std::iter::from_fn(next).map(check));
+    let results = std::thread::scope(|scope| {
         let other = scope.spawn(work);
-        let mut reports = work();
-        reports.extend(other.join().unwrap());
-        reports
+        let mut results = work();
+        results.extend(other.join().unwrap());
+        results
     });
-    let failures = reports.iter().filter_map(|(scenario, report)| {
-        match (&report.violation, scenario.known_violation) {
-            (None, None) => None,
-            (Some(violation), Some(known)) if violation.starts_with(known) => None,
-            (Some(violation), _) => Some(format!("{}: {violation}", scenario.name)),
-            (None, Some(_)) => Some(format!("{}: remove its known violation", scenario.name)),
-        }
-    });
-    let failures = Vec::from_iter(failures);
+    let failures = Vec::from_iter(results.iter().filter_map(|it| it.as_ref().err().cloned()));
     assert!(failures.is_empty(), "{}", failures.join("\n\n"));
-    reports.into_iter().map(|(_, report)| report).collect()
+    results.into_iter().flatten().collect()
 }
 
 sweep!(the_guarantees_hold_in_every_order_of_events);
 fn the_guarantees_hold_in_every_order_of_events(sweep: &Sweep) {
     let mut chosen = sweep.size(vec![scenarios::SAMPLE], scenarios::ALL.to_vec());
     if let Ok(part) = std::env::var("EXPLORER_SCENARIO") {
-        chosen = Vec::from_iter(scenarios::ALL.iter().copied());
+        chosen = scenarios::ALL.to_vec();
         chosen.retain(|scenario| scenario.name.contains(&part));
         assert!(!chosen.is_empty(), "no scenario has {part:?} in its name");
     }
-    let reports = explore_all(&chosen);
+    let reports = check_all(&chosen);
     let states: usize = reports.iter().map(|report| report.states).sum();
     println!("{states} states in all");
 

@@ -24,6 +24,8 @@ enum State {
 pub(super) struct Cluster {
     logs: [Log; PARTITIONS + 1],
     leaders: [Leader; PARTITIONS],
+    /// Whether the leaders still accept the scenario's oversized and invalid records.
+    pub(super) is_lenient: bool,
     state: State,
     epoch: i16,
     /// The epoch before the last bump, if its holder may still obtain the current one (KIP-360).
@@ -35,6 +37,7 @@ impl Cluster {
         Self {
             logs: Default::default(),
             leaders: scenario.leaders.map(|node| (node, 0)),
+            is_lenient: scenario.has_late_defects,
             state: State::Empty,
             epoch: -1,
             last_epoch: None,
@@ -79,20 +82,8 @@ impl Cluster {
             self.verify(scenario, batch.partition, sequence.epoch)?;
             visibility = Visibility::Undecided;
         }
-        if scenario.exceeds_message_limit(batch.records) {
-            return Err(ErrorCode::MESSAGE_TOO_LARGE.into());
-        }
-        let invalid = (batch.records.iter().enumerate())
-            .filter(|(_, record)| scenario.defect(*record) == Some(Defect::Invalid));
-        let mut invalid = Vec::from_iter(invalid.map(|(position, _)| position));
-        if !invalid.is_empty() {
-            if !scenario.has_recent_brokers {
-                invalid.clear();
-            }
-            return Err(Rejection {
-                invalid,
-                ..ErrorCode::INVALID_RECORD.into()
-            });
+        if !self.is_lenient {
+            validate(scenario, batch)?;
         }
         Ok(self.logs[batch.partition].append(batch, visibility)?)
     }
@@ -196,4 +187,23 @@ impl Cluster {
         }
         self.state = State::Complete(marker);
     }
+}
+
+fn validate(scenario: &Scenario, batch: Batch) -> Result<(), Rejection> {
+    if scenario.exceeds_message_limit(batch.records) {
+        return Err(ErrorCode::MESSAGE_TOO_LARGE.into());
+    }
+    let invalid = (batch.records.iter().enumerate())
+        .filter(|(_, record)| scenario.defect(*record) == Some(Defect::Invalid));
+    let mut invalid = Vec::from_iter(invalid.map(|(position, _)| position));
+    if !invalid.is_empty() {
+        if !scenario.has_recent_brokers {
+            invalid.clear();
+        }
+        return Err(Rejection {
+            invalid,
+            ..ErrorCode::INVALID_RECORD.into()
+        });
+    }
+    Ok(())
 }

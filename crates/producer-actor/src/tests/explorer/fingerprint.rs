@@ -20,8 +20,7 @@ const IGNORED_FIELDS: &[&str] = &[
     "avoided",
     "unanswered",
     // Every record names its partition.
-    "sticky",
-    "is_sticky_current",
+    "spread",
     // This matters only for requests of more than 100 kB.
     "largest_accepted",
 ];

@@ -3,7 +3,7 @@
 use super::log::{Log, Visibility};
 use super::protocol::Batch;
 use super::records::{MAX_RECORDS, MAX_TRANSACTIONS, Record, RecordSet};
-use super::scenario::{Caller, Mode, Scenario};
+use super::scenario::{Caller, Limit, Mode, Scenario};
 use crate::{Outcome, Verdict};
 
 /// A broken rule. The text begins with the rule's name.
@@ -100,9 +100,12 @@ impl Ledger {
         }
     }
 
-    pub(super) fn transmitted(&mut self, batch: Batch, log: &Log) -> Checked {
+    pub(super) fn transmitted(&mut self, scenario: &Scenario, batch: Batch, log: &Log) -> Checked {
         self.transmitted = self.transmitted.union(batch.records);
-        check_sequence_numbers(batch, log)
+        match scenario.permits(Limit::RenumberedPart) {
+            true => Ok(()),
+            false => check_sequence_numbers(batch, log),
+        }
     }
 
     pub(super) fn written(&mut self, record: Record, offset: Option<usize>) -> Checked {
@@ -115,11 +118,19 @@ impl Ledger {
     pub(super) fn failed(
         &mut self,
         scenario: &Scenario,
+        log: &Log,
         record: Record,
         outcome: Outcome,
         cause: &str,
     ) -> Checked {
+        // A leader rejects the retry of a batch that it no longer accepts, so no request returns that batch's offset.
+        let is_hidden = log
+            .batch_of(record)
+            .iter()
+            .any(|it| scenario.defect(it).is_some());
         let has_reason = scenario.defect(record).is_some()
+            || is_hidden
+            || (outcome == Outcome::Unknown && scenario.permits(Limit::UndecidableBatch))
             || self.due.contains(record)
             || (self.transaction_of(scenario, record)).is_some_and(|own| own.may_fail);
         self.settle(record)?;

@@ -3,7 +3,7 @@
 use kafka_types::ErrorCode;
 
 use super::protocol::{Batch, Marker, Sequence};
-use super::records::Record;
+use super::records::{Record, RecordSet};
 
 /// A leader recognizes a retry among this many batches.
 const RETAINED_BATCHES: usize = 5;
@@ -20,6 +20,8 @@ pub(super) enum Visibility {
 #[derive(Debug, Clone, Copy, Hash)]
 pub(super) struct Entry {
     pub(super) record: Record,
+    /// The records that were appended together with it, and itself.
+    batch: RecordSet,
     pub(super) sequence: Option<Sequence>,
     pub(super) visibility: Visibility,
 }
@@ -44,6 +46,12 @@ pub(super) struct Log {
 impl Log {
     pub(super) fn entries(&self) -> &[Entry] {
         &self.entries
+    }
+
+    /// The records of the first batch that has this one. It is empty if the record is not in the log.
+    pub(super) fn batch_of(&self, record: Record) -> RecordSet {
+        let entry = self.entries.iter().find(|it| it.record == record);
+        entry.map(|it| it.batch).unwrap_or_default()
     }
 
     /// Whether the producer has written with this epoch since its last marker. The leader then skips the coordinator.
@@ -83,6 +91,7 @@ impl Log {
         }
         let entries = batch.numbered().map(|(record, sequence)| Entry {
             record,
+            batch: batch.records,
             sequence,
             visibility,
         });
@@ -98,6 +107,7 @@ impl Log {
         self.adopt(epoch);
         self.entries.push(Entry {
             record,
+            batch: RecordSet::from_iter([record]),
             sequence: None,
             visibility: Visibility::Undecided,
         });

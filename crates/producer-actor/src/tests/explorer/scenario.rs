@@ -52,6 +52,25 @@ pub(super) enum Defect {
     Invalid,
 }
 
+/// A rule that the producer does not always keep. "Batches in doubt" in `docs/decisions/producer.md` describes both cases.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Limit {
+    /// A valid record fails as `Unknown`, because no request can show whether its batch in doubt is in the log.
+    UndecidableBatch,
+    /// A part of a batch in doubt is sent under that batch's first sequence number. The leader must still reject it.
+    RenumberedPart,
+}
+
+impl Limit {
+    /// How the violation of its rule begins.
+    pub(super) const fn violation(self) -> &'static str {
+        match self {
+            Self::UndecidableBatch => "G7: the valid",
+            Self::RenumberedPart => "sequences:",
+        }
+    }
+}
+
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Scenario {
     pub(super) name: &'static str,
@@ -60,6 +79,8 @@ pub(super) struct Scenario {
     /// One character for each record: `a` and `b` are valid ones for partitions 0 and 1, `O` is an oversized one for
     /// partition 0, and `I` is an invalid one.
     pub(super) records: &'static str,
+    /// Whether the brokers accept the oversized and invalid ones at first, as when a limit is lowered or a timestamp ages.
+    pub(super) has_late_defects: bool,
     /// This many of them are written before the search. Only a producer that a leader knows has several batches in flight.
     pub(super) warm_records: u8,
     /// The first record of the second transaction.
@@ -81,8 +102,8 @@ pub(super) struct Scenario {
     pub(super) faults: u8,
     /// The most deadlines, timeouts, withdrawals, aborts and early commits in one run.
     pub(super) interruptions: u8,
-    /// The start of the violation, if the producer is known to break a rule here.
-    pub(super) known_violation: Option<&'static str>,
+    /// The limits that the producer is known to reach here. One search for each must still find it, and another checks all other rules.
+    pub(super) known_limits: &'static [Limit],
 }
 
 impl Scenario {
@@ -111,6 +132,10 @@ impl Scenario {
             config.compression = Compression::Snappy;
         }
         config
+    }
+
+    pub(super) fn permits(&self, limit: Limit) -> bool {
+        self.known_limits.contains(&limit)
     }
 
     /// Whether a record can reach its deadline.

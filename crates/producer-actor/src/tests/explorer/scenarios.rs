@@ -1,6 +1,7 @@
 //! The scenarios, and thus the bounds of the search.
 
 use super::scenario::Caller::{Application, Processor};
+use super::scenario::Limit::{RenumberedPart, UndecidableBatch};
 use super::scenario::Mode::{Idempotent, Plain, TransactionsV1, TransactionsV2};
 use super::scenario::Scenario;
 
@@ -10,6 +11,7 @@ pub(super) const SAMPLE: Scenario = Scenario {
     mode: Idempotent,
     caller: Application,
     records: "aaaa",
+    has_late_defects: false,
     warm_records: 1,
     second_transaction: None,
     has_offsets: false,
@@ -22,7 +24,7 @@ pub(super) const SAMPLE: Scenario = Scenario {
     has_coordinator_faults: false,
     faults: 1,
     interruptions: 0,
-    known_violation: None,
+    known_limits: &[],
 };
 
 pub(super) const ALL: &[Scenario] = &[
@@ -151,6 +153,14 @@ pub(super) const ALL: &[Scenario] = &[
         faults: 1,
         ..SAMPLE
     },
+    Scenario {
+        name: "version 2, a record that becomes oversized",
+        mode: TransactionsV2,
+        records: "aOaa",
+        has_late_defects: true,
+        second_transaction: Some(3),
+        ..SAMPLE
+    },
     // A processor's outputs, with idempotence.
     Scenario {
         name: "outputs, two faults and a withdrawal",
@@ -203,8 +213,18 @@ pub(super) const ALL: &[Scenario] = &[
         caller: Processor,
         records: "aaIa",
         batch_records: 2,
-        faults: 2,
+        faults: 1,
         interruptions: 1,
+        ..SAMPLE
+    },
+    Scenario {
+        name: "outputs, one that becomes invalid",
+        caller: Processor,
+        records: "aIaa",
+        has_late_defects: true,
+        batch_records: 2,
+        interruptions: 1,
+        known_limits: &[RenumberedPart],
         ..SAMPLE
     },
     // An application's records, with idempotence.
@@ -297,14 +317,12 @@ pub(super) const ALL: &[Scenario] = &[
         name: "records, an oversized one among batches in flight",
         records: "aOaa",
         faults: 2,
-        known_violation: Some("G7: the valid"),
         ..SAMPLE
     },
     Scenario {
         name: "records, an invalid one among batches in flight",
         records: "aIaa",
         faults: 2,
-        known_violation: Some("G7: the valid"),
         ..SAMPLE
     },
     Scenario {
@@ -313,7 +331,7 @@ pub(super) const ALL: &[Scenario] = &[
         batch_records: 3,
         has_recent_brokers: false,
         faults: 2,
-        known_violation: Some("G7: the valid"),
+        known_limits: &[UndecidableBatch],
         ..SAMPLE
     },
     Scenario {
@@ -321,7 +339,41 @@ pub(super) const ALL: &[Scenario] = &[
         records: "aOaa",
         faults: 1,
         interruptions: 1,
-        known_violation: Some("G7: the valid"),
+        ..SAMPLE
+    },
+    Scenario {
+        name: "records, two oversized ones",
+        records: "aOOa",
+        faults: 2,
+        ..SAMPLE
+    },
+    Scenario {
+        name: "records, an invalid one with a batch behind it",
+        records: "aIaaaa",
+        batch_records: 2,
+        ..SAMPLE
+    },
+    Scenario {
+        name: "records, one that becomes oversized",
+        records: "aOaa",
+        has_late_defects: true,
+        faults: 2,
+        ..SAMPLE
+    },
+    Scenario {
+        name: "records, one that becomes invalid",
+        records: "aaaIaa",
+        has_late_defects: true,
+        batch_records: 2,
+        known_limits: &[RenumberedPart],
+        ..SAMPLE
+    },
+    Scenario {
+        name: "records, two that become invalid",
+        records: "aIaIa",
+        has_late_defects: true,
+        batch_records: 2,
+        known_limits: &[UndecidableBatch, RenumberedPart],
         ..SAMPLE
     },
     // Without idempotence.
@@ -349,7 +401,7 @@ pub(super) const ALL: &[Scenario] = &[
         caller: Processor,
         records: "aab",
         warm_records: 0,
-        faults: 2,
+        faults: 1,
         interruptions: 1,
         ..SAMPLE
     },

@@ -50,6 +50,8 @@ pub(super) enum Event {
     ServeCall,
     /// The next request of a failed connection takes effect.
     ApplyLate(usize),
+    /// The leaders begin to reject the oversized and invalid records.
+    Tighten,
     Admit,
     Begin,
     Commit,
@@ -72,7 +74,7 @@ pub(super) enum Event {
 
 impl Event {
     /// The number of variants.
-    pub(super) const KINDS: usize = 22;
+    pub(super) const KINDS: usize = 23;
 }
 
 /// A request that the producer waits for.
@@ -219,6 +221,9 @@ impl World {
     pub(super) fn optional_events(&self, context: &Context<'_>) -> Vec<Event> {
         let (scenario, waits) = (context.scenario, context.automaton.waits(self.client));
         let mut events = Vec::from_iter((0..self.late.len()).map(Event::ApplyLate));
+        if self.cluster.is_lenient {
+            events.push(Event::Tighten);
+        }
         if scenario.mode.is_transactional() {
             let nodes = (0..PARTITIONS).filter(|node| self.first_unserved(*node).is_some());
             events.extend(nodes.map(Event::Serve));
@@ -359,7 +364,11 @@ impl World {
                 self.permit_failure(scenario);
                 Input::ReachTimeout
             }
-            Event::Serve(_) | Event::ServeCall | Event::ApplyLate(_) | Event::Fence => {
+            Event::Serve(_)
+            | Event::ServeCall
+            | Event::ApplyLate(_)
+            | Event::Tighten
+            | Event::Fence => {
                 self.happen_unnoticed(scenario, event)?;
                 return Ok(None);
             }
@@ -392,6 +401,7 @@ impl World {
                     }
                 }
             },
+            Event::Tighten => self.cluster.is_lenient = false,
             Event::Fence => {
                 self.cluster.fence(scenario.mode);
                 self.permit_all_failures(scenario);
@@ -538,7 +548,7 @@ impl World {
         match *output {
             Output::Produce(node, ref batches) => {
                 for batch in batches {
-                    ledger.transmitted(*batch, &self.cluster.logs()[batch.partition])?;
+                    ledger.transmitted(scenario, *batch, &self.cluster.logs()[batch.partition])?;
                 }
                 self.connections[node].push_back(Exchange::Sent(batches.clone()));
             }
@@ -546,7 +556,8 @@ impl World {
             Output::Refused(record) => ledger.refused(scenario, record)?,
             Output::Written(record, offset) => ledger.written(record, offset)?,
             Output::Failed(record, outcome, ref cause) => {
-                ledger.failed(scenario, record, outcome, cause)?;
+                let log = &self.cluster.logs()[scenario.partition(record)];
+                ledger.failed(scenario, log, record, outcome, cause)?;
             }
             Output::Due(record) => ledger.reached_deadline(scenario, record),
             Output::Opened => self.phase = Phase::Open,
