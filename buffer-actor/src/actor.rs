@@ -113,9 +113,7 @@ impl BufferActor {
         Self {
             memory_limit: config.buffer_memory,
             watchdog: Watchdog::new(config.unasked_limit),
-            machine: BufferMachine::new(config, seed)
-                .measuring_links()
-                .joining_small_fetches(),
+            machine: BufferMachine::for_actor(config, seed),
             claims: Claims::new(&memory),
             memory,
             shared,
@@ -159,7 +157,7 @@ impl BufferActor {
     /// Makes `max.partition.fetch.bytes` a starting size instead of a limit, because the application has not set it.
     #[doc(hidden)]
     pub fn size_fetches_automatically(&mut self) {
-        self.machine.sizes.size_automatically();
+        self.machine.size_fetches_automatically();
     }
 
     /// Enables end-of-partition signals. When a Fetch response or a resume shows that a partition's position is at the

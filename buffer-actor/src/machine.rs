@@ -259,6 +259,16 @@ impl<D> BufferMachine<D> {
         }
     }
 
+    /// Creates the buffer that the actor runs, and that the explorer therefore checks. Its caller must also report each
+    /// response to [`measured`](Self::measured), and join the consecutive fetches of a partition in a lease.
+    #[doc(hidden)]
+    pub fn for_actor(config: BufferConfig, seed: u64) -> Self {
+        let mut machine = Self::new(config, seed);
+        machine.sizes.measure_links();
+        machine.join_small_fetches();
+        machine
+    }
+
     /// Injects a fault into the machine. Only tests use this.
     #[cfg(feature = "mutants")]
     pub const fn mutate(&mut self, mutant: Mutant) {

@@ -20,10 +20,19 @@ fn has_backlog<D>(reply: &PartitionReply<D>) -> bool {
 }
 
 impl<D> BufferMachine<D> {
-    /// Begins with small requests, for a caller that reports each response to [`measured`](Self::measured).
-    pub(crate) const fn measuring_links(mut self) -> Self {
-        self.sizes.measure_links();
-        self
+    /// Makes `max.partition.fetch.bytes` a starting size instead of a limit. Call it before the first assignment.
+    #[doc(hidden)]
+    pub fn size_fetches_automatically(&mut self) {
+        self.sizes.size_automatically();
+    }
+
+    /// Describes the measurements that size the next fetches. The machine's hash omits them, so the explorer adds them.
+    #[cfg(feature = "mutants")]
+    #[doc(hidden)]
+    pub fn describe_sizes(&self) -> String {
+        let nodes = Vec::from_iter(self.nodes.values().map(|node| &node.size));
+        let partitions = Vec::from_iter(self.partitions.iter().map(|(_, it)| &it.size));
+        format!("{:?}", (&self.sizes, nodes, partitions))
     }
 
     /// Follows a change in the number of partitions.
@@ -62,8 +71,9 @@ impl<D> BufferMachine<D> {
     }
 
     /// Sizes the next fetches by a response of `bytes`. Call it just before the request ends.
+    #[doc(hidden)]
     #[inline]
-    pub(crate) fn measured(
+    pub fn measured(
         &mut self,
         now: Instant,
         ticket: TicketId,

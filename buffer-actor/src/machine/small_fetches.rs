@@ -11,9 +11,8 @@ const SMALL_FETCH: u32 = 64 << 10;
 
 impl<D> BufferMachine<D> {
     /// Lets a lease have several consecutive fetches of a partition, which the caller must join.
-    pub(crate) fn joining_small_fetches(mut self) -> Self {
+    pub(super) const fn join_small_fetches(&mut self) {
         self.reader.small_fetch = SMALL_FETCH;
-        self
     }
 
     /// Adds to a new lease the small fetches that are queued after its own, as far as the free memory has room for their copies.

@@ -4,7 +4,9 @@
 use std::time::Instant;
 
 use buffer_actor::machine::{BufferMachine, Reason};
-use buffer_actor::{Effect, Grant, Item, Lane, Lease, MaxWait, Outcome, Start, TakeRequest};
+use buffer_actor::{
+    Arrival, Effect, Grant, Item, Lane, Lease, MaxWait, Outcome, Start, TakeRequest,
+};
 use fetch_actor::machine::{Effect as PlannerEffect, PlannerMachine};
 use session_actor::machine::Job;
 
@@ -119,6 +121,7 @@ impl World {
                     Item::Error(_) => true,
                 };
                 let items = items.into_iter().filter(assigned).collect();
+                let items = self.join(items);
                 if !self.reader.store_response(id.0, items) {
                     self.violated(format!("{id:?} got a response that no take awaits"));
                 }
@@ -203,6 +206,13 @@ impl World {
             match self.partition_of(ask.partition) {
                 Some(partition) => {
                     asks[partition] = Some(*ask);
+                    let scenario = &self.frame.scenario;
+                    self.has_grown[partition] = scenario.sizes_automatically
+                        && u64::try_from(ask.max_bytes)
+                            .is_ok_and(|it| it > scenario.first_window());
+                    if self.has_grown[partition] {
+                        self.notes.see(Seen::Grown);
+                    }
                     let next_offset =
                         self.table.entries[partition].and_then(|entry| entry.next_offset);
                     if !ask.parked
@@ -287,7 +297,12 @@ impl World {
                 self.buffer(|_, _, _| ());
                 self.tickets.retain(|live| live.id != ticket);
                 self.note_replies(&outcome);
+                let mut arrival = Arrival::default();
+                arrival.response_time = self.frame.scenario.round_trip;
                 self.buffer(|machine, now, effects| {
+                    if let Outcome::Reply(replies) = &outcome {
+                        machine.measured(now, ticket, replies, received, arrival);
+                    }
                     machine.done(now, ticket, outcome, received, effects);
                 });
             }

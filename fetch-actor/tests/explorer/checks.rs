@@ -7,6 +7,7 @@ use buffer_actor::{Lane, TakeId, TakeRequest};
 use crate::broker::PARTITIONS;
 use crate::events::Event;
 use crate::lane::{Body, Wire, lane_index};
+use crate::notes::Seen;
 use crate::world::{FETCH_MAX_WAIT, Place, World, node_of};
 
 /// An upper bound on the memory that the buffer reserves for the headers of one Fetch response (everything except
@@ -135,6 +136,9 @@ impl World {
         let Some(reason) = self.buffer.get().reason(entry.id) else {
             return Err(format!("I8: partition {p} is assigned and has no reason"));
         };
+        if reason == Reason::Budget && self.has_grown[p] {
+            self.notes.see(Seen::GrownAndShortOfMemory);
+        }
         let node = self.logs.leaders[p];
         let [session, quick] = Lane::ALL.map(|lane| self.lane_at(lane_index(node, lane)));
         let busy = |lane: Option<&crate::lane::LaneActor>| lane.is_some_and(|lane| lane.is_busy());
@@ -239,7 +243,7 @@ impl World {
             // The buffer learns only from the reader's next take that a lease has been delivered.
             return self.alive[p] > 0 || !self.reader.is_waiting();
         }
-        buffered > reduced.unwrap_or(self.frame.scenario.partition_max.into())
+        buffered > reduced.unwrap_or(self.frame.scenario.first_window())
     }
 
     /// Whether the application has received every record of the assigned partitions that are not paused.

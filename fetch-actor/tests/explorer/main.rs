@@ -9,6 +9,7 @@ mod data;
 mod drain;
 mod events;
 mod fingerprint;
+mod join;
 mod kafka_17182;
 mod lane;
 mod mutants;

@@ -48,10 +48,16 @@ pub(crate) enum Seen {
     /// A forward seek targets an offset that has already been fetched, so the buffer skips to it within the fetched
     /// records and does not fetch them again.
     Skipped,
+    /// A lease has several small fetches of one partition, which are copied into one buffer.
+    Joined,
+    /// A Fetch request allows a partition more bytes than its first window.
+    Grown,
+    /// A partition whose window has grown waits for memory.
+    GrownAndShortOfMemory,
 }
 
 impl Seen {
-    pub(crate) const ALL: [Self; 21] = [
+    pub(crate) const ALL: [Self; 24] = [
         Self::Overdrawn,
         Self::Discarded,
         Self::StaleReply,
@@ -73,6 +79,9 @@ impl Seen {
         Self::Ahead,
         Self::Stray,
         Self::Skipped,
+        Self::Joined,
+        Self::Grown,
+        Self::GrownAndShortOfMemory,
     ];
 }
 

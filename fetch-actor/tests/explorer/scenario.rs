@@ -1,6 +1,8 @@
 //! The model checker's scenarios. Each defines the initial state of one search and limits the events that may occur in
 //! it.
 
+use std::time::Duration;
+
 use buffer_actor::{Policy, Start};
 
 use crate::broker::PARTITIONS;
@@ -25,6 +27,10 @@ pub(crate) struct Scenario {
     pub(crate) memory: u64,
     /// The consumer's `max.partition.fetch.bytes` setting.
     pub(crate) partition_max: u32,
+    /// Whether the application has left that setting at its default, which makes it a starting size.
+    pub(crate) sizes_automatically: bool,
+    /// The response time that the buffer measures. It does not advance the clock. Windows grow only at a distance.
+    pub(crate) round_trip: Duration,
     /// The consumer's `max.poll.records` setting.
     pub(crate) poll_records: u32,
     /// Whether the application holds on to delivered records for an arbitrary time, which keeps their memory in use.
@@ -40,10 +46,23 @@ pub(crate) struct Scenario {
     pub(crate) limit: Option<usize>,
 }
 
+impl Scenario {
+    /// A partition's fetch size before its window grows. An automatic one lets two partitions hold four fetches each.
+    pub(crate) fn first_window(&self) -> u64 {
+        match self.sizes_automatically {
+            true => u64::from(self.partition_max).min(self.memory / 8),
+            false => self.partition_max.into(),
+        }
+    }
+}
+
 /// The size of a record batch in bytes. It is just below the scenarios' `max.partition.fetch.bytes`, so a response has
 /// at most one batch per partition.
 const BATCH: u32 = 1_000_000;
 const PARTITION_MAX: u32 = 1 << 20;
+/// A fetch of one such batch is small enough to be joined. A fingerprint takes this size for a counter, but it is above
+/// every real one, so it changes no other rank.
+const SMALL_BATCH: u32 = 65_000;
 
 const PLAIN: Scenario = Scenario {
     name: "plain",
@@ -55,6 +74,8 @@ const PLAIN: Scenario = Scenario {
     policy: Policy::ReadAhead,
     memory: 64 << 20,
     partition_max: PARTITION_MAX,
+    sizes_automatically: false,
+    round_trip: Duration::ZERO,
     poll_records: 1,
     keeps: false,
     splits_bodies: false,
@@ -103,7 +124,7 @@ pub(crate) fn named(name: &str) -> Scenario {
 }
 
 /// The scenarios that are searched exhaustively.
-pub(crate) const ALL: [Scenario; 21] = [
+pub(crate) const ALL: [Scenario; 25] = [
     Scenario {
         name: "startup",
         warm: false,
@@ -263,6 +284,47 @@ pub(crate) const ALL: [Scenario; 21] = [
             (A::Time, 1),
             (A::Fire, 1),
         ]),
+        ..PLAIN
+    },
+    Scenario {
+        name: "joined fetches and a seek",
+        sizes_automatically: true,
+        assigned: [true, false],
+        sizes: [[SMALL_BATCH; 2]; PARTITIONS],
+        batches: [1, 0],
+        allowances: Allowances::of([(A::Poll, 1), (A::Produce, 1), (A::Skip, 1)]),
+        ..PLAIN
+    },
+    Scenario {
+        name: "joined fetches and a pause",
+        sizes_automatically: true,
+        assigned: [true, false],
+        sizes: [[SMALL_BATCH; 2]; PARTITIONS],
+        batches: [1, 0],
+        allowances: Allowances::of([(A::Poll, 2), (A::Produce, 1), (A::Pause, 1), (A::Resume, 1)]),
+        ..PLAIN
+    },
+    Scenario {
+        name: "a growing window and a full budget",
+        sizes_automatically: true,
+        round_trip: Duration::from_millis(100),
+        assigned: [true, false],
+        batches: [12, 0],
+        memory: 8_000_000,
+        poll_records: 8,
+        keeps: true,
+        allowances: Allowances::of([(A::Poll, 6)]),
+        ..PLAIN
+    },
+    Scenario {
+        name: "a growing window beside a quiet partition",
+        sizes_automatically: true,
+        round_trip: Duration::from_millis(100),
+        batches: [8, 1],
+        memory: 8_000_000,
+        poll_records: 8,
+        keeps: true,
+        allowances: Allowances::of([(A::Poll, 3)]),
         ..PLAIN
     },
     Scenario {

@@ -154,11 +154,13 @@ pub(crate) struct World {
     /// For each partition, whether its last Fetch request was on lane 2 and failed. Such a partition may wait for lane
     /// 1's long poll to end without violating the liveness invariant (I8).
     pub(crate) left_to_lane_1: [bool; PARTITIONS],
+    /// For each partition, whether its last grant had a window that has grown. Only the statistics depend on it.
+    pub(crate) has_grown: [bool; PARTITIONS],
     pub(crate) left: Allowances,
     /// Whether a rebalance, a consumer-wide error or a similar event has occurred that no poll has noticed yet. A poll
     /// must not keep waiting for records while this is set (I8).
     pub(crate) has_outside_event: bool,
-    /// The sequence number of the last Fetch response that reached the consumer.
+    /// The sequence number of the last Fetch response that reached the consumer, or of the last copy of joined fetches.
     pub(crate) replies: u64,
     pub(crate) violation: Option<String>,
 }
@@ -289,7 +291,10 @@ impl World {
             reset: ResetPolicy::Earliest,
             policy: scenario.policy,
         };
-        let mut buffer = BufferMachine::new(config, 1);
+        let mut buffer = BufferMachine::for_actor(config, 1);
+        if scenario.sizes_automatically {
+            buffer.size_fetches_automatically();
+        }
         // Each partition with a leader change increments the buffer's fetch epoch counter. Reporting leader changes for
         // `FIRST_EPOCH` partitions that do not exist therefore advances the counter to that starting value.
         let placeholders = (0..FIRST_EPOCH).map(|slot| PartitionId::new(slot, 0));
@@ -328,6 +333,7 @@ impl World {
             last_failed: [false; PARTITIONS],
             newly_fetchable: [false; PARTITIONS],
             left_to_lane_1: [false; PARTITIONS],
+            has_grown: [false; PARTITIONS],
             left: scenario.allowances,
             replies: FIRST_REPLY,
             has_outside_event: false,
@@ -345,6 +351,7 @@ impl World {
     pub(crate) fn fingerprint(&self) -> u64 {
         let mut print = Fingerprint::new();
         print.part(&self.buffer);
+        print.value(&self.buffer.get().describe_sizes());
         print.part(&self.planner);
         for lane in &self.lanes {
             print.value(&lane.is_some());
