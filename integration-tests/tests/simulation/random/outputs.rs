@@ -140,14 +140,21 @@ impl Outputs {
         outputs
     }
 
-    /// Makes all records so large that a few of them fill a batch to within a byte or two of `limit`.
+    /// Makes all records so large that a few of them fill a batch to `limit`, to one byte more, or to a little less.
     fn fill_exactly(&mut self, limit: usize, total_bytes: usize) {
         let per_batch = draw::size(1..=(limit / 100).clamp(1, 60));
-        let each = (limit + fastrand::usize(..3) - 1 - HEADER_BYTES) / per_batch;
+        let batch = match one_in(4) {
+            true => limit + fastrand::usize(..=1),
+            false => limit - fastrand::usize(1..=ESTIMATE_MARGIN),
+        };
+        let each = (batch - HEADER_BYTES) / per_batch;
         let fits = |value: &usize| self.record_bytes(*value) <= each;
         let value = (0..each).rev().find(fits).unwrap_or(0);
         self.sizes = Sizes::Equal(value);
-        self.count = self.count.min(total_bytes.max(2 * limit) / each).max(2);
+        self.count = self.count.min(total_bytes.max(3 * limit) / each).max(2);
+        // The records fill no batch if they are spread over many partitions.
+        self.topics = 1;
+        self.partitions = self.partitions.min(one_of([1, 1, 2]));
     }
 
     /// The encoded size of one of a batch's first 64 records.

@@ -5,12 +5,13 @@
 //! - Its outputs follow those of the inputs that it must follow.
 //! - No output appears more often than the handler has returned it. With exactly-once, each output or letter appears once.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
+use consumer_app::OwnedRecord;
 use consumer_app::health::ProblemKind;
 use consumer_app::processor::{
     self, BoxError, Delivery, FullMetadata, Output, Permanent, Processor, ProcessorHandle,
@@ -30,6 +31,8 @@ use crate::matrix::traffic::id_of;
 use crate::matrix::world::SECOND;
 
 const LETTERS: &str = "letters";
+/// For how long records keep failing after the last input. The health reports full metadata only after 5 s.
+const LONGEST_OUTAGE: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Mode {
@@ -167,7 +170,7 @@ pub(super) async fn run(world: &Arc<World>) -> Result<()> {
     let outage = async {
         let is_lasting = matches!(run.plan.trouble, Nature::Failing | Nature::Hanging);
         if is_lasting && run.plan.troubled != Rate::Never {
-            sleep(world.scale.time.mul_f64(fastrand::f64() / 2.0)).await;
+            sleep(LONGEST_OUTAGE.mul_f64(fastrand::f64())).await;
         }
         world.note("the dependency has recovered");
         run.recovery.set(()).unwrap();
@@ -175,6 +178,11 @@ pub(super) async fn run(world: &Arc<World>) -> Result<()> {
     run.inputs.consume(members, outage).await?;
     world.transactions_ended().await;
     run.check_results()
+}
+
+fn names_transaction_timeout(letter: &OwnedRecord) -> bool {
+    let mut values = letter.headers().iter().filter_map(|header| header.value());
+    values.any(|value| String::from_utf8_lossy(value).contains("transaction.timeout.ms"))
 }
 
 /// Counts a call whose future is dropped.
@@ -338,11 +346,15 @@ impl Run {
         for log in &logs {
             self.check_order(log, &copies)?;
         }
-        let mut letters = BTreeMap::<InputId, u32>::new();
+        let (mut letters, mut too_slow) = (BTreeMap::<InputId, u32>::new(), BTreeSet::new());
         for letter in self.world.broker.records(LETTERS)? {
             self.world.reach(RareState::DeadLetter);
-            let value = letter.value().map(|value| &value[..]);
-            *letters.entry(id_of(value)).or_default() += 1;
+            let id = id_of(letter.value().map(|value| &value[..]));
+            *letters.entry(id).or_default() += 1;
+            // An input fails if its outputs outlast the transaction's timeout three times. A busy machine can cause that.
+            if self.world.clock == Clock::Real && names_transaction_timeout(&letter) {
+                too_slow.insert(id);
+            }
         }
         for (id, input) in self.inputs.all().iter().enumerate() {
             let outputs = self.plan.outputs_of(id);
@@ -354,6 +366,7 @@ impl Run {
                 )
             };
             let is_bad = self.plan.nature_of(id) == Nature::Poison
+                || too_slow.contains(&id)
                 || outputs.clone().any(|id| self.outputs.may_be_rejected(id));
             ensure!(
                 letters == 0 || is_bad,

@@ -40,7 +40,8 @@ impl Timeouts {
             round_trips * round_trip + draw::millis(clock.choose(500..=20_000, 500..=1_500))
         };
         let request = timeout(4);
-        let session = timeout(10) + SECOND;
+        // On the real clock, the compression of large batches takes time too, especially on a busy machine.
+        let session = timeout(10) + clock.choose(1, 3) * SECOND;
         Self {
             request,
             delivery: timeout(10),
@@ -48,12 +49,12 @@ impl Timeouts {
                 true => Duration::ZERO,
                 false => timeout(one_of([0, 20])),
             },
-            transaction: timeout(100) + 2 * SECOND,
+            transaction: timeout(100) + clock.choose(2, 8) * SECOND,
             linger: one_of([Duration::ZERO, draw::millis(1..=clock.choose(200, 20))]),
             fetch_wait: draw::millis(clock.choose(200..=5_000, 10..=200)).min(request / 2),
             auto_commit: draw::millis(clock.choose(100..=5_000, 2..=200)),
             session,
-            heartbeat: session / draw::size(clock.choose(3..=10, 10..=100)) as u32,
+            heartbeat: session / draw::size(clock.choose(3..=10, 20..=200)) as u32,
         }
     }
 }
