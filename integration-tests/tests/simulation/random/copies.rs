@@ -1,11 +1,11 @@
 //! Poll loops copy their inputs in transactions, as the guide shows it. Besides the rules of [`inputs`](super::inputs),
-//! no error is fatal, and each input has its output exactly once and in order.
+//! each input has its output exactly once and in order. Only a late InitProducerId may cause a fatal error.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use anyhow::{Result, bail, ensure};
-use consumer_app::producer::{Producer, TransactionError};
+use consumer_app::producer::{FatalError, Producer, TransactionError};
 use consumer_app::{Consumer, Records};
 
 use super::draw::{self, Pace};
@@ -52,7 +52,23 @@ pub(super) async fn run(world: &Arc<World>) -> Result<()> {
 }
 
 impl Run {
+    /// Replaces both clients if the producer has fenced itself, as the guide demands after a fatal error.
     async fn serve(self: Arc<Self>, process: Arc<Process>) -> Result<()> {
+        loop {
+            let Err(error) = self.copy_all(&process).await else {
+                return Ok(());
+            };
+            let is_fenced = matches!(
+                error.downcast_ref(),
+                Some(TransactionError::Fatal(FatalError::Fenced))
+            );
+            if !is_fenced || !process.wire.may_fence_itself() {
+                return Err(error);
+            }
+        }
+    }
+
+    async fn copy_all(&self, process: &Process) -> Result<()> {
         let (world, settings) = (&self.world, &self.world.settings);
         let builder = (settings.member(process.wire.builder()))
             .set("enable.auto.commit", "false")

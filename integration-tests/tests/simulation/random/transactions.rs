@@ -3,7 +3,7 @@
 //!
 //! - A transaction's records appear together or never. They appear if its commit has returned `Ok`, and do not if it
 //!   has returned `Aborted` or was never called.
-//! - No error is fatal, except for a producer that its successor has fenced.
+//! - No error is fatal, except for a producer that its successor or its own late InitProducerId has fenced.
 //! - After all of that, the producer can still commit.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -122,7 +122,8 @@ impl Run {
                 match result {
                     Ok(()) => {}
                     Err(TransactionError::Fatal(FatalError::Fenced))
-                        if self.producers.load(Ordering::SeqCst) > 1 =>
+                        if self.producers.load(Ordering::SeqCst) > 1
+                            || process.wire.may_fence_itself() =>
                     {
                         is_fenced = true;
                     }

@@ -22,6 +22,7 @@ pub(super) struct Wire {
     client_id: String,
     sequences: Sequences,
     is_cut: Arc<AtomicBool>,
+    has_abandoned_init: Arc<AtomicBool>,
 }
 
 impl Wire {
@@ -31,6 +32,7 @@ impl Wire {
             world: Arc::clone(world),
             sequences: Sequences::default(),
             is_cut: Arc::default(),
+            has_abandoned_init: Arc::default(),
         }
     }
 
@@ -45,6 +47,12 @@ impl Wire {
     /// A client's own thread cannot be killed, but from now on the brokers receive nothing from it.
     pub(super) fn cut(&self) {
         self.is_cut.store(true, Ordering::SeqCst);
+    }
+
+    /// Whether a connection has ended before the response to an InitProducerId. The broker may still apply that request, and
+    /// so fence the producer that has sent it. No client can tell that from another instance.
+    pub(super) fn may_fence_itself(&self) -> bool {
+        self.has_abandoned_init.load(Ordering::SeqCst)
     }
 
     fn check_intact(&self) -> io::Result<()> {
@@ -67,6 +75,7 @@ impl Connect for Wire {
                 wire: self.clone(),
                 requests: Frames::default(),
                 responses: Frames::default(),
+                pending_init: None,
                 pipeline: Pipeline::new(self.sequences.clone()),
             }) as Stream)
         })
@@ -99,7 +108,17 @@ struct Connection {
     wire: Wire,
     requests: Frames,
     responses: Frames,
+    /// The correlation id of an InitProducerId without a response.
+    pending_init: Option<i32>,
     pipeline: Pipeline,
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        if self.pending_init.is_some() {
+            self.wire.has_abandoned_init.store(true, Ordering::SeqCst);
+        }
+    }
 }
 
 impl AsyncRead for Connection {
@@ -114,6 +133,8 @@ impl AsyncRead for Connection {
         ready!(Pin::new(&mut this.inner).poll_read(context, buffer))?;
         this.responses.push(&buffer.filled()[start..]);
         while let Some(frame) = this.responses.pop() {
+            this.pending_init
+                .take_if(|id| *id == (&frame[..]).get_i32());
             this.pipeline.on_response(&this.wire.world, frame);
         }
         Poll::Ready(Ok(()))
@@ -133,8 +154,10 @@ impl AsyncWrite for Connection {
         while let Some(frame) = this.requests.pop() {
             let api = ApiKey::try_from((&frame[..]).get_i16()).unwrap();
             this.wire.world.on_request(this.node, api, frame.len());
-            if api == ApiKey::Produce {
-                this.pipeline.on_produce(&this.wire.world, frame);
+            match api {
+                ApiKey::Produce => this.pipeline.on_produce(&this.wire.world, frame),
+                ApiKey::InitProducerId => this.pending_init = Some((&frame[4..]).get_i32()),
+                _ => {}
             }
         }
         Poll::Ready(Ok(written))
