@@ -33,7 +33,7 @@ use crate::{Placement, Ticket, View};
 /// and the queue that a batch may have to itself. A list of runs starts with room for four.
 const BATCH_OVERHEAD: usize =
     size_of::<Batch>() + size_of::<Sent>() + 4 * size_of::<Run>() + size_of::<Queue>();
-pub(super) const RUN_OVERHEAD: usize = 2 * size_of::<Run>();
+const RUN_OVERHEAD: usize = 2 * size_of::<Run>();
 const RECEIPTS_OVERHEAD: usize = 256;
 
 /// The records of a run share the deadline of the first, so they expire at most this much too early.
@@ -207,9 +207,11 @@ impl Batch {
             + usize::from(starts_set) * (RUN_OVERHEAD + RECEIPTS_OVERHEAD)
     }
 
-    /// Counts a run that one of its records will need in another batch.
-    pub(super) const fn reserve_run(&mut self) {
-        self.overhead += RUN_OVERHEAD;
+    /// Counts a run that one of its records will need in another batch, and returns its memory. Such a batch can fill only half
+    /// of `buffer.memory`, which leaves enough for the spare room in the lists.
+    pub(super) const fn reserve_run(&mut self) -> usize {
+        self.overhead += size_of::<Run>();
+        size_of::<Run>()
     }
 
     pub(super) fn push(&mut self, pool: &mut Pool, entry: Entry<'_>) {

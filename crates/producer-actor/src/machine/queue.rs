@@ -9,7 +9,7 @@ use slab::Slab;
 use uuid::Uuid;
 
 use super::CallId;
-use super::batch::{Batch, BatchId, Entry, RUN_OVERHEAD, Run};
+use super::batch::{Batch, BatchId, Entry, Run};
 use super::chunks::Pool;
 use super::identity::{Epochs, Mode};
 use super::pipeline::{Numbering, Pipeline, Sent, Transmission};
@@ -124,11 +124,7 @@ impl Queue {
 
     /// See [`Batch::reserve_run`]. Returns the memory that this has added.
     pub(super) fn reserve_run(&mut self) -> usize {
-        let added = self
-            .unsent
-            .back_mut()
-            .map(Batch::reserve_run)
-            .map_or(0, |()| RUN_OVERHEAD);
+        let added = self.unsent.back_mut().map_or(0, Batch::reserve_run);
         self.unsent_memory += added;
         added
     }
