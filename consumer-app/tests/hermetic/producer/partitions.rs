@@ -195,3 +195,20 @@ fn keyless_records_reach_a_broker_that_another_topic_keeps_busy() {
         });
     }
 }
+
+#[test]
+fn a_slow_stream_of_keyless_records_is_spread_evenly_after_a_burst() {
+    run(async {
+        let broker = broker(3);
+        let producer = start(&broker, &[]);
+        let output = |size| Output::to("t").value(vec![0; size]);
+        (0..20).for_each(|_| drop(enqueue(&producer, output(90_000))));
+        producer.flush().await.unwrap();
+        let mut counts = [0; 3];
+        for _ in 0..90 {
+            sleep(SECOND).await;
+            counts[producer.send(output(100)).await.unwrap().partition as usize] += 1;
+        }
+        assert!(counts.iter().all(|count| *count >= 20), "{counts:?}");
+    });
+}

@@ -43,6 +43,7 @@ impl Topic {
     /// latencies that `latency` returns for the topic's leaders.
     pub(super) fn spread(
         &mut self,
+        now: Instant,
         bytes: usize,
         latency: impl Fn(&NodeId) -> Option<Duration>,
         standing: impl Fn(i32, Option<NodeId>, Duration) -> Standing,
@@ -58,7 +59,7 @@ impl Topic {
                 fastest.unwrap_or_default(),
             )
         };
-        (self.spread).choose(bytes, (self.leaders.len(), self.batch_size), standing)
+        (self.spread).choose(now, bytes, (self.leaders.len(), self.batch_size), standing)
     }
 }
 
@@ -93,7 +94,7 @@ impl Cluster {
         }
         let (used, batch_size, mut spread) = match known {
             Some(known) => (known.used, known.batch_size, known.spread),
-            None => (now, batch_size, Spread::new(random as usize)),
+            None => (now, batch_size, Spread::new(now, random as usize)),
         };
         spread.doubt_turn();
         self.topics.insert(

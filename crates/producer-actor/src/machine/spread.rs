@@ -4,6 +4,10 @@
 //! of bytes, and one that falls behind gets fewer. Equal numbers of turns would give the slowest broker the most (KAFKA-10888).
 
 use std::cmp::Reverse;
+use std::time::{Duration, Instant};
+
+/// A lead halves in this time. Otherwise a slow stream would stay in one partition until that had made up for an earlier burst.
+const HALF_LIFE: Duration = Duration::from_secs(1);
 
 /// How well a partition would serve another record. The greatest is the best.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,15 +39,17 @@ pub(super) struct Spread {
     turn: Turn,
     /// How many more bytes each partition has received than the one that was chosen last had. It is empty until the first record.
     leads: Vec<usize>,
+    halved_at: Instant,
 }
 
 impl Spread {
     /// The first turn is that of the partition after `random`.
-    pub(super) const fn new(random: usize) -> Self {
+    pub(super) const fn new(now: Instant, random: usize) -> Self {
         Self {
             current: random,
             turn: Turn::Ended,
             leads: Vec::new(),
+            halved_at: now,
         }
     }
 
@@ -58,11 +64,13 @@ impl Spread {
     /// Places a record of `bytes` in one of `count` partitions. The turn continues unless another partition has a better standing.
     pub(super) fn choose(
         &mut self,
+        now: Instant,
         bytes: usize,
         (count, batch_size): (usize, usize),
         standing: impl Fn(usize) -> Standing,
     ) -> i32 {
         self.leads.resize(count, 0);
+        self.fade(now);
         let unfinished = match self.turn {
             Turn::Unconfirmed(placed) if placed < batch_size && self.current < count => {
                 Some((placed, standing(self.current)))
@@ -82,6 +90,13 @@ impl Spread {
         }
         self.current = best;
         self.place(0, bytes)
+    }
+
+    fn fade(&mut self, now: Instant) {
+        if let halvings @ 1.. = (now - self.halved_at).div_duration_f32(HALF_LIFE) as u32 {
+            (self.leads.iter_mut()).for_each(|lead| *lead = lead.unbounded_shr(halvings));
+            self.halved_at = now;
+        }
     }
 
     /// Among the partitions with the best standing, the next one with the fewest bytes.

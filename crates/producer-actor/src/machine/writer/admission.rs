@@ -199,7 +199,7 @@ impl Writer {
             }
         };
         let partition = record.placement.partition(record.key, count);
-        let partition = partition.or_else(|| Some(topic.spread(size, latency, standing)));
+        let partition = partition.or_else(|| Some(topic.spread(now, size, latency, standing)));
         (self.queues.open(name, partition, unused), topic.batch_size)
     }
 
