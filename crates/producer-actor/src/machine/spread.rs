@@ -56,7 +56,7 @@ impl Spread {
     /// Places a record of `bytes` in the current turn, unless the turn has ended or needs a decision.
     pub(super) fn continue_turn(&mut self, bytes: usize, batch_size: usize) -> Option<i32> {
         match self.turn {
-            Turn::Running(placed) if placed < batch_size => Some(self.place(placed, bytes)),
+            Turn::Running(placed) if placed < batch_size.max(1) => Some(self.place(placed, bytes)),
             _ => None,
         }
     }
@@ -127,15 +127,59 @@ impl Spread {
 
     /// Makes the next record check the standing of its partition.
     pub(super) const fn doubt_turn(&mut self) {
+        self.turn = match self.turn {
+            Turn::Running(0) => Turn::Ended,
+            Turn::Running(placed) => Turn::Unconfirmed(placed),
+            other => other,
+        };
+    }
+
+    /// Takes back the latest record, which has found no room. The next one tries another partition. If that has no room either, the
+    /// turn stays there until it is [doubted](Self::doubt_turn), so that rejections do not each cost a search.
+    pub(super) fn take_back(&mut self, bytes: usize) {
         if let Turn::Running(placed) = self.turn {
-            self.turn = Turn::Unconfirmed(placed);
+            self.leads[self.current] -= bytes;
+            self.turn = match placed - bytes {
+                0 => Turn::Running(0),
+                _ => Turn::Ended,
+            };
         }
     }
 
-    /// Ends the turn of this partition, whose batch has been sent or has no room.
+    /// Ends the turn of this partition, whose batch has been sent.
     pub(super) fn end_turn(&mut self, partition: Option<usize>) {
         if partition == Some(self.current) {
             self.turn = Turn::Ended;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    #[test]
+    fn rejected_records_cause_one_search_until_the_turn_is_doubted() {
+        let (now, visits) = (actor_kit::now(), Cell::new(0));
+        let mut spread = Spread::new(now, 0);
+        let standing = |_| {
+            visits.set(visits.get() + 1);
+            Standing::Unavailable
+        };
+        let mut tried = Vec::new();
+        for _ in 0..3 {
+            for _ in 0..100 {
+                let partition = spread.continue_turn(10, 1_000);
+                tried.push(
+                    partition.unwrap_or_else(|| spread.choose(now, 10, (50, 1_000), standing)),
+                );
+                spread.take_back(10);
+            }
+            spread.doubt_turn();
+        }
+        tried.dedup();
+        assert_eq!((tried, visits.get()), (vec![1, 2, 3], 3 * 50));
     }
 }

@@ -64,9 +64,11 @@ impl Writer {
         if !matches!(precedence, Precedence::After(reserved) if self.fits(queue.memory(), cost, reserved))
         {
             self.is_full = true;
-            // The next record without a key may find room in another partition.
-            if let Some(topic) = self.cluster.topics.get_mut(record.topic) {
-                topic.spread.end_turn(queue.destination.index());
+            if let Some(topic) = self.cluster.topics.get_mut(record.topic)
+                && (topic.count())
+                    .is_some_and(|count| record.placement.partition(record.key, count).is_none())
+            {
+                topic.spread.take_back(size);
             }
             return Err(Cause::Full);
         }
